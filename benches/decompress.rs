@@ -1,6 +1,8 @@
-//! The bare decompression, which no broker that validates records can avoid.
-//! `decompress PASSES FILE…` hands the batches of log files to the libraries that Ottla uses, with one
-//! buffer for all, and prints the bytes that came out. It reads what librdkafka writes, nothing else.
+//! Measures bare decompression, a cost that every broker that validates records has to pay.
+//!
+//! `decompress PASSES FILE…` decompresses the batches in log files with the libraries that Ottla
+//! uses, reusing one buffer, and prints the total output size. It supports only the framing that
+//! librdkafka writes.
 
 use std::error::Error;
 use std::io::Read;
@@ -16,10 +18,10 @@ const LZ4_HEADER_BYTES: usize = 7;
 const LZ4_UNCOMPRESSED_FLAG: u32 = 1 << 31;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let mut words = std::env::args().skip(1);
-    let passes: u32 = words.next().ok_or("usage: decompress PASSES FILE...")?.parse()?;
+    let mut args = std::env::args().skip(1);
+    let passes: u32 = args.next().ok_or("usage: decompress PASSES FILE...")?.parse()?;
     let mut log = Vec::new();
-    for path in words {
+    for path in args {
         let file = rustix::fs::open(path, OFlags::RDONLY, Mode::empty())?;
         std::fs::File::from(file).read_to_end(&mut log)?;
     }
@@ -32,7 +34,7 @@ fn main() -> Result<(), Box<dyn Error>> {
                 rest.split_at(LENGTH_POSITION + 4 + (&rest[LENGTH_POSITION..]).get_u32() as usize);
             let payload = &batch[BATCH_HEADER_BYTES..];
             match batch[CODEC_POSITION] & 7 {
-                // The client sends a batch as it is when compression does not make it smaller.
+                // The client sends a batch uncompressed when compression would not shrink it.
                 0 => {}
                 1 => {
                     gzip.reset(payload);
@@ -52,10 +54,10 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 fn decompress_lz4_blocks(mut blocks: &[u8], out: &mut [u8]) -> std::io::Result<usize> {
     let mut total = 0;
-    while let word @ 1.. = blocks.get_u32_le() {
+    while let block_header @ 1.. = blocks.get_u32_le() {
         let block;
-        (block, blocks) = blocks.split_at((word & !LZ4_UNCOMPRESSED_FLAG) as usize);
-        total += match word & LZ4_UNCOMPRESSED_FLAG {
+        (block, blocks) = blocks.split_at((block_header & !LZ4_UNCOMPRESSED_FLAG) as usize);
+        total += match block_header & LZ4_UNCOMPRESSED_FLAG {
             0 => lz4::block::decompress_to_buffer(block, Some(out.len() as i32), out)?,
             _ => block.len(),
         };

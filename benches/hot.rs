@@ -1,7 +1,8 @@
-//! The hot functions, each alone (`cargo bench -p benches`): what a Produce of 16 KB passes through
-//! on its way to the log, how a Fetch finds it there by offset and by time, and how both are
-//! answered. Timings are for comparing two builds on
-//! one quiet machine; what guards against getting slower is the `instructions` bench.
+//! Microbenchmarks of the hot functions (`cargo bench -p benches`): decoding, validating and
+//! appending a 16 KB Produce, lookups by offset and timestamp, and response encoding.
+//!
+//! Use the timings to compare two builds on one quiet machine. CI catches regressions with the
+//! `instructions` bench instead.
 
 #[allow(dead_code, reason = "shared with the other bench, which uses the rest")]
 mod support;
@@ -26,12 +27,12 @@ use ottla::internals::protocol::wire::{ResponseChunks, ResponseRecords, WireResp
 use ottla::internals::storage::{Log, LogConfig, LogDir, LogDirOptions, LogDirOwner};
 use support::{NOW_MS, TOPIC, batch, produce_frame};
 
-/// As many records of 100 bytes as a Java producer's batch holds.
+/// The number of 100-byte records in a Java producer's default batch.
 const RECORDS: usize = 150;
 const RECORD_BYTES: usize = 100;
-/// The log is cut back to nothing when it is larger, so that a bench fills no disk.
+/// The log is truncated above this size, so that the bench cannot fill the disk.
 const LOG_BYTES_MAX: u64 = 64 << 20;
-/// Of the log that is searched: the first segments are sealed, their indexes mapped.
+/// Small enough that the search log has sealed segments, whose indexes are memory-mapped.
 const SEARCH_SEGMENT_BYTES: u32 = 16 << 20;
 const SEARCH_LOG_BYTES: u64 = 120 << 20;
 
@@ -81,7 +82,7 @@ fn bench_log(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// A batch is found by its offset and by its time, in a sealed segment and in the active one.
+/// Finds a batch by offset and by timestamp, in a sealed segment and in the active one.
 fn bench_searches(criterion: &mut Criterion) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let log = build_search_log(dir.path());
@@ -89,16 +90,16 @@ fn bench_searches(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("find a batch");
     let active = log.active_base_offset();
     for (name, offset) in [("sealed", end / 2 + 7), ("active", active + (end - active) / 2)] {
-        let sought = log.plan_read(offset, end).expect("in the log");
+        let plan = log.plan_read(offset, end).expect("in the log");
         group.bench_function(format!("by offset, {name}"), |bench| {
-            bench.iter(|| black_box(&sought).locate(1, true).expect("a file of ours"));
+            bench.iter(|| black_box(&plan).locate(1, true).expect("a file of ours"));
         });
-        // Each offset has its own millisecond.
-        let sought = log.plan_timestamp_search(NOW_MS + offset);
+        // Timestamps advance by one millisecond per offset.
+        let plan = log.plan_timestamp_search(NOW_MS + offset);
         group.bench_function(format!("by time, {name}"), |bench| {
-            let found = || black_box(&sought).first_at_or_after().expect("a file of ours");
-            assert_eq!(found().map(|found| found.offset), Some(offset));
-            bench.iter(found);
+            let lookup = || black_box(&plan).first_at_or_after().expect("a file of ours");
+            assert_eq!(lookup().map(|lookup| lookup.offset), Some(offset));
+            bench.iter(lookup);
         });
     }
     group.bench_function("plan by offset", |bench| {
@@ -110,7 +111,8 @@ fn bench_searches(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// Several segments of small batches, one record each, so that a search also has to walk.
+/// Builds several segments of one-record batches, so that a lookup also has to scan past an index
+/// entry.
 fn build_search_log(path: &std::path::Path) -> Log {
     let config = LogConfig { segment_bytes: SEARCH_SEGMENT_BYTES, ..LogConfig::default() };
     let mut log = new_log(path, config);
@@ -129,17 +131,17 @@ fn build_search_log(path: &std::path::Path) -> Log {
     log
 }
 
-/// From the answer of a handler to the pieces that are written.
+/// Encodes a handler's response into the buffers that are written to the socket.
 fn bench_responses(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("encode an answer");
     for partitions in [1, 100] {
-        let produced = produce_response(partitions);
+        let produce = produce_response(partitions);
         group.bench_function(format!("produce v12, partitions: {partitions}"), |bench| {
-            bench.iter(|| encode_response(black_box(&produced), 12));
+            bench.iter(|| encode_response(black_box(&produce), 12));
         });
-        let fetched = fetch_response(partitions, &uncompressed_batch());
+        let fetch = fetch_response(partitions, &uncompressed_batch());
         group.bench_function(format!("fetch v12, partitions: {partitions}"), |bench| {
-            bench.iter(|| encode_response(black_box(&fetched), 12));
+            bench.iter(|| encode_response(black_box(&fetch), 12));
         });
     }
     group.finish();

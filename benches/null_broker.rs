@@ -1,8 +1,9 @@
-//! The null broker: the least that a Kafka broker can do, as the measure of what Ottla does.
-//! `null_broker PORT DIRECTORY PARTITIONS`: one thread, one epoll loop. It frames, checks the CRC of
-//! batches, gives them offsets, appends them with one `pwritev` and sends them back with `sendfile`.
-//! May not live here: validation, waiting for anything but data, recovery, errors. What is no sound
-//! request of the few keys below closes its connection.
+//! The null broker does the minimum that a Kafka broker can, as a baseline for Ottla's overhead.
+//! Usage: `null_broker PORT DIRECTORY PARTITIONS`.
+//!
+//! A single epoll loop parses frames, checks batch CRCs, assigns offsets, appends with `pwritev`
+//! and serves with `sendfile`. It deliberately has no validation, recovery or error responses: an
+//! unsupported or malformed request closes the connection.
 
 use std::collections::{HashMap, VecDeque};
 use std::io::IoSlice;
@@ -23,8 +24,8 @@ const LIST_OFFSETS: i16 = 2;
 const METADATA: i16 = 3;
 const FIND_COORDINATOR: i16 = 10;
 const API_VERSIONS: i16 = 18;
-/// Key, least and greatest version: as old as librdkafka takes, so that nothing else is needed.
-/// It sends lz4 only to a broker that names FindCoordinator.
+/// API key, minimum and maximum version. These are the oldest, simplest versions that librdkafka
+/// accepts. It uses lz4 only if the broker advertises FindCoordinator.
 const API_VERSION_RANGES: [(i16, i16, i16); 6] = [
     (PRODUCE, 3, 7),
     (FETCH, 4, 4),
@@ -36,18 +37,18 @@ const API_VERSION_RANGES: [(i16, i16, i16); 6] = [
 
 const LISTENER_TOKEN: u64 = u64::MAX;
 const INBOUND_BYTES: usize = 256 << 10;
-/// A quiet time as long as clients' `fetch.wait.max.ms` answers every fetch that waits.
+/// Delayed fetches complete after this long without events: the clients' `fetch.wait.max.ms`.
 const IDLE_TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 500_000_000 };
 
-/// The fixed part of a batch (magic 2), with its base offset and leader epoch in front.
+/// The header size of a v2 batch. Its first `PATCHED_BYTES` hold the offset and leader epoch.
 const BATCH_HEADER_BYTES: usize = 61;
 const PATCHED_BYTES: usize = 16;
 const CRC_COVERAGE_START: usize = 21;
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().collect();
-    let number = |at: usize| words.get(at).and_then(|word| word.parse::<u16>().ok());
-    let (Some(port), Some(dir), Some(partitions)) = (number(1), words.get(2), number(3)) else {
+    let args: Vec<String> = std::env::args().collect();
+    let number = |index: usize| args.get(index).and_then(|arg| arg.parse::<u16>().ok());
+    let (Some(port), Some(dir), Some(partitions)) = (number(1), args.get(2), number(3)) else {
         eprintln!("usage: null_broker PORT DIRECTORY PARTITIONS");
         return ExitCode::from(2);
     };
@@ -89,15 +90,15 @@ fn serve(port: u16, topics: Topics) -> rustix::io::Result<()> {
                 next_id += 1;
             } else if let Some(connection) = connections.get_mut(&id) {
                 match connection.handle_event(id, &mut broker, &poll) {
-                    Some(any) => appended |= any,
+                    Some(has_appended) => appended |= has_appended,
                     None => _ = connections.remove(&id),
                 }
             }
         }
         if appended || events.is_empty() {
-            for (id, answer) in broker.complete_fetches(events.is_empty()) {
+            for (id, response) in broker.complete_fetches(events.is_empty()) {
                 if let Some(connection) = connections.get_mut(&id) {
-                    connection.outbound.extend(answer);
+                    connection.outbound.extend(response);
                     if connection.flush(&poll, id).is_none() {
                         connections.remove(&id);
                     }
@@ -113,11 +114,11 @@ struct Connection {
     socket: OwnedFd,
     inbound: Vec<u8>,
     outbound: VecDeque<Piece>,
-    /// The peer is slow: nothing is read until it has taken what waits.
+    /// The socket buffer is full. Reading pauses until `outbound` has drained.
     blocked: bool,
 }
 
-/// A part of an answer.
+/// A part of a response.
 enum Piece {
     Bytes { bytes: Vec<u8>, sent: usize },
     File { file: Rc<OwnedFd>, position: u64, remaining_bytes: usize },
@@ -129,8 +130,7 @@ impl Connection {
         Self { socket, inbound, outbound, blocked: false }
     }
 
-    /// Reads once, serves what is complete, sends; says whether anything was appended, `None` to
-    /// close.
+    /// Reads, handles and responds. Returns whether anything was appended, or `None` to close.
     fn handle_event(&mut self, id: u64, broker: &mut Broker, poll: &OwnedFd) -> Option<bool> {
         let appended = if self.blocked { false } else { self.read(id, broker)? };
         self.flush(poll, id)?;
@@ -162,25 +162,30 @@ impl Connection {
         Some(appended)
     }
 
-    /// Sends what the peer takes; `None` when it is gone.
+    /// Writes until the socket would block. Returns `None` if the peer is gone.
     fn flush(&mut self, poll: &OwnedFd, id: u64) -> Option<()> {
         let was_blocked = std::mem::take(&mut self.blocked);
         while let Some(front) = self.outbound.front_mut() {
-            let (sent, done) = match front {
+            let (sent, is_done) = match front {
                 Piece::Bytes { bytes, sent } => {
-                    let wrote = net::send(&self.socket, &bytes[*sent..], SendFlags::NOSIGNAL);
-                    *sent += *wrote.as_ref().unwrap_or(&0);
-                    (wrote, *sent == bytes.len())
+                    let result = net::send(&self.socket, &bytes[*sent..], SendFlags::NOSIGNAL);
+                    *sent += *result.as_ref().unwrap_or(&0);
+                    (result, *sent == bytes.len())
                 }
-                Piece::File { file, position: at, remaining_bytes: left } => {
-                    let wrote = rustix::fs::sendfile(&self.socket, &**file, Some(at), *left);
-                    *left -= *wrote.as_ref().unwrap_or(&0);
-                    (wrote, *left == 0)
+                Piece::File { file, position, remaining_bytes } => {
+                    let result = rustix::fs::sendfile(
+                        &self.socket,
+                        &**file,
+                        Some(position),
+                        *remaining_bytes,
+                    );
+                    *remaining_bytes -= *result.as_ref().unwrap_or(&0);
+                    (result, *remaining_bytes == 0)
                 }
             };
             match sent {
                 Ok(0) => return None,
-                Ok(_) if done => _ = self.outbound.pop_front(),
+                Ok(_) if is_done => _ = self.outbound.pop_front(),
                 Ok(_) | Err(Errno::INTR) => {}
                 Err(Errno::AGAIN) => {
                     self.blocked = true;
@@ -197,10 +202,10 @@ impl Connection {
     }
 }
 
-/// Answers of one wake-up leave in as few calls as their file parts allow.
+/// Queues a piece, merging adjacent byte pieces to save system calls.
 fn push(outbound: &mut VecDeque<Piece>, piece: Piece) {
     match (outbound.back_mut(), piece) {
-        (Some(Piece::Bytes { bytes, .. }), Piece::Bytes { bytes: more, .. }) => bytes.extend(more),
+        (Some(Piece::Bytes { bytes, .. }), Piece::Bytes { bytes: next, .. }) => bytes.extend(next),
         (_, piece) => outbound.push_back(piece),
     }
 }
@@ -219,18 +224,18 @@ impl<'a> Request<'a> {
         let mut body = Reader(frame);
         let (key, version, correlation_id) = (body.i16()?, body.i16()?, body.i32()?);
         body.string()?; // client id
-        let known = API_VERSION_RANGES
+        let is_supported = API_VERSION_RANGES
             .iter()
             .any(|(k, min, max)| *k == key && (*min..=*max).contains(&version));
-        known.then_some(Self { key, version, correlation_id, body })
+        is_supported.then_some(Self { key, version, correlation_id, body })
     }
 }
 
-/// Reads topics with their partitions and answers each partition by `one`, under the same topics.
+/// Copies the request's topic structure to the response and calls `handle` for each partition.
 fn for_each_partition<'a>(
     body: &mut Reader<'a>,
     out: &mut Frame,
-    mut one: impl FnMut(&'a [u8], &mut Reader<'a>, &mut Frame) -> Option<()>,
+    mut handle: impl FnMut(&'a [u8], &mut Reader<'a>, &mut Frame) -> Option<()>,
 ) -> Option<()> {
     let topics = body.i32()?;
     out.i32(topics);
@@ -240,7 +245,7 @@ fn for_each_partition<'a>(
         out.string(name);
         out.i32(partitions);
         for _ in 0..partitions {
-            one(name, body, out)?;
+            handle(name, body, out)?;
         }
     }
     Some(())
@@ -252,7 +257,7 @@ struct Broker {
     delayed_fetches: Vec<DelayedFetch>,
 }
 
-/// A fetch that found nothing.
+/// A fetch that is waiting for records.
 struct DelayedFetch {
     connection: u64,
     correlation_id: i32,
@@ -260,7 +265,7 @@ struct DelayedFetch {
 }
 
 impl Broker {
-    /// The pieces of one answer, none while a fetch waits or with acks=0; `None` closes.
+    /// Returns the response (empty for a delayed fetch or acks=0), or `None` to close.
     fn handle_request(&mut self, connection: u64, request: Request<'_>) -> Option<Vec<Piece>> {
         let mut out = Frame::new(request.correlation_id);
         let mut body = request.body;
@@ -271,9 +276,9 @@ impl Broker {
                 }
             }
             FETCH => {
-                let kept = body.0;
+                let raw_body = body.0;
                 if self.topics.fetch(&mut body, &mut out)? == 0 {
-                    let (correlation_id, body) = (request.correlation_id, kept.to_vec());
+                    let (correlation_id, body) = (request.correlation_id, raw_body.to_vec());
                     self.delayed_fetches.push(DelayedFetch { connection, correlation_id, body });
                     return Some(Vec::new());
                 }
@@ -286,23 +291,23 @@ impl Broker {
         Some(out.finish())
     }
 
-    /// Fetches that have something now, or all of them.
-    fn complete_fetches(&mut self, all: bool) -> Vec<(u64, Vec<Piece>)> {
+    /// Completes the delayed fetches that now have records, or all of them if `timed_out`.
+    fn complete_fetches(&mut self, timed_out: bool) -> Vec<(u64, Vec<Piece>)> {
         let mut ready = Vec::new();
         let topics = &mut self.topics;
-        self.delayed_fetches.retain(|waiting| {
-            let mut out = Frame::new(waiting.correlation_id);
-            let found = topics.fetch(&mut Reader(&waiting.body), &mut out);
-            let is_due = all || found != Some(0);
+        self.delayed_fetches.retain(|fetch| {
+            let mut out = Frame::new(fetch.correlation_id);
+            let record_bytes = topics.fetch(&mut Reader(&fetch.body), &mut out);
+            let is_due = timed_out || record_bytes != Some(0);
             if is_due {
-                ready.push((waiting.connection, out.finish()));
+                ready.push((fetch.connection, out.finish()));
             }
             !is_due
         });
         ready
     }
 
-    /// False with acks=0, which takes no answer.
+    /// Returns whether a response is expected, which is false for acks=0.
     fn produce(&mut self, body: &mut Reader<'_>, out: &mut Frame) -> Option<bool> {
         body.string()?; // transactional id
         let acks = body.i16()?;
@@ -322,7 +327,7 @@ impl Broker {
         Some(acks != 0)
     }
 
-    /// Every topic that is asked for exists.
+    /// Creates every requested topic.
     fn metadata(&mut self, body: &mut Reader<'_>, out: &mut Frame) -> Option<()> {
         out.i32(0); // throttle
         out.i32(1);
@@ -378,12 +383,12 @@ struct Topics {
 
 struct Log {
     file: Rc<OwnedFd>,
-    /// Of every batch: the offset after it, the position after it.
+    /// The end offset and end position of every batch.
     batch_ends: Vec<(i64, u64)>,
 }
 
 impl Topics {
-    /// Makes the topic if it is new; returns its number of partitions.
+    /// Creates the topic if necessary and returns its partition count.
     fn open(&mut self, name: &[u8]) -> Option<i32> {
         if !self.by_name.contains_key(name) {
             let text = std::str::from_utf8(name).ok()?;
@@ -403,30 +408,30 @@ impl Topics {
         self.by_name.get_mut(name)?.get_mut(usize::try_from(index).ok()?)
     }
 
-    /// How many bytes of records the answer holds.
+    /// Returns the number of record bytes in the response.
     fn fetch(&mut self, body: &mut Reader<'_>, out: &mut Frame) -> Option<usize> {
-        body.take(4 + 4 + 4)?; // replica id, longest wait, least bytes
+        body.take(4 + 4 + 4)?; // replica id, max wait, min bytes
         let mut budget = usize::try_from(body.i32()?).ok()?;
         body.take(1)?; // isolation level
-        let mut found = 0;
+        let mut record_bytes = 0;
         out.i32(0); // throttle
         for_each_partition(body, out, |name, body, out| {
             let (index, offset, bytes_max) = (body.i32()?, body.i64()?, body.i32()?);
             let log = self.log(name, index)?;
             let bytes_max = usize::try_from(bytes_max).ok()?.min(budget);
-            let (at, size) = log.find(offset, bytes_max, found == 0);
+            let (position, size) = log.find(offset, bytes_max, record_bytes == 0);
             out.i32(index);
             out.i16(0);
             out.i64(log.end_offset()); // high watermark
             out.i64(log.end_offset()); // last stable offset
             out.i32(-1); // no aborted transactions
             out.i32(size as i32);
-            out.file(&log.file, at, size);
+            out.file(&log.file, position, size);
             budget = budget.saturating_sub(size);
-            found += size;
+            record_bytes += size;
             Some(())
         })?;
-        Some(found)
+        Some(record_bytes)
     }
 
     fn list_offsets(&mut self, body: &mut Reader<'_>, out: &mut Frame) -> Option<()> {
@@ -449,12 +454,12 @@ impl Log {
         self.batch_ends.last().map_or(0, |end| end.0)
     }
 
-    /// Appends whole batches with sound CRCs; returns the base offset of the first.
+    /// Appends complete batches with valid CRCs and returns the first base offset.
     fn append(&mut self, mut records: &[u8]) -> Option<i64> {
         let base_offset = self.end_offset();
         while !records.is_empty() {
             let header = records.get(..BATCH_HEADER_BYTES)?;
-            let number = |at: usize| Some(i32::from_be_bytes(*header[at..].first_chunk()?));
+            let number = |index: usize| Some(i32::from_be_bytes(*header[index..].first_chunk()?));
             let size = 12 + usize::try_from(number(8)?).ok()?;
             let (batch, rest) = records.split_at_checked(size.max(BATCH_HEADER_BYTES))?;
             if crc32c::crc32c(&batch[CRC_COVERAGE_START..]) != number(17)? as u32 {
@@ -474,14 +479,15 @@ impl Log {
         Some(base_offset)
     }
 
-    /// Position and size of the batches from `offset` on; one whole batch always fits if `any`.
-    fn find(&self, offset: i64, bytes_max: usize, any: bool) -> (u64, usize) {
+    /// Returns the position and size of the batches from `offset` on. With `min_one`, the first
+    /// batch is included even if it exceeds `bytes_max`.
+    fn find(&self, offset: i64, bytes_max: usize, min_one: bool) -> (u64, usize) {
         let first = self.batch_ends.partition_point(|end| end.0 <= offset);
-        let at = first.checked_sub(1).map_or(0, |before| self.batch_ends[before].1);
-        let last = self.batch_ends.partition_point(|end| end.1 <= at + bytes_max as u64);
-        let last = last.max(first + usize::from(any)).min(self.batch_ends.len());
+        let position = first.checked_sub(1).map_or(0, |before| self.batch_ends[before].1);
+        let last = self.batch_ends.partition_point(|end| end.1 <= position + bytes_max as u64);
+        let last = last.max(first + usize::from(min_one)).min(self.batch_ends.len());
         let end = last.checked_sub(1).map_or(0, |last| self.batch_ends[last].1);
-        (at, end.saturating_sub(at) as usize)
+        (position, end.saturating_sub(position) as usize)
     }
 }
 
@@ -491,9 +497,9 @@ struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
     fn take(&mut self, count: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count)?;
+        let (head, rest) = self.0.split_at_checked(count)?;
         self.0 = rest;
-        Some(taken)
+        Some(head)
     }
 
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
@@ -512,7 +518,7 @@ impl<'a> Reader<'a> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// A string; null reads as empty.
+    /// Reads a string, treating null as empty.
     fn string(&mut self) -> Option<&'a [u8]> {
         let size = self.i16()?;
         self.take(size.max(0) as usize)
@@ -524,10 +530,10 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// An answer being written; its size field is filled in at the end.
+/// A response under construction. `finish` fills in its size prefix.
 struct Frame {
     pieces: Vec<Piece>,
-    /// What follows the last piece.
+    /// The bytes written since the last piece.
     bytes: Vec<u8>,
     file_bytes: usize,
 }
@@ -561,15 +567,11 @@ impl Frame {
         self.bytes(text);
     }
 
-    fn file(&mut self, file: &Rc<OwnedFd>, at: u64, size: usize) {
+    fn file(&mut self, file: &Rc<OwnedFd>, position: u64, size: usize) {
         if size > 0 {
             let bytes = std::mem::take(&mut self.bytes);
             self.pieces.push(Piece::Bytes { bytes, sent: 0 });
-            self.pieces.push(Piece::File {
-                file: file.clone(),
-                position: at,
-                remaining_bytes: size,
-            });
+            self.pieces.push(Piece::File { file: file.clone(), position, remaining_bytes: size });
             self.file_bytes += size;
         }
     }

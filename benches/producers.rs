@@ -1,6 +1,8 @@
-//! Many producers at once: `producers PORT CONNECTIONS MILLISECONDS`.
-//! Each connection has one Produce in flight, of one record, acks=all, to the same partition; one
-//! epoll loop drives them all. Prints how many requests were acknowledged per second.
+//! Drives many concurrent producers from one epoll loop and prints the acknowledged requests per
+//! second. Usage: `producers PORT CONNECTIONS MILLISECONDS`.
+//!
+//! Each connection keeps one Produce in flight, with a single record and acks=all, to the same
+//! partition.
 
 #[allow(dead_code, reason = "shared with the benches, which use the rest")]
 #[path = "support/mod.rs"]
@@ -18,14 +20,14 @@ use rustix::fd::OwnedFd;
 use rustix::net::{self, AddressFamily, SendFlags, SocketType};
 
 const RECORD_BYTES: usize = 100;
-/// In the answer (Produce v9, one partition): ids, tags, lengths and the topic's name come before.
+/// The position in a Produce v9 response for one partition, after ids, tags, lengths and the topic
+/// name.
 const ERROR_CODE_POSITION: usize = 4 + 4 + 1 + 1 + 1 + support::TOPIC.len() + 1 + 4;
-/// An answer takes longer only when there will be none.
 const RESPONSE_TIMEOUT: rustix::fs::Timespec = rustix::fs::Timespec { tv_sec: 30, tv_nsec: 0 };
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().collect();
-    let number = |at: usize| words.get(at).and_then(|word| word.parse::<u32>().ok());
+    let args: Vec<String> = std::env::args().collect();
+    let number = |index: usize| args.get(index).and_then(|arg| arg.parse::<u32>().ok());
     let port = number(1).and_then(|port| u16::try_from(port).ok());
     let (Some(port), Some(connections), Some(ms)) = (port, number(2), number(3)) else {
         eprintln!("usage: producers PORT CONNECTIONS MILLISECONDS");
@@ -36,15 +38,15 @@ fn main() -> ExitCode {
             println!("{rate:.1} requests/s");
             ExitCode::SUCCESS
         }
-        Err(why) => {
-            eprintln!("error: {why}");
+        Err(reason) => {
+            eprintln!("error: {reason}");
             ExitCode::FAILURE
         }
     }
 }
 
-/// Acknowledged requests per second, once every producer has had its first answer.
-fn drive(port: u16, connections: u32, time: Duration) -> Result<f64, String> {
+/// Returns acknowledged requests per second, after a warm-up of one response per connection.
+fn drive(port: u16, connections: u32, duration: Duration) -> Result<f64, String> {
     let frame =
         with_size_prefix(&support::produce_frame(&support::batch(1, RECORD_BYTES, Codec::NONE)));
     let poll = epoll::create(CreateFlags::CLOEXEC).map_err(|error| error.to_string())?;
@@ -57,7 +59,7 @@ fn drive(port: u16, connections: u32, time: Duration) -> Result<f64, String> {
     }
     let clock = Clock::real();
     let mut events: Vec<Event> = Vec::with_capacity(producers.len());
-    let (mut answered, mut began, mut counted) = (0, clock.now(), 0_u64);
+    let (mut response_count, mut start, mut measured_count) = (0, clock.now(), 0_u64);
     loop {
         events.clear();
         epoll::wait(&poll, spare_capacity(&mut events), Some(&RESPONSE_TIMEOUT))
@@ -69,15 +71,15 @@ fn drive(port: u16, connections: u32, time: Duration) -> Result<f64, String> {
             let producer = &mut producers[event.data.u64() as usize];
             if producer.read_response()? {
                 producer.send(&frame).map_err(|error| error.to_string())?;
-                answered += 1;
-                counted += 1;
+                response_count += 1;
+                measured_count += 1;
             }
         }
         let now = clock.now();
-        if answered < producers.len() {
-            (began, counted) = (now, 0);
-        } else if now - began >= time {
-            return Ok(counted as f64 / (now - began).as_secs_f64());
+        if response_count < producers.len() {
+            (start, measured_count) = (now, 0);
+        } else if now - start >= duration {
+            return Ok(measured_count as f64 / (now - start).as_secs_f64());
         }
     }
 }
@@ -102,13 +104,13 @@ impl Producer {
         Ok(producer)
     }
 
-    /// One small frame, with nothing else under way: the socket takes it whole.
+    /// The frame is small and nothing else is in flight, so a single send suffices.
     fn send(&self, frame: &[u8]) -> rustix::io::Result<()> {
         let sent = net::send(&self.socket, frame, SendFlags::NOSIGNAL)?;
         if sent == frame.len() { Ok(()) } else { Err(rustix::io::Errno::AGAIN) }
     }
 
-    /// Reads once; whether the answer is whole, and it is an ok.
+    /// Reads once and returns whether the response is complete. An error code is a failure.
     fn read_response(&mut self) -> Result<bool, String> {
         let read = rustix::io::read(&self.socket, spare_capacity(&mut self.inbound));
         if read.map_err(|error| error.to_string())? == 0 {

@@ -1,8 +1,9 @@
-//! A log far larger than the disk: `sparse_log DATA_DIR TOPIC SEGMENTS`.
-//! Fills partition 0 of a topic without records, in a directory that was stopped cleanly, with
-//! segments of 1 GiB. All batches, indexes and checkpoints are true, as a clean stop leaves them;
-//! what makes the files sparse is that the long values are zeros, which nobody writes.
-//! A step is a short batch with a long one behind it; each step has its own millisecond.
+//! Generates a log far larger than the disk. Usage: `sparse_log DATA_DIR TOPIC SEGMENTS`.
+//!
+//! Fills the empty partition 0 of a topic, in a cleanly shut down directory, with 1 GiB segments.
+//! Batches, indexes and checkpoints are all valid. The files are sparse because the large values
+//! are zeros that are never written. The log consists of *steps*: a short batch followed by a long
+//! one, each step a millisecond after the last.
 
 #[allow(dead_code, reason = "shared with the benches, which use the rest")]
 #[path = "support/mod.rs"]
@@ -22,13 +23,13 @@ const STEP_BYTES: usize = 16 << 20;
 const STEPS: usize = SEGMENT_BYTES / STEP_BYTES;
 const OFFSETS_PER_STEP: usize = 2;
 const SHORT_VALUE_BYTES: usize = 100;
-/// Header and record header of the long batch end before; all behind is zeros.
+/// Covers the long batch's header and record header. Only zeros follow.
 const PREFIX_BYTES: usize = 96;
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().collect();
-    let segments = words.get(3).and_then(|word| word.parse().ok());
-    let (Some(dir), Some(topic), Some(segments)) = (words.get(1), words.get(2), segments) else {
+    let args: Vec<String> = std::env::args().collect();
+    let segments = args.get(3).and_then(|arg| arg.parse().ok());
+    let (Some(dir), Some(topic), Some(segments)) = (args.get(1), args.get(2), segments) else {
         eprintln!("usage: sparse_log DATA_DIR TOPIC SEGMENTS");
         return ExitCode::from(2);
     };
@@ -45,19 +46,19 @@ fn main() -> ExitCode {
 }
 
 fn fill(dir: &Path, topic: &str, segments: usize) -> std::io::Result<()> {
-    let place = dir.join(format!("{topic}-0"));
-    let file = |base: usize, kind: &str| place.join(format!("{base:020}.{kind}"));
+    let partition_dir = dir.join(format!("{topic}-0"));
+    let file = |base: usize, extension: &str| partition_dir.join(format!("{base:020}.{extension}"));
     let short = batch(SHORT_VALUE_BYTES);
     let long = batch(long_value_bytes(short.len()));
     let (short, long) =
         (BatchPrefix::new(&short, short.len()), BatchPrefix::new(&long, PREFIX_BYTES));
     for segment in 0..segments {
         let base = segment * STEPS * OFFSETS_PER_STEP;
-        write_segment(base, &short, &long, |kind| file(base, kind))?;
+        write_segment(base, &short, &long, |extension| file(base, extension))?;
     }
     let end = segments * STEPS * OFFSETS_PER_STEP;
     let files = Files::Real;
-    files.write(&place.join("leader-epoch-checkpoint"), b"0\n1\n0 0\n")?;
+    files.write(&partition_dir.join("leader-epoch-checkpoint"), b"0\n1\n0 0\n")?;
     files.write(&file(end, "snapshot"), &empty_producer_snapshot())?;
     for name in ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
         let end = format!("{topic} 0 {end}");
@@ -66,20 +67,20 @@ fn fill(dir: &Path, topic: &str, segments: usize) -> std::io::Result<()> {
     Ok(())
 }
 
-/// A batch of one record, at the offset 0 and the first millisecond.
+/// Builds a one-record batch at offset 0 and timestamp `NOW_MS`.
 fn batch(value_bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(0).leader_epoch(LeaderEpoch(0));
     builder.push(NOW_MS, None, Some(&vec![0; value_bytes]), &[]);
     builder.build()
 }
 
-/// So many that a short and a long batch make one step.
+/// Returns the value size at which a short and a long batch add up to exactly one step.
 fn long_value_bytes(short_bytes: usize) -> usize {
     let guess = STEP_BYTES - short_bytes - HEADER_BYTES;
     guess - (batch(guess).len() + short_bytes - STEP_BYTES)
 }
 
-/// The beginning of a batch, which is all of it but zeros.
+/// The start of a batch whose remaining bytes are all zeros.
 struct BatchPrefix {
     bytes: Vec<u8>,
     zeros: usize,
@@ -87,13 +88,13 @@ struct BatchPrefix {
 }
 
 impl BatchPrefix {
-    fn new(batch: &[u8], front_bytes: usize) -> Self {
-        let (front, zeros) = batch.split_at(front_bytes);
+    fn new(batch: &[u8], prefix_bytes: usize) -> Self {
+        let (prefix, zeros) = batch.split_at(prefix_bytes);
         assert!(zeros.iter().all(|byte| *byte == 0), "only zeros follow the front");
-        Self { bytes: front.to_vec(), zeros: zeros.len(), zeros_crc: crc32c::crc32c(zeros) }
+        Self { bytes: prefix.to_vec(), zeros: zeros.len(), zeros_crc: crc32c::crc32c(zeros) }
     }
 
-    /// The bytes to write for the batch at another offset and time.
+    /// Returns the prefix with the given offset and timestamp, and a matching CRC.
     fn encode_at(&self, offset: usize, timestamp: i64) -> Vec<u8> {
         let mut bytes = self.bytes.clone();
         bytes[..8].copy_from_slice(&(offset as i64).to_be_bytes());
@@ -105,8 +106,8 @@ impl BatchPrefix {
     }
 }
 
-/// Batches and indexes. As with Kafka's interval of 4 KiB, each batch behind a long one has an
-/// entry, with its last offset.
+/// Writes a segment and its indexes. As with Kafka's 4 KiB index interval, each batch that follows
+/// a long one gets an entry with its last offset.
 fn write_segment(
     base: usize,
     short: &BatchPrefix,
@@ -135,7 +136,7 @@ fn write_segment(
     files.write(&path("timeindex"), &times)
 }
 
-/// Kafka's snapshot of producers, version 1, with none in it.
+/// Builds an empty producer snapshot in Kafka's format, version 1.
 fn empty_producer_snapshot() -> Vec<u8> {
     let count = [0; 4];
     let mut out = Vec::new();
@@ -145,7 +146,6 @@ fn empty_producer_snapshot() -> Vec<u8> {
     out
 }
 
-/// Replaces a row of a checkpoint.
 fn replace_checkpoint_row(files: &Files, path: &Path, row: &str, new: &str) -> std::io::Result<()> {
     let text = String::from_utf8_lossy(&files.read(path)?).into_owned();
     if !text.lines().any(|line| line == row) {

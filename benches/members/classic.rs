@@ -23,18 +23,18 @@ use super::{MeasurementWindow, TOPIC, commits, run_concurrently, run_for};
 
 /// The Java consumer's default.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
-/// Longer than it takes until all groups are there, since nobody sends heartbeats before.
+/// Long enough to set up all groups, since members start their heartbeats only after that.
 const SESSION_TIMEOUT_MS: i32 = 300_000;
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;
 const CONSUMER: StrBytes = StrBytes::from_static_str("consumer");
 const ASSIGNOR: StrBytes = StrBytes::from_static_str("range");
-/// Groups that are made at the same time.
+/// How many groups are set up at a time.
 const CONCURRENT_GROUPS: usize = 64;
 
 struct Group {
     id: GroupId,
     size: usize,
-    /// Members of the generation that its leader has last seen.
+    /// The number of members in the latest generation that the leader has seen.
     joined_count: AtomicUsize,
 }
 
@@ -57,7 +57,7 @@ impl Member {
         Self { client, group, id: StrBytes::default(), generation: -1, is_leader: false }
     }
 
-    /// Joins again and again until all of the group are in one generation.
+    /// Rejoins until all members of the group are in the same generation.
     async fn join_until_stable(mut self) -> BenchResult<Self> {
         loop {
             if !self.rejoin().await? {
@@ -75,11 +75,11 @@ impl Member {
         }
     }
 
-    /// JoinGroup and SyncGroup; false if the next rebalance began meanwhile.
+    /// Sends JoinGroup and SyncGroup. Returns false if another rebalance started in between.
     async fn rejoin(&mut self) -> BenchResult<bool> {
         let protocol =
             JoinGroupRequestProtocol::default().with_name(ASSIGNOR).with_metadata(subscription()?);
-        let joined = loop {
+        let join_response = loop {
             let request = JoinGroupRequest::default()
                 .with_group_id(self.group.id.clone())
                 .with_member_id(self.id.clone())
@@ -87,34 +87,39 @@ impl Member {
                 .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
                 .with_protocol_type(CONSUMER)
                 .with_protocols(vec![protocol.clone()]);
-            let joined = self.client.call(9, &request).await?;
-            match joined.error_code {
-                0 => break joined,
-                code if code == ErrorCode::MemberIdRequired as i16 => self.id = joined.member_id,
+            let join_response = self.client.call(9, &request).await?;
+            match join_response.error_code {
+                0 => break join_response,
+                code if code == ErrorCode::MemberIdRequired as i16 => {
+                    self.id = join_response.member_id
+                }
                 code if is_coordinator_unavailable(code) => back_off().await,
                 code if code == ErrorCode::RebalanceInProgress as i16 => {}
                 code => return Err(format!("JoinGroup: error {code}")),
             }
         };
-        self.generation = joined.generation_id;
-        self.is_leader = joined.leader == self.id;
+        self.generation = join_response.generation_id;
+        self.is_leader = join_response.leader == self.id;
         let request = SyncGroupRequest::default()
             .with_group_id(self.group.id.clone())
             .with_member_id(self.id.clone())
             .with_generation_id(self.generation)
-            .with_protocol_type(joined.protocol_type.clone())
-            .with_protocol_name(joined.protocol_name.clone())
-            .with_assignments(self.assign(&joined)?);
-        let synced = self.client.call(5, &request).await?;
-        is_generation_current("SyncGroup", synced.error_code)
+            .with_protocol_type(join_response.protocol_type.clone())
+            .with_protocol_name(join_response.protocol_name.clone())
+            .with_assignments(self.assign(&join_response)?);
+        let sync_response = self.client.call(5, &request).await?;
+        is_generation_current("SyncGroup", sync_response.error_code)
     }
 
-    /// What the leader sends: a partition for each.
-    fn assign(&self, joined: &JoinGroupResponse) -> BenchResult<Vec<SyncGroupRequestAssignment>> {
+    /// Assigns one partition to each member if this member is the leader.
+    fn assign(
+        &self,
+        join_response: &JoinGroupResponse,
+    ) -> BenchResult<Vec<SyncGroupRequestAssignment>> {
         if !self.is_leader {
             return Ok(Vec::new());
         }
-        self.group.joined_count.store(joined.members.len(), Ordering::Relaxed);
+        self.group.joined_count.store(join_response.members.len(), Ordering::Relaxed);
         let assign = |(partition, member): (i32, _)| {
             let topic = TopicName(StrBytes::from_static_str(TOPIC));
             let topic =
@@ -125,11 +130,11 @@ impl Member {
                 .with_member_id(member)
                 .with_assignment(encode_versioned(1, &assignment)?))
         };
-        let members = joined.members.iter().map(|member| member.member_id.clone());
+        let members = join_response.members.iter().map(|member| member.member_id.clone());
         (0..).zip(members).map(assign).collect()
     }
 
-    /// Whether the generation stands.
+    /// Returns false if the group is rebalancing.
     async fn heartbeat(&mut self) -> BenchResult<bool> {
         let request = HeartbeatRequest::default()
             .with_group_id(self.group.id.clone())
@@ -138,25 +143,25 @@ impl Member {
         is_generation_current("Heartbeat", self.client.call(4, &request).await?.error_code)
     }
 
-    /// Sends heartbeats from `after` on; counts those that were answered.
+    /// Sends heartbeats forever, starting after `delay`, and counts the responses.
     async fn run_heartbeats(
         mut self,
-        after: Duration,
-        answered: Arc<AtomicU64>,
+        delay: Duration,
+        response_count: Arc<AtomicU64>,
     ) -> BenchResult<()> {
         let clock = Clock::real();
-        let mut next = clock.deadline_in(after);
+        let mut next = clock.deadline_in(delay);
         loop {
             clock.sleep_until(next).await;
             next = next + HEARTBEAT_INTERVAL;
             if !self.heartbeat().await? {
                 return Err("a group that had settled began to rebalance".to_owned());
             }
-            answered.fetch_add(1, Ordering::Relaxed);
+            response_count.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// The leader joins again; the others do once a heartbeat tells them to.
+    /// The leader rejoins immediately. Followers rejoin once a heartbeat reports the rebalance.
     async fn rebalance(mut self) -> BenchResult<Self> {
         while !self.is_leader && self.heartbeat().await? {
             Clock::real().sleep(Duration::from_millis(5)).await;
@@ -168,7 +173,7 @@ impl Member {
     }
 }
 
-/// Whether the generation stands; it does not once a rebalance has begun.
+/// Maps success to true and the error codes of a rebalance to false.
 fn is_generation_current(api: &str, code: i16) -> BenchResult<bool> {
     match code {
         0 => Ok(true),
@@ -190,17 +195,17 @@ fn encode_versioned(version: i16, message: &impl Encodable) -> BenchResult<Bytes
     Ok(out.freeze())
 }
 
-/// Groups whose members have all joined.
+/// Returns the members of all groups once they have joined.
 async fn create_stable_groups(port: u16, groups: usize, size: usize) -> BenchResult<Vec<Member>> {
     let (ids, mut members) = ((0..groups).collect::<Vec<_>>(), Vec::with_capacity(groups * size));
-    for some in ids.chunks(CONCURRENT_GROUPS) {
-        let mut fresh = Vec::new();
-        for group in some.iter().map(|at| Group::new(format!("classic-{size}-{at}"), size)) {
+    for chunk in ids.chunks(CONCURRENT_GROUPS) {
+        let mut new_members = Vec::new();
+        for group in chunk.iter().map(|index| Group::new(format!("classic-{size}-{index}"), size)) {
             for _ in 0..size {
-                fresh.push(Member::new(Client::connect(port).await?, group.clone()));
+                new_members.push(Member::new(Client::connect(port).await?, group.clone()));
             }
         }
-        members.extend(run_concurrently(fresh, Member::join_until_stable).await?);
+        members.extend(run_concurrently(new_members, Member::join_until_stable).await?);
     }
     Ok(members)
 }
@@ -209,25 +214,27 @@ pub async fn measure_heartbeats(
     port: u16,
     groups: usize,
     size: usize,
-    time: Duration,
+    duration: Duration,
 ) -> BenchResult<()> {
     let members = create_stable_groups(port, groups, size).await?;
-    let leaving = leave_requests(&members);
-    let (answered, count) = (Arc::new(AtomicU64::new(0)), members.len() as u32);
+    let requests = leave_requests(&members);
+    let (response_count, count) = (Arc::new(AtomicU64::new(0)), members.len() as u32);
     let mut tasks = JoinSet::new();
-    for (at, member) in (0..).zip(members) {
-        tasks.spawn(member.run_heartbeats(HEARTBEAT_INTERVAL * at / count, answered.clone()));
+    for (index, member) in (0..).zip(members) {
+        tasks.spawn(
+            member.run_heartbeats(HEARTBEAT_INTERVAL * index / count, response_count.clone()),
+        );
     }
     run_for(&mut tasks, HEARTBEAT_INTERVAL).await?;
-    let (window, before) = (MeasurementWindow::begin()?, answered.load(Ordering::Relaxed));
-    run_for(&mut tasks, time).await?;
-    window.end(answered.load(Ordering::Relaxed) - before)?;
+    let (window, before) = (MeasurementWindow::begin()?, response_count.load(Ordering::Relaxed));
+    run_for(&mut tasks, duration).await?;
+    window.end(response_count.load(Ordering::Relaxed) - before)?;
     tasks.shutdown().await;
-    leave(port, leaving).await
+    leave(port, requests).await
 }
 
-/// From the leader's JoinGroup to the last answered SyncGroup. Nobody waits for its next heartbeat:
-/// members send one at once, so that the time is the broker's and the members', not the interval's.
+/// Measures from the leader's JoinGroup to the last SyncGroup response. Members heartbeat rapidly,
+/// so that the heartbeat interval does not dominate the result.
 pub async fn measure_rebalances(port: u16, size: usize, times: usize) -> BenchResult<()> {
     let mut members = create_stable_groups(port, 1, size).await?;
     for _ in 0..times {
@@ -238,36 +245,36 @@ pub async fn measure_rebalances(port: u16, size: usize, times: usize) -> BenchRe
     leave(port, leave_requests(&members)).await
 }
 
-/// Groups of one member that commits one offset and leaves.
+/// Creates groups whose only member commits one offset and leaves.
 pub async fn create_abandoned_groups(port: u16, groups: usize) -> BenchResult<()> {
     let window = MeasurementWindow::begin()?;
     let mut client = Client::connect(port).await?;
-    for at in 0..groups {
+    for index in 0..groups {
         let member =
-            Member::new(client, Group::new(format!("left-{at}"), 1)).join_until_stable().await?;
-        let leaving = leave_requests(std::slice::from_ref(&member));
+            Member::new(client, Group::new(format!("left-{index}"), 1)).join_until_stable().await?;
+        let requests = leave_requests(std::slice::from_ref(&member));
         let commit = commits::request(member.group.id.clone(), 1, 1)
             .with_member_id(member.id)
             .with_generation_id_or_member_epoch(member.generation);
         client = member.client;
         commits::commit(&mut client, &commit).await?;
-        for request in leaving {
+        for request in requests {
             client.call(5, &request).await?;
         }
     }
     window.end(groups as u64)
 }
 
-/// A request for each group, in which all its members leave.
+/// Builds one request per group, which removes all its members.
 fn leave_requests(members: &[Member]) -> Vec<LeaveGroupRequest> {
     let mut requests: Vec<LeaveGroupRequest> = Vec::new();
-    let mut places = std::collections::BTreeMap::new();
+    let mut index_by_group = std::collections::BTreeMap::new();
     for member in members {
-        let at = *places.entry(member.group.id.0.clone()).or_insert_with(|| {
+        let index = *index_by_group.entry(member.group.id.0.clone()).or_insert_with(|| {
             requests.push(LeaveGroupRequest::default().with_group_id(member.group.id.clone()));
             requests.len() - 1
         });
-        requests[at].members.push(MemberIdentity::default().with_member_id(member.id.clone()));
+        requests[index].members.push(MemberIdentity::default().with_member_id(member.id.clone()));
     }
     requests
 }

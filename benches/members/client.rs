@@ -1,4 +1,4 @@
-//! One connection to the broker: frames of kafka-protocol, one question at a time or pipelined.
+//! A broker connection that sends `kafka-protocol` requests, one at a time or pipelined.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -33,26 +33,26 @@ impl Client {
         request: &R,
     ) -> BenchResult<R::Response> {
         self.send(&encode_frame(version, request)?).await?;
-        let mut answer = self.receive().await?;
+        let mut response = self.receive().await?;
         let header_version = R::Response::header_version(version);
-        ResponseHeader::decode(&mut answer, header_version).map_err(error_text)?;
-        R::Response::decode(&mut answer, version).map_err(error_text)
+        ResponseHeader::decode(&mut response, header_version).map_err(error_text)?;
+        R::Response::decode(&mut response, version).map_err(error_text)
     }
 
     pub async fn send(&mut self, frame: &[u8]) -> BenchResult<()> {
         self.stream.get_mut().write_all(frame).await.map_err(error_text)
     }
 
-    /// The next answer, without its size.
+    /// Reads the next response frame, without its size prefix.
     pub async fn receive(&mut self) -> BenchResult<Bytes> {
         let size = self.stream.read_i32().await.map_err(error_text)?;
-        let mut answer = vec![0; usize::try_from(size).map_err(error_text)?];
-        self.stream.read_exact(&mut answer).await.map_err(error_text)?;
-        Ok(answer.into())
+        let mut response = vec![0; usize::try_from(size).map_err(error_text)?];
+        self.stream.read_exact(&mut response).await.map_err(error_text)?;
+        Ok(response.into())
     }
 }
 
-/// With its size in front.
+/// Encodes a request with its size prefix and header.
 pub fn encode_frame<R: Request>(version: i16, request: &R) -> BenchResult<Bytes> {
     let mut out = BytesMut::new();
     out.put_i32(0);
@@ -67,28 +67,29 @@ pub fn encode_frame<R: Request>(version: i16, request: &R) -> BenchResult<Bytes>
     Ok(out.freeze())
 }
 
-/// Whether the request is to be sent again: the coordinator is not there yet.
+/// Whether `code` means that the coordinator is not ready and the request should be retried.
 pub fn is_coordinator_unavailable(code: i16) -> bool {
     use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
     [CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator]
         .iter()
-        .any(|later| *later as i16 == code)
+        .any(|retriable| *retriable as i16 == code)
 }
 
-/// Between two questions that are asked again and again.
+/// Sleeps before a retry.
 pub async fn back_off() {
     Clock::real().sleep(Duration::from_millis(20)).await;
 }
 
-/// The first question for a coordinator makes the topic of the groups, or of the transactions.
+/// Waits until the group or transaction coordinator exists. The first FindCoordinator creates its
+/// internal topic.
 pub async fn wait_for_coordinator(port: u16, transactional: bool) -> BenchResult<()> {
     let mut client = Client::connect(port).await?;
     let request = FindCoordinatorRequest::default()
         .with_key_type(i8::from(transactional))
         .with_coordinator_keys(vec!["any".to_owned().into()]);
     loop {
-        let answer = client.call(4, &request).await?;
-        match answer.coordinators.first().map(|found| found.error_code) {
+        let response = client.call(4, &request).await?;
+        match response.coordinators.first().map(|coordinator| coordinator.error_code) {
             Some(0) => return Ok(()),
             Some(code) if is_coordinator_unavailable(code) => back_off().await,
             code => return Err(format!("FindCoordinator: error {code:?}")),

@@ -1,4 +1,4 @@
-//! OffsetCommit: many in flight, and groups that are there for one offset only.
+//! OffsetCommit workloads: pipelined commits, and groups that hold a single offset.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,16 +16,15 @@ use super::client::{BenchResult, Client, back_off, encode_frame, is_coordinator_
 use super::{MeasurementWindow, TOPIC, run_for};
 
 const VERSION: i16 = 9;
-/// Partitions in each request, and of the topic.
+/// The topic's partition count. Each pipelined request commits all of them.
 const PARTITIONS: i32 = 10;
-/// Before what is counted.
 const WARM_UP: Duration = Duration::from_secs(2);
 
-/// `offset` for each of `partitions`, of no member.
+/// Builds a standalone consumer's commit of `offset` for the first `partitions` partitions.
 pub fn request(group: GroupId, partitions: i32, offset: i64) -> OffsetCommitRequest {
-    let partitions = (0..partitions).map(|at| {
+    let partitions = (0..partitions).map(|index| {
         OffsetCommitRequestPartition::default()
-            .with_partition_index(at)
+            .with_partition_index(index)
             .with_committed_offset(offset)
     });
     let topic = OffsetCommitRequestTopic::default()
@@ -36,9 +35,12 @@ pub fn request(group: GroupId, partitions: i32, offset: i64) -> OffsetCommitRequ
 
 pub async fn commit(client: &mut Client, request: &OffsetCommitRequest) -> BenchResult<()> {
     loop {
-        let answer = client.call(VERSION, request).await?;
-        let mut codes =
-            answer.topics.iter().flat_map(|topic| &topic.partitions).map(|found| found.error_code);
+        let response = client.call(VERSION, request).await?;
+        let mut codes = response
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|partition| partition.error_code);
         match codes.find(|code| *code != 0) {
             None => return Ok(()),
             Some(code) if is_coordinator_unavailable(code) => back_off().await,
@@ -47,13 +49,18 @@ pub async fn commit(client: &mut Client, request: &OffsetCommitRequest) -> Bench
     }
 }
 
-/// Each connection commits for a group of its own. Counts offsets.
-pub async fn run(port: u16, connections: usize, depth: usize, time: Duration) -> BenchResult<()> {
+/// Commits to one group per connection and reports the number of offsets committed.
+pub async fn run(
+    port: u16,
+    connections: usize,
+    depth: usize,
+    duration: Duration,
+) -> BenchResult<()> {
     let committed = Arc::new(AtomicU64::new(0));
     let mut tasks = JoinSet::new();
-    for at in 0..connections {
+    for index in 0..connections {
         let mut client = Client::connect(port).await?;
-        let request = request(GroupId(format!("commits-{at}").into()), PARTITIONS, 1);
+        let request = request(GroupId(format!("commits-{index}").into()), PARTITIONS, 1);
         commit(&mut client, &request).await?;
         tasks.spawn(run_pipeline(
             client,
@@ -64,11 +71,11 @@ pub async fn run(port: u16, connections: usize, depth: usize, time: Duration) ->
     }
     run_for(&mut tasks, WARM_UP).await?;
     let (window, before) = (MeasurementWindow::begin()?, committed.load(Ordering::Relaxed));
-    run_for(&mut tasks, time).await?;
+    run_for(&mut tasks, duration).await?;
     window.end(committed.load(Ordering::Relaxed) - before)
 }
 
-/// The same request again for each answer; all answers are like the first.
+/// Keeps `depth` copies of a request in flight. Every response must equal the first.
 async fn run_pipeline(
     mut client: Client,
     frame: Bytes,
@@ -87,12 +94,12 @@ async fn run_pipeline(
     }
 }
 
-/// Groups with one offset that have never had a member.
+/// Creates groups that have one offset and never had a member.
 pub async fn create_empty_groups(port: u16, groups: usize) -> BenchResult<()> {
     let mut client = Client::connect(port).await?;
     let window = MeasurementWindow::begin()?;
-    for at in 0..groups {
-        let id = GroupId(format!("empty-{at}").into());
+    for index in 0..groups {
+        let id = GroupId(format!("empty-{index}").into());
         commit(&mut client, &request(id, 1, 1)).await?;
     }
     window.end(groups as u64)

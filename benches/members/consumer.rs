@@ -22,22 +22,22 @@ use super::{MeasurementWindow, TOPIC, run_for};
 const VERSION: i16 = 1;
 const GROUP: StrBytes = StrBytes::from_static_str("consumers");
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;
-/// A group that is not stable by then will not be.
 const STABILIZATION_TIMEOUT: Duration = Duration::from_secs(120);
 const LEAVE_GROUP_EPOCH: i32 = -1;
 
-/// What all members have by now.
+/// The group's state as its members see it.
 struct Group {
     partitions: usize,
-    /// Of each member its epoch and its partitions.
+    /// Each member's epoch and assigned partitions.
     members: Mutex<Vec<(i32, BTreeSet<i32>)>>,
     stable: Notify,
     response_count: AtomicU64,
 }
 
 impl Group {
-    /// Stable: all have the same epoch, and each partition is one member's. The first target gives all of
-    /// them to the member that joined first, so that they must be even, too.
+    /// Records a member's state and notifies `stable` once all members share an epoch and each
+    /// partition has one owner. The assignment must also be balanced, because the first target
+    /// gives every partition to the first member.
     fn update_member(&self, member: usize, epoch: i32, partitions: Option<BTreeSet<i32>>) {
         let mut members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
         members[member].0 = epoch;
@@ -45,11 +45,11 @@ impl Group {
             members[member].1 = partitions;
         }
         let share = self.partitions.div_ceil(members.len());
-        if members.iter().any(|(other, has)| *other != epoch || has.len() > share) {
+        if members.iter().any(|(other, owned)| *other != epoch || owned.len() > share) {
             return;
         }
-        let assigned: usize = members.iter().map(|(_, has)| has.len()).sum();
-        let distinct: BTreeSet<&i32> = members.iter().flat_map(|(_, has)| has).collect();
+        let assigned: usize = members.iter().map(|(_, owned)| owned.len()).sum();
+        let distinct: BTreeSet<&i32> = members.iter().flat_map(|(_, owned)| owned).collect();
         if assigned == self.partitions && distinct.len() == self.partitions {
             self.stable.notify_one();
         }
@@ -66,22 +66,22 @@ struct Member {
 
 impl Member {
     async fn run(mut self) -> BenchResult<()> {
-        let joins = self
+        let join_request = self
             .request()
             .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
             .with_subscribed_topic_names(Some(vec![TopicName(StrBytes::from_static_str(TOPIC))]))
             .with_topic_partitions(Some(Vec::new()));
-        let mut answer = self.send_heartbeat(joins).await?;
+        let mut response = self.send_heartbeat(join_request).await?;
         let clock = Clock::real();
         loop {
-            let owned = answer.assignment.take();
+            let owned = response.assignment.take();
             if owned.is_none() {
-                let interval = u64::try_from(answer.heartbeat_interval_ms).map_err(error_text)?;
+                let interval = u64::try_from(response.heartbeat_interval_ms).map_err(error_text)?;
                 clock.sleep(Duration::from_millis(interval)).await;
             }
-            // A new assignment is taken up and told at once.
+            // A new assignment is acknowledged immediately.
             let request = self.request().with_topic_partitions(owned.map(to_owned_partitions));
-            answer = self.send_heartbeat(request).await?;
+            response = self.send_heartbeat(request).await?;
         }
     }
 
@@ -99,25 +99,25 @@ impl Member {
         &mut self,
         request: ConsumerGroupHeartbeatRequest,
     ) -> BenchResult<ConsumerGroupHeartbeatResponse> {
-        let answer = loop {
-            let answer = self.client.call(VERSION, &request).await?;
-            match answer.error_code {
-                0 => break answer,
+        let response = loop {
+            let response = self.client.call(VERSION, &request).await?;
+            match response.error_code {
+                0 => break response,
                 code if is_coordinator_unavailable(code) => back_off().await,
                 code => {
-                    let why = answer.error_message.unwrap_or_default();
-                    return Err(format!("ConsumerGroupHeartbeat: error {code}: {why}"));
+                    let reason = response.error_message.unwrap_or_default();
+                    return Err(format!("ConsumerGroupHeartbeat: error {code}: {reason}"));
                 }
             }
         };
-        self.epoch = answer.member_epoch;
-        let assigned = answer.assignment.as_ref().map(|assignment| {
+        self.epoch = response.member_epoch;
+        let assigned = response.assignment.as_ref().map(|assignment| {
             let topics = assignment.topic_partitions.iter();
             topics.flat_map(|topic| topic.partitions.iter().copied()).collect()
         });
         self.group.update_member(self.index, self.epoch, assigned);
         self.group.response_count.fetch_add(1, Ordering::Relaxed);
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -128,8 +128,13 @@ fn to_owned_partitions(assignment: Assignment) -> Vec<TopicPartitions> {
     topics.collect()
 }
 
-/// Two windows: from the first join until the group is stable, and its heartbeats from then on.
-pub async fn run(port: u16, members: usize, partitions: usize, time: Duration) -> BenchResult<()> {
+/// Measures two windows: from the first join until the group is stable, then steady heartbeats.
+pub async fn run(
+    port: u16,
+    members: usize,
+    partitions: usize,
+    duration: Duration,
+) -> BenchResult<()> {
     let group = Arc::new(Group {
         partitions,
         members: Mutex::new(vec![(-1, BTreeSet::new()); members]),
@@ -141,9 +146,9 @@ pub async fn run(port: u16, members: usize, partitions: usize, time: Duration) -
         clients.push(Client::connect(port).await?);
     }
     let (mut tasks, window) = (JoinSet::new(), MeasurementWindow::begin()?);
-    for (at, client) in clients.into_iter().enumerate() {
-        let (group, id) = (group.clone(), format!("member-{at}").into());
-        tasks.spawn(Member { client, group, index: at, id, epoch: 0 }.run());
+    for (index, client) in clients.into_iter().enumerate() {
+        let (group, id) = (group.clone(), format!("member-{index}").into());
+        tasks.spawn(Member { client, group, index, id, epoch: 0 }.run());
     }
     tokio::select! {
         failed = run_for(&mut tasks, STABILIZATION_TIMEOUT) => {
@@ -156,27 +161,31 @@ pub async fn run(port: u16, members: usize, partitions: usize, time: Duration) -
     check_epoch(port, &group).await?;
     let (window, before) =
         (MeasurementWindow::begin()?, group.response_count.load(Ordering::Relaxed));
-    run_for(&mut tasks, time).await?;
+    run_for(&mut tasks, duration).await?;
     window.end(group.response_count.load(Ordering::Relaxed) - before)?;
     tasks.shutdown().await;
     leave(port, members).await
 }
 
-/// The epoch that all members have is the group's, by its own word.
+/// Checks that the members' epoch equals the group epoch that the broker reports.
 async fn check_epoch(port: u16, group: &Group) -> BenchResult<()> {
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(GROUP)]);
-    let answer = Client::connect(port).await?.call(VERSION, &request).await?;
-    let told = answer.groups.first().map(|group| group.group_epoch);
-    let has = group.members.lock().unwrap_or_else(PoisonError::into_inner)[0].0;
-    if told == Some(has) { Ok(()) } else { Err(format!("epoch {told:?}, members have {has}")) }
+    let response = Client::connect(port).await?.call(VERSION, &request).await?;
+    let group_epoch = response.groups.first().map(|group| group.group_epoch);
+    let member_epoch = group.members.lock().unwrap_or_else(PoisonError::into_inner)[0].0;
+    if group_epoch == Some(member_epoch) {
+        Ok(())
+    } else {
+        Err(format!("epoch {group_epoch:?}, members have {member_epoch}"))
+    }
 }
 
 async fn leave(port: u16, members: usize) -> BenchResult<()> {
     let mut client = Client::connect(port).await?;
-    for at in 0..members {
+    for index in 0..members {
         let request = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(GroupId(GROUP))
-            .with_member_id(format!("member-{at}").into())
+            .with_member_id(format!("member-{index}").into())
             .with_member_epoch(LEAVE_GROUP_EPOCH);
         client.call(VERSION, &request).await?;
     }

@@ -1,4 +1,4 @@
-//! Consumers of a topic that is full of transactions, at either isolation level.
+//! Reads a topic of transactional records at both isolation levels.
 
 use std::collections::BTreeMap;
 
@@ -17,52 +17,48 @@ const PARTITION_BYTES_MAX: i32 = 1 << 20;
 const RESPONSE_BYTES_MAX: i32 = 50 << 20;
 const READ_COMMITTED: i8 = 1;
 
-/// What one reading of the whole topic brought.
+/// The totals of one pass over the topic.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 struct ReadTotals {
     bytes: u64,
-    /// Transactions that were named as aborted.
+    /// The number of aborted transactions that the responses listed.
     aborted: u64,
 }
 
-/// Two windows, of the same bytes: read as they are, and read committed.
-pub async fn run(
-    port: u16,
-    transactions: usize,
-    records: usize,
-    readings: usize,
-) -> BenchResult<()> {
+/// Measures two windows over the same bytes: `read_uncommitted`, then `read_committed`.
+pub async fn run(port: u16, transactions: usize, records: usize, passes: usize) -> BenchResult<()> {
     fill_topic(port, transactions, records).await?;
     let mut client = Client::connect(port).await?;
-    // The last markers may still be on their way.
-    let whole = read_topic(&mut client, 0).await?;
-    while read_topic(&mut client, READ_COMMITTED).await?.bytes < whole.bytes {
+    // The last markers may not have been written yet.
+    let expected = read_topic(&mut client, 0).await?;
+    while read_topic(&mut client, READ_COMMITTED).await?.bytes < expected.bytes {
         super::client::back_off().await;
     }
     for isolation in [0, READ_COMMITTED] {
         let window = MeasurementWindow::begin()?;
         let mut bytes = 0;
-        for _ in 0..readings {
-            let found = read_topic(&mut client, isolation).await?;
-            if found.bytes != whole.bytes || (found.aborted > 0) != (isolation == READ_COMMITTED) {
-                return Err(format!("isolation {isolation}: {found:?} of {whole:?}"));
+        for _ in 0..passes {
+            let actual = read_topic(&mut client, isolation).await?;
+            if actual.bytes != expected.bytes
+                || (actual.aborted > 0) != (isolation == READ_COMMITTED)
+            {
+                return Err(format!("isolation {isolation}: {actual:?} of {expected:?}"));
             }
-            bytes += found.bytes;
+            bytes += actual.bytes;
         }
         window.end(bytes)?;
     }
     Ok(())
 }
 
-/// All partitions from the beginning up to their high watermark, or to where an answer brings
-/// nothing more.
+/// Reads all partitions from offset 0 until the high watermark or an empty response.
 async fn read_topic(client: &mut Client, isolation: i8) -> BenchResult<ReadTotals> {
-    let mut offsets: BTreeMap<i32, i64> = (0..PARTITIONS as i32).map(|at| (at, 0)).collect();
-    let mut read = ReadTotals::default();
+    let mut offsets: BTreeMap<i32, i64> = (0..PARTITIONS as i32).map(|index| (index, 0)).collect();
+    let mut totals = ReadTotals::default();
     while !offsets.is_empty() {
-        let answer = client.call(VERSION, &request(&offsets, isolation)).await?;
-        let before = read.bytes;
-        for part in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
+        let response = client.call(VERSION, &request(&offsets, isolation)).await?;
+        let before = totals.bytes;
+        for part in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             if part.error_code != 0 {
                 return Err(format!("Fetch: error {}", part.error_code));
             }
@@ -71,18 +67,18 @@ async fn read_topic(client: &mut Client, isolation: i8) -> BenchResult<ReadTotal
             for batch in batches(&records) {
                 let (header, batch) = batch.map_err(error_text)?;
                 *offset = header.next_offset();
-                read.bytes += batch.len() as u64;
+                totals.bytes += batch.len() as u64;
             }
-            read.aborted += part.aborted_transactions.map_or(0, |named| named.len() as u64);
+            totals.aborted += part.aborted_transactions.map_or(0, |aborted| aborted.len() as u64);
             if *offset >= part.high_watermark {
                 offsets.remove(&part.partition_index);
             }
         }
-        if read.bytes == before {
+        if totals.bytes == before {
             break;
         }
     }
-    Ok(read)
+    Ok(totals)
 }
 
 fn request(offsets: &BTreeMap<i32, i64>, isolation: i8) -> FetchRequest {

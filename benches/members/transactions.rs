@@ -1,5 +1,5 @@
-//! Transactional producers, as clients of transaction version 2 are (KIP-890): no AddPartitionsToTxn,
-//! and each EndTxn gives the producer its next epoch.
+//! Producers that use transaction version 2 (KIP-890): they send no AddPartitionsToTxn, and each
+//! EndTxn bumps their epoch.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,24 +21,23 @@ use super::client::{BenchResult, Client, error_text, is_coordinator_unavailable}
 use super::{MeasurementWindow, TOPIC, run_concurrently, run_for};
 
 const RECORD: [u8; 100] = [b'x'; 100];
-/// Of the topic. The records of a transaction go to one after the other.
+/// The topic's partition count. A transaction's records are spread round-robin.
 pub const PARTITIONS: usize = 10;
 /// The Java producer's default.
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
-/// The Java producer's default, where the transaction before is not complete.
+/// The Java producer's default `retry.backoff.ms`.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-/// Before what is counted.
 const WARM_UP: Duration = Duration::from_secs(1);
-/// Producers that do something at the same time where time does not matter.
+/// The number of concurrent producers in workloads whose speed is not measured.
 const SETUP_CONCURRENCY: usize = 100;
 
-/// A client that has a transactional id.
+/// A connection with an initialized transactional id.
 struct Producer {
     client: Client,
     id: TransactionalId,
     producer_id: i64,
     epoch: i16,
-    /// Where its next transaction begins.
+    /// The round-robin position at which the next transaction starts.
     next_partition: usize,
 }
 
@@ -51,28 +50,28 @@ impl Producer {
             .with_producer_id((-1).into())
             .with_producer_epoch(-1);
         loop {
-            let answer = client.call(5, &request).await?;
-            if !back_off_if_retriable("InitProducerId", answer.error_code).await? {
-                let (producer_id, epoch) = (*answer.producer_id, answer.producer_epoch);
+            let response = client.call(5, &request).await?;
+            if !back_off_if_retriable("InitProducerId", response.error_code).await? {
+                let (producer_id, epoch) = (*response.producer_id, response.producer_epoch);
                 return Ok(Self { client, id, producer_id, epoch, next_partition: number });
             }
         }
     }
 
-    /// One transaction; returns how long its end took to be answered.
+    /// Runs one transaction and returns the latency of its EndTxn.
     async fn transact(&mut self, records: usize, commit: bool) -> BenchResult<Duration> {
         self.write(records).await?;
         let clock = Clock::real();
-        let began = clock.now();
+        let start = clock.now();
         self.end_transaction(commit).await?;
-        Ok(clock.now() - began)
+        Ok(clock.now() - start)
     }
 
     async fn write(&mut self, records: usize) -> BenchResult<()> {
-        let data = (0..records.min(PARTITIONS)).map(|at| {
-            let count = (records - at).div_ceil(PARTITIONS);
+        let data = (0..records.min(PARTITIONS)).map(|index| {
+            let count = (records - index).div_ceil(PARTITIONS);
             PartitionProduceData::default()
-                .with_index(((self.next_partition + at) % PARTITIONS) as i32)
+                .with_index(((self.next_partition + index) % PARTITIONS) as i32)
                 .with_records(Some(self.build_batch(count)))
         });
         let topic = TopicProduceData::default()
@@ -85,8 +84,8 @@ impl Producer {
             .with_topic_data(vec![topic]);
         self.next_partition += records;
         loop {
-            let answer = self.client.call(12, &request).await?;
-            let parts = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+            let response = self.client.call(12, &request).await?;
+            let parts = response.responses.iter().flat_map(|topic| &topic.partition_responses);
             let code = parts.map(|part| part.error_code).find(|code| *code != 0);
             if !back_off_if_retriable("Produce", code.unwrap_or(0)).await? {
                 return Ok(());
@@ -94,7 +93,7 @@ impl Producer {
         }
     }
 
-    /// Each epoch begins with the sequence 0, and each transaction has its own.
+    /// The base sequence is always 0, because every transaction has a new epoch.
     fn build_batch(&self, records: usize) -> Bytes {
         let mut builder = BatchBuilder::new(0).producer(Written {
             id: ProducerId(self.producer_id),
@@ -114,28 +113,28 @@ impl Producer {
             .with_producer_epoch(self.epoch)
             .with_committed(commit);
         loop {
-            let answer = self.client.call(5, &request).await?;
-            if !back_off_if_retriable("EndTxn", answer.error_code).await? {
-                (self.producer_id, self.epoch) = (*answer.producer_id, answer.producer_epoch);
+            let response = self.client.call(5, &request).await?;
+            if !back_off_if_retriable("EndTxn", response.error_code).await? {
+                (self.producer_id, self.epoch) = (*response.producer_id, response.producer_epoch);
                 return Ok(());
             }
         }
     }
 }
 
-/// What ends by itself: a topic just made has no leader yet, the transaction before is not complete.
+/// These occur while a new topic has no leader or the previous transaction is still completing.
 const RETRIABLE_ERRORS: [ErrorCode; 3] = [
     ErrorCode::UnknownTopicOrPartition,
     ErrorCode::NotLeaderOrFollower,
     ErrorCode::ConcurrentTransactions,
 ];
 
-/// Waits before a request that is to be sent again.
+/// Returns false on success. For a retriable error, sleeps and returns true.
 async fn back_off_if_retriable(api: &str, code: i16) -> BenchResult<bool> {
     match code {
         0 => Ok(false),
         code if is_coordinator_unavailable(code)
-            || RETRIABLE_ERRORS.iter().any(|passing| code == *passing as i16) =>
+            || RETRIABLE_ERRORS.iter().any(|retriable| code == *retriable as i16) =>
         {
             Clock::real().sleep(RETRY_BACKOFF).await;
             Ok(true)
@@ -145,14 +144,14 @@ async fn back_off_if_retriable(api: &str, code: i16) -> BenchResult<bool> {
 }
 
 async fn create_producers(port: u16, count: usize) -> BenchResult<Vec<Producer>> {
-    let begin = |number| async move { Producer::new(Client::connect(port).await?, number).await };
-    run_concurrently(0..count, begin).await
+    let create = |number| async move { Producer::new(Client::connect(port).await?, number).await };
+    run_concurrently(0..count, create).await
 }
 
-/// What all producers have done by now, and whether they go on.
+/// State shared by all producers of a run.
 #[derive(Default)]
 struct RunProgress {
-    /// How long the ends of transactions took.
+    /// The latency of each EndTxn.
     latencies: Mutex<Vec<Duration>>,
     stop_requested: AtomicBool,
 }
@@ -163,63 +162,63 @@ impl RunProgress {
     }
 }
 
-/// Each producer commits one transaction after the other.
-/// - `rate`: transactions per second of all together; 0: as many as there can be.
-/// - `time`: longer if they need more for one each.
+/// Runs `count` producers that commit at a total of `rate` transactions per second (0 is
+/// unlimited). The run is extended beyond `duration` until at least `count` transactions have
+/// committed.
 pub async fn run(
     port: u16,
     count: usize,
     records: usize,
     rate: usize,
-    time: Duration,
+    duration: Duration,
 ) -> BenchResult<()> {
-    let work = Arc::new(RunProgress::default());
+    let progress = Arc::new(RunProgress::default());
     let mut tasks = JoinSet::new();
-    let interval = |at: usize| Duration::from_secs_f64(at as f64 / rate.max(1) as f64);
-    for (at, producer) in create_producers(port, count).await?.into_iter().enumerate() {
-        let pace = (rate > 0).then(|| (interval(at), interval(count)));
-        tasks.spawn(run_commit_loop(producer, records, pace, work.clone()));
+    let interval = |index: usize| Duration::from_secs_f64(index as f64 / rate.max(1) as f64);
+    for (index, producer) in create_producers(port, count).await?.into_iter().enumerate() {
+        let pace = (rate > 0).then(|| (interval(index), interval(count)));
+        tasks.spawn(run_commit_loop(producer, records, pace, progress.clone()));
     }
     run_for(&mut tasks, WARM_UP).await?;
     let window = MeasurementWindow::begin()?;
-    work.latencies().clear();
-    run_for(&mut tasks, time).await?;
-    while work.latencies().len() < count {
+    progress.latencies().clear();
+    run_for(&mut tasks, duration).await?;
+    while progress.latencies().len() < count {
         run_for(&mut tasks, WARM_UP).await?;
     }
-    let mut ends = std::mem::take(&mut *work.latencies());
-    ends.sort_unstable();
-    let percentile = |percent: usize| ends[ends.len() * percent / 100].as_secs_f64();
-    window.end_with(ends.len() as u64, &[percentile(50), percentile(99)])?;
-    // Nobody leaves a transaction open, which the next producer of this id would have to wait for.
-    work.stop_requested.store(true, Ordering::Relaxed);
-    while let Some(done) = tasks.join_next().await {
-        done.map_err(error_text)??;
+    let mut latencies = std::mem::take(&mut *progress.latencies());
+    latencies.sort_unstable();
+    let percentile = |percent: usize| latencies[latencies.len() * percent / 100].as_secs_f64();
+    window.end_with(latencies.len() as u64, &[percentile(50), percentile(99)])?;
+    // Let the producers finish: an open transaction would delay the next user of its id.
+    progress.stop_requested.store(true, Ordering::Relaxed);
+    while let Some(result) = tasks.join_next().await {
+        result.map_err(error_text)??;
     }
     Ok(())
 }
 
-/// - `pace`: when to begin, and the time between two transactions.
+/// Commits until stopped, back to back unless a `pace` is given.
 async fn run_commit_loop(
     mut producer: Producer,
     records: usize,
     pace: Option<(Duration, Duration)>,
-    work: Arc<RunProgress>,
+    progress: Arc<RunProgress>,
 ) -> BenchResult<()> {
     let clock = Clock::real();
     let mut next = clock.deadline_in(pace.map_or(Duration::ZERO, |(first, _)| first));
-    while !work.stop_requested.load(Ordering::Relaxed) {
+    while !progress.stop_requested.load(Ordering::Relaxed) {
         if let Some((_, interval)) = pace {
             clock.sleep_until(next).await;
             next = next + interval;
         }
-        let took = producer.transact(records, true).await?;
-        work.latencies().push(took);
+        let latency = producer.transact(records, true).await?;
+        progress.latencies().push(latency);
     }
     Ok(())
 }
 
-/// Transactional ids, each with one committed record behind it and nobody who uses it.
+/// Creates transactional ids that each commit one record and then go idle.
 pub async fn create_unused_ids(port: u16, count: usize) -> BenchResult<()> {
     let window = MeasurementWindow::begin()?;
     let commit_some = |first: usize| async move {
@@ -235,13 +234,12 @@ pub async fn create_unused_ids(port: u16, count: usize) -> BenchResult<()> {
     window.end(count as u64)
 }
 
-/// Fills the topic: of ten transactions one is aborted.
-/// - `records`: in each partition, of each transaction.
+/// Writes transactions of `records` records per partition, aborting one in ten.
 pub async fn fill_topic(port: u16, transactions: usize, records: usize) -> BenchResult<()> {
-    let each = transactions.div_ceil(SETUP_CONCURRENCY);
+    let per_producer = transactions.div_ceil(SETUP_CONCURRENCY);
     let fill = |mut producer: Producer| async move {
-        for at in 0..each {
-            producer.transact(records * PARTITIONS, at % 10 != 9).await?;
+        for index in 0..per_producer {
+            producer.transact(records * PARTITIONS, index % 10 != 9).await?;
         }
         Ok(producer)
     };

@@ -1,18 +1,18 @@
-//! What the benches share: batches and the frames that carry them, as a client sends them.
+//! Builds the batches and request frames that the benches share.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ottla::internals::protocol::batch::{BatchBuilder, Codec};
 use ottla::internals::protocol::guard;
 use ottla::internals::protocol::header::RequestHeader;
 
-/// A time that every batch has, so that the same bytes come out each time.
+/// A fixed timestamp, so that batches are identical in every run.
 pub const NOW_MS: i64 = 1_700_000_000_000;
 pub const TOPIC: &str = "measured";
 const CLIENT_ID: &str = "bench";
 
 /// A batch of `records` keyless records of `value_bytes` each.
 pub fn batch(records: usize, value_bytes: usize, codec: Codec) -> Bytes {
-    let value: Vec<u8> = (0..value_bytes).map(|at| b'a' + (at % 23) as u8).collect();
+    let value: Vec<u8> = (0..value_bytes).map(|index| b'a' + (index % 23) as u8).collect();
     let mut builder = BatchBuilder::new(0).codec(codec);
     (0..records).for_each(|_| builder.push(NOW_MS, None, Some(&value), &[]));
     builder.build()
@@ -34,7 +34,8 @@ pub fn produce_frame(records: &[u8]) -> Bytes {
 /// Fetch v12 from `offset` of partition 0, outside a session; without the size field.
 pub fn fetch_frame(offset: i64, bytes_max: i32) -> Bytes {
     let mut out = request_header(1, 12);
-    [-1, 500, 1, bytes_max].iter().for_each(|field| out.put_i32(*field)); // replica, wait, least, most
+    // replica id, max wait, min bytes, max bytes
+    [-1, 500, 1, bytes_max].iter().for_each(|field| out.put_i32(*field));
     out.put_u8(0); // read uncommitted
     out.put_i32(0); // session
     out.put_i32(-1);
@@ -45,11 +46,12 @@ pub fn fetch_frame(offset: i64, bytes_max: i32) -> Bytes {
     out.put_i64(-1); // log start
     out.put_i32(bytes_max);
     out.put_slice(&[0, 0]); // no tagged fields of partition and topic
-    out.put_slice(&[1, 1, 0]); // nothing forgotten, no rack, no tagged fields
+    out.put_slice(&[1, 1, 0]); // no forgotten topics, rack or tagged fields
     out.freeze()
 }
 
-/// What stands before the handler: header and guard. The bytes are our own, so they pass.
+/// Runs the steps that precede dispatch: header parsing and the wire guard. Panics on an invalid
+/// frame.
 pub fn parse_and_guard(mut frame: Bytes) -> (RequestHeader, Bytes) {
     let header = RequestHeader::parse(&mut frame).expect("a header");
     let charge_max = guard::charge_max(frame.len());
@@ -68,7 +70,7 @@ fn request_header(key: i16, version: i16) -> BytesMut {
     out
 }
 
-/// One topic with one partition, up to and with the partition's number.
+/// Writes an array of one topic with one partition, up to and including the partition index.
 fn put_topic(out: &mut BytesMut) {
     out.put_u8(2);
     put_compact_length(out, TOPIC.len());
@@ -77,7 +79,7 @@ fn put_topic(out: &mut BytesMut) {
     out.put_i32(0);
 }
 
-/// A compact length: one more than it is, as an unsigned varint.
+/// Writes the length plus one as an unsigned varint.
 fn put_compact_length(out: &mut BytesMut, length: usize) {
     let mut rest = length + 1;
     while rest >= 0x80 {

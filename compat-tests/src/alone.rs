@@ -1,4 +1,4 @@
-//! Suites that need no broker: the fuzz targets and the long simulation, both built from the sources.
+//! The `fuzz` and `fuzz-long` suites: build the libFuzzer binary and run every target.
 
 use crate::places::RunContext;
 use crate::verdict::{TestResult, Verdict};
@@ -9,137 +9,138 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// Coverage for libFuzzer; stable flags, no sanitizer.
+/// Coverage instrumentation for libFuzzer. These flags work on the stable toolchain; there is no
+/// sanitizer.
 const COVERAGE_FLAGS: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares -Cllvm-args=-simplifycfg-branch-fold-threshold=0";
-/// With a target no flag reaches build scripts.
+/// Passing `--target` keeps `RUSTFLAGS` from being applied to build scripts.
 const TARGET_TRIPLE: &str = "x86_64-unknown-linux-gnu";
 const SECONDS_PER_TARGET: u64 = 60;
-/// Of all targets together in the long run, which goes in rounds.
+/// The long run repeats rounds until all targets together reach this many executions.
 const LONG_RUN_EXECUTIONS: u64 = 1_000_000_000;
 const LONG_RUN_SECONDS_PER_TARGET: u64 = 300;
 const SEEDS: std::ops::Range<u64> = 0..100_000;
 const SEEDS_PER_PROCESS: usize = 1_000;
 
-/// A minute for each target.
-pub fn run_fuzz(places: &RunContext) -> Result<Vec<TestResult>, String> {
-    Ok(fuzz_all_targets(places, &build_fuzzer(places)?, SECONDS_PER_TARGET).0)
+/// Fuzzes each target for a minute.
+pub fn run_fuzz(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    Ok(fuzz_all_targets(context, &build_fuzzer(context)?, SECONDS_PER_TARGET).0)
 }
 
-/// The same time for each target, until all together were executed often enough.
-pub fn run_long_fuzz(places: &RunContext) -> Result<Vec<TestResult>, String> {
-    let binary = build_fuzzer(places)?;
-    let (mut executed, mut tests) = (0, Vec::new());
-    while executed < LONG_RUN_EXECUTIONS
+/// Fuzzes all targets in rounds of equal time until one fails or the execution goal is reached.
+pub fn run_long_fuzz(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    let binary = build_fuzzer(context)?;
+    let (mut executions, mut tests) = (0, Vec::new());
+    while executions < LONG_RUN_EXECUTIONS
         && !tests.iter().any(|test: &TestResult| test.verdict == Verdict::Fail)
     {
-        let (round, count) = fuzz_all_targets(places, &binary, LONG_RUN_SECONDS_PER_TARGET);
-        (tests, executed) = (round, executed + count);
-        println!("fuzz: {executed} of {LONG_RUN_EXECUTIONS} executions");
+        let (round, count) = fuzz_all_targets(context, &binary, LONG_RUN_SECONDS_PER_TARGET);
+        (tests, executions) = (round, executions + count);
+        println!("fuzz: {executions} of {LONG_RUN_EXECUTIONS} executions");
     }
     Ok(tests)
 }
 
-/// Returns the program that has all targets.
-fn build_fuzzer(places: &RunContext) -> Result<PathBuf, String> {
-    let home = places.root_dir.join("fuzz");
-    let built = Command::new("cargo")
+/// Builds the binary that contains all targets and returns its path.
+fn build_fuzzer(context: &RunContext) -> Result<PathBuf, String> {
+    let crate_dir = context.root_dir.join("fuzz");
+    let status = Command::new("cargo")
         .args(["build", "--release", "--quiet", "--target", TARGET_TRIPLE, "--target-dir"])
-        .arg(places.cache_dir.join("fuzz"))
+        .arg(context.cache_dir.join("fuzz"))
         .env("RUSTFLAGS", COVERAGE_FLAGS)
-        .current_dir(&home)
+        .current_dir(&crate_dir)
         .status();
-    if !built.map_err(|e| format!("cargo: {e}"))?.success() {
+    if !status.map_err(|e| format!("cargo: {e}"))?.success() {
         return Err("the fuzz targets cannot be built".to_owned());
     }
-    Ok(places.cache_dir.join("fuzz").join(TARGET_TRIPLE).join("release/ottla-fuzz"))
+    Ok(context.cache_dir.join("fuzz").join(TARGET_TRIPLE).join("release/ottla-fuzz"))
 }
 
-/// Returns how often all were executed, too.
-fn fuzz_all_targets(places: &RunContext, binary: &Path, seconds: u64) -> (Vec<TestResult>, u64) {
+/// Returns one result per target and the total number of executions.
+fn fuzz_all_targets(context: &RunContext, binary: &Path, seconds: u64) -> (Vec<TestResult>, u64) {
     let next = AtomicUsize::new(0);
-    let ended = Mutex::new(BTreeMap::new());
+    let results = Mutex::new(BTreeMap::new());
     let work = || {
         while let Some((name, _)) = TARGETS.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let outcome = fuzz_target(places, binary, seconds, name);
-            ended.lock().unwrap_or_else(PoisonError::into_inner).insert(*name, outcome);
+            let result = fuzz_target(context, binary, seconds, name);
+            results.lock().unwrap_or_else(PoisonError::into_inner).insert(*name, result);
         }
     };
     std::thread::scope(|scope| {
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
         (0..workers).for_each(|_| drop(scope.spawn(work)));
     });
-    let (mut executed, mut tests) = (0, Vec::new());
-    for (name, outcome) in ended.into_inner().unwrap_or_else(PoisonError::into_inner) {
-        executed += outcome.as_ref().copied().unwrap_or(0);
-        tests.push(TestResult::from_result(format!("fuzz {name}"), outcome.map(drop)));
+    let (mut executions, mut tests) = (0, Vec::new());
+    for (name, result) in results.into_inner().unwrap_or_else(PoisonError::into_inner) {
+        executions += result.as_ref().copied().unwrap_or(0);
+        tests.push(TestResult::from_result(format!("fuzz {name}"), result.map(drop)));
     }
-    println!("fuzz: {executed} executions of {} targets", tests.len());
-    (tests, executed)
+    println!("fuzz: {executions} executions of {} targets", tests.len());
+    (tests, executions)
 }
 
-/// Returns how often it was executed.
+/// Returns the number of executions.
 fn fuzz_target(
-    places: &RunContext,
+    context: &RunContext,
     binary: &Path,
     seconds: u64,
     name: &str,
 ) -> Result<u64, String> {
-    // What was reached once is where the next run begins.
-    let corpus = places.cache_dir.join("fuzz-corpus").join(name);
-    let found = places.scratch_dir(&format!("fuzz-{name}"))?;
+    // The corpus is cached, so each run starts from the coverage of earlier runs.
+    let corpus = context.cache_dir.join("fuzz-corpus").join(name);
+    let artifact_dir = context.scratch_dir(&format!("fuzz-{name}"))?;
     std::fs::create_dir_all(&corpus).map_err(|e| format!("{corpus:?}: {e}"))?;
     let output = Command::new(binary)
         .args(["-max_len=4096", "-timeout=10", "-rss_limit_mb=2048"])
         .arg(format!("-max_total_time={seconds}"))
         .arg("-print_final_stats=1")
-        .arg(format!("-artifact_prefix={}/", found.display()))
+        .arg(format!("-artifact_prefix={}/", artifact_dir.display()))
         .arg(&corpus)
         .env("OTTLA_FUZZ_TARGET", name)
         .output()
         .map_err(|e| format!("{binary:?}: {e}"))?;
-    let told = String::from_utf8_lossy(&output.stderr);
+    let printed = String::from_utf8_lossy(&output.stderr);
     let stat = "stat::number_of_executed_units:";
-    let count = told.lines().find_map(|line| line.strip_prefix(stat)?.trim().parse().ok());
+    let count = printed.lines().find_map(|line| line.strip_prefix(stat)?.trim().parse().ok());
     let count: u64 = count.unwrap_or(0);
     println!("fuzz {name}: {count} executions");
     match output.status.success() && count > 0 {
         true => Ok(count),
         false => {
-            let found = found.display();
-            Err(format!("broken; keep the input of {found} in fuzz/findings/{name}"))
+            let artifact_dir = artifact_dir.display();
+            Err(format!("broken; keep the input of {artifact_dir} in fuzz/findings/{name}"))
         }
     }
 }
 
-/// What begins the last line of each simulation; the test runner's dots may stand before it.
+/// The start of each simulation's summary line. The test runner may print dots before it.
 const SUMMARY_PREFIXES: [&str; 2] = ["simulation:", "simulation of groups:"];
 
-/// The broker in one thread on a simulated disk, and its groups' members, many seeds more than `cargo test` runs. A process for
-/// each part: a life that was cut off leaves its runtime's descriptors behind.
-pub fn run_simulation(places: &RunContext) -> Result<Vec<TestResult>, String> {
-    SEEDS.step_by(SEEDS_PER_PROCESS).map(|first| simulate_seeds(places, first)).collect()
+/// Runs the seeds in chunks, one process per chunk, because every simulated crash leaks the file
+/// descriptors of its runtime.
+pub fn run_simulation(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    SEEDS.step_by(SEEDS_PER_PROCESS).map(|first_seed| simulate_seeds(context, first_seed)).collect()
 }
 
-fn simulate_seeds(places: &RunContext, first: u64) -> Result<TestResult, String> {
-    let seeds = format!("{first}..{}", first + SEEDS_PER_PROCESS as u64);
+fn simulate_seeds(context: &RunContext, first_seed: u64) -> Result<TestResult, String> {
+    let seeds = format!("{first_seed}..{}", first_seed + SEEDS_PER_PROCESS as u64);
     let output = Command::new("cargo")
         .args(["test", "--release", "--quiet", "-p", "ottla", "--lib", "simulation_of_many"])
         .args(["--", "--ignored", "--nocapture"])
         .env("OTTLA_SIM_SEEDS", &seeds)
-        .current_dir(places.root_dir.join(".."))
+        .current_dir(context.root_dir.join(".."))
         .output()
         .map_err(|e| format!("cargo: {e}"))?;
-    let told = String::from_utf8_lossy(&output.stdout);
-    let ended = SUMMARY_PREFIXES
-        .map(|name| told.lines().find_map(|line| line.find(name).map(|at| &line[at..])));
-    for (name, line) in SUMMARY_PREFIXES.iter().zip(ended) {
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let summaries = SUMMARY_PREFIXES
+        .map(|name| printed.lines().find_map(|line| line.find(name).map(|index| &line[index..])));
+    for (name, line) in SUMMARY_PREFIXES.iter().zip(summaries) {
         println!("{}", line.unwrap_or(&format!("{name} not at its end")));
     }
-    let outcome = match output.status.success() && ended.iter().all(Option::is_some) {
+    let result = match output.status.success() && summaries.iter().all(Option::is_some) {
         true => Ok(()),
         false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
     };
-    Ok(TestResult::from_result(format!("simulation of seeds {seeds}"), outcome))
+    Ok(TestResult::from_result(format!("simulation of seeds {seeds}"), result))
 }

@@ -1,5 +1,5 @@
-//! The image, built around the binary under test and started as its users start it. Lives here: the call
-//! of the scripts. The tests are in the folders `containers/` and `containers-more/`.
+//! The container suites, which build the image around the binary under test and start it the way
+//! users do. This module only invokes the scripts in `containers/` and `containers-more/`.
 
 use crate::folder::SuiteDir;
 use crate::folder::script::Script;
@@ -9,31 +9,31 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(1800);
 
-pub fn run(places: &RunContext) -> Result<Vec<TestResult>, String> {
-    run_script(places, &SuiteDir::built_in(places, "containers"), Vec::new())
+pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    run_script(context, &SuiteDir::built_in(context, "containers"), Vec::new())
 }
 
-pub fn run_more(places: &RunContext) -> Result<Vec<TestResult>, String> {
-    run_script(places, &SuiteDir::built_in(places, "containers-more"), Vec::new())
+pub fn run_more(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    run_script(context, &SuiteDir::built_in(context, "containers-more"), Vec::new())
 }
 
-/// Spoils the image in several ways, each of which a test of the folder has to name.
-pub fn self_check(places: &RunContext, folder: &SuiteDir) -> Result<Vec<TestResult>, String> {
-    run_script(places, folder, vec!["--self-check".into()])
+/// Breaks the image in several ways, each of which a test of the suite must detect.
+pub fn self_check(context: &RunContext, suite_dir: &SuiteDir) -> Result<Vec<TestResult>, String> {
+    run_script(context, suite_dir, vec!["--self-check".into()])
 }
 
 fn run_script(
-    places: &RunContext,
-    folder: &SuiteDir,
-    more: Vec<String>,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
+    extra_args: Vec<String>,
 ) -> Result<Vec<TestResult>, String> {
-    let binary = std::path::absolute(places.ottla_binary()).map_err(|e| e.to_string())?;
+    let binary = std::path::absolute(context.ottla_binary()).map_err(|e| e.to_string())?;
     let script = Script {
-        context: places,
-        suite_dir: folder,
+        context,
+        suite_dir,
         // These scripts start their own brokers, so they get the binary in place of an address.
         bootstrap: binary.display().to_string(),
-        extra_args: more,
+        extra_args,
         broker_ctl: "false".into(),
         label: "ottla".into(),
         timeout: TIMEOUT,

@@ -1,5 +1,6 @@
-//! A data directory that a real Kafka has written, opened in place: the same topics, records, offsets,
-//! producers and commits; then Kafka's tools on what the broker wrote on top.
+//! The `from-kafka` suite: opens, in place, a data directory written by a real Kafka. Topics,
+//! records, offsets, producers and commits must be unchanged, and Kafka's log dumper must accept
+//! the files after further writes.
 
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::folder::SuiteDir;
@@ -15,27 +16,27 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const CODECS: [&str; 5] = ["none", "gzip", "xerial", "lz4", "zstd"];
-/// One of each protocol.
+/// One classic group and one consumer group.
 const GROUPS: [&str; 2] = ["readers", "members"];
 const TRANSACTIONAL: &str = "payments";
-/// Three batches of this many bytes need more than one segment of the smallest size.
+/// Three values of this size need more than one segment of the minimum size.
 const LARGE_VALUE_BYTES: usize = 700_000;
 
 pub fn run(
-    places: &RunContext,
-    folder: &SuiteDir,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
-    let settings = folder.settings()?;
-    let mut broker = Broker::start(BrokerKind::Kafka, places, "from-kafka", &settings)?;
-    let mut client = Client::open(places, &broker.bootstrap())?;
-    let producer = populate(places, &broker, &mut client)?;
+    let settings = suite_dir.settings()?;
+    let mut broker = Broker::start(BrokerKind::Kafka, context, "from-kafka", &settings)?;
+    let mut client = Client::open(context, &broker.bootstrap())?;
+    let producer = populate(context, &broker, &mut client)?;
     let before = capture_snapshot(&mut client)?;
     broker.stop(StopSignal::Term)?;
-    let kept = broker.data_dir().join("__cluster_metadata-0");
-    let metadata = read_dir_contents(&kept)?;
+    let metadata_dir = broker.data_dir().join("__cluster_metadata-0");
+    let metadata = read_dir_contents(&metadata_dir)?;
     broker.start_as(kind, &settings)?;
-    let mut client = Client::open(places, &broker.bootstrap())?;
+    let mut client = Client::open(context, &broker.bootstrap())?;
     let mut tests = vec![TestResult::from_result(
         "all is as Kafka left it",
         compare_snapshots(&before, &capture_snapshot(&mut client)?),
@@ -50,17 +51,17 @@ pub fn run(
     ));
     tests.push(TestResult::from_result(
         "new records go on behind",
-        check_new_writes_survive(places, &mut broker),
+        check_new_writes_survive(context, &mut broker),
     ));
-    let left = match kind {
-        BrokerKind::Ottla if read_dir_contents(&kept)? != metadata => {
+    let metadata_result = match kind {
+        BrokerKind::Ottla if read_dir_contents(&metadata_dir)? != metadata => {
             Err("it was changed".to_string())
         }
         _ => Ok(()),
     };
-    tests.push(TestResult::from_result("the metadata log of Kafka is left alone", left));
+    tests.push(TestResult::from_result("the metadata log of Kafka is left alone", metadata_result));
     broker.stop(StopSignal::Term)?;
-    tests.extend(tools::check_dump_log(places, &broker));
+    tests.extend(tools::check_dump_log(context, &broker));
     Ok(tests)
 }
 
@@ -69,10 +70,10 @@ fn topics() -> Vec<String> {
     codecs.chain(["segments", "idempotent", TRANSACTIONAL].map(str::to_string)).collect()
 }
 
-/// Makes the topics, their records and a commit; the idempotent producer's id.
-fn populate(places: &RunContext, broker: &Broker, client: &mut Client) -> Result<i64, String> {
+/// Creates topics, records and commits. Returns the id of the idempotent producer.
+fn populate(context: &RunContext, broker: &Broker, client: &mut Client) -> Result<i64, String> {
     for topic in topics() {
-        create_topic(places, &broker.bootstrap(), &topic, 2)?;
+        create_topic(context, &broker.bootstrap(), &topic, 2)?;
     }
     let config = json!({ "name": "segment.bytes", "configOperation": 0, "value": "1048576" });
     let resource = json!({ "resourceType": 2, "resourceName": "segments", "configs": [config] });
@@ -100,73 +101,75 @@ fn populate(places: &RunContext, broker: &Broker, client: &mut Client) -> Result
     Ok(id)
 }
 
-/// As a client without a group, and as a member by the consumer protocol, which stays.
+/// Commits once as a standalone consumer, and once as a consumer group member that stays in its
+/// group.
 fn commit_offsets(client: &mut Client) -> Result<(), String> {
     let committed =
         json!({ "partitionIndex": 0, "committedOffset": 1, "committedMetadata": "note" });
     let topics = json!([{ "name": "of-none", "partitions": [committed] }]);
-    // Makes the topic of the offsets.
-    let asked = json!({ "key": GROUPS[0], "keyType": 0 });
-    client.call_until("FindCoordinator", 3, asked, |answer| answer["errorCode"] == 0)?;
-    let taken = |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] == 0;
+    // FindCoordinator creates the offsets topic.
+    let request = json!({ "key": GROUPS[0], "keyType": 0 });
+    client.call_until("FindCoordinator", 3, request, |response| response["errorCode"] == 0)?;
+    let is_accepted = |response: &Value| response["topics"][0]["partitions"][0]["errorCode"] == 0;
     client.call_until(
         "OffsetCommit",
         8,
         json!({ "groupId": GROUPS[0], "topics": topics }),
-        taken,
+        is_accepted,
     )?;
     let member = json!({
         "groupId": GROUPS[1], "memberId": "a member", "memberEpoch": 0, "rebalanceTimeoutMs": 60000,
         "subscribedTopicNames": ["of-none"], "topicPartitions": []
     });
-    let joined = |answer: &Value| answer["errorCode"] == 0;
+    let has_joined = |response: &Value| response["errorCode"] == 0;
     let epoch =
-        client.call_until("ConsumerGroupHeartbeat", 1, member, joined)?["memberEpoch"].clone();
-    let asked = json!({
+        client.call_until("ConsumerGroupHeartbeat", 1, member, has_joined)?["memberEpoch"].clone();
+    let request = json!({
         "groupId": GROUPS[1], "memberId": "a member", "generationIdOrMemberEpoch": epoch, "topics": topics
     });
-    client.call_until("OffsetCommit", 9, asked, taken).map(|_| ())
+    client.call_until("OffsetCommit", 9, request, is_accepted).map(|_| ())
 }
 
-/// A committed transaction of one record.
+/// Commits a transaction of one record.
 fn write_in_transaction(client: &mut Client) -> Result<(), String> {
-    let fine = |answer: &Value| answer["errorCode"] == 0;
-    let asked = json!({ "key": TRANSACTIONAL, "keyType": 1 });
-    client.call_until("FindCoordinator", 3, asked, fine)?;
-    let asked = json!({
+    let is_success = |response: &Value| response["errorCode"] == 0;
+    let request = json!({ "key": TRANSACTIONAL, "keyType": 1 });
+    client.call_until("FindCoordinator", 3, request, is_success)?;
+    let request = json!({
         "transactionalId": TRANSACTIONAL, "transactionTimeoutMs": 60000, "producerId": -1, "producerEpoch": -1
     });
-    let producer = client.call_until("InitProducerId", 4, asked, fine)?;
+    let producer = client.call_until("InitProducerId", 4, request, is_success)?;
     let (id, epoch) = (&producer["producerId"], &producer["producerEpoch"]);
-    let asked = json!({
+    let request = json!({
         "v3AndBelowTransactionalId": TRANSACTIONAL, "v3AndBelowProducerId": id, "v3AndBelowProducerEpoch": epoch,
         "v3AndBelowTopics": [{ "name": TRANSACTIONAL, "partitions": [0] }]
     });
-    let added = |answer: &Value| {
-        let row = &answer["resultsByTopicV3AndBelow"][0]["resultsByPartition"][0];
+    let is_added = |response: &Value| {
+        let row = &response["resultsByTopicV3AndBelow"][0]["resultsByPartition"][0];
         row["partitionErrorCode"] == 0
     };
-    client.call_until("AddPartitionsToTxn", 3, asked, added)?;
-    let mut asked = produce_request(
+    client.call_until("AddPartitionsToTxn", 3, request, is_added)?;
+    let mut request = produce_request(
         TRANSACTIONAL,
         &json!({
             "transactional": true, "producerId": id, "producerEpoch": epoch, "baseSequence": 0,
             "records": [{ "value": "paid" }]
         }),
     )?;
-    asked["transactionalId"] = json!(TRANSACTIONAL);
-    client
-        .call_until("Produce", 9, asked, |answer| partition_response(answer)["errorCode"] == 0)?;
-    let asked = json!({
+    request["transactionalId"] = json!(TRANSACTIONAL);
+    client.call_until("Produce", 9, request, |response| {
+        partition_response(response)["errorCode"] == 0
+    })?;
+    let request = json!({
         "transactionalId": TRANSACTIONAL, "producerId": id, "producerEpoch": epoch, "committed": true
     });
-    client.call_until("EndTxn", 3, asked, fine)?;
-    // The marker comes a little later.
+    client.call_until("EndTxn", 3, request, is_success)?;
+    // The commit marker is written asynchronously.
     let partition = json!({ "partitionIndex": 0, "timestamp": -1 });
     let topics = json!([{ "name": TRANSACTIONAL, "partitions": [partition] }]);
-    let asked = json!({ "replicaId": -1, "isolationLevel": 1, "topics": topics });
-    let ended = |answer: &Value| answer["topics"][0]["partitions"][0]["offset"] == 2;
-    client.call_until("ListOffsets", 6, asked, ended).map(|_| ())
+    let request = json!({ "replicaId": -1, "isolationLevel": 1, "topics": topics });
+    let has_marker = |response: &Value| response["topics"][0]["partitions"][0]["offset"] == 2;
+    client.call_until("ListOffsets", 6, request, has_marker).map(|_| ())
 }
 
 pub fn idempotent_batch_spec(id: i64, sequence: i64) -> Value {
@@ -174,15 +177,17 @@ pub fn idempotent_batch_spec(id: i64, sequence: i64) -> Value {
     json!({ "producerId": id, "producerEpoch": 0, "baseSequence": sequence, "records": records })
 }
 
-/// Produces to partition 0; the base offset.
+/// Produces to partition 0 and returns the base offset.
 pub fn produce(client: &mut Client, topic: &str, spec: &Value) -> Result<i64, String> {
-    let asked = produce_request(topic, spec)?;
-    let answer = client
-        .call_until("Produce", 9, asked, |answer| partition_response(answer)["errorCode"] == 0)?;
-    partition_response(&answer)["baseOffset"].as_i64().ok_or_else(|| "no base offset".into())
+    let request = produce_request(topic, spec)?;
+    let response = client.call_until("Produce", 9, request, |response| {
+        partition_response(response)["errorCode"] == 0
+    })?;
+    partition_response(&response)["baseOffset"].as_i64().ok_or_else(|| "no base offset".into())
 }
 
-/// One batch for partition 0, of now unless it has a time: retention and the expiry of producers go by it.
+/// Builds a request with one batch for partition 0. The timestamp defaults to the current time,
+/// because retention and producer expiry depend on it.
 pub fn produce_request(topic: &str, spec: &Value) -> Result<Value, String> {
     let mut spec = spec.clone();
     if spec["baseTimestamp"].is_null() {
@@ -199,78 +204,83 @@ fn now_ms() -> Result<u64, String> {
     Ok(since.as_millis() as u64)
 }
 
-fn partition_response(answer: &Value) -> &Value {
-    &answer["responses"][0]["partitionResponses"][0]
+fn partition_response(response: &Value) -> &Value {
+    &response["responses"][0]["partitionResponses"][0]
 }
 
-/// What a client sees of all that was made.
+/// Captures what a client can observe of the data that [`populate`] created.
 fn capture_snapshot(client: &mut Client) -> Result<BTreeMap<String, Value>, String> {
-    let mut seen = BTreeMap::new();
+    let mut snapshot = BTreeMap::new();
     for topic in topics() {
-        let asked = json!({ "topics": [{ "name": topic }], "allowAutoTopicCreation": false });
-        let led = |answer: &Value| {
-            let partitions = answer["topics"][0]["partitions"].as_array();
+        let request = json!({ "topics": [{ "name": topic }], "allowAutoTopicCreation": false });
+        let has_leaders = |response: &Value| {
+            let partitions = response["topics"][0]["partitions"].as_array();
             partitions.is_some_and(|all| all.len() == 2 && all.iter().all(|p| p["leaderId"] == 1))
         };
-        let metadata = client.call_until("Metadata", 12, asked, led)?;
-        seen.insert(format!("id of {topic}"), metadata["topics"][0]["topicId"].clone());
+        let metadata = client.call_until("Metadata", 12, request, has_leaders)?;
+        snapshot.insert(format!("id of {topic}"), metadata["topics"][0]["topicId"].clone());
         for (name, timestamp) in [("start", -2), ("end", -1), ("by time", 1_700_000_000_000_i64)] {
             let partition = json!({ "partitionIndex": 0, "timestamp": timestamp });
             let topics = json!([{ "name": topic, "partitions": [partition] }]);
-            let asked = json!({ "replicaId": -1, "topics": topics });
-            let there = |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] == 0;
-            let found = client.call_until("ListOffsets", 6, asked, there)?;
-            let offset = &found["topics"][0]["partitions"][0]["offset"];
-            seen.insert(format!("{name} of {topic}"), offset.clone());
+            let request = json!({ "replicaId": -1, "topics": topics });
+            let is_success =
+                |response: &Value| response["topics"][0]["partitions"][0]["errorCode"] == 0;
+            let result = client.call_until("ListOffsets", 6, request, is_success)?;
+            let offset = &result["topics"][0]["partitions"][0]["offset"];
+            snapshot.insert(format!("{name} of {topic}"), offset.clone());
         }
         for offset in 0..3 {
-            let found = fetch(client, &topic, offset)?;
-            seen.insert(format!("{topic} from {offset}"), found);
+            let result = fetch(client, &topic, offset)?;
+            snapshot.insert(format!("{topic} from {offset}"), result);
         }
     }
-    let asked = json!({ "resources": [{ "resourceType": 2, "resourceName": "segments", "configurationKeys": ["segment.bytes"] }] });
-    let configs = client.call("DescribeConfigs", 4, asked)?;
-    seen.insert("configs".into(), configs["results"][0]["configs"][0]["value"].clone());
+    let request = json!({ "resources": [{ "resourceType": 2, "resourceName": "segments", "configurationKeys": ["segment.bytes"] }] });
+    let configs = client.call("DescribeConfigs", 4, request)?;
+    snapshot.insert("configs".into(), configs["results"][0]["configs"][0]["value"].clone());
     for group in GROUPS {
         let topics = json!([{ "name": "of-none", "partitionIndexes": [0, 1] }]);
-        let asked = json!({ "groupId": group, "topics": topics });
-        let loaded = |answer: &Value| answer["errorCode"] == 0;
-        let committed = client.call_until("OffsetFetch", 7, asked, loaded)?;
-        seen.insert(format!("commits of {group}"), committed["topics"].clone());
+        let request = json!({ "groupId": group, "topics": topics });
+        let is_loaded = |response: &Value| response["errorCode"] == 0;
+        let committed = client.call_until("OffsetFetch", 7, request, is_loaded)?;
+        snapshot.insert(format!("commits of {group}"), committed["topics"].clone());
     }
-    Ok(seen)
+    Ok(snapshot)
 }
 
 fn fetch(client: &mut Client, topic: &str, offset: i64) -> Result<Value, String> {
     let partition =
         json!({ "partition": 0, "fetchOffset": offset, "partitionMaxBytes": 1_000_000 });
     let topics = json!([{ "topic": topic, "partitions": [partition] }]);
-    let asked =
+    let request =
         json!({ "replicaId": -1, "maxWaitMs": 10, "maxBytes": 10_000_000, "topics": topics });
-    let answer = client.call("Fetch", 11, asked)?;
-    let row = &answer["responses"][0]["partitions"][0];
+    let response = client.call("Fetch", 11, request)?;
+    let row = &response["responses"][0]["partitions"][0];
     Ok(json!([row["errorCode"], row["highWatermark"], row["records"]]))
 }
 
 /// # Errors
-/// The first difference.
+/// Describes the first entry of `before` that differs in `after`.
 pub fn compare_snapshots(
     before: &BTreeMap<String, Value>,
     after: &BTreeMap<String, Value>,
 ) -> Result<(), String> {
-    let differs = before.iter().find(|(name, value)| after.get(*name) != Some(value));
-    differs.map_or(Ok(()), |(name, value)| {
-        let brief = |value: Option<&Value>| -> String {
+    let difference = before.iter().find(|(name, value)| after.get(*name) != Some(value));
+    difference.map_or(Ok(()), |(name, value)| {
+        let abbreviate = |value: Option<&Value>| -> String {
             value.map(Value::to_string).unwrap_or_default().chars().take(300).collect()
         };
-        Err(format!("{name}: before {}, now {}", brief(Some(value)), brief(after.get(name))))
+        Err(format!(
+            "{name}: before {}, now {}",
+            abbreviate(Some(value)),
+            abbreviate(after.get(name))
+        ))
     })
 }
 
 fn check_retry_is_deduplicated(client: &mut Client, producer: i64) -> Result<(), String> {
-    let again = produce(client, "idempotent", &idempotent_batch_spec(producer, 2))?;
+    let retry = produce(client, "idempotent", &idempotent_batch_spec(producer, 2))?;
     let next = produce(client, "idempotent", &idempotent_batch_spec(producer, 3))?;
-    if (again, next) == (2, 3) { Ok(()) } else { Err(format!("offsets {again} and {next}")) }
+    if (retry, next) == (2, 3) { Ok(()) } else { Err(format!("offsets {retry} and {next}")) }
 }
 
 fn check_new_producer_id(client: &mut Client, producer: i64) -> Result<(), String> {
@@ -278,9 +288,9 @@ fn check_new_producer_id(client: &mut Client, producer: i64) -> Result<(), Strin
     if new > producer { Ok(()) } else { Err(format!("producer id {new} after {producer}")) }
 }
 
-/// Appends to every topic, stops hard, and looks for what was acknowledged.
-fn check_new_writes_survive(places: &RunContext, broker: &mut Broker) -> Result<(), String> {
-    let mut client = Client::open(places, &broker.bootstrap())?;
+/// Appends to every topic and checks that the records survive SIGKILL.
+fn check_new_writes_survive(context: &RunContext, broker: &mut Broker) -> Result<(), String> {
+    let mut client = Client::open(context, &broker.bootstrap())?;
     for topic in topics() {
         let codec = topic.strip_prefix("of-").unwrap_or("none");
         let records = json!([{ "value": "x", "times": LARGE_VALUE_BYTES }]);
@@ -288,16 +298,16 @@ fn check_new_writes_survive(places: &RunContext, broker: &mut Broker) -> Result<
     }
     let before = capture_snapshot(&mut client)?;
     broker.restart(StopSignal::Kill)?;
-    let mut client = Client::open(places, &broker.bootstrap())?;
+    let mut client = Client::open(context, &broker.bootstrap())?;
     compare_snapshots(&before, &capture_snapshot(&mut client)?)
 }
 
-/// Every file of a directory.
+/// Returns the contents of every file in `dir`, by name.
 fn read_dir_contents(dir: &Path) -> Result<BTreeMap<String, Vec<u8>>, String> {
-    let mut found = BTreeMap::new();
+    let mut files = BTreeMap::new();
     for entry in std::fs::read_dir(dir).map_err(|e| format!("{dir:?}: {e}"))?.flatten() {
         let bytes = std::fs::read(entry.path()).map_err(|e| e.to_string())?;
-        found.insert(entry.file_name().to_string_lossy().to_string(), bytes);
+        files.insert(entry.file_name().to_string_lossy().to_string(), bytes);
     }
-    Ok(found)
+    Ok(files)
 }

@@ -1,4 +1,4 @@
-//! The ways to install Ottla, tried by `install/run.sh`.
+//! The `install` suite: runs `install/run.sh`, which tries each way to install Ottla.
 
 use crate::folder::SuiteDir;
 use crate::folder::script::Script;
@@ -9,12 +9,12 @@ use std::time::Duration;
 /// The first run compiles Ottla three times, OpenSSL and librdkafka twice.
 const TIMEOUT: Duration = Duration::from_secs(2 * 3600);
 
-pub fn run(places: &RunContext) -> Result<Vec<TestResult>, String> {
+pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let script = Script {
-        context: places,
-        suite_dir: &SuiteDir::built_in(places, "install"),
+        context,
+        suite_dir: &SuiteDir::built_in(context, "install"),
         // The script starts its own brokers, so it takes the binary in the place of an address.
-        bootstrap: places.ottla_binary().display().to_string(),
+        bootstrap: context.ottla_binary().display().to_string(),
         extra_args: Vec::new(),
         broker_ctl: String::new(),
         label: "ottla".into(),

@@ -1,6 +1,5 @@
-//! Kafka's own integration tests, out of its published test jars: each starts clusters of its own, here of
-//! real Kafka or of Ottla. Lives here: which of them. The lists, and how they are run: the folders
-//! `kafka-tests*/`.
+//! Runs Kafka's own integration tests from its published test jars. Each test starts its own Kafka
+//! or Ottla cluster. The class lists and the Java harness are in the `kafka-tests*/` directories.
 
 use crate::broker::BrokerKind;
 use crate::folder::SuiteDir;
@@ -12,27 +11,27 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(7200);
 
 pub fn run(
-    places: &RunContext,
-    folder: &SuiteDir,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
     let label = kind.to_string().to_lowercase();
-    let more = match kind {
+    let extra_args = match kind {
         BrokerKind::Kafka => Vec::new(),
-        BrokerKind::Ottla => vec![places.ottla_binary().display().to_string()],
+        BrokerKind::Ottla => vec![context.ottla_binary().display().to_string()],
     };
     let script = Script {
-        context: places,
-        suite_dir: folder,
+        context,
+        suite_dir,
         bootstrap: label.clone(),
-        extra_args: more,
+        extra_args,
         broker_ctl: "false".into(),
         label: label.clone(),
         timeout: TIMEOUT,
     };
     let tests = script.run(|_| false)?;
-    // Counts and seconds of each class.
-    let seconds = places.scratch_dir(&format!("{}-{label}", folder.name))?.join("seconds");
+    // Print the test counts and duration of each class.
+    let seconds = context.scratch_dir(&format!("{}-{label}", suite_dir.name))?.join("seconds");
     print!("{}", std::fs::read_to_string(seconds).unwrap_or_default());
     Ok(tests)
 }

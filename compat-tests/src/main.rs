@@ -1,5 +1,9 @@
-//! The proof that foreign clients work on Ottla exactly as on Apache Kafka. Called by `compat-tests/run`.
-//! Lives here: the command line, the order of a run. May not live here: tests, knowledge of the wire.
+//! The compatibility test harness, started by `compat-tests/run`. It checks that unmodified clients
+//! behave the same on Ottla as on Apache Kafka.
+//!
+//! This file schedules the suites that `suite` lists; most have a module of the same name. They
+//! share `broker` (processes), `wire` (an independent protocol client), `suite_dir` (scripts and
+//! recorded results) and `context` (paths).
 
 mod alone;
 mod broker;
@@ -44,77 +48,77 @@ use suite::{Suite, SuiteKind};
 use verdict::{TestResult, Verdict};
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    if let [word, socket, order @ ..] = words.as_slice()
-        && word == "ctl"
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    if let [subcommand, socket, command @ ..] = args.as_slice()
+        && subcommand == "ctl"
     {
-        return to_exit_code(broker::control::send_command(socket.as_ref(), order).map(|()| 0));
+        return to_exit_code(broker::control::send_command(socket.as_ref(), command).map(|()| 0));
     }
-    if let [word, name] = words.as_slice()
-        && word == "keep-format"
+    if let [subcommand, name] = args.as_slice()
+        && subcommand == "keep-format"
     {
         return to_exit_code(
             RunContext::from_env()
-                .and_then(|places| formats::create_fixtures(&places, name))
+                .and_then(|context| formats::create_fixtures(&context, name))
                 .map(|()| 0),
         );
     }
-    if let [word, rules] = words.as_slice()
-        && word == "record-metrics"
+    if let [subcommand, rules] = args.as_slice()
+        && subcommand == "record-metrics"
     {
         return to_exit_code(
-            RunContext::from_env().and_then(|places| metrics::record(&places, rules)).map(|()| 0),
+            RunContext::from_env().and_then(|context| metrics::record(&context, rules)).map(|()| 0),
         );
     }
-    to_exit_code(Options::parse(&words).and_then(|options| run(&options)))
+    to_exit_code(Options::parse(&args).and_then(|options| run(&options)))
 }
 
-fn to_exit_code(outcome: Result<u8, String>) -> ExitCode {
-    outcome.map_or_else(
-        |why| {
-            eprintln!("error: {why}");
+fn to_exit_code(result: Result<u8, String>) -> ExitCode {
+    result.map_or_else(
+        |reason| {
+            eprintln!("error: {reason}");
             ExitCode::from(2)
         },
         ExitCode::from,
     )
 }
 
-/// Not all was run, but what ran is well.
+/// The exit code when the selected suites passed but `--only` excluded others.
 const EXIT_PARTIAL_RUN: u8 = 3;
 
 fn run(options: &Options) -> Result<u8, String> {
-    let mut places = RunContext::from_env()?;
-    places.tier = options.tier;
-    let suites = suite::all(&places)?;
-    let chosen = options.select_suites(&suites)?;
+    let mut context = RunContext::from_env()?;
+    context.tier = options.tier;
+    let suites = suite::all(&context)?;
+    let selected = options.select_suites(&suites)?;
     let rows = match options.mode {
         Mode::Ottla => {
-            let serves = self_check::fetch_capabilities(&places)?;
-            run_concurrently(SUITE_CONCURRENCY, &chosen, |suite| {
-                run_on_ottla(&places, suite, &serves)
+            let serves = self_check::fetch_capabilities(&context)?;
+            run_concurrently(SUITE_CONCURRENCY, &selected, |suite| {
+                run_on_ottla(&context, suite, &serves)
             })
         }
-        // What is recorded is not to depend on a neighbour.
-        Mode::Oracle => run_concurrently(1, &chosen, |suite| run_on_kafka(&places, suite)),
-        Mode::SelfCheck(kind) => run_concurrently(SELF_CHECK_CONCURRENCY, &chosen, |suite| {
-            self_check::run(&places, suite, kind)
+        // Record one suite at a time, so that results do not depend on concurrent load.
+        Mode::Oracle => run_concurrently(1, &selected, |suite| run_on_kafka(&context, suite)),
+        Mode::SelfCheck(kind) => run_concurrently(SELF_CHECK_CONCURRENCY, &selected, |suite| {
+            self_check::run(&context, suite, kind)
         }),
     };
-    let well = report::print_summary(&rows);
-    if well {
-        let _ = std::fs::remove_dir_all(&places.work_dir);
+    let all_passed = report::print_summary(&rows);
+    if all_passed {
+        let _ = std::fs::remove_dir_all(&context.work_dir);
     } else {
-        eprintln!("what brokers and clients wrote: {}", places.work_dir.display());
+        eprintln!("what brokers and clients wrote: {}", context.work_dir.display());
     }
-    let left: Vec<&str> = suites
+    let skipped: Vec<&str> = suites
         .iter()
         .map(|suite| suite.dir.name.as_str())
-        .filter(|name| !chosen.iter().any(|suite| suite.dir.name == **name))
+        .filter(|name| !selected.iter().any(|suite| suite.dir.name == **name))
         .collect();
     if options.is_partial() {
-        left.iter().for_each(|name| println!("NOT RUN {name}"));
+        skipped.iter().for_each(|name| println!("NOT RUN {name}"));
     }
-    Ok(match (well, options.is_partial()) {
+    Ok(match (all_passed, options.is_partial()) {
         (false, _) => 1,
         (true, true) => EXIT_PARTIAL_RUN,
         (true, false) => 0,
@@ -123,43 +127,43 @@ fn run(options: &Options) -> Result<u8, String> {
 
 type SuiteResult = Result<ReportRow, String>;
 
-/// So many self-checks at once: scripts that ask a dead port wait most of the time.
+/// Self-checks mostly wait for scripts that are connecting to a dead port.
 const SELF_CHECK_CONCURRENCY: usize = 5;
-/// So many suites at once: clients wait more than they work.
+/// Clients spend more time waiting than computing.
 const SUITE_CONCURRENCY: usize = 2;
 
-/// A suite begins when another has ended; rows are in the suites' order.
+/// Runs up to `concurrency` suites at a time. The rows are returned in the order of `suites`.
 fn run_concurrently(
-    at_once: usize,
+    concurrency: usize,
     suites: &[&Suite],
     run: impl Fn(&Suite) -> SuiteResult + Sync,
 ) -> Vec<ReportRow> {
     let (next, rows) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
-    let lane = || {
-        while let Some((at, suite)) = claim_next(&next, suites) {
+    let worker = || {
+        while let Some((index, suite)) = claim_next(&next, suites) {
             let row = run_timed(suite, &run);
-            rows.lock().unwrap_or_else(PoisonError::into_inner).insert(at, row);
+            rows.lock().unwrap_or_else(PoisonError::into_inner).insert(index, row);
         }
     };
-    std::thread::scope(|scope| (0..at_once).for_each(|_| drop(scope.spawn(lane))));
+    std::thread::scope(|scope| (0..concurrency).for_each(|_| drop(scope.spawn(worker))));
     rows.into_inner().unwrap_or_else(PoisonError::into_inner).into_values().collect()
 }
 
 fn claim_next<'a>(next: &AtomicUsize, suites: &[&'a Suite]) -> Option<(usize, &'a Suite)> {
-    let at = next.fetch_add(1, Ordering::Relaxed);
-    suites.get(at).map(|suite| (at, *suite))
+    let index = next.fetch_add(1, Ordering::Relaxed);
+    suites.get(index).map(|suite| (index, *suite))
 }
 
 fn run_timed(suite: &Suite, run: impl Fn(&Suite) -> SuiteResult) -> ReportRow {
     let start = Instant::now();
     println!("--- {}", suite.dir.name);
-    let failed = |why: String| {
-        let judgement = Comparison { problems: vec![why], ..Comparison::default() };
+    let failed = |reason: String| {
+        let comparison = Comparison { problems: vec![reason], ..Comparison::default() };
         ReportRow {
             suite: String::new(),
             kafka: None,
             ottla: None,
-            comparison: judgement,
+            comparison,
             elapsed: start.elapsed(),
         }
     };
@@ -168,14 +172,14 @@ fn run_timed(suite: &Suite, run: impl Fn(&Suite) -> SuiteResult) -> ReportRow {
 }
 
 fn run_on_ottla(
-    places: &RunContext,
+    context: &RunContext,
     suite: &Suite,
     serves: &[String],
 ) -> Result<ReportRow, String> {
-    // A record that cannot be used is told before minutes are spent.
+    // Report a stale recording before spending minutes on the suite.
     let oracle = match suite.kind {
         SuiteKind::Client | SuiteKind::SingleBroker(_) => {
-            Some(Oracle::load_current(places, &suite.dir)?)
+            Some(Oracle::load_current(context, &suite.dir)?)
         }
         SuiteKind::Differential
         | SuiteKind::Tools
@@ -183,12 +187,13 @@ fn run_on_ottla(
         | SuiteKind::Probes
         | SuiteKind::Standalone(_) => None,
     };
-    let tests = suite.run(places, BrokerKind::Ottla)?;
+    let tests = suite.run(context, BrokerKind::Ottla)?;
     let kafka: BTreeMap<String, Verdict> = match suite.kind {
         SuiteKind::Probes => {
-            suite.run(places, BrokerKind::Kafka)?.iter().map(name_and_verdict).collect()
+            suite.run(context, BrokerKind::Kafka)?.iter().map(name_and_verdict).collect()
         }
-        // Kafka ran beside it, or is what the tables were compared with: its answers are the right ones.
+        // These suites compare with Kafka themselves or have their own rules, so every test must
+        // pass.
         SuiteKind::Differential
         | SuiteKind::Tools
         | SuiteKind::SideBySide(_)
@@ -201,25 +206,19 @@ fn run_on_ottla(
     };
     let allowed = expect::load(&suite.dir.path)?;
     let serves = |name: &str| serves.iter().any(|served| served == name);
-    let judgement = judge::compare_results(&kafka, &tests, &allowed, serves);
+    let comparison = judge::compare_results(&kafka, &tests, &allowed, serves);
     let ottla = Some(report::count_tests(&tests));
     let kafka = Some(report::count_verdicts(kafka.values()));
-    Ok(ReportRow {
-        suite: String::new(),
-        kafka,
-        ottla,
-        comparison: judgement,
-        elapsed: Default::default(),
-    })
+    Ok(ReportRow { suite: String::new(), kafka, ottla, comparison, elapsed: Default::default() })
 }
 
 fn name_and_verdict(test: &TestResult) -> (String, Verdict) {
     (test.name.clone(), test.verdict)
 }
 
-/// Runs a suite on Kafka: records what it did, or checks that the record holds.
-fn run_on_kafka(places: &RunContext, suite: &Suite) -> Result<ReportRow, String> {
-    let tests = suite.run(places, BrokerKind::Kafka)?;
+/// Runs a suite on Kafka and records the results, or verifies the existing recording.
+fn run_on_kafka(context: &RunContext, suite: &Suite) -> Result<ReportRow, String> {
+    let tests = suite.run(context, BrokerKind::Kafka)?;
     for test in tests.iter().filter(|test| test.verdict != Verdict::Pass) {
         println!("{:?} {} -- {}", test.verdict, test.name, test.detail);
     }
@@ -234,17 +233,17 @@ fn run_on_kafka(places: &RunContext, suite: &Suite) -> Result<ReportRow, String>
         | SuiteKind::Standalone(_)
         | SuiteKind::Probes => failing(&tests),
         SuiteKind::Client | SuiteKind::SingleBroker(_) => {
-            Oracle::record(places, &suite.dir, &tests)?
+            Oracle::record(context, &suite.dir, &tests)?
         }
     };
     let passed = tests.len() - problems.len().min(tests.len());
-    let judgement = Comparison { passed, problems, allowed: 0 };
+    let comparison = Comparison { passed, problems, allowed: 0 };
     let kafka = Some(report::count_tests(&tests));
     Ok(ReportRow {
         suite: String::new(),
         kafka,
         ottla: None,
-        comparison: judgement,
+        comparison,
         elapsed: Default::default(),
     })
 }

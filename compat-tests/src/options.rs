@@ -5,11 +5,11 @@ use crate::suite::{Suite, Tier};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// Ottla, judged by what Kafka did.
+    /// Runs on Ottla and compares with Kafka's results.
     Ottla,
-    /// Kafka, recorded.
+    /// Runs on Kafka and records the results.
     Oracle,
-    /// Spoiled answers and a dead port: every folder must fail. The answers are Ottla's, or Kafka's.
+    /// Verifies that the suites fail on a dead port and on corrupted responses from this broker.
     SelfCheck(BrokerKind),
 }
 
@@ -29,18 +29,18 @@ const USAGE: &str = "usage: compat-tests/run [--all|--long] [--only NAME]... [--
                       (with --oracle too, Kafka's answers are the ones that are spoiled)";
 
 impl Options {
-    pub fn parse(words: &[String]) -> Result<Options, String> {
+    pub fn parse(args: &[String]) -> Result<Options, String> {
         let mut options = Options { mode: Mode::Ottla, tier: Tier::Ci, only: Vec::new() };
         let (mut oracle, mut self_check) = (false, false);
-        let mut words = words.iter();
-        while let Some(word) = words.next() {
-            match word.as_str() {
+        let mut args = args.iter();
+        while let Some(arg) = args.next() {
+            match arg.as_str() {
                 "--all" => options.tier = Tier::All,
                 "--long" => options.tier = Tier::Long,
                 "--oracle" => oracle = true,
                 "--self-check" => self_check = true,
                 "--only" => {
-                    let names = words.next().ok_or("--only needs the name of a folder")?;
+                    let names = args.next().ok_or("--only needs the name of a folder")?;
                     options.only.extend(names.split(',').map(String::from));
                 }
                 other => return Err(format!("`{other}` is no option\n{USAGE}")),
@@ -60,13 +60,13 @@ impl Options {
     }
 
     pub fn select_suites<'a>(&self, suites: &'a [Suite]) -> Result<Vec<&'a Suite>, String> {
-        let named = |name: &str| suites.iter().find(|suite| suite.dir.name == name);
+        let find_suite = |name: &str| suites.iter().find(|suite| suite.dir.name == name);
         if self.is_partial() {
             let names = suites.iter().map(|s| s.dir.name.as_str()).collect::<Vec<_>>().join(", ");
-            let found = self.only.iter().map(|name| {
-                named(name).ok_or(format!("no folder is called `{name}`; there are {names}"))
+            let selected = self.only.iter().map(|name| {
+                find_suite(name).ok_or(format!("no folder is called `{name}`; there are {names}"))
             });
-            return found.collect();
+            return selected.collect();
         }
         Ok(suites.iter().filter(|suite| suite.tier <= self.tier).collect())
     }

@@ -1,4 +1,4 @@
-//! Where things are: this folder, the pins of `versions`, the cache of downloads, a room for each run.
+//! The paths, pinned versions and tier that all suites of a run share.
 
 use crate::suite::Tier;
 use std::collections::BTreeMap;
@@ -6,26 +6,27 @@ use std::path::{Path, PathBuf};
 
 #[derive(Clone)]
 pub struct RunContext {
-    /// The folder `compat-tests`.
+    /// The `compat-tests` directory.
     pub root_dir: PathBuf,
-    /// Downloads and builds of foreign things, kept between runs (`OTTLA_CACHE`).
+    /// Third-party downloads and builds, reused between runs (`OTTLA_CACHE`).
     pub cache_dir: PathBuf,
-    /// Brokers' directories and clients' logs of this run.
+    /// Holds this run's broker directories and client logs.
     pub work_dir: PathBuf,
-    /// What is run; a suite that is in all sets may do more in the bigger ones.
+    /// The selected tier. Some suites run longer in a higher tier.
     pub tier: Tier,
     pins: BTreeMap<String, String>,
 }
 
 impl RunContext {
     pub fn from_env() -> Result<RunContext, String> {
-        let home = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-        let set = |name: &str| std::env::var_os(name).map(PathBuf::from);
-        let cache = set("OTTLA_CACHE").or_else(|| Some(set("HOME")?.join(".cache/ottla-compat")));
-        let cache = cache.ok_or("neither OTTLA_CACHE nor HOME is set")?;
-        let work = std::env::temp_dir().join(format!("ottla-compat-{}", std::process::id()));
-        let pins = read_pins(&home.join("versions"))?;
-        Ok(RunContext { root_dir: home, cache_dir: cache, work_dir: work, tier: Tier::Ci, pins })
+        let root_dir = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
+        let path_from_env = |name: &str| std::env::var_os(name).map(PathBuf::from);
+        let cache_dir = path_from_env("OTTLA_CACHE")
+            .or_else(|| Some(path_from_env("HOME")?.join(".cache/ottla-compat")));
+        let cache_dir = cache_dir.ok_or("neither OTTLA_CACHE nor HOME is set")?;
+        let work_dir = std::env::temp_dir().join(format!("ottla-compat-{}", std::process::id()));
+        let pins = read_pins(&root_dir.join("versions"))?;
+        Ok(RunContext { root_dir, cache_dir, work_dir, tier: Tier::Ci, pins })
     }
 
     pub fn pin(&self, name: &str) -> Result<&str, String> {
@@ -33,12 +34,12 @@ impl RunContext {
         pin.ok_or_else(|| format!("compat-tests/versions has no {name}"))
     }
 
-    /// A hash-stable form of all pins, for records of what a foreign suite did.
+    /// All entries of the `versions` file, sorted by name so that they hash reproducibly.
     pub fn pins(&self) -> &BTreeMap<String, String> {
         &self.pins
     }
 
-    /// Kafka's jars and schemas, laid down by `setup`.
+    /// Holds Kafka's jars and schemas, installed by `setup`.
     fn kafka_dir(&self) -> PathBuf {
         self.cache_dir.join(format!("kafka-{}", self.pins.get("KAFKA").map_or("", String::as_str)))
     }
@@ -51,17 +52,17 @@ impl RunContext {
         self.kafka_dir().join("schemas")
     }
 
-    /// The release build of Ottla, or what `OTTLA_BINARY` names.
+    /// `OTTLA_BINARY` if it is set, otherwise the release build.
     pub fn ottla_binary(&self) -> PathBuf {
-        let built = || self.root_dir.join("../target/release/ottla");
-        std::env::var_os("OTTLA_BINARY").map_or_else(built, PathBuf::from)
+        let release_build = || self.root_dir.join("../target/release/ottla");
+        std::env::var_os("OTTLA_BINARY").map_or_else(release_build, PathBuf::from)
     }
 
-    /// A fresh directory of this run.
+    /// Returns the subdirectory `name` of the working directory, creating it if necessary.
     pub fn scratch_dir(&self, name: &str) -> Result<PathBuf, String> {
-        let room = self.work_dir.join(name);
-        std::fs::create_dir_all(&room).map_err(|e| format!("{room:?}: {e}"))?;
-        Ok(room)
+        let dir = self.work_dir.join(name);
+        std::fs::create_dir_all(&dir).map_err(|e| format!("{dir:?}: {e}"))?;
+        Ok(dir)
     }
 }
 

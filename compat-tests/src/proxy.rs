@@ -1,5 +1,5 @@
-//! Proxies that clients take for the broker. The one of the self-check spoils answers: every answer of an API
-//! that does work says error -1, and brokers' addresses in answers are replaced by its own.
+//! A TCP proxy in front of a broker, and the relay that the self-check runs in it. That relay sets
+//! error codes to -1 and rewrites the broker's port to the proxy's.
 
 use crate::wire::codec::encode;
 use crate::wire::decode::{decode, decode_prefix};
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Answers that lead a client to the broker stay right, so that it gets to the ones that are spoiled.
+/// These responses keep their error codes, so that clients get far enough to see corrupted ones.
 const DISCOVERY_APIS: &[&str] = &["ApiVersions", "Metadata", "FindCoordinator", "DescribeCluster"];
 
 pub struct Proxy {
@@ -21,44 +21,44 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Serves until dropped. `join` gets each client with a connection to the broker, and starts what
-    /// carries bytes between them.
+    /// Accepts clients until dropped. `start_relay` receives each client's socket and a new
+    /// connection to the broker, and must not block.
     pub fn serve(
         broker_port: u16,
-        join: impl Fn(TcpStream, TcpStream) -> std::io::Result<()> + Send + 'static,
+        start_relay: impl Fn(TcpStream, TcpStream) -> std::io::Result<()> + Send + 'static,
     ) -> Result<Proxy, String> {
         let listener = TcpListener::bind("127.0.0.1:0").map_err(|e| e.to_string())?;
         let port = listener.local_addr().map_err(|e| e.to_string())?.port();
-        let over = Arc::new(AtomicBool::new(false));
-        let flag = over.clone();
+        let stop_requested = Arc::new(AtomicBool::new(false));
+        let stop_flag = stop_requested.clone();
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                if flag.load(Ordering::Relaxed) {
+                if stop_flag.load(Ordering::Relaxed) {
                     break;
                 }
                 if let Some(broker) = connect(broker_port) {
-                    let _ = join(client, broker);
+                    let _ = start_relay(client, broker);
                 }
             }
         });
-        Ok(Proxy { port, stop_requested: over })
+        Ok(Proxy { port, stop_requested })
     }
 
-    /// Spoils answers, with a thread per direction and connection.
+    /// Starts a proxy that corrupts responses, using two threads per connection.
     pub fn serve_corrupting(schemas: Arc<Schemas>, broker_port: u16) -> Result<Proxy, String> {
-        // Its own port is known only once it listens.
-        let own = Arc::new(AtomicU16::new(0));
-        let told = own.clone();
+        // The proxy's port is known only after it starts listening.
+        let proxy_port = Arc::new(AtomicU16::new(0));
+        let shared_port = proxy_port.clone();
         let proxy = Proxy::serve(broker_port, move |client, broker| {
-            let ports = (broker_port, told.load(Ordering::Relaxed));
+            let ports = (broker_port, shared_port.load(Ordering::Relaxed));
             CorruptingRelay { schemas: schemas.clone(), ports }.start(client, broker)
         })?;
-        own.store(proxy.port, Ordering::Relaxed);
+        proxy_port.store(proxy.port, Ordering::Relaxed);
         Ok(proxy)
     }
 }
 
-/// Clients wait for a broker that is being started again.
+/// Retries for about 20 seconds, so that clients can wait out a broker restart.
 fn connect(broker_port: u16) -> Option<TcpStream> {
     const TRIES: usize = 1_000;
     (0..TRIES).find_map(|_| {
@@ -79,21 +79,21 @@ impl Drop for Proxy {
 
 struct CorruptingRelay {
     schemas: Arc<Schemas>,
-    /// The broker's and the proxy's.
     ports: (u16, u16),
 }
 
-/// Key and version of requests whose answers are still to come.
+/// The API key and version of each request that awaits a response.
 type InFlightRequests = Arc<Mutex<VecDeque<(i16, i16)>>>;
 
 impl CorruptingRelay {
     fn start(self, client: TcpStream, broker: TcpStream) -> std::io::Result<()> {
-        let asked = InFlightRequests::default();
-        let (mut from, mut to, noted) = (client.try_clone()?, broker.try_clone()?, asked.clone());
+        let in_flight = InFlightRequests::default();
+        let (mut from, mut to, shared_in_flight) =
+            (client.try_clone()?, broker.try_clone()?, in_flight.clone());
         std::thread::spawn(move || {
             while let Some(frame) = read_frame(&mut from) {
-                if let (Some(head), Ok(mut queue)) = (frame.get(..4), noted.lock()) {
-                    let int2 = |at: usize| i16::from_be_bytes([head[at], head[at + 1]]);
+                if let (Some(head), Ok(mut queue)) = (frame.get(..4), shared_in_flight.lock()) {
+                    let int2 = |index: usize| i16::from_be_bytes([head[index], head[index + 1]]);
                     queue.push_back((int2(0), int2(2)));
                 }
                 if write_frame(&mut to, &frame).is_err() {
@@ -105,10 +105,10 @@ impl CorruptingRelay {
         let (mut from, mut to) = (broker, client);
         std::thread::spawn(move || {
             while let Some(frame) = read_frame(&mut from) {
-                let next = asked.lock().ok().and_then(|mut queue| queue.pop_front());
-                let spoiled =
+                let next = in_flight.lock().ok().and_then(|mut queue| queue.pop_front());
+                let corrupted =
                     next.and_then(|(key, version)| self.corrupt_response(key, version, &frame));
-                if write_frame(&mut to, &spoiled.unwrap_or(frame)).is_err() {
+                if write_frame(&mut to, &corrupted.unwrap_or(frame)).is_err() {
                     break;
                 }
             }
@@ -117,32 +117,32 @@ impl CorruptingRelay {
         Ok(())
     }
 
-    /// Returns none for what it cannot read, which goes on as it is.
+    /// Returns `None` if the frame cannot be decoded, in which case it is forwarded unchanged.
     fn corrupt_response(&self, key: i16, version: i16, frame: &[u8]) -> Option<Vec<u8>> {
         let api = self.schemas.api_name(key)?;
         let response = self.schemas.response(api).ok()?;
         let header = self.schemas.get("ResponseHeader")?;
         let flexible = i16::from(response.flexible.contains(version) && api != "ApiVersions");
-        let (_, used) = decode_prefix(header, flexible, frame).ok()?;
-        let mut body = decode(response, version, &frame[used..]).ok()?;
+        let (_, header_len) = decode_prefix(header, flexible, frame).ok()?;
+        let mut body = decode(response, version, &frame[header_len..]).ok()?;
         self.rewrite_fields(&mut body, !DISCOVERY_APIS.contains(&api));
         let encoded = encode(response, version, &body).ok()?;
-        Some([&frame[..used], &encoded.bytes].concat())
+        Some([&frame[..header_len], &encoded.bytes].concat())
     }
 
-    fn rewrite_fields(&self, value: &mut Value, spoil: bool) {
+    fn rewrite_fields(&self, value: &mut Value, inject_errors: bool) {
         match value {
             Value::Object(fields) => {
                 for (name, value) in fields {
                     match name.as_str() {
                         "port" if *value == json!(self.ports.0) => *value = json!(self.ports.1),
-                        "errorCode" if spoil => *value = json!(-1),
-                        _ => self.rewrite_fields(value, spoil),
+                        "errorCode" if inject_errors => *value = json!(-1),
+                        _ => self.rewrite_fields(value, inject_errors),
                     }
                 }
             }
             Value::Array(elements) => {
-                elements.iter_mut().for_each(|e| self.rewrite_fields(e, spoil))
+                elements.iter_mut().for_each(|e| self.rewrite_fields(e, inject_errors))
             }
             _ => {}
         }

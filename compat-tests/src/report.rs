@@ -1,4 +1,4 @@
-//! The closing table and the last line.
+//! The summary printed at the end of a run.
 
 use crate::folder::judge::Comparison;
 use crate::verdict::{TestResult, Verdict};
@@ -12,7 +12,7 @@ pub struct ReportRow {
     pub elapsed: Duration,
 }
 
-/// Passed and failed; a skipped test is neither.
+/// Returns the numbers of passed and failed tests. Skipped tests count as neither.
 pub fn count_verdicts<'a>(verdicts: impl Iterator<Item = &'a Verdict>) -> (usize, usize) {
     verdicts.fold((0, 0), |(passed, failed), verdict| match verdict {
         Verdict::Pass => (passed + 1, failed),
@@ -25,23 +25,23 @@ pub fn count_tests(tests: &[TestResult]) -> (usize, usize) {
     count_verdicts(tests.iter().map(|t| &t.verdict))
 }
 
-/// Prints the table, the problems and the last line; returns whether all is well.
+/// Prints the table, the problems and the totals. Returns whether the run passed.
 pub fn print_summary(rows: &[ReportRow]) -> bool {
     println!(
         "\n{:<24} {:>13} {:>13} {:>18} {:>8}",
         "client", "Kafka", "Ottla", "differences", "seconds"
     );
     for row in rows {
-        let pair = |counts: Option<(usize, usize)>| {
+        let format_counts = |counts: Option<(usize, usize)>| {
             counts.map_or("-".into(), |(passed, failed)| format!("{passed}/{failed}"))
         };
-        let (new, allowed) = (row.comparison.problems.len(), row.comparison.allowed);
+        let (unexpected, allowed) = (row.comparison.problems.len(), row.comparison.allowed);
         println!(
             "{:<24} {:>13} {:>13} {:>18} {:>8.1}",
             row.suite,
-            pair(row.kafka),
-            pair(row.ottla),
-            format!("{new} ({allowed} allowed)"),
+            format_counts(row.kafka),
+            format_counts(row.ottla),
+            format!("{unexpected} ({allowed} allowed)"),
             row.elapsed.as_secs_f64(),
         );
     }
@@ -50,18 +50,22 @@ pub fn print_summary(rows: &[ReportRow]) -> bool {
         for problem in row.comparison.problems.iter().take(PRINTED_PROBLEMS_MAX) {
             println!("  {}", problem.replace('\n', "\n    "));
         }
-        let more = row.comparison.problems.len().saturating_sub(PRINTED_PROBLEMS_MAX);
-        if more > 0 {
-            println!("  … and {more} more");
+        let omitted = row.comparison.problems.len().saturating_sub(PRINTED_PROBLEMS_MAX);
+        if omitted > 0 {
+            println!("  … and {omitted} more");
         }
     }
-    let sum =
-        |of: fn(&Comparison) -> usize| rows.iter().map(|row| of(&row.comparison)).sum::<usize>();
-    let failed = sum(|j| j.problems.len());
-    println!("\n{} differences are allowed for now by expect.toml", sum(|j| j.allowed));
-    println!("{} passed, {failed} failed", sum(|j| j.passed));
+    let sum = |field: fn(&Comparison) -> usize| {
+        rows.iter().map(|row| field(&row.comparison)).sum::<usize>()
+    };
+    let failed = sum(|comparison| comparison.problems.len());
+    println!(
+        "\n{} differences are allowed for now by expect.toml",
+        sum(|comparison| comparison.allowed)
+    );
+    println!("{} passed, {failed} failed", sum(|comparison| comparison.passed));
     failed == 0 && !rows.is_empty()
 }
 
-/// Of one suite; the rest would hide the others'.
+/// A limit per suite, so that one suite's problems do not bury the others'.
 const PRINTED_PROBLEMS_MAX: usize = 60;

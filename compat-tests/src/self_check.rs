@@ -1,5 +1,5 @@
-//! Checks the checks: against a dead port no test of a folder may pass, behind a proxy that spoils answers
-//! some test must fail. A folder that does not notice fails the run.
+//! `--self-check` verifies that the suites can fail. Against a dead port no test may pass, and
+//! behind a proxy that corrupts responses at least one must fail.
 
 use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind, ports};
@@ -19,45 +19,49 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A folder behind the proxy that shows no failure within this has not noticed.
+/// A suite that reports no failure within this time has missed the corruption.
 const CORRUPTED_RUN_TIMEOUT: Duration = Duration::from_secs(180);
-/// A folder at a dead port is not waited for to the end: what it passed until then is too much.
+/// A suite is stopped after this long on a dead port; it must not have passed any test by then.
 const DEAD_PORT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The names of API keys and finalized features that Ottla serves; what `expect.toml` may wait for.
-pub fn fetch_capabilities(places: &RunContext) -> Result<Vec<String>, String> {
-    let schemas = Schemas::load(&places.schemas_dir())?;
-    let broker = Broker::start(BrokerKind::Ottla, places, "served", &Settings::base())?;
+/// Returns the names of the APIs and finalized features that Ottla serves, for checking `waits_for`
+/// in `expect.toml`.
+pub fn fetch_capabilities(context: &RunContext) -> Result<Vec<String>, String> {
+    let schemas = Schemas::load(&context.schemas_dir())?;
+    let broker = Broker::start(BrokerKind::Ottla, context, "served", &Settings::base())?;
     let address = broker.bootstrap();
     let mut names: Vec<String> =
         differential::fetch_api_versions(&schemas, &address)?.into_keys().collect();
     let mut connection = Connection::open(&address, Duration::from_secs(15))?;
-    let asked = json!({ "clientSoftwareName": "compat", "clientSoftwareVersion": "1" });
-    if let Response::Body(answer) = connection.call(&schemas, "ApiVersions", 3, &asked)? {
-        let features = answer["finalizedFeatures"].as_array().cloned().unwrap_or_default();
-        let on = features.iter().filter(|f| f["maxVersionLevel"].as_i64() > Some(0));
-        names.extend(on.filter_map(|f| f["name"].as_str().map(String::from)));
+    let request = json!({ "clientSoftwareName": "compat", "clientSoftwareVersion": "1" });
+    if let Response::Body(response) = connection.call(&schemas, "ApiVersions", 3, &request)? {
+        let features = response["finalizedFeatures"].as_array().cloned().unwrap_or_default();
+        let enabled = features.iter().filter(|f| f["maxVersionLevel"].as_i64() > Some(0));
+        names.extend(enabled.filter_map(|f| f["name"].as_str().map(String::from)));
     }
     Ok(names)
 }
 
-pub fn run(places: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<ReportRow, String> {
+pub fn run(context: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<ReportRow, String> {
     let tests = match suite.kind {
-        SuiteKind::Client => check_client_suite(places, suite, kind)?,
-        // They spoil answers by themselves, each in the way that it has to notice.
-        SuiteKind::Probes => suite.run_script(places, kind, vec!["--self-check".into()])?,
-        // Differences can only be planted where there are two tools and two brokers.
+        SuiteKind::Client => check_client_suite(context, suite, kind)?,
+        // The probes corrupt their own responses, each in the way that it has to detect.
+        SuiteKind::Probes => suite.run_script(context, kind, vec!["--self-check".into()])?,
+        // Injecting differences requires both sets of tools and both brokers.
         SuiteKind::Tools if kind == BrokerKind::Kafka => Vec::new(),
-        SuiteKind::Tools => tools::run(places, &suite.dir, kind, &["--self-check"])?,
+        SuiteKind::Tools => tools::run(context, &suite.dir, kind, &["--self-check"])?,
         SuiteKind::Differential => {
-            vec![TestResult::from_result("differences are found", differential::self_check(places))]
+            vec![TestResult::from_result(
+                "differences are found",
+                differential::self_check(context),
+            )]
         }
         SuiteKind::SideBySide(_) => {
             vec![TestResult::from_result("other states are told apart", retention::self_check())]
         }
-        // Given the address of a broker, they run on it.
+        // Given an address, these tests use that broker instead of starting a cluster.
         SuiteKind::SingleBroker(_) if suite.dir.name.starts_with("kafka-tests") => {
-            check_client_suite(places, suite, kind)?
+            check_client_suite(context, suite, kind)?
         }
         SuiteKind::SingleBroker(_) if suite.dir.name == "restart" => {
             vec![TestResult::from_result("planted anomalies are named", restart::self_check())]
@@ -71,58 +75,61 @@ pub fn run(places: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<Repor
         SuiteKind::Standalone(_) if suite.dir.name == "formats" => {
             vec![TestResult::from_result(
                 "what is not as it was is told",
-                formats::self_check(places),
+                formats::self_check(context),
             )]
         }
-        SuiteKind::Standalone(_) if suite.dir.name == "metrics" => metrics::self_check(places)?,
+        SuiteKind::Standalone(_) if suite.dir.name == "metrics" => metrics::self_check(context)?,
         SuiteKind::Standalone(_) if suite.dir.name.starts_with("containers") => {
-            containers::self_check(places, &suite.dir)?
+            containers::self_check(context, &suite.dir)?
         }
         SuiteKind::SingleBroker(_) | SuiteKind::Standalone(_) => Vec::new(),
     };
     let failed = tests.iter().filter(|t| t.verdict == Verdict::Fail);
     let problems: Vec<String> = failed.map(|t| format!("{}: {}", t.name, t.detail)).collect();
-    let judgement = Comparison { passed: tests.len() - problems.len(), problems, allowed: 0 };
+    let comparison = Comparison { passed: tests.len() - problems.len(), problems, allowed: 0 };
     Ok(ReportRow {
         suite: String::new(),
         kafka: None,
         ottla: None,
-        comparison: judgement,
+        comparison,
         elapsed: Default::default(),
     })
 }
 
 fn check_client_suite(
-    places: &RunContext,
+    context: &RunContext,
     suite: &Suite,
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
-    let script = |bootstrap: String, label: &str, limit: Duration| Script {
-        context: places,
+    let script = |bootstrap: String, label: &str, timeout: Duration| Script {
+        context,
         suite_dir: &suite.dir,
         bootstrap,
         extra_args: Vec::new(),
         broker_ctl: "false".into(),
         label: label.into(),
-        timeout: limit,
+        timeout,
     };
-    let dead = script(format!("127.0.0.1:{}", ports::find_free()?), "dead", DEAD_PORT_TIMEOUT)
-        .run(is_pass)?;
-    let spoiled = {
-        let schemas = Arc::new(Schemas::load(&places.schemas_dir())?);
+    let dead_port_results =
+        script(format!("127.0.0.1:{}", ports::find_free()?), "dead", DEAD_PORT_TIMEOUT)
+            .run(is_pass)?;
+    let corrupted_results = {
+        let schemas = Arc::new(Schemas::load(&context.schemas_dir())?);
         let settings = suite.dir.settings()?;
         let broker =
-            Broker::start(kind, places, &format!("{}-spoiled", suite.dir.name), &settings)?;
+            Broker::start(kind, context, &format!("{}-spoiled", suite.dir.name), &settings)?;
         let proxy = Proxy::serve_corrupting(schemas, broker.port)?;
         script(format!("127.0.0.1:{}", proxy.port), "spoiled", CORRUPTED_RUN_TIMEOUT)
             .run(is_fail)?
     };
-    let noticed =
-        |name: &str, bad: Option<String>| TestResult::from_result(name, bad.map_or(Ok(()), Err));
-    let passed = dead.iter().find(|t| is_pass(t)).map(|t| format!("`{}` passes", t.name));
-    let unnoticed = (!spoiled.iter().any(|t| is_fail(t) && t.name != "run.sh"))
+    let to_result = |name: &str, problem: Option<String>| {
+        TestResult::from_result(name, problem.map_or(Ok(()), Err))
+    };
+    let passed =
+        dead_port_results.iter().find(|t| is_pass(t)).map(|t| format!("`{}` passes", t.name));
+    let undetected = (!corrupted_results.iter().any(|t| is_fail(t) && t.name != "run.sh"))
         .then(|| "no test fails".to_string());
-    Ok(vec![noticed("a dead port", passed), noticed("spoiled answers", unnoticed)])
+    Ok(vec![to_result("a dead port", passed), to_result("spoiled answers", undetected)])
 }
 
 fn is_pass(test: &TestResult) -> bool {
@@ -133,7 +140,7 @@ fn is_fail(test: &TestResult) -> bool {
     test.verdict == Verdict::Fail
 }
 
-/// A value changed in one place, for checks of comparisons.
+/// Returns variants of `value` that each differ from it in one place, for testing comparisons.
 pub fn mutations(value: &Value) -> Vec<Value> {
     match value {
         Value::Object(fields) => fields
@@ -147,17 +154,17 @@ pub fn mutations(value: &Value) -> Vec<Value> {
             })
             .collect(),
         Value::Array(elements) => {
-            let mut all = vec![Value::Array([elements.as_slice(), &[Value::Null]].concat())];
+            let mut variants = vec![Value::Array([elements.as_slice(), &[Value::Null]].concat())];
             if let Some(first) = elements.first() {
                 let rest = &elements[1..];
-                all.extend(
+                variants.extend(
                     mutations(first).into_iter().map(|c| Value::Array([&[c], rest].concat())),
                 );
             }
-            all
+            variants
         }
         Value::Null => vec![json!("not null")],
-        Value::Bool(flag) => vec![json!(!flag), Value::Null],
+        Value::Bool(boolean) => vec![json!(!boolean), Value::Null],
         Value::Number(_) => vec![json!(987_654), Value::Null],
         Value::String(_) => vec![json!("changed"), Value::Null],
     }

@@ -1,4 +1,4 @@
-//! The suites there are and how each is run against one kind of broker.
+//! The list of suites, and how each kind of suite is run.
 
 use crate::broker::control::ControlServer;
 use crate::broker::{Broker, BrokerKind};
@@ -13,7 +13,7 @@ use crate::{
 use std::path::Path;
 use std::time::Duration;
 
-/// Which run a suite belongs to; a bigger one includes the smaller.
+/// Selects the suites of a run. Each tier includes the lower ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tier {
     Ci,
@@ -21,22 +21,22 @@ pub enum Tier {
     Long,
 }
 
-/// What a suite consists of.
+/// How a suite is run and what its results are compared with.
 #[derive(Debug, Clone, Copy)]
 pub enum SuiteKind {
-    /// Needs no broker; what it compares with, or the rules it has, are right.
+    /// Starts its own brokers, if any. Every test must pass.
     Standalone(StandaloneFn),
-    /// Kafka and Ottla side by side.
+    /// Sends the same frames to a live Kafka and to the broker under test.
     Differential,
-    /// Written here, Kafka and Ottla side by side.
+    /// Rust code that drives a live Kafka and the broker under test together.
     SideBySide(SideBySideFn),
-    /// Written here, run against one broker after the other.
+    /// Rust code that runs on one kind of broker. Compared with `oracle.json`.
     SingleBroker(SingleBrokerFn),
-    /// By its script, against Kafka and then Ottla, both live.
+    /// A script that runs on Ottla and then on a live Kafka.
     Probes,
-    /// Kafka's tools and Ottla's, on Kafka and on Ottla.
+    /// Runs Kafka's and Ottla's tools on both brokers.
     Tools,
-    /// A foreign client, by its script.
+    /// A script that drives a third-party client. Compared with `oracle.json`.
     Client,
 }
 
@@ -50,75 +50,75 @@ pub struct Suite {
     pub kind: SuiteKind,
 }
 
-/// A client folder's script may take this long; `limit` in the folder replaces it (seconds).
+/// The time limit of a suite's script. A `limit` file in its directory overrides it, in seconds.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
 
-pub fn all(places: &RunContext) -> Result<Vec<Suite>, String> {
-    let own = |name: &str, body: SuiteKind| Suite {
-        dir: SuiteDir::built_in(places, name),
+pub fn all(context: &RunContext) -> Result<Vec<Suite>, String> {
+    let built_in = |name: &str, kind: SuiteKind| Suite {
+        dir: SuiteDir::built_in(context, name),
         tier: Tier::Ci,
-        kind: body,
+        kind,
     };
     let mut suites = vec![
-        own("tables", SuiteKind::Standalone(tables::run)),
-        own("differential", SuiteKind::Differential),
-        own("probes", SuiteKind::Probes),
-        own("tools", SuiteKind::Tools),
-        own("retention", SuiteKind::SideBySide(retention::run)),
-        own("hostile", SuiteKind::SingleBroker(hostile::run)),
-        own("restart", SuiteKind::SingleBroker(restart::run)),
-        own("compaction", SuiteKind::SingleBroker(compaction::run)),
-        own("faults", SuiteKind::SingleBroker(faults::run)),
-        own("torture", SuiteKind::SingleBroker(torture::run)),
-        own("jbod", SuiteKind::SingleBroker(jbod::run)),
-        own("from-kafka", SuiteKind::SingleBroker(from_kafka::run)),
+        built_in("tables", SuiteKind::Standalone(tables::run)),
+        built_in("differential", SuiteKind::Differential),
+        built_in("probes", SuiteKind::Probes),
+        built_in("tools", SuiteKind::Tools),
+        built_in("retention", SuiteKind::SideBySide(retention::run)),
+        built_in("hostile", SuiteKind::SingleBroker(hostile::run)),
+        built_in("restart", SuiteKind::SingleBroker(restart::run)),
+        built_in("compaction", SuiteKind::SingleBroker(compaction::run)),
+        built_in("faults", SuiteKind::SingleBroker(faults::run)),
+        built_in("torture", SuiteKind::SingleBroker(torture::run)),
+        built_in("jbod", SuiteKind::SingleBroker(jbod::run)),
+        built_in("from-kafka", SuiteKind::SingleBroker(from_kafka::run)),
     ];
-    let alone = |name: &str, set: Tier, run: StandaloneFn| Suite {
-        tier: set,
-        ..own(name, SuiteKind::Standalone(run))
+    let standalone = |name: &str, tier: Tier, run: StandaloneFn| Suite {
+        tier,
+        ..built_in(name, SuiteKind::Standalone(run))
     };
     suites.extend([
-        own("kafka-tests", SuiteKind::SingleBroker(kafka_tests::run)),
+        built_in("kafka-tests", SuiteKind::SingleBroker(kafka_tests::run)),
         Suite {
             tier: Tier::All,
-            ..own("kafka-tests-more", SuiteKind::SingleBroker(kafka_tests::run))
+            ..built_in("kafka-tests-more", SuiteKind::SingleBroker(kafka_tests::run))
         },
         Suite {
             tier: Tier::All,
-            ..own("kafka-tests-admin", SuiteKind::SingleBroker(kafka_tests::run))
+            ..built_in("kafka-tests-admin", SuiteKind::SingleBroker(kafka_tests::run))
         },
         Suite {
             tier: Tier::All,
-            ..own("kafka-tests-streams", SuiteKind::SingleBroker(kafka_tests::run))
+            ..built_in("kafka-tests-streams", SuiteKind::SingleBroker(kafka_tests::run))
         },
         Suite {
             tier: Tier::All,
-            ..own("kafka-tests-connect", SuiteKind::SingleBroker(kafka_tests::run))
+            ..built_in("kafka-tests-connect", SuiteKind::SingleBroker(kafka_tests::run))
         },
-        alone("formats", Tier::Ci, formats::run),
-        alone("metrics", Tier::Ci, metrics::run),
-        alone("tools-security", Tier::All, tools::run_with_security),
-        alone("containers", Tier::Ci, containers::run),
-        alone("containers-more", Tier::All, containers::run_more),
-        alone("fuzz", Tier::All, alone::run_fuzz),
-        alone("fuzz-long", Tier::Long, alone::run_long_fuzz),
-        alone("simulation", Tier::Long, alone::run_simulation),
-        alone("install", Tier::All, crate::install::run),
+        standalone("formats", Tier::Ci, formats::run),
+        standalone("metrics", Tier::Ci, metrics::run),
+        standalone("tools-security", Tier::All, tools::run_with_security),
+        standalone("containers", Tier::Ci, containers::run),
+        standalone("containers-more", Tier::All, containers::run_more),
+        standalone("fuzz", Tier::All, alone::run_fuzz),
+        standalone("fuzz-long", Tier::Long, alone::run_long_fuzz),
+        standalone("simulation", Tier::Long, alone::run_simulation),
+        standalone("install", Tier::All, crate::install::run),
     ]);
-    let clients = places.root_dir.join("clients");
+    let clients = context.root_dir.join("clients");
     let entries = std::fs::read_dir(&clients).map_err(|e| format!("{clients:?}: {e}"))?;
     let mut names: Vec<String> =
         entries.flatten().map(|e| e.file_name().to_string_lossy().to_string()).collect();
     names.sort();
     for name in names {
-        let folder = SuiteDir::for_client(places, &name);
-        let set = match first_line(&folder.path.join("set")).as_deref() {
+        let dir = SuiteDir::for_client(context, &name);
+        let tier = match first_line(&dir.path.join("set")).as_deref() {
             None | Some("ci") => Tier::Ci,
             Some("all") => Tier::All,
             Some("long") => Tier::Long,
             Some(other) => return Err(format!("{name}/set: `{other}` is not ci, all or long")),
         };
-        suites.push(Suite { dir: folder, tier: set, kind: SuiteKind::Client });
+        suites.push(Suite { dir, tier, kind: SuiteKind::Client });
     }
     Ok(suites)
 }
@@ -128,46 +128,47 @@ fn first_line(path: &Path) -> Option<String> {
 }
 
 impl Suite {
-    /// Runs against one broker; the differential suite compares it with a Kafka of its own.
-    pub fn run(&self, places: &RunContext, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
+    /// Runs the suite on a broker of `kind`. Side-by-side suites also start a Kafka to compare
+    /// with.
+    pub fn run(&self, context: &RunContext, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
         match self.kind {
-            SuiteKind::Standalone(run) => run(places),
-            SuiteKind::SingleBroker(run) => run(places, &self.dir, kind),
-            SuiteKind::Tools => tools::run(places, &self.dir, kind, &[]),
+            SuiteKind::Standalone(run) => run(context),
+            SuiteKind::SingleBroker(run) => run(context, &self.dir, kind),
+            SuiteKind::Tools => tools::run(context, &self.dir, kind, &[]),
             SuiteKind::Differential => {
                 let settings = differential::settings(&self.dir.path)?;
                 let kafka =
-                    Broker::start(BrokerKind::Kafka, places, "differential-oracle", &settings)?;
-                let other = Broker::start(kind, places, "differential", &settings)?;
-                differential::run(places, &kafka, &other)
+                    Broker::start(BrokerKind::Kafka, context, "differential-oracle", &settings)?;
+                let other = Broker::start(kind, context, "differential", &settings)?;
+                differential::run(context, &kafka, &other)
             }
             SuiteKind::SideBySide(run) => {
                 let (settings, name) = (self.dir.settings()?, &self.dir.name);
                 let oracle = format!("{name}-oracle");
-                let mut kafka = Broker::start(BrokerKind::Kafka, places, &oracle, &settings)?;
-                let mut other = Broker::start(kind, places, name, &settings)?;
-                run(places, &mut kafka, &mut other)
+                let mut kafka = Broker::start(BrokerKind::Kafka, context, &oracle, &settings)?;
+                let mut other = Broker::start(kind, context, name, &settings)?;
+                run(context, &mut kafka, &mut other)
             }
-            SuiteKind::Client | SuiteKind::Probes => self.run_script(places, kind, Vec::new()),
+            SuiteKind::Client | SuiteKind::Probes => self.run_script(context, kind, Vec::new()),
         }
     }
 
-    /// Runs the folder's script against a broker of its own.
+    /// Starts a broker and runs the suite's `run.sh` against it.
     pub fn run_script(
         &self,
-        places: &RunContext,
+        context: &RunContext,
         kind: BrokerKind,
-        more: Vec<String>,
+        extra_args: Vec<String>,
     ) -> Result<Vec<TestResult>, String> {
         let settings = self.dir.settings()?;
-        let broker = Broker::start(kind, places, &self.dir.name, &settings)?;
+        let broker = Broker::start(kind, context, &self.dir.name, &settings)?;
         let bootstrap = broker.bootstrap();
-        let control = ControlServer::serve(places, broker, settings)?;
+        let control = ControlServer::serve(context, broker, settings)?;
         let script = Script {
-            context: places,
+            context,
             suite_dir: &self.dir,
             bootstrap,
-            extra_args: more,
+            extra_args,
             broker_ctl: control.command()?,
             label: format!("{kind}-client").to_lowercase(),
             timeout: self.timeout()?,

@@ -1,5 +1,5 @@
-//! Ottla's tables against Kafka's own: messages and records with their fields at every version, and error
-//! codes. Reads Ottla's from its library, Kafka's from its jars.
+//! The `tables` suite: compares Ottla's message and record schemas, at every version, and its error
+//! codes with those in Kafka's jars.
 
 use crate::places::RunContext;
 use crate::verdict::TestResult;
@@ -9,8 +9,8 @@ use ottla::internals::protocol::error::ErrorCode;
 use std::collections::BTreeSet;
 use std::process::Command;
 
-pub fn run(places: &RunContext) -> Result<Vec<TestResult>, String> {
-    let kafka = Schemas::load(&places.schemas_dir())?;
+pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    let kafka = Schemas::load(&context.schemas_dir())?;
     let ours = Schemas::parse(&ottla::internals::protocol::schema::to_json())?;
     let mut tests: Vec<TestResult> = ours
         .all()
@@ -21,7 +21,7 @@ pub fn run(places: &RunContext) -> Result<Vec<TestResult>, String> {
             )
         })
         .collect();
-    tests.push(TestResult::from_result("error codes", compare_error_codes(places)));
+    tests.push(TestResult::from_result("error codes", compare_error_codes(context)));
     Ok(tests)
 }
 
@@ -38,17 +38,18 @@ fn compare_schema(kafka: &Schemas, ours: &Message) -> Result<(), String> {
         let (mut left, mut right) = (Vec::new(), Vec::new());
         describe_fields(&theirs.fields, version, "", &mut left);
         describe_fields(&ours.fields, version, "", &mut right);
-        let at = left.iter().zip(&right).position(|(l, r)| l != r);
-        if let Some(at) = at.or((left.len() != right.len()).then_some(left.len().min(right.len())))
+        let index = left.iter().zip(&right).position(|(l, r)| l != r);
+        if let Some(index) =
+            index.or((left.len() != right.len()).then_some(left.len().min(right.len())))
         {
-            let (left, right) = (left.get(at), right.get(at));
+            let (left, right) = (left.get(index), right.get(index));
             return Err(format!("v{version}: Kafka {left:?}, ours {right:?}"));
         }
     }
     Ok(())
 }
 
-/// A line per field of a version: those in order first, then the tagged ones by tag.
+/// Appends one line per field of a version: regular fields in order, then tagged fields by tag.
 fn describe_fields(fields: &[Field], version: i16, path: &str, out: &mut Vec<String>) {
     let present = fields.iter().filter(|f| f.versions.contains(version));
     let tag = |f: &Field| f.tagged.filter(|(_, v)| v.contains(version)).map(|(tag, _)| tag);
@@ -89,10 +90,10 @@ fn nested_fields(kind: &FieldType) -> Option<&[Field]> {
     }
 }
 
-fn compare_error_codes(places: &RunContext) -> Result<(), String> {
+fn compare_error_codes(context: &RunContext) -> Result<(), String> {
     let mut java = Command::new("java");
-    java.arg("-cp").arg(format!("{}/*", places.kafka_jars().display()));
-    java.arg(places.root_dir.join("tables/Errors.java"));
+    java.arg("-cp").arg(format!("{}/*", context.kafka_jars().display()));
+    java.arg(context.root_dir.join("tables/Errors.java"));
     let printed = java.output().map_err(|e| format!("java: {e}"))?;
     let printed = String::from_utf8_lossy(&printed.stdout).to_string();
     let kafka: BTreeSet<String> = printed.lines().map(String::from).collect();

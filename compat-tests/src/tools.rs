@@ -1,5 +1,5 @@
-//! `ottla tools` beside Kafka's own tools, on both brokers. The cases and their harness are in the
-//! folder `tools`; this starts the brokers for them.
+//! The `tools` suites, which compare `ottla tools` with Kafka's tools on both brokers. This module
+//! starts the brokers; the cases and their runner are in the `tools/` directory.
 
 use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind, ports};
@@ -12,29 +12,31 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(900);
 
-/// On Kafka alone, only Kafka's tools run: that shows whether the cases expect the right things.
+/// Runs the cases. If `kind` is Kafka, only Kafka's tools run, which validates the cases'
+/// expectations.
 pub fn run(
-    places: &RunContext,
-    folder: &SuiteDir,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
     kind: BrokerKind,
     options: &[&str],
 ) -> Result<Vec<TestResult>, String> {
-    let settings = folder.settings()?;
-    let start = |kind| Broker::start(kind, places, &folder.name, &settings);
-    let place = |broker: &Broker| format!("{}={}", broker.bootstrap(), broker.data_dir().display());
+    let settings = suite_dir.settings()?;
+    let start = |kind| Broker::start(kind, context, &suite_dir.name, &settings);
+    let broker_arg =
+        |broker: &Broker| format!("{}={}", broker.bootstrap(), broker.data_dir().display());
     let kafka = start(BrokerKind::Kafka)?;
     let ottla = (kind == BrokerKind::Ottla).then(|| start(kind)).transpose()?;
-    let mut more = vec!["--kafka".to_string(), place(&kafka)];
+    let mut extra_args = vec!["--kafka".to_string(), broker_arg(&kafka)];
     if ottla.is_some() {
-        let binary = std::path::absolute(places.ottla_binary()).map_err(|e| e.to_string())?;
-        more.extend(["--binary".to_string(), binary.display().to_string()]);
+        let binary = std::path::absolute(context.ottla_binary()).map_err(|e| e.to_string())?;
+        extra_args.extend(["--binary".to_string(), binary.display().to_string()]);
     }
-    more.extend(options.iter().map(|option| option.to_string()));
+    extra_args.extend(options.iter().map(|option| option.to_string()));
     let script = Script {
-        context: places,
-        suite_dir: folder,
-        bootstrap: ottla.as_ref().map_or_else(|| "-".to_string(), place),
-        extra_args: more,
+        context,
+        suite_dir,
+        bootstrap: ottla.as_ref().map_or_else(|| "-".to_string(), broker_arg),
+        extra_args,
         broker_ctl: "false".into(),
         label: "cases".into(),
         timeout: TIMEOUT,
@@ -42,13 +44,13 @@ pub fn run(
     script.run(|_| false)
 }
 
-/// Both sets of tools on a Kafka that has listeners with TLS and SASL.
-pub fn run_with_security(places: &RunContext) -> Result<Vec<TestResult>, String> {
-    let folder = &SuiteDir::built_in(places, "tools");
-    let stores = places.scratch_dir("tools-security-stores")?;
+/// Runs both sets of tools on a Kafka with TLS and SASL listeners.
+pub fn run_with_security(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    let suite_dir = &SuiteDir::built_in(context, "tools");
+    let stores = context.scratch_dir("tools-security-stores")?;
     let ports =
         [ports::find_free()?, ports::find_free()?, ports::find_free()?, ports::find_free()?];
-    let preparation = Command::new(folder.path.join("security/prepare.sh"))
+    let preparation = Command::new(suite_dir.path.join("security/prepare.sh"))
         .arg(&stores)
         .args(ports.map(|port| port.to_string()))
         .output()
@@ -57,16 +59,16 @@ pub fn run_with_security(places: &RunContext) -> Result<Vec<TestResult>, String>
         return Err(format!("prepare.sh: {}", String::from_utf8_lossy(&preparation.stderr)));
     }
     let settings = Settings::from_dir(&stores)?;
-    let _kafka = Broker::start(BrokerKind::Kafka, places, "tools-security", &settings)?;
-    let binary = std::path::absolute(places.ottla_binary()).map_err(|e| e.to_string())?;
+    let _kafka = Broker::start(BrokerKind::Kafka, context, "tools-security", &settings)?;
+    let binary = std::path::absolute(context.ottla_binary()).map_err(|e| e.to_string())?;
     let script = Script {
-        context: places,
-        suite_dir: folder,
+        context,
+        suite_dir,
         bootstrap: "-".into(),
         extra_args: vec![
             format!("--kafka=127.0.0.1:{}={}", ports[0], stores.display()),
             format!("--binary={}", binary.display()),
-            folder.path.join("security/security.toml").display().to_string(),
+            suite_dir.path.join("security/security.toml").display().to_string(),
         ],
         broker_ctl: "false".into(),
         label: "security-cases".into(),

@@ -1,4 +1,4 @@
-//! What a test said.
+//! The result of a single test.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ pub enum Verdict {
 pub struct TestResult {
     pub name: String,
     pub verdict: Verdict,
-    /// Why it failed or was skipped.
+    /// Why the test failed or was skipped.
     pub detail: String,
 }
 
@@ -27,7 +27,7 @@ impl TestResult {
         TestResult { name: name.into(), verdict: Verdict::Fail, detail: detail.into() }
     }
 
-    /// Whether it stands for the script as a whole: `run.sh` that ended badly, `setup` that failed.
+    /// Whether this reports a failure of `run.sh` or `setup` as a whole, rather than of one test.
     pub fn is_script_failure(&self) -> bool {
         TestResult::denotes_script_failure(&self.name, self.verdict)
     }
@@ -36,9 +36,8 @@ impl TestResult {
         verdict == Verdict::Fail && ["run.sh", "setup"].contains(&name)
     }
 
-    /// An error is a failure that says why.
-    pub fn from_result(name: impl Into<String>, outcome: Result<(), String>) -> TestResult {
-        match outcome {
+    pub fn from_result(name: impl Into<String>, result: Result<(), String>) -> TestResult {
+        match result {
             Ok(()) => TestResult::pass(name),
             Err(detail) => TestResult::fail(name, detail),
         }

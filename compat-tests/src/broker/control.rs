@@ -1,6 +1,12 @@
-//! Lets a client's script rule its broker: `$BROKER_CTL term|kill` restarts it, `stop`, `crash` and `start`
-//! do half of that, `spawn FILE` starts another with more settings and prints its address, `end ADDRESS`
-//! ends such a one. The command is this program itself, over a socket in the broker's room.
+//! Lets a suite's script control its broker through `$BROKER_CTL COMMAND`:
+//!
+//! - `term`, `kill`: restart the broker with SIGTERM or SIGKILL.
+//! - `stop`, `crash`: stop it with SIGTERM or SIGKILL. `start` starts it again.
+//! - `spawn FILE`: start another broker with the extra settings in `FILE` and print its address.
+//! - `end ADDRESS`: kill a spawned broker.
+//!
+//! `$BROKER_CTL` is this program, which forwards the command over a Unix socket in the broker's
+//! working directory.
 
 use super::settings::Settings;
 use super::{Broker, BrokerKind, StopSignal};
@@ -18,46 +24,40 @@ pub struct ControlServer {
 }
 
 impl ControlServer {
-    /// Serves until dropped; the broker lives as long.
+    /// Serves commands until dropped. Dropping the server also kills the broker.
     pub fn serve(
-        places: &RunContext,
+        context: &RunContext,
         broker: Broker,
         settings: Settings,
     ) -> Result<ControlServer, String> {
         let socket = broker.work_dir.join("control");
         let listener = UnixListener::bind(&socket).map_err(|e| format!("{socket:?}: {e}"))?;
-        let over = Arc::new(AtomicBool::new(false));
-        let flag = over.clone();
-        let (kind, places) = (broker.kind, places.clone());
-        let mut keeper = Supervisor {
-            context: places,
-            kind,
-            settings,
-            broker,
-            spawned: Vec::new(),
-            spawn_count: 0,
-        };
+        let stop_requested = Arc::new(AtomicBool::new(false));
+        let stop_flag = stop_requested.clone();
+        let (kind, context) = (broker.kind, context.clone());
+        let mut supervisor =
+            Supervisor { context, kind, settings, broker, spawned: Vec::new(), spawn_count: 0 };
         let thread = std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                if flag.load(Ordering::Relaxed) {
+                if stop_flag.load(Ordering::Relaxed) {
                     break;
                 }
                 let mut line = String::new();
                 let _ = BufReader::new(&stream).read_line(&mut line);
-                let (word, text) = match keeper.execute(line.trim()) {
+                let (status, text) = match supervisor.execute(line.trim()) {
                     Ok(text) => ("ok", text),
-                    Err(why) => ("no", why),
+                    Err(reason) => ("no", reason),
                 };
-                let _ = write!(&stream, "{word} {text}");
+                let _ = write!(&stream, "{status} {text}");
             }
         });
-        Ok(ControlServer { socket, stop_requested: over, thread: Some(thread) })
+        Ok(ControlServer { socket, stop_requested, thread: Some(thread) })
     }
 
-    /// The command line that a script puts an order after.
+    /// The value of `$BROKER_CTL`.
     pub fn command(&self) -> Result<String, String> {
-        let own = std::env::current_exe().map_err(|e| e.to_string())?;
-        Ok(format!("{} ctl {}", own.display(), self.socket.display()))
+        let executable = std::env::current_exe().map_err(|e| e.to_string())?;
+        Ok(format!("{} ctl {}", executable.display(), self.socket.display()))
     }
 }
 
@@ -81,9 +81,9 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    fn execute(&mut self, order: &str) -> Result<String, String> {
-        let (word, argument) = order.split_once(' ').unwrap_or((order, ""));
-        match word {
+    fn execute(&mut self, command: &str) -> Result<String, String> {
+        let (verb, argument) = command.split_once(' ').unwrap_or((command, ""));
+        match verb {
             "term" => self.broker.restart(StopSignal::Term)?,
             "kill" => self.broker.restart(StopSignal::Kill)?,
             "stop" => self.broker.stop(StopSignal::Term).map(|_| ())?,
@@ -108,20 +108,20 @@ impl Supervisor {
     }
 }
 
-/// The script's side: sends one order and prints the answer.
+/// Sends one command to a [`ControlServer`] and prints its output.
 ///
 /// # Errors
-/// What the keeper said instead of carrying it out.
-pub fn send_command(socket: &Path, words: &[String]) -> Result<(), String> {
+/// The server is unreachable or could not execute the command.
+pub fn send_command(socket: &Path, args: &[String]) -> Result<(), String> {
     let mut stream = UnixStream::connect(socket).map_err(|e| format!("{socket:?}: {e}"))?;
-    writeln!(stream, "{}", words.join(" ")).map_err(|e| e.to_string())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).map_err(|e| e.to_string())?;
-    match answer.split_once(' ') {
+    writeln!(stream, "{}", args.join(" ")).map_err(|e| e.to_string())?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).map_err(|e| e.to_string())?;
+    match response.split_once(' ') {
         Some(("ok", text)) => {
             println!("{text}");
             Ok(())
         }
-        _ => Err(answer),
+        _ => Err(response),
     }
 }

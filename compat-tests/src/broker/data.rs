@@ -1,8 +1,8 @@
-//! What stands in a broker's data directory, of partition 0 of a topic.
+//! Inspects partition 0 of a topic in a broker's data directory.
 
 use std::path::Path;
 
-/// Names of the partition's files, sorted; none where there is no directory.
+/// Returns the sorted file names, or nothing if the partition has no directory.
 pub fn list_files(data: &Path, topic: &str) -> Vec<String> {
     let entries =
         std::fs::read_dir(data.join(format!("{topic}-0"))).into_iter().flatten().flatten();
@@ -12,15 +12,15 @@ pub fn list_files(data: &Path, topic: &str) -> Vec<String> {
     names
 }
 
-/// Base offsets of the segment files with this ending, ascending.
-pub fn list_base_offsets(data: &Path, topic: &str, ending: &str) -> Vec<i64> {
+/// Returns the base offsets of the segment files with the given suffix, in ascending order.
+pub fn list_base_offsets(data: &Path, topic: &str, suffix: &str) -> Vec<i64> {
     let names = list_files(data, topic);
-    names.iter().filter_map(|name| name.strip_suffix(ending)?.parse().ok()).collect()
+    names.iter().filter_map(|name| name.strip_suffix(suffix)?.parse().ok()).collect()
 }
 
-/// What a checkpoint file of the directory has of the partition.
+/// Returns the partition's offset in the checkpoint file `file`.
 pub fn read_checkpoint(data: &Path, file: &str, topic: &str) -> Option<i64> {
     let text = std::fs::read_to_string(data.join(file)).ok()?;
-    let start = format!("{topic} 0 ");
-    text.lines().find_map(|line| line.strip_prefix(&start)?.parse().ok())
+    let prefix = format!("{topic} 0 ");
+    text.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok())
 }

@@ -1,5 +1,8 @@
-//! Brokers as processes: Apache Kafka (the oracle) and Ottla, started with the same settings on free
-//! ports in fresh directories, restarted and killed. May not live here: what is tested.
+//! Starts, stops and kills broker processes. Apache Kafka (the oracle) and Ottla get the same
+//! settings, a free port and a fresh directory. A broker is killed when its handle is dropped.
+//!
+//! `kafka` and `ottla` build the command lines, `settings` and `ports` the configuration. `control`
+//! exposes a broker to scripts and `data_dir` inspects its files. Test logic does not belong here.
 
 pub mod control;
 pub mod data;
@@ -30,12 +33,11 @@ impl std::fmt::Display for BrokerKind {
     }
 }
 
-/// How a broker is made to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StopSignal {
-    /// SIGTERM: everything is flushed.
+    /// SIGTERM, for a clean shutdown.
     Term,
-    /// kill -9.
+    /// SIGKILL.
     Kill,
 }
 
@@ -45,63 +47,64 @@ const START_STOP_TIMEOUT: Duration = Duration::from_secs(120);
 pub struct Broker {
     pub kind: BrokerKind,
     pub port: u16,
-    /// Holds `data`, the settings as a file and the log.
+    /// Contains the `data` directory, `server.properties` and the process log.
     pub work_dir: PathBuf,
-    /// What stands before the broker's command, as in `strace -f …`.
+    /// A prefix for the broker's command line, such as `strace -f`.
     wrapper: Vec<String>,
     paths: ProgramPaths,
     child: Child,
 }
 
-/// What a start needs of `Places`.
+/// The locations of both brokers' programs, stored for restarts.
 struct ProgramPaths {
     jars: PathBuf,
     ottla: PathBuf,
 }
 
 impl Broker {
-    /// Starts a broker in a fresh room; returns once it serves.
+    /// Starts a broker in its own working directory and waits until it is ready.
     pub fn start(
         kind: BrokerKind,
-        places: &RunContext,
+        context: &RunContext,
         name: &str,
         settings: &Settings,
     ) -> Result<Broker, String> {
-        Broker::start_wrapped(kind, places, name, settings, Vec::new())
+        Broker::start_wrapped(kind, context, name, settings, Vec::new())
     }
 
     pub fn start_wrapped(
         kind: BrokerKind,
-        places: &RunContext,
+        context: &RunContext,
         name: &str,
         settings: &Settings,
         wrapper: Vec<String>,
     ) -> Result<Broker, String> {
-        let room = places.scratch_dir(&format!("{name}-{}", kind.to_string().to_lowercase()))?;
-        let paths = ProgramPaths { jars: places.kafka_jars(), ottla: places.ottla_binary() };
+        let work_dir =
+            context.scratch_dir(&format!("{name}-{}", kind.to_string().to_lowercase()))?;
+        let paths = ProgramPaths { jars: context.kafka_jars(), ottla: context.ottla_binary() };
         let settings = settings.with_startup_defaults()?;
         match kind {
-            BrokerKind::Kafka => kafka::prepare(&paths.jars, &room, &settings)?,
-            BrokerKind::Ottla => ottla::prepare(&room, &settings)?,
+            BrokerKind::Kafka => kafka::prepare(&paths.jars, &work_dir, &settings)?,
+            BrokerKind::Ottla => ottla::prepare(&work_dir, &settings)?,
         }
         let port = settings.port()?;
-        let child = launch(kind, &paths, &room, &wrapper)?;
-        Ok(Broker { kind, port, work_dir: room, wrapper, paths, child })
+        let child = launch(kind, &paths, &work_dir, &wrapper)?;
+        Ok(Broker { kind, port, work_dir, wrapper, paths, child })
     }
 
     pub fn bootstrap(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// The process id of the broker itself, also under a wrapper.
+    /// The process id of the broker itself, even when it runs under a wrapper.
     pub fn pid(&self) -> u32 {
-        let own = self.child.id();
+        let child_pid = self.child.id();
         if self.wrapper.is_empty() {
-            return own;
+            return child_pid;
         }
-        let children = format!("/proc/{own}/task/{own}/children");
-        let listed = std::fs::read_to_string(children).unwrap_or_default();
-        listed.split_whitespace().next().and_then(|pid| pid.parse().ok()).unwrap_or(own)
+        let children = format!("/proc/{child_pid}/task/{child_pid}/children");
+        let pids = std::fs::read_to_string(children).unwrap_or_default();
+        pids.split_whitespace().next().and_then(|pid| pid.parse().ok()).unwrap_or(child_pid)
     }
 
     pub fn data_dir(&self) -> PathBuf {
@@ -112,14 +115,14 @@ impl Broker {
         std::fs::read_to_string(self.work_dir.join("log")).unwrap_or_default()
     }
 
-    /// Stops every thread where it is, as a machine does that loses its power: nothing is answered
-    /// from then on. Returns once none of them runs any more.
+    /// Suspends the process, so that it stops responding as abruptly as in a power loss. Returns
+    /// once no thread is running.
     pub fn freeze(&self) -> Result<(), String> {
         self.signal("-STOP")?;
         let pid = self.pid();
-        let stands = |stat: &str| {
+        let is_stopped = |stat: &str| {
             let state = stat.rsplit(") ").next().unwrap_or_default();
-            // One that waits for the disk stops before it sees what came of it.
+            // A thread in disk wait (`D`) stops before it sees the result of its I/O.
             state.starts_with(['T', 'D'])
         };
         for _ in 0..1_000 {
@@ -127,7 +130,7 @@ impl Broker {
                 std::fs::read_dir(format!("/proc/{pid}/task")).map_err(|e| e.to_string())?;
             let stats =
                 tasks.flatten().map(|task| std::fs::read_to_string(task.path().join("stat")));
-            if stats.flatten().all(|stat| stands(&stat)) {
+            if stats.flatten().all(|stat| is_stopped(&stat)) {
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(5));
@@ -136,18 +139,19 @@ impl Broker {
     }
 
     fn signal(&self, signal: &str) -> Result<(), String> {
-        let sent = Command::new("kill").args([signal, &self.pid().to_string()]).status();
-        sent.map(drop).map_err(|e| format!("kill: {e}"))
+        let status = Command::new("kill").args([signal, &self.pid().to_string()]).status();
+        status.map(drop).map_err(|e| format!("kill: {e}"))
     }
 
     pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Stops the broker and waits for its end; returns its exit code, none after a kill.
-    pub fn stop(&mut self, how: StopSignal) -> Result<Option<i32>, String> {
+    /// Signals the broker and waits for it to exit. Returns the exit code, or `None` if a signal
+    /// killed it.
+    pub fn stop(&mut self, signal: StopSignal) -> Result<Option<i32>, String> {
         if self.is_running() {
-            self.signal(if how == StopSignal::Term { "-TERM" } else { "-KILL" })?;
+            self.signal(if signal == StopSignal::Term { "-TERM" } else { "-KILL" })?;
         }
         let deadline = Instant::now() + START_STOP_TIMEOUT;
         while Instant::now() < deadline {
@@ -159,9 +163,9 @@ impl Broker {
         Err(format!("{} did not stop within {START_STOP_TIMEOUT:?}", self.kind))
     }
 
-    /// Waits for a broker that ends by itself; its exit code, or `signal N`.
-    pub fn wait_for_exit(&mut self, within: Duration) -> Result<String, String> {
-        let deadline = Instant::now() + within;
+    /// Waits for the broker to exit on its own. Returns its exit code or `signal N`.
+    pub fn wait_for_exit(&mut self, timeout: Duration) -> Result<String, String> {
+        let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
             if let Some(status) = self.child.try_wait().map_err(|e| e.to_string())? {
                 let signal = std::os::unix::process::ExitStatusExt::signal(&status);
@@ -179,7 +183,8 @@ impl Broker {
         Ok(())
     }
 
-    /// Starts the stopped broker's directory with the other kind of broker, or again with its own.
+    /// Starts a broker of `kind` on the stopped broker's data. The only supported change of kind is
+    /// from Kafka to Ottla.
     pub fn start_as(&mut self, kind: BrokerKind, settings: &Settings) -> Result<(), String> {
         if kind != self.kind {
             let settings = settings.with_startup_defaults()?;
@@ -189,18 +194,18 @@ impl Broker {
         self.start_again()
     }
 
-    pub fn restart(&mut self, how: StopSignal) -> Result<(), String> {
-        self.stop(how)?;
+    pub fn restart(&mut self, signal: StopSignal) -> Result<(), String> {
+        self.stop(signal)?;
         self.start_again()
     }
 
-    /// `VmRSS` or `VmHWM` of the broker's process, in KiB.
-    pub fn memory_kib(&self, row: &str) -> Result<u64, String> {
+    /// Reads a field of `/proc/PID/status`, such as `VmRSS` or `VmHWM`.
+    pub fn memory_kib(&self, field: &str) -> Result<u64, String> {
         let path = format!("/proc/{}/status", self.pid());
         let status = std::fs::read_to_string(&path).map_err(|e| format!("{path}: {e}"))?;
-        let line = status.lines().find_map(|line| line.strip_prefix(&format!("{row}:")));
+        let line = status.lines().find_map(|line| line.strip_prefix(&format!("{field}:")));
         let number = line.and_then(|l| l.split_whitespace().next()).and_then(|n| n.parse().ok());
-        number.ok_or_else(|| format!("{path} has no {row}"))
+        number.ok_or_else(|| format!("{path} has no {field}"))
     }
 }
 
@@ -213,37 +218,37 @@ impl Drop for Broker {
 fn launch(
     kind: BrokerKind,
     paths: &ProgramPaths,
-    room: &Path,
+    work_dir: &Path,
     wrapper: &[String],
 ) -> Result<Child, String> {
-    let mut words: Vec<String> = wrapper.to_vec();
-    words.extend(match kind {
-        BrokerKind::Kafka => kafka::command(&paths.jars, room),
-        BrokerKind::Ottla => ottla::command(&paths.ottla, room),
+    let mut args: Vec<String> = wrapper.to_vec();
+    args.extend(match kind {
+        BrokerKind::Kafka => kafka::command(&paths.jars, work_dir),
+        BrokerKind::Ottla => ottla::command(&paths.ottla, work_dir),
     });
-    let log = room.join("log");
+    let log = work_dir.join("log");
     let open = || File::options().create(true).append(true).open(&log);
-    let seen = std::fs::metadata(&log).map_or(0, |m| m.len()) as usize;
+    let log_start = std::fs::metadata(&log).map_or(0, |m| m.len()) as usize;
     let out = open().map_err(|e| format!("{log:?}: {e}"))?;
     let err = open().map_err(|e| format!("{log:?}: {e}"))?;
-    let mut command = Command::new(&words[0]);
-    command.args(&words[1..]).stdin(Stdio::null()).stdout(out).stderr(err);
-    let mut child = command.spawn().map_err(|e| format!("{}: {e}", words[0]))?;
+    let mut command = Command::new(&args[0]);
+    command.args(&args[1..]).stdin(Stdio::null()).stdout(out).stderr(err);
+    let mut child = command.spawn().map_err(|e| format!("{}: {e}", args[0]))?;
     let deadline = Instant::now() + START_STOP_TIMEOUT;
     while Instant::now() < deadline {
-        // Looked at first, so that the log has what it said last.
-        let has_ended = !matches!(child.try_wait(), Ok(None));
+        // Check for exit before reading the log, so that the log includes the last message.
+        let has_exited = !matches!(child.try_wait(), Ok(None));
         let text = std::fs::read_to_string(&log).unwrap_or_default();
-        let fresh = text.get(seen..).unwrap_or_default();
+        let new_output = text.get(log_start..).unwrap_or_default();
         let ready = match kind {
-            BrokerKind::Kafka => kafka::is_ready(fresh),
-            BrokerKind::Ottla => ottla::is_ready(fresh),
+            BrokerKind::Kafka => kafka::is_ready(new_output),
+            BrokerKind::Ottla => ottla::is_ready(new_output),
         };
         if ready {
             return Ok(child);
         }
-        if has_ended {
-            return Err(format!("{kind} ended while starting: {}", last_lines(fresh)));
+        if has_exited {
+            return Err(format!("{kind} ended while starting: {}", last_lines(new_output)));
         }
         std::thread::sleep(Duration::from_millis(if kind == BrokerKind::Kafka { 50 } else { 2 }));
     }

@@ -1,34 +1,34 @@
-//! Ottla as its users start it: a properties file, a data directory, the ready line on stdout.
+//! Runs Ottla the way users do: with a properties file and a data directory, waiting for the ready
+//! line on stdout.
 
 use super::settings::Settings;
 use serde_json::Value;
 use std::path::Path;
 
-/// Writes the settings.
-pub fn prepare(room: &Path, settings: &Settings) -> Result<(), String> {
-    let path = room.join("server.properties");
+/// Writes `server.properties`.
+pub fn prepare(work_dir: &Path, settings: &Settings) -> Result<(), String> {
+    let path = work_dir.join("server.properties");
     std::fs::write(&path, settings.to_properties()).map_err(|e| format!("{path:?}: {e}"))
 }
 
-pub fn command(binary: &Path, room: &Path) -> Vec<String> {
+pub fn command(binary: &Path, work_dir: &Path) -> Vec<String> {
     let text = |path: &Path| path.display().to_string();
-    let config = text(&room.join("server.properties"));
-    let data = text(&room.join("data"));
-    let mut words = vec![text(binary), "--config".into(), config, "--http-port".into(), "0".into()];
-    if !has_log_dirs_setting(room) {
-        words.extend(["--data-dir".into(), data]);
+    let config = text(&work_dir.join("server.properties"));
+    let data = text(&work_dir.join("data"));
+    let mut args = vec![text(binary), "--config".into(), config, "--http-port".into(), "0".into()];
+    if !has_log_dirs_setting(work_dir) {
+        args.extend(["--data-dir".into(), data]);
     }
-    words
+    args
 }
 
-/// The settings may have directories of their own.
-fn has_log_dirs_setting(room: &Path) -> bool {
-    let text = std::fs::read_to_string(room.join("server.properties")).unwrap_or_default();
+fn has_log_dirs_setting(work_dir: &Path) -> bool {
+    let text = std::fs::read_to_string(work_dir.join("server.properties")).unwrap_or_default();
     text.lines().any(|line| line.starts_with("log.dirs="))
 }
 
-/// Whether the line `ottla ready {"bootstrap":"host:port",…}` is whole. The address in it is the one that
-/// is advertised, which need not be one to connect to.
+/// Whether the log contains a complete `ottla ready {"bootstrap":"host:port",…}` line. The address
+/// in it is the advertised one and may not be reachable, so it is not used.
 pub fn is_ready(log: &str) -> bool {
     let line = log.lines().find_map(|line| line.strip_prefix("ottla ready "));
     let ready = line.and_then(|line| serde_json::from_str::<Value>(line).ok());

@@ -1,18 +1,18 @@
-//! Free ports: both brokers are told theirs before they start, so that both have the same settings.
+//! Allocates ports before a broker starts, so that Kafka and Ottla can be configured the same way.
 
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Below the range that the system gives to clients; `OTTLA_COMPAT_PORTS=FIRST-LAST` replaces it.
+/// Lies below the ephemeral port range. `OTTLA_COMPAT_PORTS=FIRST-LAST` overrides it.
 const DEFAULT_RANGE: (u16, u16) = (20000, 29999);
 
 static NEXT_INDEX: AtomicU32 = AtomicU32::new(0);
 
-/// A port on which nobody listens now, never the same one twice in a process.
+/// Returns a port that is currently unused. Ports do not repeat until the range wraps around.
 pub fn find_free() -> Result<u16, String> {
     let (first, last) = port_range();
     let count = u32::from(last - first) + 1;
-    // Runs side by side begin at different places.
+    // Concurrent runs start at different points of the range.
     let start = std::process::id().wrapping_mul(37) % count;
     for _ in 0..count {
         let step = NEXT_INDEX.fetch_add(1, Ordering::Relaxed);
@@ -25,7 +25,8 @@ pub fn find_free() -> Result<u16, String> {
 }
 
 fn port_range() -> (u16, u16) {
-    let set = std::env::var("OTTLA_COMPAT_PORTS").unwrap_or_default();
-    let parsed = set.split_once('-').and_then(|(a, b)| Some((a.parse().ok()?, b.parse().ok()?)));
+    let configured = std::env::var("OTTLA_COMPAT_PORTS").unwrap_or_default();
+    let parsed =
+        configured.split_once('-').and_then(|(a, b)| Some((a.parse().ok()?, b.parse().ok()?)));
     parsed.filter(|(first, last)| first <= last).unwrap_or(DEFAULT_RANGE)
 }

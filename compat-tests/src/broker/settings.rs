@@ -1,11 +1,11 @@
-//! Broker settings: what every test broker gets, and a folder's `broker.properties` on top.
+//! Broker settings: defaults for every test broker, overridden by a suite's `broker.properties`.
 
 use super::ports;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// One node with one replica of everything, few partitions in internal topics, no delay before a
-/// group's first rebalance.
+/// A single node with small internal topics and no initial rebalance delay. These values are part
+/// of every oracle's hash, so changing one makes all recordings stale.
 const BASE: &[(&str, &str)] = &[
     ("node.id", "1"),
     ("num.partitions", "4"),
@@ -24,7 +24,8 @@ const BASE: &[(&str, &str)] = &[
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub properties: BTreeMap<String, String>,
-    /// Levels that Kafka's directory is formatted with, as in `group.version=0`; Ottla has none yet.
+    /// Feature levels to format Kafka's directory with, such as `group.version=0`. They are not
+    /// applied to Ottla.
     pub features: Vec<String>,
 }
 
@@ -34,17 +35,17 @@ impl Settings {
         Settings { properties: pairs.collect(), features: Vec::new() }
     }
 
-    /// The base with a folder's `broker.properties`, if it has one.
-    pub fn from_dir(folder: &Path) -> Result<Settings, String> {
+    /// Returns the base settings plus the directory's `broker.properties`, if it has one.
+    pub fn from_dir(dir: &Path) -> Result<Settings, String> {
         let mut settings = Settings::base();
-        let path = folder.join("broker.properties");
+        let path = dir.join("broker.properties");
         if path.exists() {
             settings.add_file(&path)?;
         }
         Ok(settings)
     }
 
-    /// Puts the settings of a properties file on top.
+    /// Adds the settings of a properties file, replacing existing values.
     pub fn add_file(&mut self, path: &Path) -> Result<(), String> {
         let text = std::fs::read_to_string(path).map_err(|e| format!("{path:?}: {e}"))?;
         let lines = text.lines().filter(|line| !line.starts_with('#'));
@@ -54,9 +55,11 @@ impl Settings {
         Ok(())
     }
 
-    /// As a broker is started with them: on a free port, told to clients by its address, unless there are
-    /// listeners. Many tests write records dated 2023; the first round of retention, which would delete them
-    /// half a minute after the start, does not come while a test runs, unless it says when.
+    /// Fills in two settings unless they are already set:
+    ///
+    /// - A listener on a free loopback port.
+    /// - A one-day delay before retention first runs. Many tests write records dated 2023, which
+    ///   retention would otherwise delete half a minute after startup.
     pub fn with_startup_defaults(&self) -> Result<Settings, String> {
         let mut settings = self.clone();
         let delay = settings.properties.entry("log.initial.task.delay.ms".into());
@@ -70,11 +73,13 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Of the first listener.
+    /// The port of the first listener.
     pub fn port(&self) -> Result<u16, String> {
         let listeners = self.get("listeners");
-        let first =
-            listeners.split(',').next().and_then(|one| one.rsplit(':').next()?.parse().ok());
+        let first = listeners
+            .split(',')
+            .next()
+            .and_then(|listener| listener.rsplit(':').next()?.parse().ok());
         first.ok_or_else(|| format!("`{listeners}`: no port"))
     }
 
@@ -87,7 +92,7 @@ impl Settings {
         self.properties.get(key).map_or("", String::as_str)
     }
 
-    /// As a properties file.
+    /// Formats the settings as a properties file.
     pub fn to_properties(&self) -> String {
         self.properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
     }

@@ -1,7 +1,9 @@
-//! Compaction: the same keyed batches go to the broker and to an Apache Kafka beside it; once both have
-//! compacted all that they may, a real client must read the same records under the same offsets from both.
-//! Then Kafka's dumper reads the files, and the broker opens them after kill -9. The offsets topic compacts
-//! too, and the coordinator knows the last commits from what is left.
+//! The `compaction` suite. The broker under test and a live Kafka receive the same keyed batches
+//! (see `load`). Once both have compacted, a real client must read the same records at the same
+//! offsets from both.
+//!
+//! The suite also checks that the result survives SIGKILL, that Kafka's log dumper reads the files,
+//! and that committed offsets survive the compaction of `__consumer_offsets`.
 
 mod load;
 
@@ -15,118 +17,120 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 const TOPIC: &str = "table";
-/// Of whose partitions offsets are committed.
+/// The topic for which offsets are committed.
 const COMMITTED_TOPIC: &str = "committed";
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// For the cleaners, which look for work ten times a second.
+/// The cleaners poll for work ten times a second.
 const COMPACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn run(
-    places: &RunContext,
-    folder: &SuiteDir,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
-    let settings = folder.settings()?;
-    let mut broker = Broker::start(kind, places, "compaction", &settings)?;
-    let kafka = Broker::start(BrokerKind::Kafka, places, "compaction-beside", &settings)?;
+    let settings = suite_dir.settings()?;
+    let mut broker = Broker::start(kind, context, "compaction", &settings)?;
+    let kafka = Broker::start(BrokerKind::Kafka, context, "compaction-beside", &settings)?;
     let mut tests = Vec::new();
     let sent = load::generate_records();
-    let mut actives = Vec::new();
+    let mut active_base_offsets = Vec::new();
     for broker in [&broker, &kafka] {
-        let mut client = Client::open(places, &broker.bootstrap())?;
+        let mut client = Client::open(context, &broker.bootstrap())?;
         load::send(&mut client, TOPIC, &sent)?;
-        actives.push(wait_until_compacted(broker, TOPIC)?);
+        active_base_offsets.push(wait_until_compacted(broker, TOPIC)?);
     }
-    let read = |broker: &Broker| read_all(places, folder, broker);
-    let (left, beside) = (read(&broker)?, read(&kafka)?);
+    let read = |broker: &Broker| read_all(context, suite_dir, broker);
+    let (retained, retained_by_kafka) = (read(&broker)?, read(&kafka)?);
     tests.push(TestResult::from_result(
         "each key has its last value",
-        load::check_compacted(&sent, &left, actives[0]),
+        load::check_compacted(&sent, &retained, active_base_offsets[0]),
     ));
     tests.push(TestResult::from_result(
         "what is left is what Kafka leaves",
-        check_same_records(&left, &beside),
+        check_same_records(&retained, &retained_by_kafka),
     ));
     drop(kafka);
     tests.push(TestResult::from_result(
         "committed offsets outlive compaction",
-        check_commits_survive(places, &mut broker),
+        check_commits_survive(context, &mut broker),
     ));
-    let again = read(&broker)?;
+    let after_restart = read(&broker)?;
     tests.push(TestResult::from_result(
         "kill -9 changes nothing that is left",
-        check_same_records(&again, &left),
+        check_same_records(&after_restart, &retained),
     ));
     broker.stop(StopSignal::Term)?;
     tests.push(TestResult::from_result("files of the swap are gone", check_no_swap_files(&broker)));
-    tests.extend(tools::check_dump_log(places, &broker));
+    tests.extend(tools::check_dump_log(context, &broker));
     Ok(tests)
 }
 
-/// For the self-check: the judge names what is planted.
+/// Verifies that the suite's checker detects injected anomalies.
 pub fn self_check() -> Result<(), String> {
     load::self_check()
 }
 
 fn read_all(
-    places: &RunContext,
-    folder: &SuiteDir,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
     broker: &Broker,
 ) -> Result<Vec<String>, String> {
-    let mut script = Command::new(find_python(places)?);
-    script.arg(folder.path.join("read_all.py")).args([&broker.bootstrap(), TOPIC]);
+    let mut script = Command::new(find_python(context)?);
+    script.arg(suite_dir.path.join("read_all.py")).args([&broker.bootstrap(), TOPIC]);
     Ok(capture_stdout(script)?.lines().map(String::from).collect())
 }
 
-fn check_same_records(found: &[String], wanted: &[String]) -> Result<(), String> {
-    let differs = found.iter().zip(wanted).find(|(found, wanted)| found != wanted);
-    match differs {
-        Some((found, wanted)) => Err(format!("`{found}` instead of `{wanted}`")),
-        None if found.len() == wanted.len() => Ok(()),
-        None => Err(format!("{} records instead of {}", found.len(), wanted.len())),
+fn check_same_records(actual: &[String], expected: &[String]) -> Result<(), String> {
+    let difference = actual.iter().zip(expected).find(|(actual, expected)| actual != expected);
+    match difference {
+        Some((actual, expected)) => Err(format!("`{actual}` instead of `{expected}`")),
+        None if actual.len() == expected.len() => Ok(()),
+        None => Err(format!("{} records instead of {}", actual.len(), expected.len())),
     }
 }
 
-/// Waits until the broker's checkpoint says that all below the active segment is compacted.
+/// Waits until the cleaner checkpoint reaches the active segment, and returns that offset.
 fn wait_until_compacted(broker: &Broker, topic: &str) -> Result<i64, String> {
     let deadline = Instant::now() + COMPACTION_TIMEOUT;
     loop {
         let active = data::list_base_offsets(&broker.data_dir(), topic, ".log").last().copied();
-        let done = data::read_checkpoint(&broker.data_dir(), "cleaner-offset-checkpoint", topic);
-        if let (Some(active @ 1..), Some(done)) = (active, done)
-            && done == active
+        let cleaned_to =
+            data::read_checkpoint(&broker.data_dir(), "cleaner-offset-checkpoint", topic);
+        if let (Some(active @ 1..), Some(cleaned_to)) = (active, cleaned_to)
+            && cleaned_to == active
         {
             return Ok(active);
         }
         if Instant::now() > deadline {
             let kind = broker.kind;
-            return Err(format!("{kind}: {topic} is compacted to {done:?}, of {active:?}"));
+            return Err(format!("{kind}: {topic} is compacted to {cleaned_to:?}, of {active:?}"));
         }
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// Commits until the offsets topic has rolled, waits for its compaction, kills, and asks.
-fn check_commits_survive(places: &RunContext, broker: &mut Broker) -> Result<(), String> {
-    let mut client = Client::open(places, &broker.bootstrap())?;
-    state::create_topic(places, &broker.bootstrap(), COMMITTED_TOPIC, load::PARTITIONS)?;
+/// Commits until the offsets topic rolls, waits for compaction, kills the broker and reads the
+/// commit back.
+fn check_commits_survive(context: &RunContext, broker: &mut Broker) -> Result<(), String> {
+    let mut client = Client::open(context, &broker.bootstrap())?;
+    state::create_topic(context, &broker.bootstrap(), COMMITTED_TOPIC, load::PARTITIONS)?;
     let last = load::commit_repeatedly(&mut client, COMMITTED_TOPIC)?;
     let active = wait_until_compacted(broker, OFFSETS_TOPIC)?;
     broker.restart(StopSignal::Kill)?;
-    let mut client = Client::open(places, &broker.bootstrap())?;
-    let found = load::fetch_committed_offset(&mut client, COMMITTED_TOPIC)?;
-    match found {
-        found if found == last && active > last => Ok(()),
-        found => Err(format!("{found} is committed, not {last}; compacted to {active}")),
+    let mut client = Client::open(context, &broker.bootstrap())?;
+    let actual = load::fetch_committed_offset(&mut client, COMMITTED_TOPIC)?;
+    match actual {
+        actual if actual == last && active > last => Ok(()),
+        actual => Err(format!("{actual} is committed, not {last}; compacted to {active}")),
     }
 }
 
-/// The files that a swap goes through, and deleted ones, are not there after a stop and their delay.
+/// Checks that compaction left no temporary files behind after a shutdown.
 fn check_no_swap_files(broker: &Broker) -> Result<(), String> {
     let names = data::list_files(&broker.data_dir(), TOPIC);
     if names.is_empty() {
         return Err("the partition has no files".into());
     }
-    let stray = |name: &&String| name.ends_with(".cleaned") || name.ends_with(".swap");
-    names.iter().find(stray).map_or(Ok(()), |name| Err(format!("{name} is left")))
+    let is_temporary = |name: &&String| name.ends_with(".cleaned") || name.ends_with(".swap");
+    names.iter().find(is_temporary).map_or(Ok(()), |name| Err(format!("{name} is left")))
 }

@@ -1,15 +1,18 @@
-//! The table `differential/masks`: what two right answers may differ in, each with its reason.
+//! Applies `differential/masks`, which lists how two correct responses may differ and why.
 //!
 //! ```text
-//! mask    Metadata.clusterId                    each broker makes its own
-//! sort    Metadata.topics by name               answered in hash order
-//! subset  ApiVersions.apiKeys by apiKey         only keys that Ottla serves are compared
-//! own     ListGroups.groups by groupId          groups of earlier cases end at times of their own
+//! mask    Metadata.clusterId               each broker generates its own
+//! sort    Metadata.topics by name          returned in hash order
+//! subset  ApiVersions.apiKeys by apiKey    only keys that Ottla serves are compared
+//! own     ListGroups.groups by groupId     groups of earlier cases expire at any time
 //! ```
-//! Paths name fields without indexes; `*.port` is a field of every API. A masked field must still have
-//! the same type, nullness and array length. `own` keeps, of an answer's array, the elements of the case
-//! itself. Sorting orders both sides by fields; `subset` drops
-//! elements of Kafka's array whose key the other side does not have.
+//!
+//! Paths omit array indexes, and `*.port` matches that field in every API.
+//!
+//! - `mask` ignores the value. Type, nullness and array length must still match.
+//! - `sort` orders both arrays by the given fields.
+//! - `subset` drops the elements of Kafka's array whose key the other array lacks.
+//! - `own` retains only the elements that belong to the current case.
 
 use serde_json::Value;
 use std::path::Path;
@@ -36,39 +39,39 @@ impl Masks {
 
     fn rule(&self, api: &str, path: &str) -> Option<&MaskRule> {
         let full = format!("{api}.{path}");
-        let of = |row: &str| match row.strip_prefix("*.") {
+        let matches_path = |row: &str| match row.strip_prefix("*.") {
             Some(suffix) => path == suffix || path.ends_with(&format!(".{suffix}")),
             None => row == full,
         };
-        self.rows.iter().find(|(_, row)| of(row)).map(|(rule, _)| rule)
+        self.rows.iter().find(|(_, row)| matches_path(row)).map(|(rule, _)| rule)
     }
 
-    /// The answer with only the case's own elements in the arrays that an `own` row names.
-    pub fn filter_by_case(&self, api: &str, case: &str, answer: &Value) -> Value {
-        let mut answer = answer.clone();
+    /// Applies the `own` rules: drops array elements whose key does not start with `case`.
+    pub fn filter_by_case(&self, api: &str, case: &str, response: &Value) -> Value {
+        let mut response = response.clone();
         for (rule, path) in &self.rows {
             let (MaskRule::OwnBy(key), Some(field)) = (rule, path.strip_prefix(&format!("{api}.")))
             else {
                 continue;
             };
             let fields: Vec<&str> = field.split('.').collect();
-            retain_case_elements(&mut answer, &fields, key, case);
+            retain_case_elements(&mut response, &fields, key, case);
         }
-        answer
+        response
     }
 
-    /// What differs between Kafka's answer and the other broker's, a line each.
+    /// Returns one line per difference between Kafka's response and the other broker's.
     pub fn differences(&self, api: &str, kafka: &Value, other: &Value) -> Vec<String> {
-        let mut found = Vec::new();
-        self.compare(api, "", kafka, other, &mut found);
-        found
+        let mut differences = Vec::new();
+        self.compare(api, "", kafka, other, &mut differences);
+        differences
     }
 
-    /// Whether two answers differ in nothing but fields that a row masks.
+    /// Whether two responses differ only in masked fields.
     pub fn covers(&self, api: &str, left: &Value, right: &Value) -> bool {
-        let bare = Masks { rows: Vec::new() };
-        let found = bare.differences(api, left, right);
-        found.iter().all(|line| {
+        let unmasked = Masks { rows: Vec::new() };
+        let differences = unmasked.differences(api, left, right);
+        differences.iter().all(|line| {
             let path = line.split(':').next().unwrap_or_default();
             self.rule(api, path) == Some(&MaskRule::Mask)
         })
@@ -92,7 +95,7 @@ impl Masks {
                     let inner =
                         if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
                     match right.get(name) {
-                        Some(there) => self.compare(api, &inner, value, there, out),
+                        Some(other_value) => self.compare(api, &inner, value, other_value, out),
                         None => out.push(format!("{inner}: missing")),
                     }
                 }
@@ -128,18 +131,18 @@ fn retain_case_elements(value: &mut Value, fields: &[&str], key: &str, case: &st
     elements.iter_mut().for_each(|element| retain_case_elements(element, rest, key, case));
 }
 
-/// `rule path [by key] reason`; a row without a reason is refused.
+/// Parses `RULE PATH [by KEY] REASON`. The reason is mandatory.
 fn parse_row(line: &str) -> Result<(MaskRule, String), String> {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let key = || words.get(3).map(|key| key.to_string()).ok_or(format!("`{line}`: by what?"));
-    let (rule, reason_at) = match words.first() {
+    let args: Vec<&str> = line.split_whitespace().collect();
+    let key = || args.get(3).map(|key| key.to_string()).ok_or(format!("`{line}`: by what?"));
+    let (rule, reason_index) = match args.first() {
         Some(&"mask") => (MaskRule::Mask, 2),
         Some(&"sort") => (MaskRule::SortBy(key()?), 4),
         Some(&"subset") => (MaskRule::SubsetBy(key()?), 4),
         Some(&"own") => (MaskRule::OwnBy(key()?), 4),
         _ => return Err(format!("`{line}`: mask, sort, subset or own?")),
     };
-    match (words.get(1), words.get(reason_at)) {
+    match (args.get(1), args.get(reason_index)) {
         (Some(path), Some(_)) => Ok((rule, path.to_string())),
         _ => Err(format!("`{line}`: a row needs a path and a reason")),
     }
@@ -159,13 +162,13 @@ fn align_arrays(
     };
     // An array of plain values is ordered by the values themselves.
     let keys = |v: &Value| key.split(',').map(|key| v[key].to_string()).collect::<Vec<_>>();
-    let of = |v: &Value| if v.is_object() { keys(v) } else { vec![v.to_string()] };
+    let sort_key = |v: &Value| if v.is_object() { keys(v) } else { vec![v.to_string()] };
     if matches!(rule, Some(MaskRule::SubsetBy(_))) {
-        let known: Vec<Vec<String>> = right.iter().map(of).collect();
-        left.retain(|v| known.contains(&of(v)));
+        let known: Vec<Vec<String>> = right.iter().map(sort_key).collect();
+        left.retain(|v| known.contains(&sort_key(v)));
     }
-    left.sort_by_key(of);
-    right.sort_by_key(of);
+    left.sort_by_key(sort_key);
+    right.sort_by_key(sort_key);
     (left, right)
 }
 
@@ -183,7 +186,7 @@ fn describe_shape(value: &Value) -> String {
 fn abbreviate(value: &Value) -> String {
     let text = value.to_string();
     match text.char_indices().nth(300) {
-        Some((at, _)) => format!("{}…", &text[..at]),
+        Some((index, _)) => format!("{}…", &text[..index]),
         None => text,
     }
 }

@@ -1,4 +1,4 @@
-//! Plays one case against one broker and notes what it answered.
+//! Runs one case against one broker and records the responses.
 
 use super::plan::normalize_port;
 use super::scenario::{Case, CaseStep, SendMode, VersionSelector};
@@ -10,12 +10,12 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// How long a single answer may take; longer than any wait that a case asks for.
+/// Longer than any wait that a case requests.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long `until` goes on asking.
+/// How long an `until` step keeps retrying.
 const UNTIL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One compared answer.
+/// A response to be compared with the other broker's.
 #[derive(Debug, Clone)]
 pub struct RecordedResponse {
     pub step: usize,
@@ -24,7 +24,7 @@ pub struct RecordedResponse {
     pub response: Value,
 }
 
-/// The versions of each API that both brokers serve.
+/// The minimum and maximum version of each API, by name.
 pub type ApiVersions = BTreeMap<String, (i16, i16)>;
 
 pub struct Player<'a> {
@@ -36,7 +36,7 @@ pub struct Player<'a> {
 struct CaseRun<'a> {
     player: &'a Player<'a>,
     connections: BTreeMap<String, Connection>,
-    /// Asked per connection and not yet answered.
+    /// The API and version of the requests that await a response, per connection.
     in_flight: BTreeMap<String, Vec<(String, i16)>>,
     variables: BTreeMap<String, Value>,
     responses: Vec<RecordedResponse>,
@@ -51,69 +51,80 @@ struct CaseRequest {
 }
 
 impl Player<'_> {
-    /// - `version`: of the case's subject.
-    /// - `name`: unique to case and version, the same for both brokers.
+    /// Runs `case` with `version` of the API under test. `name` prefixes its topics and groups; it
+    /// must be unique per case and version, and the same for both brokers.
     ///
     /// # Errors
-    /// The case itself is wrong, or the broker could not be reached.
+    /// The case is invalid or the broker is unreachable.
     pub fn play(
         &self,
         case: &Case,
         version: i16,
         name: &str,
     ) -> Result<Vec<RecordedResponse>, String> {
-        let own = |suffix: &str| Value::String(format!("{name}{suffix}"));
+        let prefixed = |suffix: &str| Value::String(format!("{name}{suffix}"));
         let long = Value::String("x".repeat(5000));
-        let kept = [("t", own("")), ("g", own("-group")), ("long", long)];
-        let kept = kept.map(|(name, value)| (name.to_string(), value)).into();
-        let (connections, open) = (BTreeMap::new(), BTreeMap::new());
-        let mut game = CaseRun {
+        let variables = [("t", prefixed("")), ("g", prefixed("-group")), ("long", long)];
+        let variables = variables.map(|(name, value)| (name.to_string(), value)).into();
+        let (connections, in_flight) = (BTreeMap::new(), BTreeMap::new());
+        let mut run = CaseRun {
             player: self,
             connections,
-            in_flight: open,
-            variables: kept,
+            in_flight,
+            variables,
             responses: Vec::new(),
             last_request: None,
         };
         for (index, step) in case.steps.iter().enumerate() {
-            game.run_step(index, step, version).map_err(|e| format!("step {}: {e}", index + 1))?;
+            run.run_step(index, step, version).map_err(|e| format!("step {}: {e}", index + 1))?;
         }
-        let kept = game.variables;
-        let named = |note: RecordedResponse| {
-            let answer = normalize_port(
-                substitute_variable_names(decode_batches(note.response), &kept),
+        let variables = run.variables;
+        let normalize = |recorded: RecordedResponse| {
+            let response = normalize_port(
+                substitute_variable_names(decode_batches(recorded.response), &variables),
                 &self.address,
             );
-            RecordedResponse { response: answer, ..note }
+            RecordedResponse { response, ..recorded }
         };
-        Ok(game.responses.into_iter().map(named).collect())
+        Ok(run.responses.into_iter().map(normalize).collect())
     }
 }
 
 impl CaseRun<'_> {
-    fn run_step(&mut self, index: usize, step: &CaseStep, subject: i16) -> Result<(), String> {
+    fn run_step(
+        &mut self,
+        index: usize,
+        step: &CaseStep,
+        version_under_test: i16,
+    ) -> Result<(), String> {
         match step {
-            CaseStep::Request { connection_name: on, mode: how, api, version, body } => {
-                let version = self.resolve_version(api, version, subject)?;
+            CaseStep::Request { connection_name, mode, api, version, body } => {
+                let version = self.resolve_version(api, version, version_under_test)?;
                 let body = expand_template(body, &self.variables)?;
-                self.send_request(index, on, *how, CaseRequest { api: api.clone(), version, body })
+                self.send_request(
+                    index,
+                    connection_name,
+                    *mode,
+                    CaseRequest { api: api.clone(), version, body },
+                )
             }
-            CaseStep::Receive { connection_name: on } => {
-                let connection = self.connections.get_mut(on).ok_or("no such connection")?;
-                let answer = connection.receive(self.player.schemas)?;
-                let open = self.in_flight.entry(on.clone()).or_default();
-                if open.is_empty() {
+            CaseStep::Receive { connection_name } => {
+                let connection =
+                    self.connections.get_mut(connection_name).ok_or("no such connection")?;
+                let response = connection.receive(self.player.schemas)?;
+                let in_flight = self.in_flight.entry(connection_name.clone()).or_default();
+                if in_flight.is_empty() {
                     return Err("nothing was sent that waits".into());
                 }
-                let (api, version) = open.remove(0);
-                self.record_response(index, &api, version, answer);
+                let (api, version) = in_flight.remove(0);
+                self.record_response(index, &api, version, response);
                 Ok(())
             }
             CaseStep::Until { path, value } => self.retry_until(path, value),
             CaseStep::Keep { name, path } => {
-                let note = self.responses.last().ok_or("nothing to keep from")?;
-                let value = field(&note.response, path)
-                    .ok_or_else(|| format!("no `{path}` to keep in {}", note.response))?;
+                let recorded = self.responses.last().ok_or("nothing to keep from")?;
+                let value = field(&recorded.response, path)
+                    .ok_or_else(|| format!("no `{path}` to keep in {}", recorded.response))?;
                 self.variables.insert(name.clone(), value.clone());
                 Ok(())
             }
@@ -123,14 +134,15 @@ impl CaseRun<'_> {
                 Ok(())
             }
             CaseStep::Without { path } => {
-                let note = self.responses.last_mut().ok_or("nothing to leave a field out of")?;
-                let field = field_mut(&mut note.response, path)
+                let recorded =
+                    self.responses.last_mut().ok_or("nothing to leave a field out of")?;
+                let field = field_mut(&mut recorded.response, path)
                     .ok_or_else(|| format!("no `{path}` to leave out"))?;
                 *field = Value::String("not compared".into());
                 Ok(())
             }
-            CaseStep::Close { connection_name: on } => {
-                self.connections.remove(on).map(|_| ()).ok_or("none open".into())
+            CaseStep::Close { connection_name } => {
+                self.connections.remove(connection_name).map(|_| ()).ok_or("none open".into())
             }
         }
     }
@@ -139,10 +151,10 @@ impl CaseRun<'_> {
         &self,
         api: &str,
         version: &VersionSelector,
-        subject: i16,
+        version_under_test: i16,
     ) -> Result<i16, String> {
         Ok(match version {
-            VersionSelector::Each => subject,
+            VersionSelector::Each => version_under_test,
             VersionSelector::Number(number) => *number,
             VersionSelector::Max => {
                 self.player.api_versions.get(api).ok_or(format!("{api} is not served"))?.1
@@ -150,76 +162,79 @@ impl CaseRun<'_> {
         })
     }
 
-    fn connection(&mut self, on: &str) -> Result<&mut Connection, String> {
-        if !self.connections.contains_key(on) {
+    fn connection(&mut self, connection_name: &str) -> Result<&mut Connection, String> {
+        if !self.connections.contains_key(connection_name) {
             let connection = Connection::open(&self.player.address, RESPONSE_TIMEOUT)?;
-            self.connections.insert(on.into(), connection);
+            self.connections.insert(connection_name.into(), connection);
         }
-        self.connections.get_mut(on).ok_or_else(|| "no connection".into())
+        self.connections.get_mut(connection_name).ok_or_else(|| "no connection".into())
     }
 
     fn send_request(
         &mut self,
         index: usize,
-        on: &str,
-        how: SendMode,
-        asked: CaseRequest,
+        connection_name: &str,
+        mode: SendMode,
+        request: CaseRequest,
     ) -> Result<(), String> {
         let schemas = self.player.schemas;
-        let connection = self.connection(on)?;
-        connection.send(schemas, &asked.api, asked.version, &asked.body)?;
-        match how {
-            SendMode::Send => {
-                self.in_flight.entry(on.into()).or_default().push((asked.api, asked.version))
-            }
+        let connection = self.connection(connection_name)?;
+        connection.send(schemas, &request.api, request.version, &request.body)?;
+        match mode {
+            SendMode::Send => self
+                .in_flight
+                .entry(connection_name.into())
+                .or_default()
+                .push((request.api, request.version)),
             SendMode::SendWithoutResponse => connection.expect_no_response(),
             SendMode::Call => {
-                let answer = connection.receive(schemas)?;
-                if answer == Response::Closed {
-                    self.connections.remove(on);
+                let response = connection.receive(schemas)?;
+                if response == Response::Closed {
+                    self.connections.remove(connection_name);
                 }
-                self.record_response(index, &asked.api, asked.version, answer);
-                self.last_request = Some((on.into(), asked));
+                self.record_response(index, &request.api, request.version, response);
+                self.last_request = Some((connection_name.into(), request));
             }
         }
         Ok(())
     }
 
     fn retry_until(&mut self, path: &str, value: &Value) -> Result<(), String> {
-        let (on, CaseRequest { api, version, body }) =
+        let (connection_name, CaseRequest { api, version, body }) =
             self.last_request.clone().ok_or("nothing to ask again")?;
         let deadline = Instant::now() + UNTIL_TIMEOUT;
         loop {
-            let note = self.responses.last_mut().ok_or("nothing was answered")?;
-            if field(&note.response, path) == Some(value) {
+            let recorded = self.responses.last_mut().ok_or("nothing was answered")?;
+            if field(&recorded.response, path) == Some(value) {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Ok(()); // the comparison shows what it was to the end
+                return Ok(()); // The comparison will report the last response.
             }
             std::thread::sleep(Duration::from_millis(10));
             let schemas = self.player.schemas;
-            let answer = self.connection(&on)?.call(schemas, &api, version, &body)?;
-            if answer == Response::Closed {
-                self.connections.remove(&on);
+            let response =
+                self.connection(&connection_name)?.call(schemas, &api, version, &body)?;
+            if response == Response::Closed {
+                self.connections.remove(&connection_name);
             }
-            if let Some(note) = self.responses.last_mut() {
-                note.response = answer.to_value();
+            if let Some(recorded) = self.responses.last_mut() {
+                recorded.response = response.to_value();
             }
         }
     }
 
-    fn record_response(&mut self, step: usize, api: &str, version: i16, answer: Response) {
+    fn record_response(&mut self, step: usize, api: &str, version: i16, response: Response) {
         self.responses.push(RecordedResponse {
             step,
             api: api.into(),
             version,
-            response: answer.to_value(),
+            response: response.to_value(),
         });
     }
 }
 
-/// A field by its path, as in `topics.0.name`.
+/// Looks up a field by a path such as `topics.0.name`.
 pub fn field<'a>(value: &'a Value, path: &str) -> Option<&'a Value> {
     path.split('.').try_fold(value, |value, part| match value {
         Value::Array(elements) => elements.get(part.parse::<usize>().ok()?),
@@ -234,45 +249,46 @@ fn field_mut<'a>(value: &'a mut Value, path: &str) -> Option<&'a mut Value> {
     })
 }
 
-/// Replaces names by what was kept, and descriptions of batches by their bytes.
-fn expand_template(value: &Value, kept: &BTreeMap<String, Value>) -> Result<Value, String> {
+/// Replaces variables with their values and batch specs with encoded batches.
+fn expand_template(value: &Value, variables: &BTreeMap<String, Value>) -> Result<Value, String> {
     Ok(match value {
-        Value::String(text) => match text.strip_prefix('$').and_then(|name| kept.get(name)) {
+        Value::String(text) => match text.strip_prefix('$').and_then(|name| variables.get(name)) {
             Some(value) => value.clone(),
-            None => Value::String(interpolate(text, kept)?),
+            None => Value::String(interpolate(text, variables)?),
         },
         Value::Array(elements) => Value::Array(
-            elements.iter().map(|e| expand_template(e, kept)).collect::<Result<_, _>>()?,
+            elements.iter().map(|e| expand_template(e, variables)).collect::<Result<_, _>>()?,
         ),
         Value::Object(fields) => {
-            let filled = fields.iter().map(|(k, v)| Ok((k.clone(), expand_template(v, kept)?)));
-            let filled: serde_json::Map<_, _> = filled.collect::<Result<_, String>>()?;
-            if let Some(spec) = filled.get("batch") {
+            let expanded =
+                fields.iter().map(|(k, v)| Ok((k.clone(), expand_template(v, variables)?)));
+            let expanded: serde_json::Map<_, _> = expanded.collect::<Result<_, String>>()?;
+            if let Some(spec) = expanded.get("batch") {
                 return Ok(Value::String(to_hex(&batch::build(spec)?)));
             }
-            if let Some(Value::Array(specs)) = filled.get("batches") {
-                let all: Result<Vec<_>, _> = specs.iter().map(batch::build).collect();
-                return Ok(Value::String(to_hex(&all?.concat())));
+            if let Some(Value::Array(specs)) = expanded.get("batches") {
+                let batches: Result<Vec<_>, _> = specs.iter().map(batch::build).collect();
+                return Ok(Value::String(to_hex(&batches?.concat())));
             }
-            Value::Object(filled)
+            Value::Object(expanded)
         }
         other => other.clone(),
     })
 }
 
-fn interpolate(text: &str, kept: &BTreeMap<String, Value>) -> Result<String, String> {
+fn interpolate(text: &str, variables: &BTreeMap<String, Value>) -> Result<String, String> {
     let mut out = text.to_string();
     while let Some(start) = out.find("${") {
         let end = out[start..].find('}').ok_or_else(|| format!("`{text}`: no `}}`"))? + start;
         let name = &out[start + 2..end];
-        let value = kept.get(name).ok_or_else(|| format!("nothing is kept as `{name}`"))?;
-        let shown = value.as_str().map_or_else(|| value.to_string(), str::to_string);
-        out.replace_range(start..=end, &shown);
+        let value = variables.get(name).ok_or_else(|| format!("nothing is kept as `{name}`"))?;
+        let replacement = value.as_str().map_or_else(|| value.to_string(), str::to_string);
+        out.replace_range(start..=end, &replacement);
     }
     Ok(out)
 }
 
-/// Puts the batches of a Fetch answer in a form that can be compared field by field.
+/// Decodes the batches of a Fetch response so that they can be compared field by field.
 fn decode_batches(value: Value) -> Value {
     match value {
         Value::Object(fields) => Value::Object(
@@ -289,15 +305,15 @@ fn decode_batches(value: Value) -> Value {
     }
 }
 
-/// Shorter texts would be found where they only look alike.
+/// Shorter values would match unrelated text by accident.
 const SUBSTITUTED_LEN_MIN: usize = 8;
 
-/// Puts names in place of kept texts, so that ids of each broker's own making compare as equal.
-fn substitute_variable_names(value: Value, kept: &BTreeMap<String, Value>) -> Value {
+/// Replaces the values of variables with their names, so that broker-generated ids compare equal.
+fn substitute_variable_names(value: Value, variables: &BTreeMap<String, Value>) -> Value {
     match value {
         Value::String(text) => {
             let mut out = text;
-            for (name, value) in kept {
+            for (name, value) in variables {
                 match value {
                     Value::String(known)
                         if known.len() >= SUBSTITUTED_LEN_MIN && name.len() > 1 =>
@@ -309,11 +325,11 @@ fn substitute_variable_names(value: Value, kept: &BTreeMap<String, Value>) -> Va
             }
             Value::String(out)
         }
-        Value::Array(elements) => {
-            Value::Array(elements.into_iter().map(|e| substitute_variable_names(e, kept)).collect())
-        }
+        Value::Array(elements) => Value::Array(
+            elements.into_iter().map(|e| substitute_variable_names(e, variables)).collect(),
+        ),
         Value::Object(fields) => Value::Object(
-            fields.into_iter().map(|(k, v)| (k, substitute_variable_names(v, kept))).collect(),
+            fields.into_iter().map(|(k, v)| (k, substitute_variable_names(v, variables))).collect(),
         ),
         other => other,
     }

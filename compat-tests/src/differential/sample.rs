@@ -1,28 +1,28 @@
-//! Bodies that need no scenario: a sample of any request, and every way to spoil its lengths.
+//! Generates request bodies from the schemas: a valid sample of any request, and malformed variants
+//! of it.
 
 use crate::wire::codec::{EncodedMessage, LengthField, LengthUnit, put_varint};
 use crate::wire::schema::{Field, FieldType, Message};
 use serde_json::{Value, json};
 
-/// A body with one element in every array.
-/// - `name`: of every topic, group and member in it; fresh names keep one request from touching what
-///   another made.
+/// Returns a body with one element in every array. `name` is used for every topic, group and
+/// member; a unique name isolates the request from the effects of others.
 pub fn body(message: &Message, version: i16, name: &str) -> Value {
     sample_object(&message.fields, version, name)
 }
 
 fn sample_object(fields: &[Field], version: i16, name: &str) -> Value {
     let present = fields.iter().filter(|f| f.versions.contains(version));
-    let of = |f: &Field| match f.name.as_str() {
-        // With no time at all the answer would depend on who is faster.
+    let field_value = |f: &Field| match f.name.as_str() {
+        // With a zero timeout the response would be a race.
         "timeoutMs" => json!(60_000),
         _ => sample_value(&f.kind, version, name),
     };
-    Value::Object(present.map(|f| (f.name.clone(), of(f))).collect())
+    Value::Object(present.map(|f| (f.name.clone(), field_value(f))).collect())
 }
 
-/// A body with every field left to its default, but time to be carried out in, and what there is
-/// no answer without: an acknowledgement of Produce, a transaction of AddPartitionsToTxn.
+/// Returns a body of default values. The exceptions are the timeout and the fields without which
+/// there is no response: `acks` in Produce and a transaction in AddPartitionsToTxn.
 pub fn empty_body(message: &Message) -> Value {
     let has = |name: &str| message.fields.iter().any(|f| f.name == name);
     let mut body = json!({});
@@ -52,32 +52,32 @@ fn sample_value(kind: &FieldType, version: i16, name: &str) -> Value {
     }
 }
 
-/// Bodies made from a right one by spoiling one length, or the end; each with a name.
+/// Returns named variants of a valid body that are truncated, padded or have one invalid length.
 pub fn malformed_bodies(encoded: &EncodedMessage) -> Vec<(String, Vec<u8>)> {
     let mut bodies = Vec::new();
-    let whole = &encoded.bytes;
-    if whole.len() > 1 {
-        bodies.push(("cut in half".into(), whole[..whole.len() / 2].to_vec()));
-        bodies.push(("cut by a byte".into(), whole[..whole.len() - 1].to_vec()));
+    let valid = &encoded.bytes;
+    if valid.len() > 1 {
+        bodies.push(("cut in half".into(), valid[..valid.len() / 2].to_vec()));
+        bodies.push(("cut by a byte".into(), valid[..valid.len() - 1].to_vec()));
     }
-    bodies.push(("bytes left over".into(), [whole.as_slice(), &[0; 7]].concat()));
-    for spot in &encoded.length_fields {
-        for (name, length) in invalid_lengths(spot) {
-            let spoiled =
-                [&whole[..spot.position], &length, &whole[spot.position + spot.size..]].concat();
-            bodies.push((format!("{} {name}", spot.path), spoiled));
+    bodies.push(("bytes left over".into(), [valid.as_slice(), &[0; 7]].concat()));
+    for field in &encoded.length_fields {
+        for (name, length) in invalid_lengths(field) {
+            let malformed =
+                [&valid[..field.position], &length, &valid[field.position + field.size..]].concat();
+            bodies.push((format!("{} {name}", field.path), malformed));
         }
     }
     bodies
 }
 
-fn invalid_lengths(spot: &LengthField) -> Vec<(&'static str, Vec<u8>)> {
+fn invalid_lengths(field: &LengthField) -> Vec<(&'static str, Vec<u8>)> {
     let varint = |value: u64| {
         let mut out = Vec::new();
         put_varint(&mut out, value);
         out
     };
-    match (spot.compact, spot.unit) {
+    match (field.compact, field.unit) {
         (true, _) => vec![
             ("2^31-2 long", varint((1 << 31) - 1)),
             ("2^32-1 long", varint((1 << 32) - 1)),

@@ -1,23 +1,26 @@
-//! Reads the scenario tables of `differential/cases/*.cases`. Their form, line by line:
+//! Parses the scripted cases in `differential/cases/*.cases`. Each line is one of:
 //!
 //! ```text
 //! # a comment
-//! == title of the case              a case is played once per version of the first API marked `*`
-//! versions 4-9                      … of these versions only
-//! @a JoinGroup * {json}             asks on connection `a` (without `@`: on `main`); version: number, max, *
-//! @a> JoinGroup 5 {json}            sends; the answer is read later
-//! @a<                               reads that answer
-//! @a! Produce 9 {json}              sends what gets no answer
-//! until topics.0.errorCode = 0      asks the last question again until the field has this value
-//! keep member = memberId            remembers a field of the last answer as `$member` or `${member}`
-//! topic $t 1 {"cleanup.policy": "compact"}   creates a topic with so many partitions and waits for it;
-//!                                   keeps its id as `$id` (of another name, `$NAME-id`)
-//! quiet                             the last answer is not compared
-//! without topics.0.name             this field of the last answer is not compared
-//! close a                           closes a connection
+//! == title                       starts a case; it runs once per version of the API marked `*`
+//! versions 4-9                   restricts the case to these versions
+//! @a JoinGroup * {json}          sends on connection `a` (default `main`) and reads the response;
+//!                                the version is a number, `max` or `*`
+//! @a> JoinGroup 5 {json}         sends without reading the response
+//! @a<                            reads that response
+//! @a! Produce 9 {json}           sends a request that has no response
+//! until topics.0.errorCode = 0   repeats the last request until the field has this value
+//! keep member = memberId         stores a field of the last response as `$member` or `${member}`
+//! topic $t 1 {"key": "value"}    creates a topic with 1 partition and these configs, waits for it
+//!                                and stores its id as `$id` (`$NAME-id` for other names)
+//! quiet                          excludes the last response from the comparison
+//! without topics.0.name          excludes one field of the last response
+//! close a                        closes a connection
 //! ```
-//! Lines that begin with a blank continue the one before. `$t` and `$g` are names of the case's own
-//! topic and group, `$long` is a text of 5000 letters. `{"batch": {…}}` stands for a record batch, `{"batches": […]}` for several.
+//!
+//! An indented line continues the previous one. `$t` and `$g` are the case's own topic and group
+//! names, and `$long` is a string of 5000 letters. `{"batch": {…}}` expands to a record batch and
+//! `{"batches": […]}` to several.
 
 use serde_json::{Value, json};
 use std::path::Path;
@@ -26,7 +29,7 @@ use std::path::Path;
 pub enum VersionSelector {
     /// The version under test.
     Each,
-    /// The newest that both brokers serve.
+    /// The newest version that both brokers serve.
     Max,
     Number(i16),
 }
@@ -69,14 +72,14 @@ pub enum CaseStep {
 
 #[derive(Debug, Clone)]
 pub struct Case {
-    /// `family/title`.
+    /// The file stem and the title, as `family/title`.
     pub title: String,
     pub versions: Option<(i16, i16)>,
     pub steps: Vec<CaseStep>,
 }
 
 impl Case {
-    /// The API whose versions the case goes through.
+    /// The first API marked `*`. The case runs once for each of its versions.
     pub fn api_under_test(&self) -> Option<&str> {
         self.steps.iter().find_map(|step| match step {
             CaseStep::Request { api, version: VersionSelector::Each, .. } => Some(api.as_str()),
@@ -92,9 +95,9 @@ impl Case {
     }
 }
 
-/// All cases of a folder, ordered by file name.
-pub fn load(folder: &Path) -> Result<Vec<Case>, String> {
-    let entries = std::fs::read_dir(folder).map_err(|e| format!("{folder:?}: {e}"))?;
+/// Loads all cases in a directory, ordered by file name.
+pub fn load(dir: &Path) -> Result<Vec<Case>, String> {
+    let entries = std::fs::read_dir(dir).map_err(|e| format!("{dir:?}: {e}"))?;
     let mut files: Vec<_> = entries.flatten().map(|e| e.path()).collect();
     files.retain(|path| path.extension().is_some_and(|e| e == "cases"));
     files.sort();
@@ -110,7 +113,7 @@ pub fn load(folder: &Path) -> Result<Vec<Case>, String> {
 fn parse(family: &str, text: &str) -> Result<Vec<Case>, String> {
     let mut cases: Vec<Case> = Vec::new();
     for (number, line) in logical_lines(text) {
-        let fail = |why: String| format!("line {number}: {why}");
+        let fail = |reason: String| format!("line {number}: {reason}");
         if let Some(title) = line.strip_prefix("== ") {
             let title = format!("{family}/{}", title.trim());
             if cases.iter().any(|case| case.title == title) {
@@ -133,7 +136,7 @@ fn parse(family: &str, text: &str) -> Result<Vec<Case>, String> {
     Ok(cases)
 }
 
-/// Lines without comments, continuation lines joined to what they continue.
+/// Drops comments and joins continuation lines. Returns each line with its line number.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines: Vec<(usize, String)> = Vec::new();
     for (index, line) in text.lines().enumerate() {
@@ -169,14 +172,22 @@ fn parse_step(line: &str) -> Result<CaseStep, String> {
         }
         _ => {}
     }
-    let Some(on) = word.strip_prefix('@') else {
+    let Some(connection_name) = word.strip_prefix('@') else {
         return parse_request("main", SendMode::Call, line);
     };
-    match (on.strip_suffix('<'), on.strip_suffix('>'), on.strip_suffix('!')) {
-        (Some(on), _, _) => Ok(CaseStep::Receive { connection_name: on.into() }),
-        (_, Some(on), _) => parse_request(on, SendMode::Send, rest),
-        (_, _, Some(on)) => parse_request(on, SendMode::SendWithoutResponse, rest),
-        _ => parse_request(on, SendMode::Call, rest),
+    match (
+        connection_name.strip_suffix('<'),
+        connection_name.strip_suffix('>'),
+        connection_name.strip_suffix('!'),
+    ) {
+        (Some(connection_name), _, _) => {
+            Ok(CaseStep::Receive { connection_name: connection_name.into() })
+        }
+        (_, Some(connection_name), _) => parse_request(connection_name, SendMode::Send, rest),
+        (_, _, Some(connection_name)) => {
+            parse_request(connection_name, SendMode::SendWithoutResponse, rest)
+        }
+        _ => parse_request(connection_name, SendMode::Call, rest),
     }
 }
 
@@ -192,7 +203,7 @@ fn topic_steps(text: &str) -> Result<Vec<CaseStep>, String> {
         .unwrap_or_default();
     let topic =
         json!({ "name": name, "numPartitions": count, "replicationFactor": 1, "configs": configs });
-    let ask = |api: &str, version: i16, body: Value| CaseStep::Request {
+    let call = |api: &str, version: i16, body: Value| CaseStep::Request {
         connection_name: "main".into(),
         mode: SendMode::Call,
         api: api.into(),
@@ -200,14 +211,14 @@ fn topic_steps(text: &str) -> Result<Vec<CaseStep>, String> {
         body,
     };
     let until = |path: &str, value: Value| CaseStep::Until { path: path.into(), value };
-    let ends: Vec<Value> =
+    let partitions: Vec<Value> =
         (0..count).map(|index| json!({ "partitionIndex": index, "timestamp": -1 })).collect();
-    let own = name.trim_start_matches('$').trim_start_matches("{t}-");
-    let id = if name == "$t" { "id".to_string() } else { format!("{own}-id") };
+    let short_name = name.trim_start_matches('$').trim_start_matches("{t}-");
+    let id = if name == "$t" { "id".to_string() } else { format!("{short_name}-id") };
     Ok(vec![
-        ask("CreateTopics", 7, json!({ "topics": [topic] })),
+        call("CreateTopics", 7, json!({ "topics": [topic] })),
         CaseStep::Quiet,
-        ask(
+        call(
             "Metadata",
             12,
             json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": false }),
@@ -216,11 +227,11 @@ fn topic_steps(text: &str) -> Result<Vec<CaseStep>, String> {
         until(&format!("topics.0.partitions.{}.leaderId", count - 1), json!(1)),
         CaseStep::Keep { name: id, path: "topics.0.topicId".into() },
         CaseStep::Quiet,
-        // Kafka's metadata shows a leader a moment before that leader serves.
-        ask(
+        // Kafka's metadata shows a leader shortly before that leader accepts requests.
+        call(
             "ListOffsets",
             7,
-            json!({ "replicaId": -1, "topics": [{ "name": name, "partitions": ends }] }),
+            json!({ "replicaId": -1, "topics": [{ "name": name, "partitions": partitions }] }),
         ),
         until("topics.0.partitions.0.errorCode", json!(0)),
         until(&format!("topics.0.partitions.{}.errorCode", count - 1), json!(0)),
@@ -228,7 +239,7 @@ fn topic_steps(text: &str) -> Result<Vec<CaseStep>, String> {
     ])
 }
 
-fn parse_request(on: &str, how: SendMode, text: &str) -> Result<CaseStep, String> {
+fn parse_request(connection_name: &str, mode: SendMode, text: &str) -> Result<CaseStep, String> {
     let mut parts = text.splitn(3, ' ');
     let (api, version) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     let body = parts.next().unwrap_or("{}");
@@ -240,7 +251,13 @@ fn parse_request(on: &str, how: SendMode, text: &str) -> Result<CaseStep, String
         ),
     };
     let body = serde_json::from_str(body).map_err(|e| format!("`{body}`: {e}"))?;
-    Ok(CaseStep::Request { connection_name: on.into(), mode: how, api: api.into(), version, body })
+    Ok(CaseStep::Request {
+        connection_name: connection_name.into(),
+        mode,
+        api: api.into(),
+        version,
+        body,
+    })
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! Flipped bits: a data directory is made, one bit of one file is turned over, the broker started on it.
-//! What is served is what was written; what is damaged is named, and refused where it cannot be made anew;
-//! what can be made anew is.
+//! Bit flips: corrupts one bit of one file in a prepared data directory and starts the broker on
+//! it. The broker must never serve altered records. It must rebuild the files that it can, and
+//! otherwise name the corrupt file and reject its contents.
 
 use super::wire::{self, CORRUPT_MESSAGE, Ledger, TopicPartition};
 use super::{ActivityCounts, FaultScenario, report_activity};
@@ -11,10 +11,10 @@ use crate::verdict::TestResult;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
-/// A kind of file and what damage to it may do.
+/// A kind of file, and the worst effect that corrupting it may have.
 struct FlipTarget {
     name: &'static str,
-    /// How its path ends, below the data directory; `*` stands for the name of a segment.
+    /// The path within the data directory. `*` stands for a segment's base offset.
     file: &'static str,
     use_newest: bool,
     allowed_effect: DamageEffect,
@@ -22,11 +22,11 @@ struct FlipTarget {
 
 #[derive(Clone, Copy, PartialEq)]
 enum DamageEffect {
-    /// Nothing at all: it is made anew.
+    /// Clients see no effect because the file is rebuilt.
     Rebuilt,
-    /// Records are missing: they are refused, or were cut off.
+    /// Records may be missing, either rejected on read or truncated.
     RecordsLost,
-    /// The broker does not start, and says why.
+    /// The broker may fail to start, with an error that names the file.
     StartupFails,
 }
 
@@ -52,23 +52,25 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     TARGETS.iter().map(|target| target.name)
 }
 
-pub fn run(scene: &FaultScenario) -> Vec<TestResult> {
-    let bench = match FlipFixture::create(scene) {
-        Ok(bench) => bench,
-        Err(why) => return names().map(|name| TestResult::fail(name, why.clone())).collect(),
+pub fn run(scenario: &FaultScenario) -> Vec<TestResult> {
+    let fixture = match FlipFixture::create(scenario) {
+        Ok(fixture) => fixture,
+        Err(reason) => return names().map(|name| TestResult::fail(name, reason.clone())).collect(),
     };
-    let mut bench = bench;
+    let mut fixture = fixture;
     let numbered = TARGETS.iter().enumerate();
     numbered
-        .map(|(at, target)| report_activity(target.name, bench.flip_bits(target, at as u64)))
+        .map(|(index, target)| {
+            report_activity(target.name, fixture.flip_bits(target, index as u64))
+        })
         .collect()
 }
 
-/// The directory as it was left, twice, and what is in it.
+/// Intact copies of a data directory, and the contents expected in them.
 struct FlipFixture<'a> {
     scenario: &'a FaultScenario<'a>,
     broker: Broker,
-    /// After SIGTERM, after kill -9.
+    /// The directory after SIGTERM and after SIGKILL.
     pristine_dirs: [PathBuf; 2],
     ledger: Ledger,
     timestamp_lookups: Vec<Value>,
@@ -79,45 +81,46 @@ const FIRST_TIMESTAMP_MS: i64 = wire::FIRST_TIMESTAMP_MS as i64;
 const PARTITIONS: [(&str, i32); 2] = [("bits", 0), ("bits", 1)];
 
 impl<'a> FlipFixture<'a> {
-    fn create(scene: &'a FaultScenario<'a>) -> Result<FlipFixture<'a>, String> {
-        let mut settings = scene.suite_dir.settings()?;
-        let every = "replica.high.watermark.checkpoint.interval.ms";
-        settings.properties.insert(every.into(), "200".into());
-        let broker = Broker::start(BrokerKind::Ottla, scene.context, "faults-bits", &settings)?;
-        let left = ["clean", "killed"].map(|name| broker.work_dir.join(name));
-        let (account, times) = (Ledger::default(), Vec::new());
-        let mut bench = FlipFixture {
-            scenario: scene,
+    fn create(scenario: &'a FaultScenario<'a>) -> Result<FlipFixture<'a>, String> {
+        let mut settings = scenario.suite_dir.settings()?;
+        let interval_key = "replica.high.watermark.checkpoint.interval.ms";
+        settings.properties.insert(interval_key.into(), "200".into());
+        let broker = Broker::start(BrokerKind::Ottla, scenario.context, "faults-bits", &settings)?;
+        let pristine = ["clean", "killed"].map(|name| broker.work_dir.join(name));
+        let (ledger, times) = (Ledger::default(), Vec::new());
+        let mut fixture = FlipFixture {
+            scenario,
             broker,
-            pristine_dirs: left,
-            ledger: account,
+            pristine_dirs: pristine,
+            ledger,
             timestamp_lookups: times,
         };
-        let mut client = bench.connect()?;
+        let mut client = fixture.connect()?;
         wire::ensure_topic(&mut client, "bits", 2, &[("segment.bytes", "1048576")])?;
         for round in 0..80 {
-            for place in PARTITIONS {
-                // Batches of many sizes: indexes have an entry for some of them.
-                let code = bench.ledger.produce(&mut client, place, 1 + round % 9, 4_000)?;
+            for topic_partition in PARTITIONS {
+                // Vary the batch size, so that only some batches get an index entry.
+                let code =
+                    fixture.ledger.produce(&mut client, topic_partition, 1 + round % 9, 4_000)?;
                 if code != 0 {
-                    return Err(format!("{place:?} answers {code}"));
+                    return Err(format!("{topic_partition:?} answers {code}"));
                 }
             }
         }
-        bench.timestamp_lookups = look_up_timestamps(&mut client)?;
-        let data = bench.broker.data_dir();
-        bench.broker.stop(StopSignal::Term)?;
-        copy_dir(&data, &bench.pristine_dirs[0])?;
-        bench.broker.start_again()?;
-        // Until the checkpoints are those of the new start.
-        let mut client = bench.connect()?;
-        for place in PARTITIONS {
-            bench.ledger.produce(&mut client, place, 3, 4_000)?;
+        fixture.timestamp_lookups = look_up_timestamps(&mut client)?;
+        let data = fixture.broker.data_dir();
+        fixture.broker.stop(StopSignal::Term)?;
+        copy_dir(&data, &fixture.pristine_dirs[0])?;
+        fixture.broker.start_again()?;
+        // Write more, then wait until the restarted broker has written its checkpoints.
+        let mut client = fixture.connect()?;
+        for topic_partition in PARTITIONS {
+            fixture.ledger.produce(&mut client, topic_partition, 3, 4_000)?;
         }
         std::thread::sleep(std::time::Duration::from_millis(600));
-        bench.broker.stop(StopSignal::Kill)?;
-        copy_dir(&data, &bench.pristine_dirs[1])?;
-        Ok(bench)
+        fixture.broker.stop(StopSignal::Kill)?;
+        copy_dir(&data, &fixture.pristine_dirs[1])?;
+        Ok(fixture)
     }
 
     fn connect(&self) -> Result<Client, String> {
@@ -127,91 +130,99 @@ impl<'a> FlipFixture<'a> {
     fn flip_bits(&mut self, target: &FlipTarget, salt: u64) -> Result<ActivityCounts, String> {
         let mut random = self.scenario.random(100 + salt);
         let rounds = if self.scenario.is_long() { 200 } else { 8 };
-        let (mut flipped, mut named) = (0, 0);
+        let (mut flipped, mut reported) = (0, 0);
         for round in 0..rounds {
-            let left = self.pristine_dirs[round % 2].clone();
+            let pristine = self.pristine_dirs[round % 2].clone();
             let data = self.broker.data_dir();
             let _ = std::fs::remove_dir_all(&data);
-            copy_dir(&left, &data)?;
+            copy_dir(&pristine, &data)?;
             let Some(path) = find_target_file(&data, target)? else { continue };
             let mut bytes = std::fs::read(&path).map_err(|e| format!("{path:?}: {e}"))?;
             if bytes.is_empty() {
                 continue;
             }
-            // The fronts of files have what is looked at first.
-            let near = if round % 4 < 2 { bytes.len().min(80) } else { bytes.len() };
-            let (at, bit) = (random(near as u64) as usize, random(8));
-            // The very first byte is looked at in every file.
-            let at = if round < 2 { 0 } else { at };
-            bytes[at] ^= 1 << bit;
+            // Half of the flips target the start of the file, which the broker reads first.
+            let range_len = if round % 4 < 2 { bytes.len().min(80) } else { bytes.len() };
+            let (position, bit) = (random(range_len as u64) as usize, random(8));
+            // The first byte of every file is validated, so always include it.
+            let position = if round < 2 { 0 } else { position };
+            bytes[position] ^= 1 << bit;
             std::fs::write(&path, &bytes).map_err(|e| format!("{path:?}: {e}"))?;
             flipped += 1;
             let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             let is_clean = round % 2 == 0;
-            let told = self.start_and_check(target, &file, is_clean);
-            let told = told.map_err(|why| {
+            let was_reported = self.start_and_check(target, &file, is_clean);
+            let was_reported = was_reported.map_err(|reason| {
                 format!(
-                    "bit {bit} of byte {at} of {file} ({}): {why}",
+                    "bit {bit} of byte {position} of {file} ({}): {reason}",
                     if is_clean { "clean" } else { "killed" }
                 )
             })?;
-            named += usize::from(told);
+            reported += usize::from(was_reported);
         }
         let mut counts = vec![("bits flipped", flipped)];
-        // Not every entry of an index is looked at.
-        if !target.file.ends_with("index") || named > 0 {
-            counts.push(("starts that named the file", named));
+        // The broker does not validate every index entry, so it may never report an index.
+        if !target.file.ends_with("index") || reported > 0 {
+            counts.push(("starts that named the file", reported));
         }
         Ok(counts)
     }
 
-    /// Whether the broker named the file.
+    /// Returns whether the broker's log named the corrupt file.
     fn start_and_check(
         &mut self,
         target: &FlipTarget,
         file: &str,
         is_clean: bool,
     ) -> Result<bool, String> {
-        let seen = self.broker.log().len();
-        if let Err(why) = self.broker.start_again() {
-            if target.allowed_effect != DamageEffect::StartupFails || !why.contains(file) {
-                return Err(format!("it does not start: {why}"));
+        let log_start = self.broker.log().len();
+        if let Err(reason) = self.broker.start_again() {
+            if target.allowed_effect != DamageEffect::StartupFails || !reason.contains(file) {
+                return Err(format!("it does not start: {reason}"));
             }
             return Ok(true);
         }
-        let served = self.check_records(target, is_clean);
+        let result = self.check_records(target, is_clean);
         let log = self.broker.log();
-        let named = log.get(seen..).unwrap_or_default().lines().any(|line| line.contains(file));
+        let was_reported =
+            log.get(log_start..).unwrap_or_default().lines().any(|line| line.contains(file));
         self.broker.stop(StopSignal::Kill)?;
-        let whole = served?;
-        if !whole && !named {
+        let all_complete = result?;
+        if !all_complete && !was_reported {
             return Err("records are missing, and the log does not name the file".into());
         }
-        // What was found at one start does not stop the next.
-        self.broker.start_again().map_err(|why| format!("the second start: {why}"))?;
+        // Corruption found by one startup must not prevent the next.
+        self.broker.start_again().map_err(|reason| format!("the second start: {reason}"))?;
         self.broker.stop(StopSignal::Term)?;
-        Ok(named)
+        Ok(was_reported)
     }
 
-    /// Whether all is there; an error: what is there is wrong.
+    /// Returns whether all records are present.
+    ///
+    /// # Errors
+    /// The broker served wrong data, or lost records although the target does not allow that.
     fn check_records(&mut self, target: &FlipTarget, is_clean: bool) -> Result<bool, String> {
         let mut client = self.connect()?;
-        let mut whole = true;
+        let mut all_complete = true;
         for (topic, partition) in PARTITIONS {
-            let place: TopicPartition = (topic.into(), partition);
-            let found = wire::read_partition(&mut client, &place, true)?;
-            if ![0, CORRUPT_MESSAGE].contains(&found.error_code) {
-                return Err(format!("{place:?} answers {}", found.error_code));
+            let topic_partition: TopicPartition = (topic.into(), partition);
+            let contents = wire::read_partition(&mut client, &topic_partition, true)?;
+            if ![0, CORRUPT_MESSAGE].contains(&contents.error_code) {
+                return Err(format!("{topic_partition:?} answers {}", contents.error_code));
             }
-            self.ledger.check(&place, &found, false)?;
-            // The last batches were written after the clean stop.
-            let all = self.ledger.check(&place, &found, true).is_ok();
-            let end = found.values.keys().next_back().map_or(0, |last| last + 1);
-            let until = self.ledger.end_offset(&place) - if is_clean { 3 } else { 0 };
-            let complete = all || (found.error_code == 0 && end >= until);
-            whole &= complete;
+            self.ledger.check(&topic_partition, &contents, false)?;
+            // The last batches were written after the copy of the clean shutdown was taken.
+            let has_all_acked = self.ledger.check(&topic_partition, &contents, true).is_ok();
+            let end = contents.values.keys().next_back().map_or(0, |last| last + 1);
+            let expected_end =
+                self.ledger.end_offset(&topic_partition) - if is_clean { 3 } else { 0 };
+            let complete = has_all_acked || (contents.error_code == 0 && end >= expected_end);
+            all_complete &= complete;
             if !complete && target.allowed_effect != DamageEffect::RecordsLost {
-                return Err(format!("{place:?} ends at {end} with code {}", found.error_code));
+                return Err(format!(
+                    "{topic_partition:?} ends at {end} with code {}",
+                    contents.error_code
+                ));
             }
         }
         let mut times = look_up_timestamps(&mut client)?;
@@ -223,13 +234,13 @@ impl<'a> FlipFixture<'a> {
                 return Err(format!("by time {now}, before {before}"));
             }
         }
-        Ok(whole)
+        Ok(all_complete)
     }
 }
 
-/// Where timestamps are found: the largest, and the first at or above some.
+/// Runs ListOffsets for the maximum timestamp and for several fixed ones.
 fn look_up_timestamps(client: &mut Client) -> Result<Vec<Value>, String> {
-    let mut found = Vec::new();
+    let mut lookups = Vec::new();
     for timestamp in [
         -3,
         1_600_000_000_000,
@@ -241,11 +252,11 @@ fn look_up_timestamps(client: &mut Client) -> Result<Vec<Value>, String> {
             .map(|partition| json!({ "partitionIndex": partition, "currentLeaderEpoch": -1, "timestamp": timestamp }))
             .collect();
         let topics = json!([{ "name": "bits", "partitions": parts }]);
-        let asked = json!({ "replicaId": -1, "isolationLevel": 0, "topics": topics });
-        let answer = client.call("ListOffsets", 7, asked)?;
-        let rows = answer["topics"][0]["partitions"].as_array().cloned().unwrap_or_default();
+        let request = json!({ "replicaId": -1, "isolationLevel": 0, "topics": topics });
+        let response = client.call("ListOffsets", 7, request)?;
+        let rows = response["topics"][0]["partitions"].as_array().cloned().unwrap_or_default();
         for row in rows {
-            found.push(json!([
+            lookups.push(json!([
                 timestamp,
                 row["partitionIndex"],
                 row["errorCode"],
@@ -254,25 +265,25 @@ fn look_up_timestamps(client: &mut Client) -> Result<Vec<Value>, String> {
             ]));
         }
     }
-    Ok(found)
+    Ok(lookups)
 }
 
 fn find_target_file(data: &Path, target: &FlipTarget) -> Result<Option<PathBuf>, String> {
-    let Some((folder, suffix)) = target.file.split_once("/*") else {
+    let Some((dir, suffix)) = target.file.split_once("/*") else {
         let path = data.join(target.file);
         return Ok(path.exists().then_some(path));
     };
-    let entries = std::fs::read_dir(data.join(folder)).map_err(|e| format!("{folder}: {e}"))?;
-    let named = |path: &PathBuf| {
+    let entries = std::fs::read_dir(data.join(dir)).map_err(|e| format!("{dir}: {e}"))?;
+    let is_match = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         name.strip_suffix(suffix).is_some_and(|stem| stem.bytes().all(|b| b.is_ascii_digit()))
     };
-    let mut found: Vec<PathBuf> = entries.flatten().map(|e| e.path()).filter(named).collect();
-    found.sort();
-    Ok(if target.use_newest { found.pop() } else { found.into_iter().next() })
+    let mut paths: Vec<PathBuf> = entries.flatten().map(|e| e.path()).filter(is_match).collect();
+    paths.sort();
+    Ok(if target.use_newest { paths.pop() } else { paths.into_iter().next() })
 }
 
 fn copy_dir(from: &Path, to: &Path) -> Result<(), String> {
-    let words = ["-a", "--reflink=auto", &from.display().to_string(), &to.display().to_string()];
-    capture_stdout(super::disk::command("cp", &words)).map(|_| ())
+    let args = ["-a", "--reflink=auto", &from.display().to_string(), &to.display().to_string()];
+    capture_stdout(super::disk::command("cp", &args)).map(|_| ())
 }

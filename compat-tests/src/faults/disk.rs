@@ -1,5 +1,5 @@
-//! A disk of its own for a broker: an ext4 image, loop-mounted where the broker keeps its data. It can lose
-//! power and can be full. Needs root.
+//! A loop-mounted ext4 image for a broker's data, which can be filled up or lose power. Requires
+//! root.
 
 use crate::restart::capture_stdout;
 use std::path::{Path, PathBuf};
@@ -7,27 +7,26 @@ use std::process::Command;
 
 pub struct LoopDisk {
     image: PathBuf,
-    /// Where it is mounted.
     pub mount_point: PathBuf,
     mounted: bool,
 }
 
 impl LoopDisk {
-    /// Makes an image of `mib` MiB and mounts it at `at`.
+    /// Creates an image of `size_mib` and mounts it.
     ///
     /// # Errors
-    /// Without root, or without loop devices.
-    pub fn create(at: PathBuf, mib: u64, options: &str) -> Result<LoopDisk, String> {
-        let who = capture_stdout(command("id", &["-u"]))?;
-        if who.trim() != "0" {
+    /// The process is not root, or loop devices are unavailable.
+    pub fn create(mount_point: PathBuf, size_mib: u64, options: &str) -> Result<LoopDisk, String> {
+        let user_id = capture_stdout(command("id", &["-u"]))?;
+        if user_id.trim() != "0" {
             return Err("loop-mounted disks need root".into());
         }
-        std::fs::create_dir_all(&at).map_err(|e| format!("{at:?}: {e}"))?;
-        let image = at.with_extension("img");
-        let made = std::fs::File::create(&image).and_then(|file| file.set_len(mib << 20));
-        made.map_err(|e| format!("{image:?}: {e}"))?;
+        std::fs::create_dir_all(&mount_point).map_err(|e| format!("{mount_point:?}: {e}"))?;
+        let image = mount_point.with_extension("img");
+        let result = std::fs::File::create(&image).and_then(|file| file.set_len(size_mib << 20));
+        result.map_err(|e| format!("{image:?}: {e}"))?;
         capture_stdout(command("mkfs.ext4", &["-q", "-F", "-m", "0", &path_string(&image)]))?;
-        let mut disk = LoopDisk { image, mount_point: at, mounted: false };
+        let mut disk = LoopDisk { image, mount_point, mounted: false };
         disk.mount(options)?;
         Ok(disk)
     }
@@ -42,38 +41,41 @@ impl LoopDisk {
         Ok(())
     }
 
-    /// From now on nothing reaches the disk.
+    /// Shuts the file system down, so that no further write reaches the image.
     pub fn lose_power(&self, script: &Path) -> Result<(), String> {
         capture_stdout(command("python3", &[&path_string(script), &path_string(&self.mount_point)]))
             .map(|_| ())
     }
 
-    /// Nobody may use it any more.
+    /// Unmounts the disk, which must no longer be in use.
     pub fn unmount(&mut self) -> Result<(), String> {
         capture_stdout(command("umount", &[&path_string(&self.mount_point)]))?;
         self.mounted = false;
         Ok(())
     }
 
-    /// Writes files until `left` bytes are free, or fewer where `left` is 0; returns their path.
-    pub fn fill(&self, left: u64) -> Result<PathBuf, String> {
+    /// Writes ballast files until only `target_free_bytes` are free. Returns the first file's path.
+    pub fn fill(&self, target_free_bytes: u64) -> Result<PathBuf, String> {
         let ballast = self.mount_point.join("lost+found/ballast");
         let free = self.free_bytes()?;
-        if free > left {
-            let bytes = (free - left).to_string();
-            // It says so when the last blocks were taken by others.
+        if free > target_free_bytes {
+            let bytes = (free - target_free_bytes).to_string();
+            // This fails harmlessly if another writer took the last blocks.
             let _ = capture_stdout(command("fallocate", &["-l", &bytes, &path_string(&ballast)]));
         }
-        if left == 0 {
-            // What fallocate refused as a whole, to the last block.
-            let of = format!("of={}", path_string(&self.mount_point.join("lost+found/ballast-2")));
-            let _ =
-                capture_stdout(command("dd", &["if=/dev/zero", &of, "bs=4096", "oflag=direct"]));
+        if target_free_bytes == 0 {
+            // Use up the remaining blocks one at a time.
+            let output_arg =
+                format!("of={}", path_string(&self.mount_point.join("lost+found/ballast-2")));
+            let _ = capture_stdout(command(
+                "dd",
+                &["if=/dev/zero", &output_arg, "bs=4096", "oflag=direct"],
+            ));
         }
         Ok(ballast)
     }
 
-    /// Takes away what `fill` wrote.
+    /// Deletes the files that [`Self::fill`] wrote.
     pub fn remove_ballast(&self) -> Result<(), String> {
         for name in ["ballast", "ballast-2"] {
             let path = self.mount_point.join("lost+found").join(name);
@@ -85,12 +87,12 @@ impl LoopDisk {
     }
 
     fn free_bytes(&self) -> Result<u64, String> {
-        let said = capture_stdout(command(
+        let printed = capture_stdout(command(
             "df",
             &["--output=avail", "-B1", &path_string(&self.mount_point)],
         ))?;
-        let free = said.lines().nth(1).and_then(|line| line.trim().parse().ok());
-        free.ok_or_else(|| format!("df says {said}"))
+        let free = printed.lines().nth(1).and_then(|line| line.trim().parse().ok());
+        free.ok_or_else(|| format!("df says {printed}"))
     }
 }
 
@@ -103,9 +105,9 @@ impl Drop for LoopDisk {
     }
 }
 
-pub fn command(name: &str, words: &[&str]) -> Command {
+pub fn command(name: &str, args: &[&str]) -> Command {
     let mut command = Command::new(name);
-    command.args(words);
+    command.args(args);
     command
 }
 

@@ -1,6 +1,7 @@
-//! Disks that fail: single system calls of a running broker come back with EIO (strace injects it). What is
-//! hit goes offline, or the process ends when it cannot do without; never an ok, never a second try, always a
-//! line; and after a restart all that was acknowledged is there.
+//! I/O errors: strace makes selected system calls of a running broker fail with EIO. The affected
+//! directory must go offline, or the process must exit if it depends on that directory. The broker
+//! must log the error and neither acknowledge nor retry the operation. All acknowledged data must
+//! be present after a restart.
 
 use super::wire::{self, KAFKA_STORAGE_ERROR, Ledger};
 use super::{ActivityCounts, FaultScenario, report_activity};
@@ -14,24 +15,24 @@ use std::time::{Duration, Instant};
 const TIMEOUT: Duration = Duration::from_secs(20);
 const TOPIC: &str = "eio";
 
-/// What fails, where, and what the broker says of it.
+/// The system calls that fail, the file they fail on, and the expected log message.
 struct IoErrorCase {
     name: &'static str,
-    /// System calls.
+    /// A comma-separated list, as strace takes it.
     syscalls: &'static str,
-    /// Below the data directory.
+    /// The path within the data directory.
     file: &'static str,
-    /// `flush.messages` of the topic.
+    /// The topic's `flush.messages`.
     flush_messages: &'static str,
     operation: Operation,
     log_message: &'static str,
 }
 
-/// What is done while it fails.
+/// The client operation that runs into the fault.
 #[derive(Clone, Copy)]
 enum Operation {
     Produce,
-    /// Enough for several segments; nobody waits for the disk.
+    /// Produces several segments, so that a background flush hits the fault.
     ProduceSegments,
     Fetch,
     CreateTopics,
@@ -59,35 +60,35 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     CASES.iter().map(|case| case.name).chain([ONE_OF_TWO_TEST])
 }
 
-pub fn run(scene: &FaultScenario) -> Vec<TestResult> {
+pub fn run(scenario: &FaultScenario) -> Vec<TestResult> {
     let mut tests: Vec<TestResult> = CASES
         .iter()
-        .map(|case| report_activity(case.name, fail_only_directory(scene, case)))
+        .map(|case| report_activity(case.name, fail_only_directory(scenario, case)))
         .collect();
-    tests.push(report_activity(ONE_OF_TWO_TEST, fail_one_of_two_directories(scene)));
+    tests.push(report_activity(ONE_OF_TWO_TEST, fail_one_of_two_directories(scenario)));
     tests
 }
 
-/// The only directory, or that of the metadata, fails: the process ends, and says why.
+/// When the only log directory or the metadata directory fails, the process must exit and log why.
 fn fail_only_directory(
-    scene: &FaultScenario,
+    scenario: &FaultScenario,
     case: &IoErrorCase,
 ) -> Result<ActivityCounts, String> {
     let name = format!("faults-{}", case.name.replace(' ', "-"));
     let mut broker =
-        Broker::start(BrokerKind::Ottla, scene.context, &name, &scene.suite_dir.settings()?)?;
-    let mut client = wire::open(scene.context, &broker.bootstrap())?;
+        Broker::start(BrokerKind::Ottla, scenario.context, &name, &scenario.suite_dir.settings()?)?;
+    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
     let configs = [("flush.messages", case.flush_messages), ("segment.bytes", "1048576")];
     wire::ensure_topic(&mut client, TOPIC, 1, &configs)?;
-    let mut account = Ledger::default();
-    // Few enough to be read and not sent from the file.
+    let mut ledger = Ledger::default();
+    // Write little enough that Fetch copies the records instead of using `sendfile`.
     for _ in 0..10 {
-        expect_code(account.produce(&mut client, (TOPIC, 0), 5, 200)?, 0)?;
+        expect_code(ledger.produce(&mut client, (TOPIC, 0), 5, 200)?, 0)?;
     }
     let injection =
         EioInjection::start(&broker, case.syscalls, &broker.data_dir().join(case.file))?;
     let mut topics = Vec::new();
-    run_operation(scene, case, &mut client, &mut account, &mut topics)?;
+    run_operation(scenario, case, &mut client, &mut ledger, &mut topics)?;
     let code = broker.wait_for_exit(TIMEOUT)?;
     let injected = injection.count()?;
     if code == "0" {
@@ -97,36 +98,36 @@ fn fail_only_directory(
         return Err(format!("the log does not say `{}` and why", case.log_message));
     }
     broker.start_again()?;
-    let mut client = wire::open(scene.context, &broker.bootstrap())?;
-    let place = (TOPIC.to_string(), 0);
-    let found = wire::read_partition(&mut client, &place, true)?;
-    expect_code(found.error_code, 0)?;
-    account.check(&place, &found, true)?;
+    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+    let topic_partition = (TOPIC.to_string(), 0);
+    let contents = wire::read_partition(&mut client, &topic_partition, true)?;
+    expect_code(contents.error_code, 0)?;
+    ledger.check(&topic_partition, &contents, true)?;
     let missing = wire::find_missing_topics(&mut client, &topics)?;
     if !missing.is_empty() {
         return Err(format!("acknowledged topics are lost: {missing:?}"));
     }
-    expect_code(account.produce(&mut client, (TOPIC, 0), 5, 200)?, 0)?;
-    Ok(vec![("faults injected", injected), ("records acknowledged", account.acked_count())])
+    expect_code(ledger.produce(&mut client, (TOPIC, 0), 5, 200)?, 0)?;
+    Ok(vec![("faults injected", injected), ("records acknowledged", ledger.acked_count())])
 }
 
 /// # Errors
-/// An ok for what cannot have happened.
+/// The broker reported success for an operation that must have failed.
 fn run_operation(
-    scene: &FaultScenario,
+    scenario: &FaultScenario,
     case: &IoErrorCase,
     client: &mut Client,
-    account: &mut Ledger,
+    ledger: &mut Ledger,
     topics: &mut Vec<String>,
 ) -> Result<(), String> {
     match case.operation {
-        Operation::Produce => match account.produce(client, (TOPIC, 0), 5, 200) {
+        Operation::Produce => match ledger.produce(client, (TOPIC, 0), 5, 200) {
             Ok(KAFKA_STORAGE_ERROR) | Err(_) => Ok(()),
             Ok(code) => Err(format!("the append is answered with {code}")),
         },
         Operation::ProduceSegments => {
             for _ in 0..2_000 {
-                match account.produce(client, (TOPIC, 0), 10, 400) {
+                match ledger.produce(client, (TOPIC, 0), 10, 400) {
                     Ok(0) => {}
                     Ok(KAFKA_STORAGE_ERROR) | Err(_) => return Ok(()),
                     Ok(code) => return Err(format!("an append is answered with {code}")),
@@ -135,12 +136,12 @@ fn run_operation(
             Err("nothing was flushed".into())
         }
         Operation::Fetch => match wire::read_partition(client, &(TOPIC.to_string(), 0), true) {
-            Ok(found) if found.error_code == 0 => Err("the read is answered".into()),
+            Ok(contents) if contents.error_code == 0 => Err("the read is answered".into()),
             Ok(_) | Err(_) => Ok(()),
         },
         Operation::CreateTopics => {
             for number in 0..3 {
-                let name = format!("created-{number}-{}", scene.seed);
+                let name = format!("created-{number}-{}", scenario.seed);
                 match wire::create_topic(client, &name, 1, &[]) {
                     Ok(0) => topics.push(name),
                     Ok(_) | Err(_) => return Ok(()),
@@ -151,40 +152,40 @@ fn run_operation(
     }
 }
 
-fn expect_code(code: i64, wanted: i64) -> Result<(), String> {
-    if code == wanted { Ok(()) } else { Err(format!("{code} is answered, not {wanted}")) }
+fn expect_code(code: i64, expected: i64) -> Result<(), String> {
+    if code == expected { Ok(()) } else { Err(format!("{code} is answered, not {expected}")) }
 }
 
-/// One of two directories fails: its partitions are refused, the others served, until a restart.
-fn fail_one_of_two_directories(scene: &FaultScenario) -> Result<ActivityCounts, String> {
-    let room = scene.context.scratch_dir("faults-two-ottla")?;
-    let dirs = ["a", "b"].map(|name| room.join(name));
-    let mut settings = scene.suite_dir.settings()?;
+/// When one of two directories fails, only its partitions are rejected, and only until a restart.
+fn fail_one_of_two_directories(scenario: &FaultScenario) -> Result<ActivityCounts, String> {
+    let work_dir = scenario.context.scratch_dir("faults-two-ottla")?;
+    let dirs = ["a", "b"].map(|name| work_dir.join(name));
+    let mut settings = scenario.suite_dir.settings()?;
     let list = dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",");
     settings.properties.insert("log.dirs".into(), list);
-    let metadata = room.join("metadata").display().to_string();
+    let metadata = work_dir.join("metadata").display().to_string();
     settings.properties.insert("metadata.log.dir".into(), metadata);
-    let mut broker = Broker::start(BrokerKind::Ottla, scene.context, "faults-two", &settings)?;
-    let mut client = wire::open(scene.context, &broker.bootstrap())?;
+    let mut broker = Broker::start(BrokerKind::Ottla, scenario.context, "faults-two", &settings)?;
+    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
     let topics: Vec<String> = (0..4).map(|number| format!("{TOPIC}{number}")).collect();
-    let mut account = Ledger::default();
+    let mut ledger = Ledger::default();
     for topic in &topics {
         wire::ensure_topic(&mut client, topic, 1, &[("flush.messages", "1")])?;
-        expect_code(account.produce(&mut client, (topic, 0), 5, 200)?, 0)?;
+        expect_code(ledger.produce(&mut client, (topic, 0), 5, 200)?, 0)?;
     }
     let is_in_a = |topic: &&String| dirs[0].join(format!("{topic}-0")).exists();
-    let hit = topics.iter().find(is_in_a).ok_or("no partition is in a")?;
-    let file = dirs[0].join(format!("{hit}-0/00000000000000000000.log"));
+    let affected_topic = topics.iter().find(is_in_a).ok_or("no partition is in a")?;
+    let file = dirs[0].join(format!("{affected_topic}-0/00000000000000000000.log"));
     let injection = EioInjection::start(&broker, "fdatasync,fsync", &file)?;
-    match account.produce(&mut client, (hit, 0), 5, 200) {
+    match ledger.produce(&mut client, (affected_topic, 0), 5, 200) {
         Ok(KAFKA_STORAGE_ERROR) => {}
         other => return Err(format!("the append in the failing directory: {other:?}")),
     }
-    let (mut served, mut refused) = (0, 1);
+    let (mut accepted, mut rejected) = (0, 1);
     for topic in &topics {
-        let wanted = if is_in_a(&topic) { KAFKA_STORAGE_ERROR } else { 0 };
-        expect_code(account.produce(&mut client, (topic, 0), 5, 200)?, wanted)?;
-        if wanted == 0 { served += 1 } else { refused += 1 }
+        let expected = if is_in_a(&topic) { KAFKA_STORAGE_ERROR } else { 0 };
+        expect_code(ledger.produce(&mut client, (topic, 0), 5, 200)?, expected)?;
+        if expected == 0 { accepted += 1 } else { rejected += 1 }
     }
     if !broker.is_running() || !broker.log().contains(DIR_OFFLINE_MESSAGE) {
         return Err(format!(
@@ -195,32 +196,37 @@ fn fail_one_of_two_directories(scene: &FaultScenario) -> Result<ActivityCounts, 
     let injected = injection.count()?;
     drop(injection);
     broker.restart(crate::broker::StopSignal::Kill)?;
-    let mut client = wire::open(scene.context, &broker.bootstrap())?;
-    for place in account.partitions() {
-        let found = wire::read_partition(&mut client, &place, true)?;
-        account.check(&place, &found, true)?;
-        expect_code(account.produce(&mut client, (&place.0, 0), 5, 200)?, 0)?;
+    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+    for topic_partition in ledger.partitions() {
+        let contents = wire::read_partition(&mut client, &topic_partition, true)?;
+        ledger.check(&topic_partition, &contents, true)?;
+        expect_code(ledger.produce(&mut client, (&topic_partition.0, 0), 5, 200)?, 0)?;
     }
     Ok(vec![
         ("faults injected", injected),
-        ("appends served", served),
-        ("appends refused", refused),
+        ("appends served", accepted),
+        ("appends refused", rejected),
     ])
 }
 
-/// strace, which gives EIO to some calls on one file.
+/// An attached strace that fails selected system calls on one file with EIO.
 struct EioInjection {
     strace: Child,
     trace: PathBuf,
 }
 
 impl EioInjection {
-    fn start(broker: &Broker, calls: &str, file: &Path) -> Result<EioInjection, String> {
+    fn start(broker: &Broker, syscalls: &str, file: &Path) -> Result<EioInjection, String> {
         let trace = broker.work_dir.join("injected");
         let (pid, path) = (broker.pid().to_string(), file.display().to_string());
         let mut strace = Command::new("strace");
         strace.args(["-f", "-qq", "-p", &pid, "-P", &path, "-o"]).arg(&trace);
-        strace.args(["-e", &format!("trace={calls}"), "-e", &format!("inject={calls}:error=EIO")]);
+        strace.args([
+            "-e",
+            &format!("trace={syscalls}"),
+            "-e",
+            &format!("inject={syscalls}:error=EIO"),
+        ]);
         strace.stdin(Stdio::null()).stderr(Stdio::null());
         let strace = strace.spawn().map_err(|e| format!("strace: {e}"))?;
         let injection = EioInjection { strace, trace };
@@ -234,7 +240,7 @@ impl EioInjection {
         Err("strace did not attach".into())
     }
 
-    /// Calls that came back with the error.
+    /// The number of calls that have been failed so far.
     fn count(&self) -> Result<usize, String> {
         let text = std::fs::read_to_string(&self.trace).map_err(|e| format!("{e}"))?;
         Ok(text.lines().filter(|line| line.contains("INJECTED")).count())

@@ -1,5 +1,5 @@
-//! Full disks: nothing is acknowledged that is not stored, no directory goes offline for it, the log says
-//! so, and service returns by itself when space does.
+//! Full disks: the broker must acknowledge only what it has stored, keep the directory online, log
+//! the condition, and recover on its own once space is freed.
 
 use super::disk::LoopDisk;
 use super::wire::{self, KAFKA_STORAGE_ERROR, Ledger};
@@ -15,14 +15,13 @@ pub const NAMES: [&str; 2] = [RESERVE_TEST, NO_RESERVE_TEST];
 
 const MIB: u64 = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// The broker's words for it.
 const DISK_FULL_MESSAGE: &str = "log directory is full";
 const TOPICS: [(&str, &str); 2] = [("eager", "1"), ("lazy", "9223372036854775807")];
 
-pub fn run(scene: &FaultScenario) -> Vec<TestResult> {
+pub fn run(scenario: &FaultScenario) -> Vec<TestResult> {
     vec![
-        report_activity(RESERVE_TEST, fill_to_reserve(scene)),
-        report_activity(NO_RESERVE_TEST, fill_to_last_block(scene)),
+        report_activity(RESERVE_TEST, fill_to_reserve(scenario)),
+        report_activity(NO_RESERVE_TEST, fill_to_last_block(scenario)),
     ]
 }
 
@@ -35,31 +34,31 @@ struct SmallDiskFixture<'a> {
 
 impl<'a> SmallDiskFixture<'a> {
     fn start(
-        scene: &'a FaultScenario,
+        scenario: &'a FaultScenario,
         name: &str,
         reserve: u64,
     ) -> Result<SmallDiskFixture<'a>, String> {
-        let data = scene.context.scratch_dir(&format!("{name}-ottla"))?.join("data");
+        let data = scenario.context.scratch_dir(&format!("{name}-ottla"))?.join("data");
         let disk = LoopDisk::create(data, 96, "commit=5")?;
-        let mut settings = scene.suite_dir.settings()?;
+        let mut settings = scenario.suite_dir.settings()?;
         let mut set = |key: &str, value: String| settings.properties.insert(key.into(), value);
         set("ottla.disk.reserve.bytes", reserve.to_string());
         set("replica.high.watermark.checkpoint.interval.ms", "500".into());
-        let broker = Broker::start(BrokerKind::Ottla, scene.context, name, &settings)?;
-        let small = SmallDiskFixture { scenario: scene, broker, disk, ledger: Ledger::default() };
-        let mut client = small.connect()?;
+        let broker = Broker::start(BrokerKind::Ottla, scenario.context, name, &settings)?;
+        let fixture = SmallDiskFixture { scenario, broker, disk, ledger: Ledger::default() };
+        let mut client = fixture.connect()?;
         for (topic, flush) in TOPICS {
             let configs = [("flush.messages", flush), ("segment.bytes", "1048576")];
             wire::ensure_topic(&mut client, topic, 2, &configs)?;
         }
-        Ok(small)
+        Ok(fixture)
     }
 
     fn connect(&self) -> Result<Client, String> {
         wire::open(self.scenario.context, &self.broker.bootstrap())
     }
 
-    /// One batch to each partition; the codes.
+    /// Produces one batch to each partition and returns the error codes.
     fn produce_round(&mut self, client: &mut Client) -> Result<Vec<i64>, String> {
         let mut codes = Vec::new();
         for (topic, _) in TOPICS {
@@ -70,7 +69,8 @@ impl<'a> SmallDiskFixture<'a> {
         Ok(codes)
     }
 
-    /// Writes until everything is refused; the only refusal is that of a disk.
+    /// Produces until every partition rejects writes. Only KAFKA_STORAGE_ERROR and
+    /// REQUEST_TIMED_OUT are acceptable errors.
     fn write_until_full(&mut self, client: &mut Client) -> Result<usize, String> {
         let deadline = Instant::now() + TIMEOUT * 3;
         let mut rounds = 0;
@@ -104,20 +104,20 @@ impl<'a> SmallDiskFixture<'a> {
     }
 
     fn check_records(&self, client: &mut Client) -> Result<(), String> {
-        for place in self.ledger.partitions() {
-            let found = wire::read_partition(client, &place, true)?;
-            if found.error_code != 0 {
-                return Err(format!("{place:?} answers {}", found.error_code));
+        for topic_partition in self.ledger.partitions() {
+            let contents = wire::read_partition(client, &topic_partition, true)?;
+            if contents.error_code != 0 {
+                return Err(format!("{topic_partition:?} answers {}", contents.error_code));
             }
-            self.ledger.check(&place, &found, true)?;
+            self.ledger.check(&topic_partition, &contents, true)?;
         }
         Ok(())
     }
 
-    fn check_log_contains(&self, words: &str, wanted: bool) -> Result<(), String> {
-        match self.broker.log().contains(words) == wanted {
+    fn check_log_contains(&self, message: &str, expected: bool) -> Result<(), String> {
+        match self.broker.log().contains(message) == expected {
             true => Ok(()),
-            false => Err(format!("`{words}` in the log: {}", !wanted)),
+            false => Err(format!("`{message}` in the log: {}", !expected)),
         }
     }
 
@@ -126,85 +126,86 @@ impl<'a> SmallDiskFixture<'a> {
     }
 }
 
-fn fill_to_reserve(scene: &FaultScenario) -> Result<ActivityCounts, String> {
-    let mut small = SmallDiskFixture::start(scene, "faults-reserve", 16 * MIB)?;
-    let mut client = small.connect()?;
+fn fill_to_reserve(scenario: &FaultScenario) -> Result<ActivityCounts, String> {
+    let mut fixture = SmallDiskFixture::start(scenario, "faults-reserve", 16 * MIB)?;
+    let mut client = fixture.connect()?;
     commit(&mut client)?;
-    small.disk.fill(24 * MIB)?;
-    small.write_until_full(&mut client)?;
-    small.check_log_contains(DISK_FULL_MESSAGE, true)?;
-    // Nothing else is refused: reading, topics, offsets of groups.
-    small.check_records(&mut client)?;
+    fixture.disk.fill(24 * MIB)?;
+    fixture.write_until_full(&mut client)?;
+    fixture.check_log_contains(DISK_FULL_MESSAGE, true)?;
+    // Fetching, creating topics and committing offsets must still work.
+    fixture.check_records(&mut client)?;
     wire::ensure_topic(&mut client, "made-when-short", 2, &[])?;
     commit(&mut client)?;
-    let refused = small.rejected_batches();
-    small.disk.remove_ballast()?;
-    small.write_until_accepted(&mut client)?;
-    small.check_log_contains("has room again", true)?;
-    small.check_log_contains("log directory offline", false)?;
-    small.check_records(&mut client)?;
-    small.broker.restart(StopSignal::Kill)?;
-    small.check_records(&mut small.connect()?)?;
-    Ok(vec![("records acknowledged", small.ledger.acked_count()), ("batches refused", refused)])
+    let rejected = fixture.rejected_batches();
+    fixture.disk.remove_ballast()?;
+    fixture.write_until_accepted(&mut client)?;
+    fixture.check_log_contains("has room again", true)?;
+    fixture.check_log_contains("log directory offline", false)?;
+    fixture.check_records(&mut client)?;
+    fixture.broker.restart(StopSignal::Kill)?;
+    fixture.check_records(&mut fixture.connect()?)?;
+    Ok(vec![("records acknowledged", fixture.ledger.acked_count()), ("batches refused", rejected)])
 }
 
 fn commit(client: &mut Client) -> Result<(), String> {
-    let found = |answer: &serde_json::Value| answer["errorCode"] == 0;
-    let asked = serde_json::json!({ "key": "full", "keyType": 0 });
-    client.call_until("FindCoordinator", 3, asked, found)?;
+    let has_coordinator = |response: &serde_json::Value| response["errorCode"] == 0;
+    let request = serde_json::json!({ "key": "full", "keyType": 0 });
+    client.call_until("FindCoordinator", 3, request, has_coordinator)?;
     let offset = serde_json::json!({ "partitionIndex": 0, "committedOffset": 1 });
     let topics = serde_json::json!([{ "name": "lazy", "partitions": [offset] }]);
-    let asked = serde_json::json!({ "groupId": "full", "topics": topics });
-    let taken = |answer: &serde_json::Value| answer["topics"][0]["partitions"][0]["errorCode"] == 0;
-    client.call_until("OffsetCommit", 8, asked, taken).map(|_| ())
+    let request = serde_json::json!({ "groupId": "full", "topics": topics });
+    let is_accepted =
+        |response: &serde_json::Value| response["topics"][0]["partitions"][0]["errorCode"] == 0;
+    client.call_until("OffsetCommit", 8, request, is_accepted).map(|_| ())
 }
 
-fn fill_to_last_block(scene: &FaultScenario) -> Result<ActivityCounts, String> {
-    let mut small = SmallDiskFixture::start(scene, "faults-full", 0)?;
-    let mut client = small.connect()?;
-    small.disk.fill(8 * MIB)?;
-    small.write_until_full(&mut client)?;
-    small.disk.fill(0)?;
-    small.write_until_full(&mut client)?;
-    small.check_log_contains(DISK_FULL_MESSAGE, true)?;
-    // A topic is made or refused; if it is made, it is there and served once space is back.
-    let mut made = Vec::new();
+fn fill_to_last_block(scenario: &FaultScenario) -> Result<ActivityCounts, String> {
+    let mut fixture = SmallDiskFixture::start(scenario, "faults-full", 0)?;
+    let mut client = fixture.connect()?;
+    fixture.disk.fill(8 * MIB)?;
+    fixture.write_until_full(&mut client)?;
+    fixture.disk.fill(0)?;
+    fixture.write_until_full(&mut client)?;
+    fixture.check_log_contains(DISK_FULL_MESSAGE, true)?;
+    // Topic creation may fail, but an acknowledged topic must be usable once space is freed.
+    let mut created_topics = Vec::new();
     for number in 0..4 {
         let name = format!("at-the-end-{number}");
-        if let Ok(0) = wire::create_topic(&mut small.connect()?, &name, 3, &[]) {
-            made.push(name);
+        if let Ok(0) = wire::create_topic(&mut fixture.connect()?, &name, 3, &[]) {
+            created_topics.push(name);
         }
     }
-    small.check_records(&mut client)?;
-    let refused = small.rejected_batches();
-    // A kill while the disk is full: the next start may refuse, but with a sentence.
-    small.broker.stop(StopSignal::Kill)?;
-    let again = small.broker.start_again();
-    if let Err(why) = &again
-        && !why.contains("No space left")
+    fixture.check_records(&mut client)?;
+    let rejected = fixture.rejected_batches();
+    // After a kill on a full disk, startup may fail as long as it reports the cause.
+    fixture.broker.stop(StopSignal::Kill)?;
+    let restart_result = fixture.broker.start_again();
+    if let Err(reason) = &restart_result
+        && !reason.contains("No space left")
     {
-        return Err(format!("start on a full disk: {why}"));
+        return Err(format!("start on a full disk: {reason}"));
     }
-    small.disk.remove_ballast()?;
-    if again.is_err() {
-        small.broker.start_again()?;
+    fixture.disk.remove_ballast()?;
+    if restart_result.is_err() {
+        fixture.broker.start_again()?;
     }
-    let mut client = small.connect()?;
-    small.write_until_accepted(&mut client)?;
-    let missing = wire::find_missing_topics(&mut client, &made)?;
+    let mut client = fixture.connect()?;
+    fixture.write_until_accepted(&mut client)?;
+    let missing = wire::find_missing_topics(&mut client, &created_topics)?;
     if !missing.is_empty() {
         return Err(format!("acknowledged topics are lost: {missing:?}"));
     }
-    for name in &made {
+    for name in &created_topics {
         let deadline = Instant::now() + TIMEOUT;
-        while small.ledger.produce(&mut client, (name, 2), 1, 100)? != 0 {
+        while fixture.ledger.produce(&mut client, (name, 2), 1, 100)? != 0 {
             if Instant::now() > deadline {
                 return Err(format!("{name} is not served with space again"));
             }
             std::thread::sleep(Duration::from_millis(100));
         }
     }
-    small.check_log_contains("log directory offline", false)?;
-    small.check_records(&mut client)?;
-    Ok(vec![("records acknowledged", small.ledger.acked_count()), ("batches refused", refused)])
+    fixture.check_log_contains("log directory offline", false)?;
+    fixture.check_records(&mut client)?;
+    Ok(vec![("records acknowledged", fixture.ledger.acked_count()), ("batches refused", rejected)])
 }

@@ -1,6 +1,10 @@
-//! Faults, done for real: kill -9 in a loop, power loss, full disks, failing disks, flipped bits. What was
-//! acknowledged is there afterwards, what could not be stored was never acknowledged, and the broker says
-//! what happened. The rules are Ottla's own, so Kafka is not asked.
+//! The `faults` suite, which injects real faults: repeated SIGKILL (here), `power_loss`,
+//! `full_disk`, `io_errors` and `bit_flips`. `disk` provides the loop device and `ledger` tracks
+//! acknowledged writes.
+//!
+//! Acknowledged data must survive, data that could not be stored must not be acknowledged, and the
+//! broker must log what happened. These are Ottla's own guarantees, so the tests are skipped on
+//! Kafka.
 
 mod bits;
 pub mod disk;
@@ -18,12 +22,12 @@ use crate::verdict::{TestResult, Verdict};
 
 const KILL_LOOP_TEST: &str = "kill -9 in a loop loses, doubles and moves nothing";
 
-/// What a test has done, printed beside its verdict; with a zero in it the test has not been one.
+/// Labelled counts of what a test exercised, printed next to its name.
 pub type ActivityCounts = Vec<(&'static str, usize)>;
 
 pub fn run(
-    places: &RunContext,
-    folder: &SuiteDir,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
     let names = std::iter::once(KILL_LOOP_TEST).chain(power::NAMES).chain(full::NAMES);
@@ -36,17 +40,17 @@ pub fn run(
         };
         return Ok(names.map(skip).collect());
     }
-    let scene = FaultScenario { context: places, suite_dir: folder, seed: seed() };
-    println!("    seed {}", scene.seed);
-    let mut tests = vec![report_activity(KILL_LOOP_TEST, scene.run_kill_loop())];
-    tests.extend(power::run(&scene));
-    tests.extend(full::run(&scene));
-    tests.extend(errors::run(&scene));
-    tests.extend(bits::run(&scene));
+    let scenario = FaultScenario { context, suite_dir, seed: seed() };
+    println!("    seed {}", scenario.seed);
+    let mut tests = vec![report_activity(KILL_LOOP_TEST, scenario.run_kill_loop())];
+    tests.extend(power::run(&scenario));
+    tests.extend(full::run(&scenario));
+    tests.extend(errors::run(&scenario));
+    tests.extend(bits::run(&scenario));
     Ok(tests)
 }
 
-/// `OTTLA_FAULTS_SEED` repeats a run.
+/// Returns a fresh seed, or `OTTLA_FAULTS_SEED` to reproduce a run.
 pub fn seed() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let fresh = now.map_or(1, |since| since.as_nanos() as u64);
@@ -64,14 +68,14 @@ impl FaultScenario<'_> {
         self.context.tier == Tier::Long
     }
 
-    /// Numbers that look random, the same ones for the same seed.
+    /// Returns a seeded xorshift generator, which yields numbers below the bound it is called with.
     pub fn random(&self, salt: u64) -> impl FnMut(u64) -> u64 + use<> {
         let mut state = self.seed ^ salt.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-        move |below| {
+        move |bound| {
             state ^= state << 13;
             state ^= state >> 7;
             state ^= state << 17;
-            state % below.max(1)
+            state % bound.max(1)
         }
     }
 
@@ -83,7 +87,7 @@ impl FaultScenario<'_> {
             &self.suite_dir.settings()?,
         )?;
         let mut client = wire::open(self.context, &broker.bootstrap())?;
-        // Small segments, so that kills hit rolls as well.
+        // Use small segments, so that some kills interrupt a segment roll.
         wire::ensure_topic(&mut client, "kills", 4, &[("segment.bytes", "1048576")])?;
         let (outages, records) = if self.is_long() { (200, 50_000) } else { (20, 500) };
         let load = Load {
@@ -104,19 +108,20 @@ impl FaultScenario<'_> {
     }
 }
 
-/// A test that says what it has done. Where it has done nothing of a kind, it fails.
+/// Prints a test's counts and converts them to a result. A count of zero fails the test, because it
+/// did not exercise what it claims to.
 pub fn report_activity(
     name: impl Into<String>,
-    outcome: Result<ActivityCounts, String>,
+    result: Result<ActivityCounts, String>,
 ) -> TestResult {
     let name = name.into();
-    let outcome = outcome.and_then(|counts| {
-        let said: Vec<String> = counts.iter().map(|(what, n)| format!("{n} {what}")).collect();
-        println!("    {name}: {}", said.join(", "));
+    let result = result.and_then(|counts| {
+        let summary: Vec<String> = counts.iter().map(|(label, n)| format!("{n} {label}")).collect();
+        println!("    {name}: {}", summary.join(", "));
         match counts.iter().find(|(_, count)| *count == 0) {
-            Some((what, _)) => Err(format!("no {what}")),
+            Some((label, _)) => Err(format!("no {label}")),
             None => Ok(()),
         }
     });
-    TestResult::from_result(name, outcome)
+    TestResult::from_result(name, result)
 }

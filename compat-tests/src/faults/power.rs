@@ -1,6 +1,6 @@
-//! Power loss: the broker's data is on a disk that stops taking writes, journal included; then the broker is
-//! killed and the disk mounted again. Three kinds of promise are looked at: a topic that flushes each
-//! record, one that does not, and topics themselves.
+//! Power loss: the broker's disk stops accepting writes, including those of the ext4 journal. The
+//! broker is then killed and the disk remounted. This checks the guarantees for a topic that
+//! flushes every record, for an unflushed topic, and for topic creation.
 
 use super::disk::LoopDisk;
 use super::wire::{self, Ledger, TopicPartition};
@@ -18,15 +18,15 @@ const UNFLUSHED_TEST: &str = "power loss: an unflushed log comes back as a valid
 const TOPICS_TEST: &str = "power loss: no acknowledged topic is lost";
 pub const NAMES: [&str; 3] = [FLUSHED_TEST, UNFLUSHED_TEST, TOPICS_TEST];
 
-/// The second lets file sizes reach the disk before their data.
+/// Used alternately. The second set lets file sizes reach the disk before the data does.
 const MOUNT_OPTIONS: [&str; 2] = ["commit=1", "commit=1,data=writeback,nodelalloc"];
 const PARTITIONS: i32 = 3;
 
-/// What is written beside the load.
+/// The writes that run concurrently with the main load.
 #[derive(Default)]
 struct BackgroundWrites {
     unflushed: Ledger,
-    /// Acknowledged.
+    /// The topics whose creation was acknowledged.
     topics: Vec<String>,
     topics_requested: usize,
 }
@@ -34,84 +34,84 @@ struct BackgroundWrites {
 struct Outages {
     disk: LoopDisk,
     losses: usize,
-    /// Records of the unflushed topic that the losses took, and those that they left.
+    /// This count and the next refer to the unflushed topic.
     records_lost: usize,
     records_retained: usize,
     unflushed_result: Result<(), String>,
     topics_result: Result<(), String>,
 }
 
-pub fn run(scene: &FaultScenario) -> Vec<TestResult> {
+pub fn run(scenario: &FaultScenario) -> Vec<TestResult> {
     let mut outages = None;
-    let beside = Arc::new(Mutex::new(BackgroundWrites::default()));
-    let flushed = run_under_load(scene, &mut outages, &beside);
+    let background = Arc::new(Mutex::new(BackgroundWrites::default()));
+    let flushed = run_under_load(scenario, &mut outages, &background);
     let Some(outages) = outages else {
-        let why = flushed.err().unwrap_or_default();
-        return NAMES.iter().map(|name| TestResult::fail(*name, why.clone())).collect();
+        let reason = flushed.err().unwrap_or_default();
+        return NAMES.iter().map(|name| TestResult::fail(*name, reason.clone())).collect();
     };
-    let topics = beside.lock().map_or(0, |beside| beside.topics.len());
-    let (losses, lost, kept) = (outages.losses, outages.records_lost, outages.records_retained);
-    let of_plain =
-        |()| vec![("power losses", losses), ("records kept", kept), ("records lost", lost)];
-    let of_topics = |()| vec![("power losses", losses), ("topics acknowledged", topics)];
+    let topics = background.lock().map_or(0, |background| background.topics.len());
+    let (losses, lost, retained) = (outages.losses, outages.records_lost, outages.records_retained);
+    let unflushed_counts =
+        |()| vec![("power losses", losses), ("records kept", retained), ("records lost", lost)];
+    let topic_counts = |()| vec![("power losses", losses), ("topics acknowledged", topics)];
     vec![
         report_activity(FLUSHED_TEST, flushed),
-        report_activity(UNFLUSHED_TEST, outages.unflushed_result.map(of_plain)),
-        report_activity(TOPICS_TEST, outages.topics_result.map(of_topics)),
+        report_activity(UNFLUSHED_TEST, outages.unflushed_result.map(unflushed_counts)),
+        report_activity(TOPICS_TEST, outages.topics_result.map(topic_counts)),
     ]
 }
 
 fn run_under_load(
-    scene: &FaultScenario,
+    scenario: &FaultScenario,
     outages: &mut Option<Outages>,
-    beside: &Arc<Mutex<BackgroundWrites>>,
+    background: &Arc<Mutex<BackgroundWrites>>,
 ) -> Result<ActivityCounts, String> {
-    let data = scene.context.scratch_dir("faults-power-ottla")?.join("data");
+    let data = scenario.context.scratch_dir("faults-power-ottla")?.join("data");
     let disk = LoopDisk::create(data, 512, MOUNT_OPTIONS[0])?;
     let mut broker = Broker::start(
         BrokerKind::Ottla,
-        scene.context,
+        scenario.context,
         "faults-power",
-        &scene.suite_dir.settings()?,
+        &scenario.suite_dir.settings()?,
     )?;
-    let mut client = wire::open(scene.context, &broker.bootstrap())?;
-    let small = ("segment.bytes", "1048576");
-    wire::ensure_topic(&mut client, "flushed", 4, &[("flush.messages", "1"), small])?;
-    wire::ensure_topic(&mut client, "plain", PARTITIONS, &[small])?;
-    let (plain, topics) = (Ok(()), Ok(()));
+    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+    let small_segments = ("segment.bytes", "1048576");
+    wire::ensure_topic(&mut client, "flushed", 4, &[("flush.messages", "1"), small_segments])?;
+    wire::ensure_topic(&mut client, "plain", PARTITIONS, &[small_segments])?;
+    let (unflushed, topics) = (Ok(()), Ok(()));
     let outages = outages.insert(Outages {
         disk,
         losses: 0,
         records_lost: 0,
         records_retained: 0,
-        unflushed_result: plain,
+        unflushed_result: unflushed,
         topics_result: topics,
     });
-    let (rounds, records) = if scene.is_long() { (200, 2_000) } else { (10, 300) };
+    let (rounds, records) = if scenario.is_long() { (200, 2_000) } else { (10, 300) };
     let load = Load {
         name: "flushed",
         outages: rounds,
         records_between_outages: records,
         records_per_second: 4000,
     };
-    let script = scene.suite_dir.path.join("power_off.py");
-    let mut random = scene.random(1);
-    let mut writer = BackgroundWriter::start(scene, &broker, beside)?;
-    let acked = load.run(scene.context, &mut broker, |broker, round| {
+    let script = scenario.suite_dir.path.join("power_off.py");
+    let mut random = scenario.random(1);
+    let mut writer = BackgroundWriter::start(scenario, &broker, background)?;
+    let acked = load.run(scenario.context, &mut broker, |broker, round| {
         std::thread::sleep(Duration::from_millis(random(1_200)));
-        // Some of the unflushed topic reaches the disk, as the system writes back when it likes:
-        // what was written first goes first, and so the topic's id with the data.
+        // Imitate the kernel's writeback by syncing some of the unflushed partitions. Older writes
+        // go first, so the topic id is synced along with the data.
         for partition in (0..PARTITIONS).filter(|_| random(3) > 0) {
             write_back(&broker.data_dir().join(format!("plain-{partition}")))?;
         }
         std::thread::sleep(Duration::from_millis(random(100)));
         outages.lose_power(broker, &script, &mut writer, MOUNT_OPTIONS[(round + 1) % 2])?;
-        outages.check_recovery(scene, broker, beside)?;
-        writer = BackgroundWriter::start(scene, broker, beside)?;
+        outages.check_recovery(scenario, broker, background)?;
+        writer = BackgroundWriter::start(scenario, broker, background)?;
         Ok(())
     });
     writer.stop();
-    // The disk goes after its broker.
+    // The broker must exit before its disk is unmounted.
     drop(broker);
     Ok(vec![("power losses", outages.losses), ("records acknowledged", acked?)])
 }
@@ -136,7 +136,8 @@ impl Outages {
         writer: &mut BackgroundWriter,
         mount: &str,
     ) -> Result<(), String> {
-        // ext4's shutdown lets an fsync that it meets half-way say yes for what never reaches the disk.
+        // Freeze first: an fsync interrupted by ext4's shutdown can report success for data that
+        // never reaches the disk.
         broker.freeze()?;
         self.disk.lose_power(script)?;
         broker.stop(StopSignal::Kill)?;
@@ -144,43 +145,44 @@ impl Outages {
         self.disk.unmount()?;
         self.disk.mount(mount)?;
         self.losses += 1;
-        broker.start_again().map_err(|why| format!("after power loss {}: {why}", self.losses))
+        broker.start_again().map_err(|reason| format!("after power loss {}: {reason}", self.losses))
     }
 
     fn check_recovery(
         &mut self,
-        scene: &FaultScenario,
+        scenario: &FaultScenario,
         broker: &Broker,
-        beside: &Mutex<BackgroundWrites>,
+        background: &Mutex<BackgroundWrites>,
     ) -> Result<(), String> {
-        let mut client = wire::open(scene.context, &broker.bootstrap())?;
-        let mut beside = beside.lock().map_err(|_| "the writer panicked")?;
-        let missing = wire::find_missing_topics(&mut client, &beside.topics)?;
+        let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+        let mut background = background.lock().map_err(|_| "the writer panicked")?;
+        let missing = wire::find_missing_topics(&mut client, &background.topics)?;
         if !missing.is_empty() && self.topics_result.is_ok() {
             self.topics_result = Err(format!("after power loss {}: {missing:?}", self.losses));
         }
         for partition in 0..PARTITIONS {
-            let place: TopicPartition = ("plain".into(), partition);
-            let before = beside.unflushed.acked_count();
-            let outcome = wire::read_partition(&mut client, &place, true).and_then(|found| {
-                if found.error_code != 0 {
-                    return Err(format!("{place:?} answers {}", found.error_code));
-                }
-                beside.unflushed.check(&place, &found, false)?;
-                beside.unflushed.truncate_to(&place, &found);
-                self.records_retained += found.values.len();
-                Ok(())
-            });
-            self.records_lost += before - beside.unflushed.acked_count();
-            if let (Err(why), Ok(())) = (outcome, &self.unflushed_result) {
-                self.unflushed_result = Err(format!("after power loss {}: {why}", self.losses));
+            let topic_partition: TopicPartition = ("plain".into(), partition);
+            let before = background.unflushed.acked_count();
+            let result =
+                wire::read_partition(&mut client, &topic_partition, true).and_then(|contents| {
+                    if contents.error_code != 0 {
+                        return Err(format!("{topic_partition:?} answers {}", contents.error_code));
+                    }
+                    background.unflushed.check(&topic_partition, &contents, false)?;
+                    background.unflushed.truncate_to(&topic_partition, &contents);
+                    self.records_retained += contents.values.len();
+                    Ok(())
+                });
+            self.records_lost += before - background.unflushed.acked_count();
+            if let (Err(reason), Ok(())) = (result, &self.unflushed_result) {
+                self.unflushed_result = Err(format!("after power loss {}: {reason}", self.losses));
             }
         }
         Ok(())
     }
 }
 
-/// Writes to the unflushed topic and creates topics, until the broker goes away.
+/// A thread that produces to the unflushed topic and creates topics until the broker goes down.
 struct BackgroundWriter {
     stop_requested: Arc<AtomicBool>,
     thread: Option<std::thread::JoinHandle<()>>,
@@ -188,24 +190,24 @@ struct BackgroundWriter {
 
 impl BackgroundWriter {
     fn start(
-        scene: &FaultScenario,
+        scenario: &FaultScenario,
         broker: &Broker,
-        beside: &Arc<Mutex<BackgroundWrites>>,
+        background: &Arc<Mutex<BackgroundWrites>>,
     ) -> Result<BackgroundWriter, String> {
-        let over = Arc::new(AtomicBool::new(false));
-        let mut client = wire::open(scene.context, &broker.bootstrap())?;
-        let (flag, beside) = (over.clone(), beside.clone());
+        let stop_requested = Arc::new(AtomicBool::new(false));
+        let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+        let (stop_flag, background) = (stop_requested.clone(), background.clone());
         let thread = std::thread::spawn(move || {
             let mut round = 0;
-            while !flag.load(Ordering::Relaxed) {
-                let Ok(mut beside) = beside.lock() else { return };
-                if beside.write_next(&mut client, round).is_err() {
+            while !stop_flag.load(Ordering::Relaxed) {
+                let Ok(mut background) = background.lock() else { return };
+                if background.write_next(&mut client, round).is_err() {
                     return;
                 }
                 round += 1;
             }
         });
-        Ok(BackgroundWriter { stop_requested: over, thread: Some(thread) })
+        Ok(BackgroundWriter { stop_requested, thread: Some(thread) })
     }
 
     fn stop(&mut self) {

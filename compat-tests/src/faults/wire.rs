@@ -1,5 +1,5 @@
-//! A plain writer that keeps account of what was acknowledged, and a reader that looks at every batch: its
-//! CRC, its offsets, its records.
+//! A minimal producer that tracks acknowledged records, and a reader that verifies the CRC, offsets
+//! and records of every batch.
 
 use crate::places::RunContext;
 use crate::restart::state::Client;
@@ -8,22 +8,20 @@ use crate::wire::codec::{from_hex, to_hex};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Kafka's KAFKA_STORAGE_ERROR and CORRUPT_MESSAGE.
 pub const KAFKA_STORAGE_ERROR: i64 = 56;
 pub const CORRUPT_MESSAGE: i64 = 2;
 pub const TOPIC_ALREADY_EXISTS: i64 = 36;
-/// OFFSET_NOT_AVAILABLE.
 const OFFSET_NOT_AVAILABLE: i64 = 78;
 
-/// Each batch has a time of its own.
+/// Batches get distinct, increasing timestamps from this one on.
 pub const FIRST_TIMESTAMP_MS: u64 = 1_700_000_000_000;
 
-/// Bytes of one Fetch answer.
+/// The size limit of one Fetch response.
 const FETCH_BYTES: i64 = 4 << 20;
 
 pub type TopicPartition = (String, i32);
 
-/// What was acknowledged: the value at each offset.
+/// Tracks the value acknowledged at each offset of each partition.
 #[derive(Default)]
 pub struct Ledger {
     acked: BTreeMap<TopicPartition, BTreeMap<i64, String>>,
@@ -31,18 +29,18 @@ pub struct Ledger {
     pub rejections_by_code: BTreeMap<i64, u64>,
 }
 
-/// What a partition holds.
+/// The values read from a partition, by offset.
 pub struct PartitionContents {
     pub values: BTreeMap<i64, String>,
-    /// Code that ended the reading before the high watermark; 0: none.
+    /// The error that stopped the read before the high watermark, or 0.
     pub error_code: i64,
 }
 
-pub fn open(places: &RunContext, bootstrap: &str) -> Result<Client, String> {
-    Client::open(places, bootstrap)
+pub fn open(context: &RunContext, bootstrap: &str) -> Result<Client, String> {
+    Client::open(context, bootstrap)
 }
 
-/// Creates a topic; the code that was answered.
+/// Returns the error code of the response.
 pub fn create_topic(
     client: &mut Client,
     name: &str,
@@ -52,12 +50,12 @@ pub fn create_topic(
     let configs: Vec<Value> =
         configs.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect();
     let topic = json!({ "name": name, "numPartitions": partitions, "replicationFactor": 1, "configs": configs });
-    let asked = json!({ "topics": [topic], "timeoutMs": 5000 });
-    let answer = client.call("CreateTopics", 5, asked)?;
-    answer["topics"][0]["errorCode"].as_i64().ok_or_else(|| format!("no code in {answer}"))
+    let request = json!({ "topics": [topic], "timeoutMs": 5000 });
+    let response = client.call("CreateTopics", 5, request)?;
+    response["topics"][0]["errorCode"].as_i64().ok_or_else(|| format!("no code in {response}"))
 }
 
-/// Creates a topic that must be there afterwards.
+/// Creates a topic unless it already exists.
 pub fn ensure_topic(
     client: &mut Client,
     name: &str,
@@ -70,31 +68,33 @@ pub fn ensure_topic(
     }
 }
 
-/// Those of `names` that the broker does not know.
+/// Returns the topics in `names` that the broker does not know.
 pub fn find_missing_topics(client: &mut Client, names: &[String]) -> Result<Vec<String>, String> {
     let topics: Vec<Value> = names.iter().map(|name| json!({ "name": name })).collect();
-    let asked = json!({ "topics": topics, "allowAutoTopicCreation": false });
-    let answer = client.call("Metadata", 9, asked)?;
-    let rows = answer["topics"].as_array().ok_or("no topics")?;
-    let known = |row: &&Value| row["errorCode"] != 0;
-    Ok(rows.iter().filter(known).map(|row| row["name"].to_string()).collect())
+    let request = json!({ "topics": topics, "allowAutoTopicCreation": false });
+    let response = client.call("Metadata", 9, request)?;
+    let rows = response["topics"].as_array().ok_or("no topics")?;
+    let is_missing = |row: &&Value| row["errorCode"] != 0;
+    Ok(rows.iter().filter(is_missing).map(|row| row["name"].to_string()).collect())
 }
 
 impl Ledger {
-    /// Writes one batch of `count` records of `size` bytes and waits for its answer; the code. An error: the
-    /// broker did not answer, so nobody knows.
+    /// Produces one batch of `count` records and returns the error code of the response.
+    ///
+    /// # Errors
+    /// The broker did not respond, so the outcome of the write is unknown.
     pub fn produce(
         &mut self,
         client: &mut Client,
         (topic, partition): (&str, i32),
         count: usize,
-        size: usize,
+        record_bytes: usize,
     ) -> Result<i64, String> {
         let values: Vec<String> = (0..count)
             .map(|_| {
                 self.records_sent += 1;
-                let front = format!("{topic}/{partition}/{}/", self.records_sent);
-                format!("{front}{}", "x".repeat(size.saturating_sub(front.len())))
+                let prefix = format!("{topic}/{partition}/{}/", self.records_sent);
+                format!("{prefix}{}", "x".repeat(record_bytes.saturating_sub(prefix.len())))
             })
             .collect();
         let records: Vec<Value> = values.iter().map(|value| json!({ "value": value })).collect();
@@ -103,11 +103,12 @@ impl Ledger {
         )?);
         let data =
             json!({ "name": topic, "partitionData": [{ "index": partition, "records": bytes }] });
-        let asked = json!({ "acks": -1, "timeoutMs": 3000, "topicData": [data] });
-        let answer = client.call("Produce", 9, asked)?;
-        let answered = &answer["responses"][0]["partitionResponses"][0];
-        let (code, base) = (answered["errorCode"].as_i64(), answered["baseOffset"].as_i64());
-        let (Some(code), Some(base)) = (code, base) else { return Err(format!("{answer}")) };
+        let request = json!({ "acks": -1, "timeoutMs": 3000, "topicData": [data] });
+        let response = client.call("Produce", 9, request)?;
+        let partition_response = &response["responses"][0]["partitionResponses"][0];
+        let (code, base) =
+            (partition_response["errorCode"].as_i64(), partition_response["baseOffset"].as_i64());
+        let (Some(code), Some(base)) = (code, base) else { return Err(format!("{response}")) };
         if code == 0 {
             let acked = self.acked.entry((topic.to_string(), partition)).or_default();
             acked.extend((base..).zip(values));
@@ -121,48 +122,51 @@ impl Ledger {
         self.acked.keys().cloned().collect()
     }
 
-    /// How many records were acknowledged.
     pub fn acked_count(&self) -> usize {
         self.acked.values().map(BTreeMap::len).sum()
     }
 
-    /// The offset after the last that was acknowledged.
-    pub fn end_offset(&self, place: &TopicPartition) -> i64 {
-        let acked = self.acked.get(place);
+    /// The offset that follows the last acknowledged record.
+    pub fn end_offset(&self, topic_partition: &TopicPartition) -> i64 {
+        let acked = self.acked.get(topic_partition);
         acked.and_then(|acked| acked.keys().next_back()).map_or(0, |last| last + 1)
     }
 
-    /// Forgets what is not in `found`: a later write may stand there.
-    pub fn truncate_to(&mut self, place: &TopicPartition, found: &PartitionContents) {
-        let end = found.values.keys().next_back().map_or(0, |last| last + 1);
-        self.acked.entry(place.clone()).or_default().retain(|offset, _| *offset < end);
+    /// Forgets the records beyond the end of `contents`, since later writes will reuse their
+    /// offsets.
+    pub fn truncate_to(&mut self, topic_partition: &TopicPartition, contents: &PartitionContents) {
+        let end = contents.values.keys().next_back().map_or(0, |last| last + 1);
+        self.acked.entry(topic_partition.clone()).or_default().retain(|offset, _| *offset < end);
     }
 
-    /// What is there is what was written; with `all` nothing acknowledged is missing.
+    /// Checks that the values read match the values written. With `require_all`, every acknowledged
+    /// record must also be present.
     pub fn check(
         &self,
-        place: &TopicPartition,
-        found: &PartitionContents,
-        all: bool,
+        topic_partition: &TopicPartition,
+        contents: &PartitionContents,
+        require_all: bool,
     ) -> Result<(), String> {
-        let (topic, partition) = place;
-        let front = format!("{topic}/{partition}/");
-        let strange = found.values.iter().find(|(_, value)| !value.starts_with(&front));
-        if let Some((offset, value)) = strange {
-            return Err(format!("{front}{offset} holds {:.40}", value));
+        let (topic, partition) = topic_partition;
+        let prefix = format!("{topic}/{partition}/");
+        let foreign = contents.values.iter().find(|(_, value)| !value.starts_with(&prefix));
+        if let Some((offset, value)) = foreign {
+            return Err(format!("{prefix}{offset} holds {:.40}", value));
         }
-        let none = BTreeMap::new();
-        for (offset, value) in self.acked.get(place).unwrap_or(&none) {
-            match found.values.get(offset) {
-                Some(there) if there == value => {}
-                Some(there) => {
-                    return Err(format!("{front}{offset}: {there:.40}, not {value:.40}"));
+        let empty = BTreeMap::new();
+        for (offset, value) in self.acked.get(topic_partition).unwrap_or(&empty) {
+            match contents.values.get(offset) {
+                Some(actual) if actual == value => {}
+                Some(actual) => {
+                    return Err(format!("{prefix}{offset}: {actual:.40}, not {value:.40}"));
                 }
-                None if all => {
-                    let (lost, last) =
-                        (self.count_lost(place, found), found.values.keys().next_back());
+                None if require_all => {
+                    let (lost, last) = (
+                        self.count_lost(topic_partition, contents),
+                        contents.values.keys().next_back(),
+                    );
                     return Err(format!(
-                        "{front}{offset} and {lost} in all are lost, the last is {last:?}"
+                        "{prefix}{offset} and {lost} in all are lost, the last is {last:?}"
                     ));
                 }
                 None => {}
@@ -171,60 +175,63 @@ impl Ledger {
         Ok(())
     }
 
-    fn count_lost(&self, place: &TopicPartition, found: &PartitionContents) -> usize {
-        let acked = self.acked.get(place).into_iter().flatten();
-        acked.filter(|(offset, _)| !found.values.contains_key(offset)).count()
+    fn count_lost(&self, topic_partition: &TopicPartition, contents: &PartitionContents) -> usize {
+        let acked = self.acked.get(topic_partition).into_iter().flatten();
+        acked.filter(|(offset, _)| !contents.values.contains_key(offset)).count()
     }
 }
 
-/// Reads a partition from offset 0 on, see [`read_from`].
-///
-/// # Errors
-/// A batch whose CRC is wrong, offsets that run back or leave a hole.
+/// Reads a partition from offset 0. See [`read_from`].
 pub fn read_partition(
     client: &mut Client,
-    place: &TopicPartition,
-    dense: bool,
+    topic_partition: &TopicPartition,
+    contiguous: bool,
 ) -> Result<PartitionContents, String> {
-    // A leader that has just started tells so while it does not know yet what is committed.
-    let (topic, partition) = place;
+    // A new leader responds with OFFSET_NOT_AVAILABLE until it knows its high watermark.
+    let (topic, partition) = topic_partition;
     let row = json!({ "partitionIndex": partition, "timestamp": -1 });
     let topics = json!([{ "name": topic, "partitions": [row] }]);
-    let knows =
-        |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] != OFFSET_NOT_AVAILABLE;
-    client.call_until("ListOffsets", 6, json!({ "replicaId": -1, "topics": topics }), knows)?;
-    read_from(client, place, 0, dense)
+    let is_available = |response: &Value| {
+        response["topics"][0]["partitions"][0]["errorCode"] != OFFSET_NOT_AVAILABLE
+    };
+    client.call_until(
+        "ListOffsets",
+        6,
+        json!({ "replicaId": -1, "topics": topics }),
+        is_available,
+    )?;
+    read_from(client, topic_partition, 0, contiguous)
 }
 
-/// Reads a partition to its high watermark. With `dense` its offsets have no hole.
+/// Reads a partition up to its high watermark.
 ///
 /// # Errors
-/// A batch whose CRC is wrong, offsets that run back or leave a hole.
+/// A batch has an invalid CRC, offsets go backwards or, if `contiguous`, offsets have a gap.
 pub fn read_from(
     client: &mut Client,
-    place: &TopicPartition,
+    topic_partition: &TopicPartition,
     from: i64,
-    dense: bool,
+    contiguous: bool,
 ) -> Result<PartitionContents, String> {
-    let (topic, partition) = place;
-    let (mut found, mut next) = (BTreeMap::new(), from);
+    let (topic, partition) = topic_partition;
+    let (mut values, mut next) = (BTreeMap::new(), from);
     loop {
-        let asked = json!({ "partition": partition, "fetchOffset": next, "partitionMaxBytes": FETCH_BYTES });
-        let asked = json!({ "replicaId": -1, "maxWaitMs": 0, "minBytes": 0, "maxBytes": FETCH_BYTES,
-            "topics": [{ "topic": topic, "partitions": [asked] }] });
-        let answer = client.call("Fetch", 11, asked)?;
-        let part = &answer["responses"][0]["partitions"][0];
-        let code = part["errorCode"].as_i64().ok_or_else(|| format!("{answer}"))?;
+        let request = json!({ "partition": partition, "fetchOffset": next, "partitionMaxBytes": FETCH_BYTES });
+        let request = json!({ "replicaId": -1, "maxWaitMs": 0, "minBytes": 0, "maxBytes": FETCH_BYTES,
+            "topics": [{ "topic": topic, "partitions": [request] }] });
+        let response = client.call("Fetch", 11, request)?;
+        let part = &response["responses"][0]["partitions"][0];
+        let code = part["errorCode"].as_i64().ok_or_else(|| format!("{response}"))?;
         let end = part["highWatermark"].as_i64().unwrap_or(-1);
         let bytes =
             from_hex(part["records"].as_str().unwrap_or("")).ok_or("records are not hex")?;
         let before = next;
         if code == 0 {
-            next = decode_batches(&bytes, next, dense, &mut found)
-                .map_err(|why| format!("{topic}/{partition} from {next} on: {why}"))?;
+            next = decode_batches(&bytes, next, contiguous, &mut values)
+                .map_err(|reason| format!("{topic}/{partition} from {next} on: {reason}"))?;
         }
         if code != 0 || next >= end {
-            return Ok(PartitionContents { values: found, error_code: code });
+            return Ok(PartitionContents { values, error_code: code });
         }
         if next == before {
             return Err(format!(
@@ -234,12 +241,12 @@ pub fn read_from(
     }
 }
 
-/// Takes in whole batches; the offset after the last.
+/// Adds the records of all complete batches to `values` and returns the next offset.
 fn decode_batches(
     bytes: &[u8],
     from: i64,
-    dense: bool,
-    found: &mut BTreeMap<i64, String>,
+    contiguous: bool,
+    values: &mut BTreeMap<i64, String>,
 ) -> Result<i64, String> {
     let mut next = from;
     for batch in batch::describe(bytes).as_array().into_iter().flatten() {
@@ -248,7 +255,7 @@ fn decode_batches(
         if batch["crcIsRight"] != true {
             return Err(format!("the batch at {base} has a wrong CRC"));
         }
-        if last < next || (dense && base > next) {
+        if last < next || (contiguous && base > next) {
             return Err(format!("the batch of {base} to {last} stands where {next} is expected"));
         }
         let body = from_hex(batch["body"].as_str().unwrap_or("")).ok_or("no body")?;
@@ -257,7 +264,7 @@ fn decode_batches(
             let (delta, value) =
                 decode_record(&mut rest).ok_or_else(|| format!("a record after {base} is cut"))?;
             if base + delta >= from {
-                found.insert(base + delta, value);
+                values.insert(base + delta, value);
             }
         }
         next = last + 1;
@@ -265,7 +272,7 @@ fn decode_batches(
     Ok(next)
 }
 
-/// Offset delta and value of an uncompressed record.
+/// Returns the offset delta and value of an uncompressed record.
 fn decode_record(rest: &mut &[u8]) -> Option<(i64, String)> {
     let size = usize::try_from(decode_varint(rest)?).ok()?;
     let (mut body, after) = rest.split_at_checked(size)?;

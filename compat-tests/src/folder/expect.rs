@@ -1,11 +1,12 @@
-//! `expect.toml`: differences from Kafka that are allowed for now. An entry says what it waits for; it
-//! fails the run itself once that is advertised, once its test passes, or when no test has its name.
+//! Parses `expect.toml`, a suite's list of temporarily allowed differences from Kafka. An entry
+//! fails the run once the API it waits for is advertised, once its test passes, or if it matches no
+//! test.
 //!
 //! ```toml
 //! [[allow]]
-//! test = "txn"
-//! reason = "transactions are not served yet"
-//! waits_for = "EndTxn"        # an API key, or a feature of ApiVersions
+//! test = "quotas"
+//! reason = "client quotas are not served yet"
+//! waits_for = "AlterClientQuotas"   # an API, or a feature listed by ApiVersions
 //! ```
 
 use serde::Deserialize;
@@ -14,19 +15,19 @@ use std::path::Path;
 #[derive(Debug, Clone, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields)]
 pub struct AllowedDifference {
-    /// A test's name; one `*` at its end stands for any rest.
+    /// A test name. A trailing `*` matches any suffix.
     pub test: String,
     pub reason: String,
-    /// The API key or feature whose arrival ends the excuse.
+    /// The API or feature whose implementation makes this entry obsolete.
     pub waits_for: Option<String>,
-    /// The issue that will end it, where no API key does.
+    /// The issue that tracks the difference, if it is not tied to an API.
     pub issue: Option<u32>,
 }
 
 impl AllowedDifference {
     pub fn covers(&self, test: &str) -> bool {
         match self.test.strip_suffix('*') {
-            Some(start) => test.starts_with(start),
+            Some(prefix) => test.starts_with(prefix),
             None => test == self.test,
         }
     }
@@ -39,12 +40,12 @@ struct ExpectFile {
     allow: Vec<AllowedDifference>,
 }
 
-/// No excuses: what a broker does sometimes, it does wrong.
+/// An intermittent failure is a bug, so these words are not accepted in a reason.
 const REJECTED_REASONS: &[&str] = &["flaky", "slow", "sometimes"];
 
-/// The entries of a folder; none without the file.
-pub fn load(folder: &Path) -> Result<Vec<AllowedDifference>, String> {
-    let path = folder.join("expect.toml");
+/// Returns a suite's entries, or an empty list if it has no `expect.toml`.
+pub fn load(dir: &Path) -> Result<Vec<AllowedDifference>, String> {
+    let path = dir.join("expect.toml");
     if !path.exists() {
         return Ok(Vec::new());
     }
@@ -56,7 +57,7 @@ fn parse(text: &str) -> Result<Vec<AllowedDifference>, String> {
     let file: ExpectFile = toml::from_str(text).map_err(|e| e.to_string())?;
     for entry in &file.allow {
         let reason = entry.reason.to_lowercase();
-        if reason.trim().is_empty() || REJECTED_REASONS.iter().any(|no| reason.contains(no)) {
+        if reason.trim().is_empty() || REJECTED_REASONS.iter().any(|word| reason.contains(word)) {
             return Err(format!("`{}`: \"{}\" is no reason", entry.test, entry.reason));
         }
         if entry.waits_for.is_none() && entry.issue.is_none() {
@@ -81,9 +82,9 @@ mod tests {
             ("reason = \"\"\nissue = 5",                        false),
             ("reason = \"x\"\nissue = 5\nother = 1",            false),
         ];
-        for (rest, good) in table {
+        for (rest, is_valid) in table {
             let parsed = parse(&format!("[[allow]]\ntest = \"t\"\n{rest}"));
-            assert_eq!(parsed.is_ok(), good, "{rest}: {parsed:?}");
+            assert_eq!(parsed.is_ok(), is_valid, "{rest}: {parsed:?}");
         }
     }
 }

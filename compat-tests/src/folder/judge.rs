@@ -1,4 +1,4 @@
-//! Compares what Ottla did with what Kafka did, test by test, under the rules of `expect.toml`.
+//! Compares Ottla's results with Kafka's, test by test, applying the exceptions in `expect.toml`.
 
 use super::expect::AllowedDifference;
 use crate::verdict::{TestResult, Verdict};
@@ -6,73 +6,72 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default, PartialEq)]
 pub struct Comparison {
-    /// Tests that passed, or failed and were skipped just as on Kafka.
+    /// The number of tests that passed, or that failed or were skipped on both brokers.
     pub passed: usize,
-    /// What fails the run, a line each.
+    /// One line for each reason why the run fails.
     pub problems: Vec<String>,
-    /// Entries of `expect.toml` in use.
+    /// The number of entries in `expect.toml`.
     pub allowed: usize,
 }
 
-/// - `kafka`: its verdicts by test; `ottla`: what ran just now.
-/// - `serves`: whether Ottla advertises an API key or a feature by that name.
+/// Compares both brokers' results. `serves` reports whether Ottla advertises an API or feature.
 pub fn compare_results(
     kafka: &BTreeMap<String, Verdict>,
     ottla: &[TestResult],
     allowed: &[AllowedDifference],
     serves: impl Fn(&str) -> bool,
 ) -> Comparison {
-    let mut judgement = Comparison { allowed: allowed.len(), ..Comparison::default() };
-    let here: BTreeMap<&str, &TestResult> = ottla.iter().map(|t| (t.name.as_str(), t)).collect();
-    if here.len() != ottla.len() {
-        judgement.problems.push("two tests have the same name".into());
+    let mut comparison = Comparison { allowed: allowed.len(), ..Comparison::default() };
+    let by_name: BTreeMap<&str, &TestResult> = ottla.iter().map(|t| (t.name.as_str(), t)).collect();
+    if by_name.len() != ottla.len() {
+        comparison.problems.push("two tests have the same name".into());
     }
     if kafka.is_empty() || ottla.is_empty() {
-        judgement.problems.push("no test ran".into());
+        comparison.problems.push("no test ran".into());
     }
-    // A script that broke tells nothing, on whichever broker.
+    // A broken script invalidates the results, whichever broker it ran on.
     for test in ottla.iter().filter(|test| test.is_script_failure()) {
-        judgement.problems.push(format!("{}: {}", test.name, test.detail));
+        comparison.problems.push(format!("{}: {}", test.name, test.detail));
     }
     if kafka.iter().any(|(name, verdict)| TestResult::denotes_script_failure(name, *verdict)) {
-        judgement.problems.push("the script broke on Kafka".into());
+        comparison.problems.push("the script broke on Kafka".into());
     }
     let mut used = vec![false; allowed.len()];
     for (name, verdict) in kafka {
-        let difference = describe_regression(*verdict, here.get(name.as_str()).copied());
+        let difference = describe_regression(*verdict, by_name.get(name.as_str()).copied());
         let entry = allowed.iter().position(|entry| entry.covers(name));
         match (difference, entry) {
-            (None, None) => judgement.passed += 1,
-            (None, Some(at)) if !allowed[at].test.ends_with('*') => {
-                used[at] = true;
-                let why = format!("{name}: expect.toml allows a difference, but there is none");
-                judgement.problems.push(why);
+            (None, None) => comparison.passed += 1,
+            (None, Some(index)) if !allowed[index].test.ends_with('*') => {
+                used[index] = true;
+                let reason = format!("{name}: expect.toml allows a difference, but there is none");
+                comparison.problems.push(reason);
             }
-            (None, Some(_)) => judgement.passed += 1,
-            (Some(_), Some(at)) => used[at] = true,
-            (Some(why), None) => judgement.problems.push(format!("{name}: {why}")),
+            (None, Some(_)) => comparison.passed += 1,
+            (Some(_), Some(index)) => used[index] = true,
+            (Some(reason), None) => comparison.problems.push(format!("{name}: {reason}")),
         }
     }
     for test in ottla.iter().filter(|test| !kafka.contains_key(&test.name)) {
-        judgement.problems.push(format!("{}: Kafka's record has no such test", test.name));
+        comparison.problems.push(format!("{}: Kafka's record has no such test", test.name));
     }
     for (entry, used) in allowed.iter().zip(used) {
         if !used {
-            judgement.problems.push(format!("expect.toml: `{}` excuses no test", entry.test));
+            comparison.problems.push(format!("expect.toml: `{}` excuses no test", entry.test));
         }
         if let Some(name) = entry.waits_for.as_deref().filter(|name| serves(name)) {
             let test = &entry.test;
-            judgement
+            comparison
                 .problems
                 .push(format!("expect.toml: `{test}` waits for {name}, which is served"));
         }
     }
-    judgement
+    comparison
 }
 
-/// How Ottla's result differs from Kafka's for the worse, if it does.
-fn describe_regression(kafka: Verdict, here: Option<&TestResult>) -> Option<String> {
-    let Some(test) = here else { return Some("did not run".into()) };
+/// Describes how Ottla's result is worse than Kafka's, if it is.
+fn describe_regression(kafka: Verdict, ottla: Option<&TestResult>) -> Option<String> {
+    let Some(test) = ottla else { return Some("did not run".into()) };
     match (kafka, test.verdict) {
         (_, Verdict::Pass) | (Verdict::Fail, Verdict::Fail) | (Verdict::Skip, Verdict::Skip) => {
             None
@@ -106,18 +105,18 @@ mod tests {
             (Some(Pass), Some(Pass), None,        false, 0),
             (Some(Pass), Some(Fail), None,        false, 1),
             (Some(Pass), Some(Skip), None,        false, 1),
-            (Some(Pass), None,       None,        false, 2), // it did not run, and no test did
+            (Some(Pass), None,       None,        false, 2), // missing test, empty run
             (Some(Fail), Some(Fail), None,        false, 0),
             (Some(Fail), Some(Pass), None,        false, 0),
             (Some(Skip), Some(Skip), None,        false, 0),
             (Some(Skip), Some(Fail), None,        false, 1),
-            (None,       Some(Pass), None,        false, 2), // not recorded, and nothing is
+            (None,       Some(Pass), None,        false, 2), // unknown test, empty oracle
             (Some(Pass), Some(Fail), Some("t"),   false, 0),
             (Some(Pass), Some(Fail), Some("t*"),  false, 0),
-            (Some(Pass), Some(Pass), Some("t"),   false, 1), // the excuse is over
+            (Some(Pass), Some(Pass), Some("t"),   false, 1), // obsolete exception
             (Some(Pass), Some(Pass), Some("t*"),  false, 1),
-            (Some(Pass), Some(Pass), Some("x"),   false, 1), // names no test
-            (Some(Pass), Some(Fail), Some("t"),   true,  1), // what it waits for is there
+            (Some(Pass), Some(Pass), Some("x"),   false, 1), // matches no test
+            (Some(Pass), Some(Fail), Some("t"),   true,  1), // the awaited API is served
         ];
         for row in table {
             let (kafka, ottla, allowed, served, problems) = row;
@@ -125,9 +124,9 @@ mod tests {
             let ottla = ottla.map(|verdict| TestResult { verdict, ..TestResult::pass("t") });
             let ottla: Vec<TestResult> = ottla.into_iter().collect();
             let allowed: Vec<AllowedDifference> = allowed.map(allow).into_iter().collect();
-            let judged =
+            let comparison =
                 compare_results(&kafka, &ottla, &allowed, |name| served && name == "EndTxn");
-            assert_eq!(judged.problems.len(), problems, "{row:?}: {judged:?}");
+            assert_eq!(comparison.problems.len(), problems, "{row:?}: {comparison:?}");
         }
     }
 }

@@ -1,5 +1,7 @@
-//! A folder per suite: what it may differ in (`expect.toml`), what Kafka did (`oracle.json`), how it is
-//! run. Lives here: the rules that keep results honest. May not live here: the tests themselves.
+//! A suite's directory and the files in it: `run.sh` (`script`), Kafka's recorded results
+//! (`oracle`) and the allowed differences (`expect`). `compare` decides whether a run passes.
+//!
+//! A recording is used only while its hash matches the suite's inputs. Tests do not belong here.
 
 pub mod expect;
 pub mod judge;
@@ -17,68 +19,69 @@ pub struct SuiteDir {
     pub path: PathBuf,
 }
 
-/// Files that a recorded result does not depend on.
+/// Files that cannot affect a recorded result.
 const NOT_HASHED: &[&str] = &["oracle.json", "expect.toml", "FINDINGS.md"];
 
 impl SuiteDir {
-    pub fn for_client(places: &RunContext, name: &str) -> SuiteDir {
-        SuiteDir { name: name.into(), path: places.root_dir.join("clients").join(name) }
+    pub fn for_client(context: &RunContext, name: &str) -> SuiteDir {
+        SuiteDir { name: name.into(), path: context.root_dir.join("clients").join(name) }
     }
 
-    pub fn built_in(places: &RunContext, name: &str) -> SuiteDir {
-        SuiteDir { name: name.into(), path: places.root_dir.join(name) }
+    pub fn built_in(context: &RunContext, name: &str) -> SuiteDir {
+        SuiteDir { name: name.into(), path: context.root_dir.join(name) }
     }
 
     pub fn settings(&self) -> Result<Settings, String> {
         Settings::from_dir(&self.path)
     }
 
-    /// All files that decide what a run does, in a fixed order.
+    /// Returns the suite's input files in sorted order.
     fn sources(&self) -> Result<Vec<PathBuf>, String> {
-        let mut found = Vec::new();
-        collect_files(&self.path, &mut found)?;
-        // Folders may share sources: `uses` names them, one a line.
+        let mut files = Vec::new();
+        collect_files(&self.path, &mut files)?;
+        // The `uses` file lists shared directories, one per line.
         let uses = std::fs::read_to_string(self.path.join("uses")).unwrap_or_default();
         for shared in uses.split_whitespace() {
-            collect_files(&self.path.join(shared), &mut found)?;
+            collect_files(&self.path.join(shared), &mut files)?;
         }
-        found.retain(|path| !NOT_HASHED.iter().any(|name| path.ends_with(name)));
-        found.sort();
-        Ok(found)
+        files.retain(|path| !NOT_HASHED.iter().any(|name| path.ends_with(name)));
+        files.sort();
+        Ok(files)
     }
 
-    /// The pins that the folder's files name: another version of a client is another suite.
-    pub fn pins(&self, places: &RunContext) -> Result<BTreeMap<String, String>, String> {
+    /// Returns the pinned versions whose names appear in the suite's input files.
+    pub fn pins(&self, context: &RunContext) -> Result<BTreeMap<String, String>, String> {
         let mut text = String::new();
         for path in self.sources()? {
             text.push_str(&read_lossy(&path)?);
         }
-        let named = |name: &str| {
+        let is_mentioned = |name: &str| {
             text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == name)
         };
-        let pins = places.pins().iter().filter(|(name, _)| named(name));
+        let pins = context.pins().iter().filter(|(name, _)| is_mentioned(name));
         Ok(pins.map(|(k, v)| (k.clone(), v.clone())).collect())
     }
 
-    /// Of scripts, settings and pins: a record made under another hash says nothing.
-    pub fn hash(&self, places: &RunContext) -> Result<String, String> {
+    /// Hashes the suite's input files, broker settings and pinned versions, to detect stale
+    /// recordings. The harness's Rust sources are not included.
+    pub fn hash(&self, context: &RunContext) -> Result<String, String> {
         let mut hash = Sha256::new();
         for path in self.sources()? {
             let name = path.strip_prefix(&self.path).unwrap_or(&path);
             hash.update(format!("{}\n{}\n", name.display(), read_lossy(&path)?));
         }
         hash.update(self.settings()?.to_properties());
-        for (name, version) in self.pins(places)? {
+        for (name, version) in self.pins(context)? {
             hash.update(format!("{name}={version}\n"));
         }
         Ok(crate::wire::codec::to_hex(&hash.finalize())[..16].to_string())
     }
 }
 
-fn collect_files(folder: &Path, found: &mut Vec<PathBuf>) -> Result<(), String> {
-    for entry in std::fs::read_dir(folder).map_err(|e| format!("{folder:?}: {e}"))?.flatten() {
+fn collect_files(dir: &Path, files: &mut Vec<PathBuf>) -> Result<(), String> {
+    for entry in std::fs::read_dir(dir).map_err(|e| format!("{dir:?}: {e}"))?.flatten() {
         let path = entry.path();
-        if path.is_dir() { collect_files(&path, found)? } else { found.push(path) }
+        if path.is_dir() { collect_files(&path, files)? } else { files.push(path) }
     }
     Ok(())
 }

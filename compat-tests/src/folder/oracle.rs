@@ -1,4 +1,5 @@
-//! `oracle.json`: what Apache Kafka did with a folder, recorded by `run --oracle`; nobody edits it.
+//! `oracle.json`: Apache Kafka's results for a suite. It is written by `run --oracle`, never by
+//! hand.
 
 use super::SuiteDir;
 use crate::places::RunContext;
@@ -8,31 +9,31 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Oracle {
-    /// The release of Kafka.
+    /// The Kafka version that was recorded.
     pub kafka: String,
-    /// The pins that the folder uses.
+    /// The pinned versions that the suite uses.
     pub versions: BTreeMap<String, String>,
-    /// Of the folder's scripts, settings and pins.
+    /// The [`SuiteDir::hash`] at the time of recording.
     pub hash: String,
     pub tests: BTreeMap<String, Verdict>,
 }
 
 impl Oracle {
     pub fn from_results(
-        places: &RunContext,
-        folder: &SuiteDir,
+        context: &RunContext,
+        suite_dir: &SuiteDir,
         tests: &[TestResult],
     ) -> Result<Oracle, String> {
         Ok(Oracle {
-            kafka: places.pin("KAFKA")?.into(),
-            versions: folder.pins(places)?,
-            hash: folder.hash(places)?,
+            kafka: context.pin("KAFKA")?.into(),
+            versions: suite_dir.pins(context)?,
+            hash: suite_dir.hash(context)?,
             tests: tests.iter().map(|t| (t.name.clone(), t.verdict)).collect(),
         })
     }
 
-    pub fn load(folder: &SuiteDir) -> Result<Option<Oracle>, String> {
-        let path = folder.path.join("oracle.json");
+    pub fn load(suite_dir: &SuiteDir) -> Result<Option<Oracle>, String> {
+        let path = suite_dir.path.join("oracle.json");
         if !path.exists() {
             return Ok(None);
         }
@@ -40,61 +41,65 @@ impl Oracle {
         serde_json::from_str(&text).map(Some).map_err(|e| format!("{path:?}: {e}"))
     }
 
-    /// The record, if it is there and fits what would be run.
-    pub fn load_current(places: &RunContext, folder: &SuiteDir) -> Result<Oracle, String> {
-        let oracle = Oracle::load(folder)?;
+    /// Loads the recording, failing if it is missing or stale.
+    pub fn load_current(context: &RunContext, suite_dir: &SuiteDir) -> Result<Oracle, String> {
+        let oracle = Oracle::load(suite_dir)?;
         let oracle = oracle.ok_or("oracle.json is missing: run with --oracle first")?;
-        oracle.stale_reason(places, folder)?.map_or(Ok(oracle), Err)
+        oracle.stale_reason(context, suite_dir)?.map_or(Ok(oracle), Err)
     }
 
-    /// Why the record may not be used, if so.
+    /// Returns why the recording is stale, or `None` if it is current.
     pub fn stale_reason(
         &self,
-        places: &RunContext,
-        folder: &SuiteDir,
+        context: &RunContext,
+        suite_dir: &SuiteDir,
     ) -> Result<Option<String>, String> {
-        let kafka = places.pin("KAFKA")?;
+        let kafka = context.pin("KAFKA")?;
         if self.kafka != kafka {
             return Ok(Some(format!("oracle.json is of Kafka {}, not {kafka}", self.kafka)));
         }
-        let stale = self.hash != folder.hash(places)?;
+        let stale = self.hash != suite_dir.hash(context)?;
         Ok(stale
             .then(|| "oracle.json is stale: run `compat-tests/run --oracle --only NAME`".into()))
     }
 
-    /// Records Kafka's results, or checks that the record still holds; lines that say why not.
+    /// Records Kafka's results. If a current recording exists, verifies it instead. Returns the
+    /// problems found.
     pub fn record(
-        places: &RunContext,
-        folder: &SuiteDir,
+        context: &RunContext,
+        suite_dir: &SuiteDir,
         tests: &[TestResult],
     ) -> Result<Vec<String>, String> {
-        let now = Oracle::from_results(places, folder, tests)?;
+        let current = Oracle::from_results(context, suite_dir, tests)?;
         if tests.is_empty() {
             return Ok(vec!["no test ran".into()]);
         }
-        // What the script itself did wrong is no result.
+        // A broken script says nothing about Kafka, so it is never recorded.
         if let Some(broken) = tests.iter().find(|test| test.is_script_failure()) {
             return Ok(vec![format!("{}: {}", broken.name, broken.detail)]);
         }
-        match Oracle::load(folder)? {
-            Some(before) if before.stale_reason(places, folder)?.is_none() => {
-                let changed = before.tests.iter().filter(|(n, was)| now.tests.get(*n) != Some(was));
-                let told = |(n, was): (&String, &Verdict)| {
-                    format!("{n}: recorded {was:?}, now {:?}", now.tests.get(n))
+        match Oracle::load(suite_dir)? {
+            Some(recorded) if recorded.stale_reason(context, suite_dir)?.is_none() => {
+                let changed = recorded
+                    .tests
+                    .iter()
+                    .filter(|(name, verdict)| current.tests.get(*name) != Some(verdict));
+                let describe = |(name, verdict): (&String, &Verdict)| {
+                    format!("{name}: recorded {verdict:?}, now {:?}", current.tests.get(name))
                 };
-                let problems: Vec<String> = changed.map(told).collect();
-                // More tests than before are no contradiction.
-                if problems.is_empty() && now.tests.len() > before.tests.len() {
-                    now.write(folder)?;
+                let problems: Vec<String> = changed.map(describe).collect();
+                // New tests extend a recording without contradicting it.
+                if problems.is_empty() && current.tests.len() > recorded.tests.len() {
+                    current.write(suite_dir)?;
                 }
                 Ok(problems)
             }
-            _ => now.write(folder).map(|()| Vec::new()),
+            _ => current.write(suite_dir).map(|()| Vec::new()),
         }
     }
 
-    fn write(&self, folder: &SuiteDir) -> Result<(), String> {
-        let path = folder.path.join("oracle.json");
+    fn write(&self, suite_dir: &SuiteDir) -> Result<(), String> {
+        let path = suite_dir.path.join("oracle.json");
         let text = serde_json::to_string_pretty(self).map_err(|e| e.to_string())? + "\n";
         std::fs::write(&path, text).map_err(|e| format!("{path:?}: {e}"))
     }

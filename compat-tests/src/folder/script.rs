@@ -1,6 +1,6 @@
-//! Runs a client folder's `run.sh BOOTSTRAP` and reads its lines: `PASS name`, `FAIL name -- why`,
-//! `SKIP name -- why`. The script gets the pins, the cache, a scratch folder and a command that restarts
-//! its broker (`$BROKER_CTL term|kill`, see `broker::control`).
+//! Runs a suite's `run.sh BOOTSTRAP` and parses its result lines: `PASS name`, `FAIL name --
+//! reason` and `SKIP name -- reason`. The script's environment provides the pinned versions, the
+//! cache, a scratch directory and `$BROKER_CTL` (see `broker::control`).
 
 use super::SuiteDir;
 use crate::places::RunContext;
@@ -18,23 +18,23 @@ pub struct Script<'a> {
     /// Arguments after the bootstrap address.
     pub extra_args: Vec<String>,
     pub broker_ctl: String,
-    /// Names the scratch folder.
+    /// The suffix of the scratch directory's name.
     pub label: String,
     pub timeout: Duration,
 }
 
 impl Script<'_> {
-    /// Runs to the end or to the limit; `stop` may end it earlier by looking at a test's line.
+    /// Runs the script until it exits, times out, or prints a result for which `stop` returns true.
     pub fn run(
         &self,
         mut stop: impl FnMut(&TestResult) -> bool,
     ) -> Result<Vec<TestResult>, String> {
         let name = &self.suite_dir.name;
-        let failed = self.context.cache_dir.join("failed").join(name);
-        if let Ok(why) = std::fs::read_to_string(&failed) {
+        let failure_marker = self.context.cache_dir.join("failed").join(name);
+        if let Ok(reason) = std::fs::read_to_string(&failure_marker) {
             return Ok(vec![TestResult::fail(
                 "setup",
-                format!("{name} could not be installed: {why}"),
+                format!("{name} could not be installed: {reason}"),
             )]);
         }
         let mut child = self.spawn()?;
@@ -42,7 +42,7 @@ impl Script<'_> {
         let deadline = Instant::now() + self.timeout;
         let mut tests = Vec::new();
         loop {
-            let cut_short =
+            let should_stop =
                 match lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                     Ok(line) => {
                         let Some(test) = parse_result_line(&line) else { continue };
@@ -51,12 +51,12 @@ impl Script<'_> {
                     }
                     Err(mpsc::RecvTimeoutError::Disconnected) => break,
                     Err(mpsc::RecvTimeoutError::Timeout) => {
-                        let why = format!("not over after {:?}", self.timeout);
-                        tests.push(TestResult::fail("run.sh", why));
+                        let reason = format!("not over after {:?}", self.timeout);
+                        tests.push(TestResult::fail("run.sh", reason));
                         true
                     }
                 };
-            if cut_short {
+            if should_stop {
                 kill_process_group(&mut child);
                 return Ok(tests);
             }
@@ -104,7 +104,7 @@ impl Script<'_> {
     }
 }
 
-/// Ends the script and what it started: all of its own process group.
+/// Kills the script and every process that it started.
 fn kill_process_group(child: &mut Child) {
     let group = format!("-{}", child.id());
     let _ = Command::new("kill").args(["-KILL", "--", &group]).status();

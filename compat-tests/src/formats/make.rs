@@ -1,4 +1,5 @@
-//! Makes a fixture with the present Ottla: `compat-tests keep-format NAME` once a format is about to change.
+//! Creates fixtures with the current Ottla. Run `compat-tests/run keep-format NAME` before changing
+//! an on-disk format.
 
 use super::seen::{self, PRODUCER_KEY};
 use super::{ARCHIVE_SUFFIX, SNAPSHOT_FILE, SUITE_NAME};
@@ -16,7 +17,7 @@ const CODECS: [&str; 5] = ["none", "gzip", "xerial", "lz4", "zstd"];
 pub const IDEMPOTENT_TOPIC: &str = "idempotent";
 pub const COMPACTED_TOPIC: &str = "compacted";
 const TRIMMED_TOPIC: &str = "trimmed";
-/// In the middle of a batch.
+/// This offset lies in the middle of a batch.
 const TRIMMED_START_OFFSET: i64 = 5;
 const CONFIGURED_TOPIC: &str = "configured";
 pub const TOPICS: [&str; 9] = [
@@ -33,32 +34,33 @@ pub const TOPICS: [&str; 9] = [
 pub const DELETED_TOPIC: &str = "deleted";
 pub const GROUP: &str = "readers";
 pub const COMMITTED_TOPIC: &str = "of-none";
-/// The last sequence of the idempotent producer is the one before.
+/// The first sequence number that the fixture's idempotent producer has not used.
 pub const NEXT_SEQUENCE: i64 = 5;
 const FIRST_TIMESTAMP_MS: i64 = 1_700_000_000_000;
-/// Of the second batch of a topic; each begins a segment.
+/// The timestamp of a topic's second round of batches. Each round starts a new segment.
 pub const SECOND_TIMESTAMP_MS: i64 = FIRST_TIMESTAMP_MS + STEP_MS;
 const STEP_MS: i64 = 10_000;
-/// In the year 2100: what is known of a producer expires by the time of its last batch.
+/// The year 2100. Producer state expires by the timestamp of the last batch, and a fixture's must
+/// not.
 const FAR_FUTURE_MS: i64 = 4_102_444_800_000;
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Makes `NAME-clean` and `NAME-killed`.
-pub fn create_fixtures(places: &RunContext, name: &str) -> Result<(), String> {
-    for (how, ending) in [(StopSignal::Term, "clean"), (StopSignal::Kill, "killed")] {
-        let settings = SuiteDir::built_in(places, SUITE_NAME).settings()?;
-        let room = format!("keep-{ending}");
-        let mut broker = Broker::start(BrokerKind::Ottla, places, &room, &settings)?;
-        let mut client = Client::open(places, &broker.bootstrap())?;
+/// Creates the archives `NAME-clean` and `NAME-killed`.
+pub fn create_fixtures(context: &RunContext, name: &str) -> Result<(), String> {
+    for (signal, suffix) in [(StopSignal::Term, "clean"), (StopSignal::Kill, "killed")] {
+        let settings = SuiteDir::built_in(context, SUITE_NAME).settings()?;
+        let broker_name = format!("keep-{suffix}");
+        let mut broker = Broker::start(BrokerKind::Ottla, context, &broker_name, &settings)?;
+        let mut client = Client::open(context, &broker.bootstrap())?;
         let producer = populate(&mut client, &broker)?;
-        let mut seen = seen::capture(&mut client)?;
-        broker.stop(how)?;
-        seen.insert(PRODUCER_KEY.into(), json!(producer));
-        let text = serde_json::to_string_pretty(&seen).map_err(|e| e.to_string())?;
+        let mut snapshot = seen::capture(&mut client)?;
+        broker.stop(signal)?;
+        snapshot.insert(PRODUCER_KEY.into(), json!(producer));
+        let text = serde_json::to_string_pretty(&snapshot).map_err(|e| e.to_string())?;
         std::fs::write(broker.work_dir.join(SNAPSHOT_FILE), text)
             .map_err(|e| format!("{SNAPSHOT_FILE}: {e}"))?;
         let archive =
-            places.root_dir.join(SUITE_NAME).join(format!("{name}-{ending}{ARCHIVE_SUFFIX}"));
+            context.root_dir.join(SUITE_NAME).join(format!("{name}-{suffix}{ARCHIVE_SUFFIX}"));
         let mut tar = Command::new("tar");
         tar.args(["--sparse", "--owner=0", "--group=0", "-czf"]).arg(&archive);
         tar.arg("-C").arg(&broker.work_dir).args(["data", SNAPSHOT_FILE]);
@@ -68,11 +70,16 @@ pub fn create_fixtures(places: &RunContext, name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Makes some of everything; the idempotent producer's id.
+/// Creates topics, configs, records and commits. Returns the id of the idempotent producer.
 fn populate(client: &mut Client, broker: &Broker) -> Result<i64, String> {
-    let rolls = ("segment.ms", "1000");
+    let fast_roll = ("segment.ms", "1000");
     for codec in CODECS {
-        create_topic(client, &format!("of-{codec}"), 2, &[rolls, ("index.interval.bytes", "1")])?;
+        create_topic(
+            client,
+            &format!("of-{codec}"),
+            2,
+            &[fast_roll, ("index.interval.bytes", "1")],
+        )?;
     }
     create_topic(
         client,
@@ -80,9 +87,9 @@ fn populate(client: &mut Client, broker: &Broker) -> Result<i64, String> {
         1,
         &[("message.timestamp.after.max.ms", "9223372036854775807")],
     )?;
-    let compacts = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.001")];
-    create_topic(client, COMPACTED_TOPIC, 1, &[rolls, compacts[0], compacts[1]])?;
-    create_topic(client, TRIMMED_TOPIC, 1, &[rolls])?;
+    let compaction = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.001")];
+    create_topic(client, COMPACTED_TOPIC, 1, &[fast_roll, compaction[0], compaction[1]])?;
+    create_topic(client, TRIMMED_TOPIC, 1, &[fast_roll])?;
     let configs = [("retention.bytes", "123456789"), ("compression.type", "zstd")];
     create_topic(client, CONFIGURED_TOPIC, 3, &configs)?;
     create_topic(client, DELETED_TOPIC, 1, &[])?;
@@ -120,23 +127,23 @@ fn populate(client: &mut Client, broker: &Broker) -> Result<i64, String> {
     Ok(id)
 }
 
-/// Two records, one with headers, one without a key.
+/// Describes a batch of two records: one with headers and one without a key.
 fn batch_spec(codec: &str, round: i64) -> Value {
-    let at = FIRST_TIMESTAMP_MS + round * STEP_MS;
+    let timestamp = FIRST_TIMESTAMP_MS + round * STEP_MS;
     let headers = json!([["first", "1"], ["first", "again"], ["empty", ""], ["none", null]]);
     let long =
         json!({ "key": format!("key {round}"), "value": codec, "times": 50, "headers": headers });
-    let records = json!([long, { "value": format!("second of {round}"), "timestamp": at + 1 }]);
-    json!({ "codec": codec, "baseTimestamp": at, "records": records })
+    let records =
+        json!([long, { "value": format!("second of {round}"), "timestamp": timestamp + 1 }]);
+    json!({ "codec": codec, "baseTimestamp": timestamp, "records": records })
 }
 
-/// With a time that no expiry reaches.
 pub fn with_far_future_timestamp(mut spec: Value) -> Value {
     spec["baseTimestamp"] = json!(FAR_FUTURE_MS);
     spec
 }
 
-/// The same keys many times, a tombstone among them, and waits until only the last are left.
+/// Writes the same keys repeatedly, including a tombstone, and waits for compaction.
 fn compact(client: &mut Client, broker: &Broker) -> Result<(), String> {
     for round in 0..5 {
         let record = |key: i64| match (key, round) {
@@ -145,29 +152,34 @@ fn compact(client: &mut Client, broker: &Broker) -> Result<(), String> {
         };
         let keys = if round == 4 { 0..1 } else { 0..4 };
         let records: Vec<Value> = keys.map(record).collect();
-        let at = FIRST_TIMESTAMP_MS + round * STEP_MS;
-        produce(client, COMPACTED_TOPIC, &json!({ "baseTimestamp": at, "records": records }))?;
+        let timestamp = FIRST_TIMESTAMP_MS + round * STEP_MS;
+        produce(
+            client,
+            COMPACTED_TOPIC,
+            &json!({ "baseTimestamp": timestamp, "records": records }),
+        )?;
     }
     wait_for_checkpoint(broker, "cleaner-offset-checkpoint", COMPACTED_TOPIC, || {
         data::list_base_offsets(&broker.data_dir(), COMPACTED_TOPIC, ".log").pop()
     })
 }
 
-/// Waits until a checkpoint has this offset of a topic.
+/// Waits until the checkpoint `file` has the expected offset for `topic`.
 fn wait_for_checkpoint(
     broker: &Broker,
     file: &str,
     topic: &str,
-    wanted: impl Fn() -> Option<i64>,
+    expected: impl Fn() -> Option<i64>,
 ) -> Result<(), String> {
     let deadline = Instant::now() + CHECKPOINT_TIMEOUT;
     loop {
-        let (at, wanted) = (data::read_checkpoint(&broker.data_dir(), file, topic), wanted());
-        if at.is_some() && at == wanted {
+        let (actual, expected) =
+            (data::read_checkpoint(&broker.data_dir(), file, topic), expected());
+        if actual.is_some() && actual == expected {
             return Ok(());
         }
         if Instant::now() > deadline {
-            return Err(format!("{file} has {at:?} of {topic}, not {wanted:?}"));
+            return Err(format!("{file} has {actual:?} of {topic}, not {expected:?}"));
         }
         std::thread::sleep(Duration::from_millis(20));
     }
@@ -182,20 +194,30 @@ fn create_topic(
     let configs: Vec<Value> =
         configs.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect();
     let topic = json!({ "name": name, "numPartitions": partitions, "replicationFactor": 1, "configs": configs });
-    let answer =
+    let response =
         client.call("CreateTopics", 5, json!({ "topics": [topic], "timeoutMs": 10000 }))?;
-    if answer["topics"][0]["errorCode"] == 0 { Ok(()) } else { Err(format!("{answer}")) }
+    if response["topics"][0]["errorCode"] == 0 { Ok(()) } else { Err(format!("{response}")) }
 }
 
-pub fn commit(client: &mut Client, partition: i32, offset: i64, note: &str) -> Result<(), String> {
-    // Makes the topic of the offsets, where there is none yet.
-    let asked = json!({ "key": GROUP, "keyType": 0 });
-    client.call_until("FindCoordinator", 3, asked, |answer| answer["errorCode"] == 0)?;
+pub fn commit(
+    client: &mut Client,
+    partition: i32,
+    offset: i64,
+    metadata: &str,
+) -> Result<(), String> {
+    // FindCoordinator creates the offsets topic if necessary.
+    let request = json!({ "key": GROUP, "keyType": 0 });
+    client.call_until("FindCoordinator", 3, request, |response| response["errorCode"] == 0)?;
     let row = json!({
-        "partitionIndex": partition, "committedOffset": offset, "committedMetadata": note
+        "partitionIndex": partition, "committedOffset": offset, "committedMetadata": metadata
     });
     let topics = json!([{ "name": COMMITTED_TOPIC, "partitions": [row] }]);
-    let taken = |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] == 0;
-    client.call_until("OffsetCommit", 8, json!({ "groupId": GROUP, "topics": topics }), taken)?;
+    let is_accepted = |response: &Value| response["topics"][0]["partitions"][0]["errorCode"] == 0;
+    client.call_until(
+        "OffsetCommit",
+        8,
+        json!({ "groupId": GROUP, "topics": topics }),
+        is_accepted,
+    )?;
     Ok(())
 }

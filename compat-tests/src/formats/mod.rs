@@ -1,6 +1,8 @@
-//! Data directories that earlier formats of Ottla wrote (`formats/*.tar.gz`), opened by this one: the same
-//! topics, configs, records, offsets, producers and commits; then Kafka's dumper on what was written on top.
-//! Lives here: opening and judging; `make` makes such a directory, `seen` says what a client sees of it.
+//! The `formats` suite: opens data directories written by earlier Ottla versions
+//! (`formats/*.tar.gz`). Topics, configs, records, offsets, producers and commits must be
+//! unchanged, and Kafka's log dumper must accept the files after further writes.
+//!
+//! `create` builds a fixture and `snapshot` captures what a client sees of it.
 
 mod make;
 mod seen;
@@ -22,21 +24,20 @@ use std::process::Command;
 
 const SUITE_NAME: &str = "formats";
 const ARCHIVE_SUFFIX: &str = ".tar.gz";
-/// What a client saw of the directory `data` beside it.
+/// Stored in each archive next to `data`. Holds the snapshot taken when the fixture was created.
 const SNAPSHOT_FILE: &str = "seen.json";
 const OUT_OF_ORDER: &str = "\"errorCode\":45";
 
-pub fn run(places: &RunContext) -> Result<Vec<TestResult>, String> {
+pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let mut tests = Vec::new();
-    for fixture in list_fixtures(places)? {
-        tests.extend(check_fixture(places, &fixture)?);
+    for fixture in list_fixtures(context)? {
+        tests.extend(check_fixture(context, &fixture)?);
     }
     Ok(tests)
 }
 
-/// All that are kept, by name.
-fn list_fixtures(places: &RunContext) -> Result<Vec<String>, String> {
-    let dir = places.root_dir.join(SUITE_NAME);
+fn list_fixtures(context: &RunContext) -> Result<Vec<String>, String> {
+    let dir = context.root_dir.join(SUITE_NAME);
     let entries = std::fs::read_dir(&dir).map_err(|e| format!("{dir:?}: {e}"))?.flatten();
     let name =
         |path: PathBuf| Some(path.file_name()?.to_str()?.strip_suffix(ARCHIVE_SUFFIX)?.to_string());
@@ -45,7 +46,7 @@ fn list_fixtures(places: &RunContext) -> Result<Vec<String>, String> {
     if names.is_empty() { Err(format!("{dir:?} has no *{ARCHIVE_SUFFIX}")) } else { Ok(names) }
 }
 
-/// A copy of a fixture in the room that a broker called `name` will start in.
+/// A fixture extracted into the working directory of the broker that will open it.
 struct UnpackedFixture {
     data: PathBuf,
     snapshot: Snapshot,
@@ -53,47 +54,49 @@ struct UnpackedFixture {
     producer: i64,
 }
 
-fn unpack(places: &RunContext, fixture: &str, name: &str) -> Result<UnpackedFixture, String> {
-    let room = places.scratch_dir(&format!("{name}-ottla"))?;
-    let archive = places.root_dir.join(SUITE_NAME).join(format!("{fixture}{ARCHIVE_SUFFIX}"));
+fn unpack(context: &RunContext, fixture: &str, name: &str) -> Result<UnpackedFixture, String> {
+    let work_dir = context.scratch_dir(&format!("{name}-ottla"))?;
+    let archive = context.root_dir.join(SUITE_NAME).join(format!("{fixture}{ARCHIVE_SUFFIX}"));
     let mut tar = Command::new("tar");
-    tar.arg("-xzf").arg(archive).arg("-C").arg(&room);
+    tar.arg("-xzf").arg(archive).arg("-C").arg(&work_dir);
     capture_stdout(tar)?;
-    let text = std::fs::read_to_string(room.join(SNAPSHOT_FILE))
+    let text = std::fs::read_to_string(work_dir.join(SNAPSHOT_FILE))
         .map_err(|e| format!("{SNAPSHOT_FILE}: {e}"))?;
-    let mut seen: Snapshot =
+    let mut snapshot: Snapshot =
         serde_json::from_str(&text).map_err(|e| format!("{fixture}, {SNAPSHOT_FILE}: {e}"))?;
-    let producer = seen.remove(seen::PRODUCER_KEY).and_then(|id| id.as_i64());
+    let producer = snapshot.remove(seen::PRODUCER_KEY).and_then(|id| id.as_i64());
     let producer = producer.ok_or_else(|| format!("{fixture}, {SNAPSHOT_FILE}: no producer"))?;
-    Ok(UnpackedFixture { data: room.join("data"), snapshot: seen, producer })
+    Ok(UnpackedFixture { data: work_dir.join("data"), snapshot, producer })
 }
 
-fn check_fixture(places: &RunContext, fixture: &str) -> Result<Vec<TestResult>, String> {
+fn check_fixture(context: &RunContext, fixture: &str) -> Result<Vec<TestResult>, String> {
     let name = format!("{SUITE_NAME}-{fixture}");
-    let UnpackedFixture { snapshot: before, producer, .. } = unpack(places, fixture, &name)?;
-    let settings = SuiteDir::built_in(places, SUITE_NAME).settings()?;
-    let mut broker = Broker::start(BrokerKind::Ottla, places, &name, &settings)?;
-    let mut client = Client::open(places, &broker.bootstrap())?;
-    let test = |what: &str, outcome| TestResult::from_result(format!("{fixture}: {what}"), outcome);
+    let UnpackedFixture { snapshot: before, producer, .. } = unpack(context, fixture, &name)?;
+    let settings = SuiteDir::built_in(context, SUITE_NAME).settings()?;
+    let mut broker = Broker::start(BrokerKind::Ottla, context, &name, &settings)?;
+    let mut client = Client::open(context, &broker.bootstrap())?;
+    let test =
+        |label: &str, outcome| TestResult::from_result(format!("{fixture}: {label}"), outcome);
     let mut tests = vec![
         test("all is as it was", compare_snapshots(&before, &seen::capture(&mut client)?)),
         test("its producer goes on", check_producer_resumes(&mut client, producer)),
         test("a new producer id is new", check_new_producer_id(&mut client, producer)),
         test(
             "new records go on behind, kill -9 or not",
-            check_new_writes_survive(places, &mut broker),
+            check_new_writes_survive(context, &mut broker),
         ),
     ];
     let code = broker.stop(StopSignal::Term)?;
-    let well = if code == Some(0) { Ok(()) } else { Err(format!("exit code {code:?}")) };
-    tests.push(test("it stops well", well));
-    for dumped in tools::check_dump_log(places, &broker) {
-        tests.push(TestResult { name: format!("{fixture}: {}", dumped.name), ..dumped });
+    let exit_result = if code == Some(0) { Ok(()) } else { Err(format!("exit code {code:?}")) };
+    tests.push(test("it stops well", exit_result));
+    for result in tools::check_dump_log(context, &broker) {
+        tests.push(TestResult { name: format!("{fixture}: {}", result.name), ..result });
     }
     Ok(tests)
 }
 
-/// The last batch is known again, the next one is taken, one after a gap is not.
+/// Checks that a retry of the last batch is deduplicated, the next sequence is accepted, and a
+/// sequence gap is rejected.
 fn check_producer_resumes(client: &mut Client, id: i64) -> Result<(), String> {
     for sequence in [make::NEXT_SEQUENCE - 1, make::NEXT_SEQUENCE] {
         let offset = produce(
@@ -106,9 +109,9 @@ fn check_producer_resumes(client: &mut Client, id: i64) -> Result<(), String> {
         }
     }
     let gap = make::with_far_future_timestamp(idempotent_batch_spec(id, make::NEXT_SEQUENCE + 5));
-    let asked = produce_request(make::IDEMPOTENT_TOPIC, &gap)?;
-    let answer = client.call("Produce", 9, asked)?.to_string();
-    if answer.contains(OUT_OF_ORDER) { Ok(()) } else { Err(format!("after a gap: {answer}")) }
+    let request = produce_request(make::IDEMPOTENT_TOPIC, &gap)?;
+    let response = client.call("Produce", 9, request)?.to_string();
+    if response.contains(OUT_OF_ORDER) { Ok(()) } else { Err(format!("after a gap: {response}")) }
 }
 
 fn check_new_producer_id(client: &mut Client, old: i64) -> Result<(), String> {
@@ -116,43 +119,44 @@ fn check_new_producer_id(client: &mut Client, old: i64) -> Result<(), String> {
     if new > old { Ok(()) } else { Err(format!("producer id {new} after {old}")) }
 }
 
-/// Appends to every topic, makes one, commits; stops hard and looks for it, then softly.
-fn check_new_writes_survive(places: &RunContext, broker: &mut Broker) -> Result<(), String> {
-    let mut client = Client::open(places, &broker.bootstrap())?;
+/// Appends to every topic and commits an offset, then checks both after SIGKILL and after SIGTERM.
+fn check_new_writes_survive(context: &RunContext, broker: &mut Broker) -> Result<(), String> {
+    let mut client = Client::open(context, &broker.bootstrap())?;
     for topic in make::TOPICS {
         let spec = json!({ "records": [{ "key": "on top", "value": "x", "times": 1000 }] });
         produce(&mut client, topic, &spec)?;
     }
     make::commit(&mut client, 1, 1, "on top")?;
     let mut before = seen::capture(&mut client)?;
-    for how in [StopSignal::Kill, StopSignal::Term] {
-        broker.restart(how)?;
-        let after = seen::capture(&mut Client::open(places, &broker.bootstrap())?)?;
-        // Compaction goes on meanwhile.
+    for signal in [StopSignal::Kill, StopSignal::Term] {
+        broker.restart(signal)?;
+        let after = seen::capture(&mut Client::open(context, &broker.bootstrap())?)?;
+        // Ignore the compacted topic, which the cleaner may still be changing.
         before.retain(|name, _| !name.starts_with(make::COMPACTED_TOPIC));
-        compare_snapshots(&before, &after).map_err(|why| format!("after {how:?}: {why}"))?;
+        compare_snapshots(&before, &after)
+            .map_err(|reason| format!("after {signal:?}: {reason}"))?;
     }
     Ok(())
 }
 
-/// For the self-check: a difference in anything that was seen is told, and so is a file that is gone.
-pub fn self_check(places: &RunContext) -> Result<(), String> {
-    for fixture in list_fixtures(places)? {
+/// Verifies that a change to any snapshot value is detected, and that lost records are too.
+pub fn self_check(context: &RunContext) -> Result<(), String> {
+    for fixture in list_fixtures(context)? {
         let name = format!("{SUITE_NAME}-spoiled-{fixture}");
-        let UnpackedFixture { data, snapshot: before, .. } = unpack(places, &fixture, &name)?;
-        for (what, value) in &before {
+        let UnpackedFixture { data, snapshot: before, .. } = unpack(context, &fixture, &name)?;
+        for (label, value) in &before {
             for other in self_check::mutations(value) {
-                let after = Snapshot::from([(what.clone(), other)]);
-                let only = Snapshot::from([(what.clone(), value.clone())]);
-                if compare_snapshots(&only, &after).is_ok() {
-                    return Err(format!("{fixture}: another value of `{what}` passes"));
+                let after = Snapshot::from([(label.clone(), other)]);
+                let original = Snapshot::from([(label.clone(), value.clone())]);
+                if compare_snapshots(&original, &after).is_ok() {
+                    return Err(format!("{fixture}: another value of `{label}` passes"));
                 }
             }
         }
         empty_last_segment(&data)?;
-        let settings = SuiteDir::built_in(places, SUITE_NAME).settings()?;
-        let broker = Broker::start(BrokerKind::Ottla, places, &name, &settings)?;
-        let mut client = Client::open(places, &broker.bootstrap())?;
+        let settings = SuiteDir::built_in(context, SUITE_NAME).settings()?;
+        let broker = Broker::start(BrokerKind::Ottla, context, &name, &settings)?;
+        let mut client = Client::open(context, &broker.bootstrap())?;
         if compare_snapshots(&before, &seen::capture(&mut client)?).is_ok() {
             return Err(format!("{fixture}: a record that is gone is not missed"));
         }
@@ -160,12 +164,11 @@ pub fn self_check(places: &RunContext) -> Result<(), String> {
     Ok(())
 }
 
-/// Takes the end off a topic's last segment.
 fn empty_last_segment(data: &Path) -> Result<(), String> {
     let dir = data.join("of-none-0");
     let entries = std::fs::read_dir(&dir).map_err(|e| format!("{dir:?}: {e}"))?.flatten();
     let mut logs: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
-    logs.retain(|path| path.extension().is_some_and(|ending| ending == "log"));
+    logs.retain(|path| path.extension().is_some_and(|suffix| suffix == "log"));
     logs.sort();
     let last = logs.pop().ok_or_else(|| format!("{dir:?} has no segment"))?;
     let file = std::fs::File::options().write(true).open(&last).map_err(|e| e.to_string())?;

@@ -1,4 +1,5 @@
-//! What a client sees of a fixture's topics, by name.
+//! Captures everything a client can observe of a fixture, as named values. The names are stored in
+//! the fixtures and must not change.
 
 use super::make;
 use crate::restart::state::Client;
@@ -7,59 +8,60 @@ use std::collections::BTreeMap;
 
 pub type Snapshot = BTreeMap<String, Value>;
 
-/// The row that holds the id of the idempotent producer.
+/// The snapshot key for the id of the idempotent producer.
 pub const PRODUCER_KEY: &str = "producer";
 const DYNAMIC_TOPIC_CONFIG: i64 = 1;
 const DYNAMIC_DEFAULT_BROKER_CONFIG: i64 = 3;
-/// Earliest, latest, and by time.
+/// ListOffsets timestamps: earliest, latest, and two lookups by time.
 const LOOKUP_TIMESTAMPS: [i64; 4] = [-2, -1, 0, make::SECOND_TIMESTAMP_MS];
 
 pub fn capture(client: &mut Client) -> Result<Snapshot, String> {
-    let mut seen = Snapshot::new();
+    let mut snapshot = Snapshot::new();
     for topic in make::TOPICS {
-        let partitions = capture_topic_metadata(client, topic, &mut seen)?;
+        let partitions = capture_topic_metadata(client, topic, &mut snapshot)?;
         for partition in 0..partitions {
-            for time in LOOKUP_TIMESTAMPS {
-                let found = list_offset(client, topic, partition, time)?;
-                seen.insert(format!("{topic}-{partition}, offset by {time}"), found);
+            for timestamp in LOOKUP_TIMESTAMPS {
+                let offset = list_offset(client, topic, partition, timestamp)?;
+                snapshot.insert(format!("{topic}-{partition}, offset by {timestamp}"), offset);
             }
-            let start = &seen[&format!("{topic}-{partition}, offset by -2")]["offset"];
+            let start = &snapshot[&format!("{topic}-{partition}, offset by -2")]["offset"];
             let batches = fetch_batches(client, topic, partition, start.as_i64().unwrap_or(0))?;
-            seen.insert(format!("{topic}-{partition}, batches"), batches);
+            snapshot.insert(format!("{topic}-{partition}, batches"), batches);
         }
         let configs = describe_configs(client, 2, topic, DYNAMIC_TOPIC_CONFIG)?;
-        seen.insert(format!("{topic}, configs"), configs);
+        snapshot.insert(format!("{topic}, configs"), configs);
     }
     let configs = describe_configs(client, 4, "", DYNAMIC_DEFAULT_BROKER_CONFIG)?;
-    seen.insert("broker configs".into(), configs);
-    let asked =
+    snapshot.insert("broker configs".into(), configs);
+    let request =
         json!({ "topics": [{ "name": make::DELETED_TOPIC }], "allowAutoTopicCreation": false });
-    let deleted = client.call("Metadata", 12, asked)?;
-    seen.insert("code of a deleted topic".into(), deleted["topics"][0]["errorCode"].clone());
+    let deleted = client.call("Metadata", 12, request)?;
+    snapshot.insert("code of a deleted topic".into(), deleted["topics"][0]["errorCode"].clone());
     let topics = json!([{ "name": make::COMMITTED_TOPIC, "partitionIndexes": [0, 1] }]);
-    let asked = json!({ "groupId": make::GROUP, "topics": topics });
+    let request = json!({ "groupId": make::GROUP, "topics": topics });
     let committed =
-        client.call_until("OffsetFetch", 7, asked, |answer| answer["errorCode"] == 0)?;
-    seen.insert("commits".into(), committed["topics"].clone());
-    Ok(seen)
+        client.call_until("OffsetFetch", 7, request, |response| response["errorCode"] == 0)?;
+    snapshot.insert("commits".into(), committed["topics"].clone());
+    Ok(snapshot)
 }
 
-/// Notes a topic's id and the cluster's; how many partitions it has, once all are led.
+/// Waits until every partition has a leader, then records the topic id and cluster id. Returns the
+/// partition count.
 fn capture_topic_metadata(
     client: &mut Client,
     topic: &str,
-    seen: &mut Snapshot,
+    snapshot: &mut Snapshot,
 ) -> Result<i64, String> {
-    let asked = json!({ "topics": [{ "name": topic }], "allowAutoTopicCreation": false });
-    let led = |answer: &Value| {
-        let partitions = answer["topics"][0]["partitions"].as_array();
+    let request = json!({ "topics": [{ "name": topic }], "allowAutoTopicCreation": false });
+    let has_leaders = |response: &Value| {
+        let partitions = response["topics"][0]["partitions"].as_array();
         partitions.is_some_and(|all| !all.is_empty() && all.iter().all(|p| p["leaderId"] == 1))
     };
-    let metadata = client.call_until("Metadata", 12, asked, led)?;
-    seen.insert("cluster id".into(), metadata["clusterId"].clone());
-    seen.insert(format!("{topic}, id"), metadata["topics"][0]["topicId"].clone());
+    let metadata = client.call_until("Metadata", 12, request, has_leaders)?;
+    snapshot.insert("cluster id".into(), metadata["clusterId"].clone());
+    snapshot.insert(format!("{topic}, id"), metadata["topics"][0]["topicId"].clone());
     let partitions = metadata["topics"][0]["partitions"].as_array().map_or(0, Vec::len);
-    seen.insert(format!("{topic}, partitions"), json!(partitions));
+    snapshot.insert(format!("{topic}, partitions"), json!(partitions));
     Ok(partitions as i64)
 }
 
@@ -67,35 +69,35 @@ fn list_offset(
     client: &mut Client,
     topic: &str,
     partition: i64,
-    time: i64,
+    timestamp: i64,
 ) -> Result<Value, String> {
-    let partition = json!({ "partitionIndex": partition, "timestamp": time });
+    let partition = json!({ "partitionIndex": partition, "timestamp": timestamp });
     let topics = json!([{ "name": topic, "partitions": [partition] }]);
-    let there = |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] == 0;
-    let asked = json!({ "replicaId": -1, "topics": topics });
-    let answer = client.call_until("ListOffsets", 6, asked, there)?;
-    let row = &answer["topics"][0]["partitions"][0];
+    let is_success = |response: &Value| response["topics"][0]["partitions"][0]["errorCode"] == 0;
+    let request = json!({ "replicaId": -1, "topics": topics });
+    let response = client.call_until("ListOffsets", 6, request, is_success)?;
+    let row = &response["topics"][0]["partitions"][0];
     Ok(json!({ "offset": row["offset"], "timestamp": row["timestamp"] }))
 }
 
-/// All batches byte for byte, with keys, values, timestamps, headers and codecs in them.
+/// Fetches all batches byte for byte, which covers keys, values, timestamps, headers and codecs.
 fn fetch_batches(
     client: &mut Client,
     topic: &str,
     partition: i64,
     from: i64,
 ) -> Result<Value, String> {
-    let (mut found, mut next) = (Vec::new(), from);
+    let (mut batches, mut next) = (Vec::new(), from);
     loop {
-        let asked =
+        let request =
             json!({ "partition": partition, "fetchOffset": next, "partitionMaxBytes": 1_000_000 });
-        let topics = json!([{ "topic": topic, "partitions": [asked] }]);
-        let asked =
+        let topics = json!([{ "topic": topic, "partitions": [request] }]);
+        let request =
             json!({ "replicaId": -1, "maxWaitMs": 0, "maxBytes": 10_000_000, "topics": topics });
-        let answer = client.call("Fetch", 11, asked)?;
-        let row = &answer["responses"][0]["partitions"][0];
+        let response = client.call("Fetch", 11, request)?;
+        let row = &response["responses"][0]["partitions"][0];
         if row["errorCode"] != 0 {
-            return Err(format!("{topic}-{partition} at {next}: {answer}"));
+            return Err(format!("{topic}-{partition} at {next}: {response}"));
         }
         let bytes = crate::wire::codec::from_hex(row["records"].as_str().unwrap_or(""));
         let described = crate::wire::batch::describe(&bytes.ok_or("records are not hex")?);
@@ -103,29 +105,30 @@ fn fetch_batches(
         let last = rows.iter().rev().find_map(|row| {
             Some(row["baseOffset"].as_i64()? + row["lastOffsetDelta"].as_i64()? + 1)
         });
-        found.extend(rows);
+        batches.extend(rows);
         match last {
             Some(after) if after > next => next = after,
-            _ => return Ok(Value::Array(found)),
+            _ => return Ok(Value::Array(batches)),
         }
     }
 }
 
-/// What is set on a resource itself.
+/// Returns the configs of a resource that come from the given config source.
 fn describe_configs(
     client: &mut Client,
-    kind: i8,
+    resource_type: i8,
     name: &str,
     source: i64,
 ) -> Result<Value, String> {
-    let resource = json!({ "resourceType": kind, "resourceName": name, "configurationKeys": null });
-    let answer = client.call("DescribeConfigs", 4, json!({ "resources": [resource] }))?;
-    let result = &answer["results"][0];
+    let resource =
+        json!({ "resourceType": resource_type, "resourceName": name, "configurationKeys": null });
+    let response = client.call("DescribeConfigs", 4, json!({ "resources": [resource] }))?;
+    let result = &response["results"][0];
     if result["errorCode"] != 0 {
-        return Err(format!("configs of `{name}`: {answer}"));
+        return Err(format!("configs of `{name}`: {response}"));
     }
     let rows = result["configs"].as_array().cloned().unwrap_or_default();
-    let own = rows.iter().filter(|row| row["configSource"] == source);
+    let overrides = rows.iter().filter(|row| row["configSource"] == source);
     let pair = |row: &Value| (row["name"].as_str().unwrap_or("").to_string(), row["value"].clone());
-    Ok(Value::Object(own.map(pair).collect()))
+    Ok(Value::Object(overrides.map(pair).collect()))
 }

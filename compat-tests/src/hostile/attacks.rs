@@ -1,4 +1,5 @@
-//! Frames that no client sends: spoiled bodies of every API, silly frames, other protocols.
+//! Frames that no real client sends: malformed bodies for every API, invalid frames and headers,
+//! and other protocols.
 
 use crate::differential::play::ApiVersions;
 use crate::differential::sample;
@@ -12,15 +13,18 @@ pub struct Attack {
     pub bytes: Vec<u8>,
 }
 
-/// Attacks by the name of their test.
-pub fn all(schemas: &Schemas, served: &ApiVersions) -> Result<Vec<(String, Vec<Attack>)>, String> {
+/// Returns the attacks, grouped by test name.
+pub fn all(
+    schemas: &Schemas,
+    api_versions: &ApiVersions,
+) -> Result<Vec<(String, Vec<Attack>)>, String> {
     let mut tests = vec![
         ("the 4-byte Metadata body".to_string(), four_byte_bodies(schemas)?),
         ("frame lengths".into(), invalid_frame_lengths()),
         ("other protocols".into(), other_protocols()),
         ("headers".into(), invalid_headers(schemas)?),
     ];
-    for (api, range) in served {
+    for (api, range) in api_versions {
         let message = schemas.request(api)?;
         tests.push((format!("bodies {api}"), malformed_bodies(schemas, api, message, *range)?));
         if message.flexible.contains(range.1) {
@@ -33,7 +37,8 @@ pub fn all(schemas: &Schemas, served: &ApiVersions) -> Result<Vec<(String, Vec<A
     Ok(tests)
 }
 
-/// An array of 2^31-1 elements in a body of four bytes: what once made a decoder reserve 154 GB.
+/// Four-byte bodies that declare up to 2^31-1 topics. A decoder that trusts the count would reserve
+/// 154 GB.
 fn four_byte_bodies(schemas: &Schemas) -> Result<Vec<Attack>, String> {
     let attack = |version: i16, count: i32| {
         let bytes = encode_frame(schemas, "Metadata", version, 1, &count.to_be_bytes())?;
@@ -60,12 +65,12 @@ fn malformed_bodies(
     Ok(attacks)
 }
 
-/// Many or huge tagged fields at the end of a sample body.
+/// Sample bodies that end in very many or very large tagged fields.
 fn tagged_field_floods(schemas: &Schemas, api: &str, version: i16) -> Result<Vec<Attack>, String> {
     let message = schemas.request(api)?;
     let mut body = encode(message, version, &sample::body(message, version, "a/b"))?.bytes;
-    body.pop(); // the count of tagged fields, 0
-    let with = |name: &str, tail: Vec<u8>| -> Result<Attack, String> {
+    body.pop(); // Remove the tagged field count, which is 0.
+    let with_tail = |name: &str, tail: Vec<u8>| -> Result<Attack, String> {
         let bytes = encode_frame(schemas, api, version, 1, &[body.as_slice(), &tail].concat())?;
         Ok(Attack { name: name.into(), bytes })
     };
@@ -82,16 +87,16 @@ fn tagged_field_floods(schemas: &Schemas, api: &str, version: i16) -> Result<Vec
     put_varint(&mut long, 1000);
     put_varint(&mut long, u64::from(u32::MAX));
     Ok(vec![
-        with("2^32-1 promised", flood(u64::from(u32::MAX), 0))?,
-        with("2^31-1 promised, 100 sent", flood(i32::MAX as u64, 100))?,
-        with("20 000 empty ones", flood(20_000, 20_000))?,
-        with("a million empty ones", flood(1_000_000, 1_000_000))?,
-        with("one of 2^32-1 bytes", long)?,
-        with("the same one twice", vec![2, 0xe8, 7, 0, 0xe8, 7, 0])?,
+        with_tail("2^32-1 promised", flood(u64::from(u32::MAX), 0))?,
+        with_tail("2^31-1 promised, 100 sent", flood(i32::MAX as u64, 100))?,
+        with_tail("20 000 empty ones", flood(20_000, 20_000))?,
+        with_tail("a million empty ones", flood(1_000_000, 1_000_000))?,
+        with_tail("one of 2^32-1 bytes", long)?,
+        with_tail("the same one twice", vec![2, 0xe8, 7, 0, 0xe8, 7, 0])?,
     ])
 }
 
-/// All settings of the broker with their documentation, again and again.
+/// A request that describes all broker configs, with documentation, 20,000 times.
 pub fn repeated_describe_configs(schemas: &Schemas) -> Result<Attack, String> {
     let broker = json!({ "resourceType": 4, "resourceName": "1", "configurationKeys": null });
     let body = json!({
@@ -126,7 +131,7 @@ fn other_protocols() -> Vec<Attack> {
     ]
 }
 
-/// Keys and versions that do not exist, client ids that cannot be.
+/// Headers with unknown API keys, unknown versions or invalid client ids.
 fn invalid_headers(schemas: &Schemas) -> Result<Vec<Attack>, String> {
     let mut attacks = Vec::new();
     for key in [-1i16, i16::MIN, 4, 7, 95, 999, i16::MAX] {
@@ -139,8 +144,8 @@ fn invalid_headers(schemas: &Schemas) -> Result<Vec<Attack>, String> {
         let bytes = [&(header.len() as i32).to_be_bytes()[..], &header].concat();
         attacks.push(Attack { name: format!("a client id of {length} bytes"), bytes });
     }
-    let not_text = [&[0, 3, 0, 1, 0, 0, 0, 1, 0, 2, 0xff, 0xfe][..], &[0, 0, 0, 0]].concat();
-    let bytes = [&(not_text.len() as i32).to_be_bytes()[..], &not_text].concat();
+    let invalid_utf8 = [&[0, 3, 0, 1, 0, 0, 0, 1, 0, 2, 0xff, 0xfe][..], &[0, 0, 0, 0]].concat();
+    let bytes = [&(invalid_utf8.len() as i32).to_be_bytes()[..], &invalid_utf8].concat();
     attacks.push(Attack { name: "a client id that is no text".into(), bytes });
     let bytes = encode_frame(schemas, "ApiVersions", 99, 1, &[0xff; 40])?;
     attacks.push(Attack { name: "ApiVersions of the far future".into(), bytes });

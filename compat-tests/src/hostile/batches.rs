@@ -1,4 +1,4 @@
-//! Record batches that are wrong, or that unpack to far more than they are.
+//! Malformed record batches and compression bombs.
 
 use super::{HostileFixture, RESPONSE_TIMEOUT, TOPIC};
 use crate::wire::batch;
@@ -6,13 +6,13 @@ use crate::wire::codec::to_hex;
 use crate::wire::connection::{Connection, Response};
 use serde_json::{Value, json};
 
-/// What a bomb unpacks to.
+/// The decompressed size of a bomb.
 const BOMB_BYTES: usize = 256 << 20;
 
-/// Every wrong batch is answered with an error; the connection and the neighbour live on.
-pub fn check_malformed_batches(siege: &mut HostileFixture<'_>) -> Result<(), String> {
-    let one = json!([{ "key": "k", "value": "v" }]);
-    let spoiled = [
+/// Every malformed batch must get an error code, without affecting its connection or the bystander.
+pub fn check_malformed_batches(fixture: &mut HostileFixture<'_>) -> Result<(), String> {
+    let records = json!([{ "key": "k", "value": "v" }]);
+    let overrides = [
         ("crc", json!(1)),
         ("count", json!(2)),
         ("count", json!(0)),
@@ -40,31 +40,32 @@ pub fn check_malformed_batches(siege: &mut HostileFixture<'_>) -> Result<(), Str
         ("body", json!("02")),
         ("body", json!("feffffffffffffffff01")),
     ];
-    let mut connection = Connection::open(&siege.broker.bootstrap(), RESPONSE_TIMEOUT)?;
-    for (field, value) in spoiled {
-        let mut spec = json!({ "records": one });
+    let mut connection = Connection::open(&fixture.broker.bootstrap(), RESPONSE_TIMEOUT)?;
+    for (field, value) in overrides {
+        let mut spec = json!({ "records": records });
         spec[field] = value.clone();
-        let answer = produce(siege, &mut connection, &batch::build(&spec)?)?;
-        let code = &answer["responses"][0]["partitionResponses"][0]["errorCode"];
+        let response = produce(fixture, &mut connection, &batch::build(&spec)?)?;
+        let code = &response["responses"][0]["partitionResponses"][0]["errorCode"];
         if code.as_i64().is_none_or(|code| code == 0) {
-            return Err(format!("a batch with {field} {value} was answered with {answer}"));
+            return Err(format!("a batch with {field} {value} was answered with {response}"));
         }
-        siege.check_bystander()?;
+        fixture.check_bystander()?;
     }
-    if siege.broker.is_running() { Ok(()) } else { Err("the broker is gone".into()) }
+    if fixture.broker.is_running() { Ok(()) } else { Err("the broker is gone".into()) }
 }
 
-/// A small batch that unpacks to much; it may be taken or refused, but not held in memory as a whole.
-pub fn check_compression_bomb(siege: &mut HostileFixture<'_>, codec: &str) -> Result<(), String> {
+/// Sends a small batch that decompresses to a huge one. The broker may accept or reject it, but the
+/// peak memory check fails if it buffers the whole result.
+pub fn check_compression_bomb(fixture: &mut HostileFixture<'_>, codec: &str) -> Result<(), String> {
     let bytes = build_bomb(codec)?;
-    let mut connection = Connection::open(&siege.broker.bootstrap(), RESPONSE_TIMEOUT)?;
-    produce(siege, &mut connection, &bytes)?;
-    siege.check_bystander()?;
-    if siege.broker.is_running() { Ok(()) } else { Err("the broker is gone".into()) }
+    let mut connection = Connection::open(&fixture.broker.bootstrap(), RESPONSE_TIMEOUT)?;
+    produce(fixture, &mut connection, &bytes)?;
+    fixture.check_bystander()?;
+    if fixture.broker.is_running() { Ok(()) } else { Err("the broker is gone".into()) }
 }
 
-/// One record with a value of zeros. Snappy packs too little for that within a batch's limit: there the
-/// length that its block claims is the bomb.
+/// Builds a batch of one record whose value is all zeros. Snappy cannot compress that to within the
+/// batch size limit, so its bomb is a block that merely declares a huge length.
 fn build_bomb(codec: &str) -> Result<Vec<u8>, String> {
     let body = match codec {
         "snappy" => vec![0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0],
@@ -75,23 +76,23 @@ fn build_bomb(codec: &str) -> Result<Vec<u8>, String> {
             body
         }
         codec => {
-            // lz4 packs 255 to 1, so it stays below the limit of a batch with less.
+            // lz4 compresses at most 255 to 1, so it needs a smaller value to fit in a batch.
             let size = if codec == "lz4" { BOMB_BYTES / 2 } else { BOMB_BYTES };
             batch::compress(codec, &encode_zero_record(size))?.1
         }
     };
-    let number = match codec {
+    let codec_id = match codec {
         "gzip" => 1,
         "lz4" => 3,
         "zstd" => 4,
         _ => 2,
     };
-    let one = json!([{ "value": "" }]);
-    let spec = json!({ "records": one, "attributes": number, "body": to_hex(&body) });
+    let records = json!([{ "value": "" }]);
+    let spec = json!({ "records": records, "attributes": codec_id, "body": to_hex(&body) });
     batch::build(&spec)
 }
 
-/// The record format written by hand: lengths as zigzag varints.
+/// Encodes a record whose value is `size` zero bytes. Lengths are zigzag varints.
 fn encode_zero_record(size: usize) -> Vec<u8> {
     let varint = |value: usize| {
         let mut out = Vec::new();
@@ -106,7 +107,7 @@ fn encode_zero_record(size: usize) -> Vec<u8> {
 }
 
 fn produce(
-    siege: &HostileFixture<'_>,
+    fixture: &HostileFixture<'_>,
     connection: &mut Connection,
     bytes: &[u8],
 ) -> Result<Value, String> {
@@ -114,8 +115,8 @@ fn produce(
     let partition = json!({ "index": 0, "records": records });
     let topic = json!({ "name": TOPIC, "partitionData": [partition] });
     let body = json!({ "acks": -1, "timeoutMs": 5000, "topicData": [topic] });
-    match connection.call(siege.schemas, "Produce", 9, &body)? {
-        Response::Body(answer) => Ok(answer),
+    match connection.call(fixture.schemas, "Produce", 9, &body)? {
+        Response::Body(response) => Ok(response),
         other => Err(format!("a wrong batch was answered with {other:?}")),
     }
 }

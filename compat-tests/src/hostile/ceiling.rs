@@ -1,4 +1,5 @@
-//! Ordinary clients, in numbers that would take several times the memory ceiling.
+//! Checks the memory ceiling with enough well-behaved clients to need several times that much
+//! memory.
 
 use super::member::{NONE, error_code, expect_body, expect_eq};
 use super::{HostileFixture, RESPONSE_TIMEOUT, TOPIC};
@@ -16,22 +17,22 @@ const CLIENTS: usize = 200;
 const PARTITIONS: usize = 500;
 
 pub fn check_memory_ceiling(
-    places: &RunContext,
-    folder: &SuiteDir,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
     schemas: &Schemas,
 ) -> Result<(), String> {
-    let mut settings = folder.settings()?;
+    let mut settings = suite_dir.settings()?;
     settings.properties.insert("ottla.memory.max.bytes".into(), (CEILING_KIB << 10).to_string());
-    let broker = Broker::start(BrokerKind::Ottla, places, "hostile-ceiling", &settings)?;
-    let mut siege = HostileFixture::new(schemas, broker)?;
+    let broker = Broker::start(BrokerKind::Ottla, context, "hostile-ceiling", &settings)?;
+    let mut fixture = HostileFixture::new(schemas, broker)?;
     let configs = json!([
         { "name": "compression.type", "value": "zstd" },
         { "name": "compression.zstd.level", "value": "19" },
     ]);
     let topic = json!({ "name": "wide", "numPartitions": PARTITIONS, "replicationFactor": 1, "configs": configs });
-    siege.bystander.call(schemas, "CreateTopics", 5, &json!({ "topics": [topic] }))?;
+    fixture.bystander.call(schemas, "CreateTopics", 5, &json!({ "topics": [topic] }))?;
     let clients =
-        (0..CLIENTS).map(|_| Connection::open(&siege.broker.bootstrap(), RESPONSE_TIMEOUT));
+        (0..CLIENTS).map(|_| Connection::open(&fixture.broker.bootstrap(), RESPONSE_TIMEOUT));
     let mut clients = clients.collect::<Result<Vec<_>, _>>()?;
 
     let partitions: Vec<_> = (0..PARTITIONS).map(|index| json!({ "partition": index })).collect();
@@ -44,8 +45,8 @@ pub fn check_memory_ceiling(
     produce(schemas, &mut clients, TOPIC)?;
     produce(schemas, &mut clients[..2], "wide")?;
 
-    // The peak includes the pages of the program's file, which the ceiling does not.
-    let peak_kib = siege.broker.memory_kib("VmHWM")? - siege.broker.memory_kib("RssFile")?;
+    // The peak includes the executable's file-backed pages, which the ceiling excludes.
+    let peak_kib = fixture.broker.memory_kib("VmHWM")? - fixture.broker.memory_kib("RssFile")?;
     if peak_kib <= CEILING_KIB { Ok(()) } else { Err(format!("{peak_kib} KiB at the peak")) }
 }
 
@@ -56,7 +57,7 @@ fn produce(schemas: &Schemas, clients: &mut [Connection], topic: &str) -> Result
     let request: Value = json!({ "acks": -1, "timeoutMs": 20_000, "topicData": [topic] });
     clients.iter_mut().try_for_each(|client| client.send(schemas, "Produce", 9, &request))?;
     clients.iter_mut().try_for_each(|client| {
-        let answer = expect_body(client.receive(schemas)?)?;
-        expect_eq("a batch", error_code(&answer["responses"][0]["partitionResponses"][0]), NONE)
+        let response = expect_body(client.receive(schemas)?)?;
+        expect_eq("a batch", error_code(&response["responses"][0]["partitionResponses"][0]), NONE)
     })
 }

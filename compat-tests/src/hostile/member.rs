@@ -1,4 +1,4 @@
-//! A member of a classic group, request by request: nothing is tried again, nothing is hidden.
+//! A classic group member that is driven one request at a time, without retries.
 
 use super::RESPONSE_TIMEOUT;
 use crate::wire::codec::to_hex;
@@ -6,7 +6,7 @@ use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;
 use serde_json::{Value, json};
 
-/// A group and where it is.
+/// A group id and the broker that coordinates it.
 #[derive(Clone, Copy)]
 pub struct GroupEndpoint<'a> {
     pub schemas: &'a Schemas,
@@ -19,15 +19,15 @@ impl GroupEndpoint<'_> {
         Connection::open(self.address, RESPONSE_TIMEOUT)
     }
 
-    /// Has the group's coordinator made and waits until it answers.
+    /// Triggers the creation of the offsets topic and waits until the coordinator responds.
     pub fn wait_for_coordinator(&self) -> Result<(), String> {
         let mut connection = self.connect()?;
         let key = json!({ "key": self.group, "keyType": 0 });
         let member = json!({ "groupId": self.group, "memberId": "nobody", "generationId": 0 });
         for _ in 0..200 {
             connection.call(self.schemas, "FindCoordinator", 3, &key)?;
-            let answer = expect_body(connection.call(self.schemas, "Heartbeat", 4, &member)?)?;
-            if error_code(&answer) == UNKNOWN_MEMBER_ID {
+            let response = expect_body(connection.call(self.schemas, "Heartbeat", 4, &member)?)?;
+            if error_code(&response) == UNKNOWN_MEMBER_ID {
                 return Ok(());
             }
             std::thread::sleep(std::time::Duration::from_millis(50));
@@ -41,22 +41,21 @@ pub struct Member<'a> {
     pub connection: Connection,
     pub id: String,
     pub generation: i64,
-    /// Milliseconds a rebalance waits for the others.
     pub rebalance_timeout_ms: i64,
     pub session_timeout_ms: i64,
     pub metadata: Vec<u8>,
-    /// Before 4 a member is in the group before it has an id.
+    /// Before version 4, a member joins without first being assigned an id.
     pub join_version: i16,
 }
 
-/// The shortest that a broker allows by itself.
+/// The shortest session timeout that a broker allows by default.
 pub const SESSION_TIMEOUT_MS: i64 = 6000;
 
 impl<'a> Member<'a> {
-    pub fn new(place: GroupEndpoint<'a>) -> Result<Member<'a>, String> {
+    pub fn new(endpoint: GroupEndpoint<'a>) -> Result<Member<'a>, String> {
         Ok(Member {
-            connection: place.connect()?,
-            endpoint: place,
+            connection: endpoint.connect()?,
+            endpoint,
             id: String::new(),
             generation: -1,
             rebalance_timeout_ms: SESSION_TIMEOUT_MS,
@@ -66,20 +65,20 @@ impl<'a> Member<'a> {
         })
     }
 
-    /// One that has its id and is alone in its group's newest generation, or the first to join it anew.
-    pub fn new_joined(place: GroupEndpoint<'a>) -> Result<Member<'a>, String> {
-        let mut member = Member::new_with_id(place)?;
+    /// Creates a member that has completed a join.
+    pub fn new_joined(endpoint: GroupEndpoint<'a>) -> Result<Member<'a>, String> {
+        let mut member = Member::new_with_id(endpoint)?;
         member.join()?;
         Ok(member)
     }
 
-    /// One that has been given its id and has not joined yet.
-    pub fn new_with_id(place: GroupEndpoint<'a>) -> Result<Member<'a>, String> {
-        let mut member = Member::new(place)?;
+    /// Creates a member that has been assigned an id but has not joined yet.
+    pub fn new_with_id(endpoint: GroupEndpoint<'a>) -> Result<Member<'a>, String> {
+        let mut member = Member::new(endpoint)?;
         member.send_join()?;
-        let answer = member.receive()?;
-        expect_eq("the first join", error_code(&answer), MEMBER_ID_REQUIRED)?;
-        member.id = answer["memberId"].as_str().ok_or("no member id")?.to_owned();
+        let response = member.receive()?;
+        expect_eq("the first join", error_code(&response), MEMBER_ID_REQUIRED)?;
+        member.id = response["memberId"].as_str().ok_or("no member id")?.to_owned();
         Ok(member)
     }
 
@@ -93,12 +92,13 @@ impl<'a> Member<'a> {
         self.connection.send(self.endpoint.schemas, "JoinGroup", self.join_version, &body)
     }
 
-    /// Reads the answer of a join that must have succeeded: its members, as the leader is told them.
+    /// Reads a JoinGroup response, which must be successful. Returns the member list, which only
+    /// the leader receives.
     pub fn receive_join(&mut self) -> Result<Vec<Value>, String> {
-        let answer = self.receive()?;
-        expect_eq("a join", error_code(&answer), NONE)?;
-        self.generation = answer["generationId"].as_i64().ok_or("no generation")?;
-        Ok(answer["members"].as_array().cloned().unwrap_or_default())
+        let response = self.receive()?;
+        expect_eq("a join", error_code(&response), NONE)?;
+        self.generation = response["generationId"].as_i64().ok_or("no generation")?;
+        Ok(response["members"].as_array().cloned().unwrap_or_default())
     }
 
     pub fn join(&mut self) -> Result<Vec<Value>, String> {
@@ -106,11 +106,12 @@ impl<'a> Member<'a> {
         self.receive_join()
     }
 
-    /// Sends a sync that gives each of `assignments` to a member.
+    /// Sends SyncGroup with the given assignments by member id.
     pub fn send_sync(&mut self, assignments: &[(&str, Vec<u8>)]) -> Result<(), String> {
-        let given = assignments.iter();
-        let given = given.map(|(id, to)| json!({ "memberId": id, "assignment": to_hex(to) }));
-        let body = json!({ "assignments": given.collect::<Vec<_>>() });
+        let entries = assignments.iter();
+        let entries = entries
+            .map(|(id, assignment)| json!({ "memberId": id, "assignment": to_hex(assignment) }));
+        let body = json!({ "assignments": entries.collect::<Vec<_>>() });
         let body = self.add_identity(body, "generationId");
         self.connection.send(self.endpoint.schemas, "SyncGroup", 4, &body)
     }
@@ -125,27 +126,27 @@ impl<'a> Member<'a> {
         Ok(error_code(&self.call("Heartbeat", 4, &body)?))
     }
 
-    /// The code of a commit of one offset, with what the member notes beside it.
-    pub fn commit(&mut self, note: &str) -> Result<i64, String> {
+    /// Commits one offset with `metadata` and returns the error code.
+    pub fn commit(&mut self, metadata: &str) -> Result<i64, String> {
         let partition =
-            json!({ "partitionIndex": 0, "committedOffset": 0, "committedMetadata": note });
+            json!({ "partitionIndex": 0, "committedOffset": 0, "committedMetadata": metadata });
         let body = json!({ "topics": [{ "name": super::TOPIC, "partitions": [partition] }] });
         let body = self.add_identity(body, "generationIdOrMemberEpoch");
-        let answer = self.call("OffsetCommit", 8, &body)?;
-        Ok(error_code(&answer["topics"][0]["partitions"][0]))
+        let response = self.call("OffsetCommit", 8, &body)?;
+        Ok(error_code(&response["topics"][0]["partitions"][0]))
     }
 
-    /// What `ask` gets from a member that says it is `id` of `generation`; it is itself again afterwards.
+    /// Runs `call` with a different member id and generation, then restores the real ones.
     pub fn with_identity(
         &mut self,
         id: &str,
         generation: i64,
-        ask: impl FnOnce(&mut Self) -> Result<i64, String>,
+        call: impl FnOnce(&mut Self) -> Result<i64, String>,
     ) -> Result<i64, String> {
-        let own = (std::mem::replace(&mut self.id, id.to_owned()), self.generation);
+        let original = (std::mem::replace(&mut self.id, id.to_owned()), self.generation);
         self.generation = generation;
-        let code = ask(self);
-        (self.id, self.generation) = own;
+        let code = call(self);
+        (self.id, self.generation) = original;
         code
     }
 
@@ -157,28 +158,31 @@ impl<'a> Member<'a> {
         expect_body(self.connection.call(self.endpoint.schemas, api, version, request)?)
     }
 
-    fn add_identity(&self, mut body: Value, generation: &str) -> Value {
+    fn add_identity(&self, mut body: Value, generation_field: &str) -> Value {
         body["groupId"] = json!(self.endpoint.group);
         body["memberId"] = json!(self.id);
-        body[generation] = json!(self.generation);
+        body[generation_field] = json!(self.generation);
         body
     }
 }
 
-/// The body of an answer that must be one.
-pub fn expect_body(answer: Response) -> Result<Value, String> {
-    match answer {
+pub fn expect_body(response: Response) -> Result<Value, String> {
+    match response {
         Response::Body(body) => Ok(body),
         other => Err(format!("no answer but {other:?}")),
     }
 }
 
-pub fn error_code(answer: &Value) -> i64 {
-    answer["errorCode"].as_i64().unwrap_or(i64::MIN)
+pub fn error_code(response: &Value) -> i64 {
+    response["errorCode"].as_i64().unwrap_or(i64::MIN)
 }
 
-pub fn expect_eq(what: &str, got: i64, wanted: i64) -> Result<(), String> {
-    if got == wanted { Ok(()) } else { Err(format!("{what}: error {got}, not {wanted}")) }
+pub fn expect_eq(label: &str, actual: i64, expected: i64) -> Result<(), String> {
+    if actual == expected {
+        Ok(())
+    } else {
+        Err(format!("{label}: error {actual}, not {expected}"))
+    }
 }
 
 pub const UNKNOWN_SERVER_ERROR: i64 = -1;

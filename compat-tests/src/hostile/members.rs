@@ -1,5 +1,5 @@
-//! Members that break the rules of their groups, all at once, each in a group of its own; a neighbour's
-//! group lives beside them. Codes are Kafka's.
+//! Misbehaving group members. The cases run concurrently, each in its own group, next to a
+//! well-behaved bystander group. The expected error codes are Kafka's.
 
 use super::member::{
     GroupEndpoint, ILLEGAL_GENERATION, MEMBER_ID_REQUIRED, Member, NONE, OFFSET_METADATA_TOO_LARGE,
@@ -33,58 +33,58 @@ const CASES: &[(&str, MemberCase)] = &[
 ];
 
 const BYSTANDER_GROUP: &str = "neighbour";
-/// No answer to the neighbour may take longer, on a machine that is busy with all of the above.
+/// The limit for one round of the bystander's requests, on a machine that is busy with all cases.
 const BYSTANDER_LATENCY_MAX: Duration = Duration::from_secs(5);
-/// How far the resident peak may rise above idle: what the members send comes to 20 MiB.
+/// The allowed growth of resident memory. The members send about 20 MiB in total.
 const PEAK_ABOVE_IDLE_KIB: u64 = 64 * 1024;
 
 pub fn run(
-    places: &RunContext,
-    folder: &SuiteDir,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
     kind: BrokerKind,
     schemas: &Schemas,
 ) -> Result<Vec<TestResult>, String> {
-    let broker = Broker::start(kind, places, "hostile-members", &folder.settings()?)?;
+    let broker = Broker::start(kind, context, "hostile-members", &suite_dir.settings()?)?;
     let address = broker.bootstrap();
-    let mut siege = HostileFixture::new(schemas, broker)?;
-    let place = |group| GroupEndpoint { schemas, address: &address, group };
+    let mut fixture = HostileFixture::new(schemas, broker)?;
+    let endpoint = |group| GroupEndpoint { schemas, address: &address, group };
     let groups = CASES.iter().map(|(name, _)| *name);
     let mut groups = groups.chain([BYSTANDER_GROUP]);
-    groups.try_for_each(|group| place(group).wait_for_coordinator())?;
-    let (mut tests, neighbour) = thread::scope(|scope| {
+    groups.try_for_each(|group| endpoint(group).wait_for_coordinator())?;
+    let (mut tests, bystander) = thread::scope(|scope| {
         let case = |(name, case): &(&'static str, MemberCase)| {
-            TestResult::from_result(*name, case(place(name)))
+            TestResult::from_result(*name, case(endpoint(name)))
         };
-        let cases: Vec<_> = CASES.iter().map(|one| scope.spawn(move || case(one))).collect();
-        let neighbour = run_bystander_while(&mut siege, place(BYSTANDER_GROUP), || {
+        let cases: Vec<_> = CASES.iter().map(|entry| scope.spawn(move || case(entry))).collect();
+        let bystander = run_bystander_while(&mut fixture, endpoint(BYSTANDER_GROUP), || {
             !cases.iter().all(|c| c.is_finished())
         });
-        let broken = |_| TestResult::fail("a case", "it panicked");
-        let ended = cases.into_iter().map(|c| c.join().unwrap_or_else(broken));
-        (ended.collect::<Vec<_>>(), neighbour)
+        let panic_result = |_| TestResult::fail("a case", "it panicked");
+        let results = cases.into_iter().map(|c| c.join().unwrap_or_else(panic_result));
+        (results.collect::<Vec<_>>(), bystander)
     });
-    tests.push(TestResult::from_result("a neighbour's group beside them", neighbour));
+    tests.push(TestResult::from_result("a neighbour's group beside them", bystander));
     tests.push(run_on_ottla_only(kind, "resident peak of members", || {
-        siege.check_peak_memory(PEAK_ABOVE_IDLE_KIB)
+        fixture.check_peak_memory(PEAK_ABOVE_IDLE_KIB)
     }));
     Ok(tests)
 }
 
-/// A proper member's heartbeats and commits, until `others` are done.
+/// Sends heartbeats and commits as a well-behaved member while `is_running` returns true.
 fn run_bystander_while(
-    siege: &mut HostileFixture<'_>,
-    place: GroupEndpoint<'_>,
-    others: impl Fn() -> bool,
+    fixture: &mut HostileFixture<'_>,
+    endpoint: GroupEndpoint<'_>,
+    is_running: impl Fn() -> bool,
 ) -> Result<(), String> {
-    let mut member = Member::new_joined(place)?;
+    let mut member = Member::new_joined(endpoint)?;
     expect_eq("the neighbour's sync", member.sync(&[])?, NONE)?;
     let mut longest = Duration::ZERO;
-    while others() {
-        let begin = Instant::now();
+    while is_running() {
+        let start = Instant::now();
         expect_eq("the neighbour's heartbeat", member.heartbeat()?, NONE)?;
         expect_eq("the neighbour's commit", member.commit("")?, NONE)?;
-        siege.check_bystander()?;
-        longest = longest.max(begin.elapsed());
+        fixture.check_bystander()?;
+        longest = longest.max(start.elapsed());
         thread::sleep(Duration::from_millis(20));
     }
     if longest < BYSTANDER_LATENCY_MAX {
@@ -94,56 +94,60 @@ fn run_bystander_while(
     }
 }
 
-/// Two members of one generation, which the first leads; neither has asked for its assignment.
-fn join_pair<'a>(place: GroupEndpoint<'a>) -> Result<[Member<'a>; 2], String> {
-    let mut leader = Member::new_joined(place)?;
+/// Returns a leader and a follower of the same generation. Neither has synced yet.
+fn join_pair<'a>(endpoint: GroupEndpoint<'a>) -> Result<[Member<'a>; 2], String> {
+    let mut leader = Member::new_joined(endpoint)?;
     expect_eq("a sync alone", leader.sync(&[])?, NONE)?;
-    let mut other = Member::new_with_id(place)?;
-    other.send_join()?;
+    let mut follower = Member::new_with_id(endpoint)?;
+    follower.send_join()?;
     while leader.heartbeat()? != REBALANCE_IN_PROGRESS {}
     leader.join()?;
-    other.receive_join()?;
-    Ok([leader, other])
+    follower.receive_join()?;
+    Ok([leader, follower])
 }
 
-/// The one left gets no assignment, is told to join again, and leads.
-fn disconnect_before_sync(place: GroupEndpoint<'_>) -> Result<(), String> {
-    let [leader, mut left] = join_pair(place)?;
-    left.send_sync(&[])?;
+/// When the leader disconnects, the follower must be told to rejoin and then become the leader.
+fn disconnect_before_sync(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
+    let [leader, mut follower] = join_pair(endpoint)?;
+    follower.send_sync(&[])?;
     drop(leader);
-    expect_eq("the sync without a leader", error_code(&left.receive()?), REBALANCE_IN_PROGRESS)?;
-    let members = left.join()?;
+    expect_eq(
+        "the sync without a leader",
+        error_code(&follower.receive()?),
+        REBALANCE_IN_PROGRESS,
+    )?;
+    let members = follower.join()?;
     expect_eq("members that are left", members.len() as i64, 1)?;
-    expect_eq("the sync after that", left.sync(&[])?, NONE)
+    expect_eq("the sync after that", follower.sync(&[])?, NONE)
 }
 
-fn disconnect_before_join(place: GroupEndpoint<'_>) -> Result<(), String> {
+fn disconnect_before_join(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
     for _ in 0..200 {
-        Member::new_with_id(place)?;
+        Member::new_with_id(endpoint)?;
     }
-    let mut member = Member::new_with_id(place)?;
+    let mut member = Member::new_with_id(endpoint)?;
     expect_eq("members that are there", member.join()?.len() as i64, 1)?;
     expect_eq("the sync", member.sync(&[])?, NONE)
 }
 
-/// Each is refused by its own code and changes nothing for the member that it speaks of.
-fn send_invalid_identities(place: GroupEndpoint<'_>) -> Result<(), String> {
-    let mut member = Member::new_joined(place)?;
+/// Each invalid request must get its specific error code and leave the real member unaffected.
+fn send_invalid_identities(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
+    let mut member = Member::new_joined(endpoint)?;
     let (id, generation) = (member.id.clone(), member.generation);
     type Ask = fn(&mut Member<'_>) -> Result<i64, String>;
-    let asks: [(&str, Ask); 3] = [
+    let calls: [(&str, Ask); 3] = [
         ("sync", |member| member.sync(&[])),
         ("heartbeat", |member| member.heartbeat()),
         ("commit", |member| member.commit("")),
     ];
-    for (what, ask) in asks {
+    for (label, call) in calls {
         for wrong in [generation + 1, generation - 1, i32::MAX.into(), i32::MIN.into()] {
-            let got = member.with_identity(&id, wrong, ask)?;
-            expect_eq(&format!("{what} of generation {wrong}"), got, ILLEGAL_GENERATION)?;
+            let actual = member.with_identity(&id, wrong, call)?;
+            expect_eq(&format!("{label} of generation {wrong}"), actual, ILLEGAL_GENERATION)?;
         }
         for stranger in ["nobody", &"x".repeat(i16::MAX as usize)] {
-            let got = member.with_identity(stranger, generation, ask)?;
-            expect_eq(&format!("{what} of a stranger"), got, UNKNOWN_MEMBER_ID)?;
+            let actual = member.with_identity(stranger, generation, call)?;
+            expect_eq(&format!("{label} of a stranger"), actual, UNKNOWN_MEMBER_ID)?;
         }
     }
     expect_eq("the member's own sync", member.sync(&[])?, NONE)?;
@@ -151,10 +155,10 @@ fn send_invalid_identities(place: GroupEndpoint<'_>) -> Result<(), String> {
     expect_eq("a note within the limit", member.commit(&"n".repeat(4096))?, NONE)
 }
 
-/// A journal's record cannot hold it: Kafka says so by its error for all that has no other.
-fn send_large_metadata(place: GroupEndpoint<'_>) -> Result<(), String> {
-    let mut members = join_pair(place)?;
-    // On a busy machine, encoding the megabytes here takes longer than the usual session.
+/// The group's metadata exceeds the record size limit, which Kafka reports as UNKNOWN_SERVER_ERROR.
+fn send_large_metadata(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
+    let mut members = join_pair(endpoint)?;
+    // On a busy machine, encoding these megabytes takes longer than the usual session timeout.
     for member in &mut members {
         (member.session_timeout_ms, member.rebalance_timeout_ms) = (60_000, 60_000);
         member.metadata = b"patient".to_vec();
@@ -165,23 +169,25 @@ fn send_large_metadata(place: GroupEndpoint<'_>) -> Result<(), String> {
         member.metadata = vec![7; 1 << 20];
         member.send_join()?;
     }
-    let [leader, other] = &mut members;
-    let told = leader.receive_join()?;
-    let bytes: usize = told.iter().filter_map(|m| m["metadata"].as_str()).map(str::len).sum();
+    let [leader, follower] = &mut members;
+    let member_list = leader.receive_join()?;
+    let bytes: usize =
+        member_list.iter().filter_map(|m| m["metadata"].as_str()).map(str::len).sum();
     expect_eq("hex digits told to the leader", bytes as i64, 4 << 20)?;
-    other.receive_join()?;
-    let (mine, others) = (leader.id.clone(), other.id.clone());
-    leader.send_sync(&[(&mine, vec![1; 1 << 20]), (&others, vec![2; 1 << 20])])?;
-    other.send_sync(&[])?;
+    follower.receive_join()?;
+    let (leader_id, follower_id) = (leader.id.clone(), follower.id.clone());
+    leader.send_sync(&[(&leader_id, vec![1; 1 << 20]), (&follower_id, vec![2; 1 << 20])])?;
+    follower.send_sync(&[])?;
     expect_eq("the sync of the leader", error_code(&leader.receive()?), UNKNOWN_SERVER_ERROR)?;
-    // The other was either waiting for the leader's or came after it, into the next rebalance.
-    let got = error_code(&other.receive()?);
-    let wanted = if got == UNKNOWN_SERVER_ERROR { got } else { REBALANCE_IN_PROGRESS };
-    expect_eq("the sync of the other", got, wanted)
+    // The follower's SyncGroup either failed with the leader's or arrived during the next
+    // rebalance.
+    let actual = error_code(&follower.receive()?);
+    let expected = if actual == UNKNOWN_SERVER_ERROR { actual } else { REBALANCE_IN_PROGRESS };
+    expect_eq("the sync of the other", actual, expected)
 }
 
-fn rejoin_in_a_loop(place: GroupEndpoint<'_>) -> Result<(), String> {
-    let mut member = Member::new_joined(place)?;
+fn rejoin_in_a_loop(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
+    let mut member = Member::new_joined(endpoint)?;
     for round in 0u16..500 {
         let before = member.generation;
         member.metadata = round.to_be_bytes().to_vec();
@@ -191,60 +197,61 @@ fn rejoin_in_a_loop(place: GroupEndpoint<'_>) -> Result<(), String> {
     expect_eq("the sync after all", member.sync(&[])?, NONE)
 }
 
-/// The one that only says it is alive is put out at the limit, not before it and not much later.
-fn stall_rebalance(place: GroupEndpoint<'_>) -> Result<(), String> {
+/// A member that heartbeats but never rejoins must be removed at about the rebalance timeout.
+fn stall_rebalance(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
     let limit = Duration::from_millis(3000);
-    let [mut held, mut holding] = join_pair(place)?;
-    for member in [&mut held, &mut holding] {
+    let [mut rejoining, mut stalling] = join_pair(endpoint)?;
+    for member in [&mut rejoining, &mut stalling] {
         member.rebalance_timeout_ms = limit.as_millis() as i64;
         member.metadata = b"changed".to_vec();
         member.send_join()?;
     }
-    held.receive_join()?;
-    holding.receive_join()?;
-    let begin = Instant::now();
-    held.metadata = b"again".to_vec();
-    held.send_join()?;
-    while holding.heartbeat()? == NONE {}
-    while holding.heartbeat()? == REBALANCE_IN_PROGRESS {
+    rejoining.receive_join()?;
+    stalling.receive_join()?;
+    let start = Instant::now();
+    rejoining.metadata = b"again".to_vec();
+    rejoining.send_join()?;
+    while stalling.heartbeat()? == NONE {}
+    while stalling.heartbeat()? == REBALANCE_IN_PROGRESS {
         thread::sleep(Duration::from_millis(50));
     }
-    let took = begin.elapsed();
-    expect_eq("members after the limit", held.receive_join()?.len() as i64, 1)?;
-    expect_eq("the heartbeat after the limit", holding.heartbeat()?, UNKNOWN_MEMBER_ID)?;
-    let in_time = took > limit / 2 && took < 2 * limit;
-    if in_time { Ok(()) } else { Err(format!("put out after {took:?} of {limit:?}")) }
+    let elapsed = start.elapsed();
+    expect_eq("members after the limit", rejoining.receive_join()?.len() as i64, 1)?;
+    expect_eq("the heartbeat after the limit", stalling.heartbeat()?, UNKNOWN_MEMBER_ID)?;
+    let in_time = elapsed > limit / 2 && elapsed < 2 * limit;
+    if in_time { Ok(()) } else { Err(format!("put out after {elapsed:?} of {limit:?}")) }
 }
 
-/// Each gets an id of its own, on one connection; a proper member joins after them.
-fn join_without_id(place: GroupEndpoint<'_>) -> Result<(), String> {
-    let mut stranger = Member::new(place)?;
+/// Each of 3,000 joins on one connection must get a unique id, and a well-behaved member must still
+/// be able to join.
+fn join_without_id(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
+    let mut stranger = Member::new(endpoint)?;
     let mut ids = HashSet::new();
     for _ in 0..30 {
         for _ in 0..100 {
             stranger.send_join()?;
         }
         for _ in 0..100 {
-            let answer = stranger.receive()?;
-            expect_eq("a join without an id", error_code(&answer), MEMBER_ID_REQUIRED)?;
-            ids.insert(answer["memberId"].to_string());
+            let response = stranger.receive()?;
+            expect_eq("a join without an id", error_code(&response), MEMBER_ID_REQUIRED)?;
+            ids.insert(response["memberId"].to_string());
         }
     }
     expect_eq("ids given", ids.len() as i64, 3000)?;
-    let mut member = Member::new_joined(place)?;
+    let mut member = Member::new_joined(endpoint)?;
     expect_eq("the sync after them", member.sync(&[])?, NONE)
 }
 
-/// Of a version that gives no id first: they are members at once, and gone before they are answered.
-fn disconnect_during_join(place: GroupEndpoint<'_>) -> Result<(), String> {
+/// With JoinGroup v3, clients become members immediately. These disconnect before the response.
+fn disconnect_during_join(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
     for _ in 0..300 {
-        let mut member = Member::new(place)?;
+        let mut member = Member::new(endpoint)?;
         member.rebalance_timeout_ms = 1000;
         member.join_version = 3;
         member.send_join()?;
     }
-    let mut member = Member::new_with_id(place)?;
+    let mut member = Member::new_with_id(endpoint)?;
     let members = member.join()?;
-    // Those before it may be in its first generation: none of them asks for an assignment.
+    // The disconnected members may be part of this generation, though none of them will sync.
     if members.len() > 301 { Err(format!("{} members", members.len())) } else { Ok(()) }
 }

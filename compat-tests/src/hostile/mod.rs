@@ -1,6 +1,9 @@
-//! The hostile suite: what no client sends, to the real process. After each attack the broker is up, its
-//! resident peak stays near idle, and a neighbour that asks during the attack is answered before the
-//! attack is over. May not live here: which code an attack gets (the differential suite compares that).
+//! The `hostile` suite: sends invalid and abusive input to a real broker process. The broker must
+//! stay up, keep its peak memory near idle, and serve a bystander client during each attack.
+//!
+//! `attacks` and `batches` build the input. `members` and `consumers` misbehave in groups, using
+//! the client in `member`. `ceiling` tests the memory ceiling. Comparing the responses to malformed
+//! requests belongs in the `differential` suite.
 
 mod attacks;
 mod batches;
@@ -22,64 +25,65 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
-/// How far the resident peak may rise above idle.
+/// The allowed growth of resident memory.
 const PEAK_ABOVE_IDLE_KIB: u64 = 32 * 1024;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub fn run(
-    places: &RunContext,
-    folder: &SuiteDir,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
-    let schemas = Schemas::load(&places.schemas_dir())?;
-    let settings = folder.settings()?;
+    let schemas = Schemas::load(&context.schemas_dir())?;
+    let settings = suite_dir.settings()?;
     let mut tests = Vec::new();
-    let broker = Broker::start(kind, places, "hostile", &settings)?;
-    let mut siege = HostileFixture::new(&schemas, broker)?;
-    let served = differential::fetch_tested_versions(places, &schemas, &siege.broker.bootstrap())?;
-    for (name, attacks) in attacks::all(&schemas, &served)? {
-        let outcome = attacks.iter().try_for_each(|attack| siege.send_attack(attack));
-        tests.push(TestResult::from_result(name, outcome));
-        siege.replace_dead_broker(places, folder)?;
+    let broker = Broker::start(kind, context, "hostile", &settings)?;
+    let mut fixture = HostileFixture::new(&schemas, broker)?;
+    let api_versions =
+        differential::fetch_tested_versions(context, &schemas, &fixture.broker.bootstrap())?;
+    for (name, attacks) in attacks::all(&schemas, &api_versions)? {
+        let result = attacks.iter().try_for_each(|attack| fixture.send_attack(attack));
+        tests.push(TestResult::from_result(name, result));
+        fixture.replace_dead_broker(context, suite_dir)?;
     }
     tests.push(TestResult::from_result(
         "record batches",
-        batches::check_malformed_batches(&mut siege),
+        batches::check_malformed_batches(&mut fixture),
     ));
     for codec in ["gzip", "snappy", "xerial", "lz4", "zstd"] {
         tests.push(TestResult::from_result(
             format!("compression bomb {codec}"),
-            batches::check_compression_bomb(&mut siege, codec),
+            batches::check_compression_bomb(&mut fixture, codec),
         ));
-        siege.replace_dead_broker(places, folder)?;
+        fixture.replace_dead_broker(context, suite_dir)?;
     }
-    // Kafka answers with gigabytes.
+    // Kafka would respond with gigabytes.
     tests.push(run_on_ottla_only(kind, "one thing described 20 000 times", || {
-        siege.send_attack(&attacks::repeated_describe_configs(&schemas)?)
+        fixture.send_attack(&attacks::repeated_describe_configs(&schemas)?)
     }));
     tests.push(run_on_ottla_only(kind, "half frames that never end", || {
-        siege.send_partial_frames()
+        fixture.send_partial_frames()
     }));
     tests.push(run_on_ottla_only(kind, "resident peak", || {
-        siege.check_peak_memory(PEAK_ABOVE_IDLE_KIB)
+        fixture.check_peak_memory(PEAK_ABOVE_IDLE_KIB)
     }));
-    drop(siege);
-    tests.extend(members::run(places, folder, kind, &schemas)?);
+    drop(fixture);
+    tests.extend(members::run(context, suite_dir, kind, &schemas)?);
     tests.push(run_on_ottla_only(kind, "one warning line says why", || {
-        check_single_warning(places, folder, &schemas)
+        check_single_warning(context, suite_dir, &schemas)
     }));
     tests.push(run_on_ottla_only(
         kind,
         "what clients held goes back to the system when they have gone",
-        || check_memory_is_released(places, folder),
+        || check_memory_is_released(context, suite_dir),
     ));
     tests.push(run_on_ottla_only(kind, "the memory ceiling is kept", || {
-        ceiling::check_memory_ceiling(places, folder, &schemas)
+        ceiling::check_memory_ceiling(context, suite_dir, &schemas)
     }));
     Ok(tests)
 }
 
-/// A test of what is promised of Ottla alone.
+/// Runs a test of a guarantee that only Ottla gives, and skips it on Kafka.
 fn run_on_ottla_only(
     kind: BrokerKind,
     name: &str,
@@ -94,40 +98,38 @@ fn run_on_ottla_only(
     }
 }
 
-/// A broker under attack, with a neighbour that uses it properly.
+/// A broker under attack, and a bystander connection that uses it normally.
 pub struct HostileFixture<'a> {
     pub schemas: &'a Schemas,
     pub broker: Broker,
     bystander: Connection,
     idle_kib: u64,
-    /// The highest peak of brokers that were replaced.
     worst_kib: u64,
 }
 
 impl<'a> HostileFixture<'a> {
     fn new(schemas: &'a Schemas, broker: Broker) -> Result<HostileFixture<'a>, String> {
-        let neighbour = Connection::open(&broker.bootstrap(), RESPONSE_TIMEOUT)?;
-        let mut siege =
-            HostileFixture { schemas, broker, bystander: neighbour, idle_kib: 0, worst_kib: 0 };
+        let bystander = Connection::open(&broker.bootstrap(), RESPONSE_TIMEOUT)?;
+        let mut fixture = HostileFixture { schemas, broker, bystander, idle_kib: 0, worst_kib: 0 };
         let topic =
             json!({ "topics": [{ "name": TOPIC, "numPartitions": 1, "replicationFactor": 1 }] });
-        siege.bystander.call(schemas, "CreateTopics", 5, &topic)?;
-        siege.check_bystander()?;
-        siege.idle_kib = siege.broker.memory_kib("VmRSS")?;
-        Ok(siege)
+        fixture.bystander.call(schemas, "CreateTopics", 5, &topic)?;
+        fixture.check_bystander()?;
+        fixture.idle_kib = fixture.broker.memory_kib("VmRSS")?;
+        Ok(fixture)
     }
 
-    /// Starts another broker if an attack has ended this one, so that later tests speak for themselves.
+    /// Starts a new broker if an attack crashed this one, so that later tests stay independent.
     fn replace_dead_broker(
         &mut self,
-        places: &RunContext,
-        folder: &SuiteDir,
+        context: &RunContext,
+        suite_dir: &SuiteDir,
     ) -> Result<(), String> {
         if self.broker.is_running() {
             return Ok(());
         }
         let name = format!("hostile-after-{}", self.broker.port);
-        let broker = Broker::start(self.broker.kind, places, &name, &folder.settings()?)?;
+        let broker = Broker::start(self.broker.kind, context, &name, &suite_dir.settings()?)?;
         *self = HostileFixture {
             worst_kib: self.worst_kib,
             ..HostileFixture::new(self.schemas, broker)?
@@ -136,50 +138,52 @@ impl<'a> HostileFixture<'a> {
     }
 
     pub fn check_bystander(&mut self) -> Result<(), String> {
-        let asked = json!({ "topics": [{ "name": TOPIC }], "allowAutoTopicCreation": false });
-        match self.bystander.call(self.schemas, "Metadata", 9, &asked)? {
+        let request = json!({ "topics": [{ "name": TOPIC }], "allowAutoTopicCreation": false });
+        match self.bystander.call(self.schemas, "Metadata", 9, &request)? {
             Response::Body(_) => Ok(()),
             other => Err(format!("a neighbour got {other:?}")),
         }
     }
 
-    /// Sends the attack in two parts; between them the neighbour must be answered.
+    /// Sends the attack in two halves. The bystander must be served between them and afterwards.
     fn send_attack(&mut self, attack: &Attack) -> Result<(), String> {
-        let told = |why: String| format!("{}: {why}", attack.name);
+        let with_name = |reason: String| format!("{}: {reason}", attack.name);
         let mut stream =
-            TcpStream::connect(self.broker.bootstrap()).map_err(|e| told(e.to_string()))?;
-        let set = stream.set_read_timeout(Some(RESPONSE_TIMEOUT));
-        set.map_err(|e| told(e.to_string()))?;
+            TcpStream::connect(self.broker.bootstrap()).map_err(|e| with_name(e.to_string()))?;
+        let result = stream.set_read_timeout(Some(RESPONSE_TIMEOUT));
+        result.map_err(|e| with_name(e.to_string()))?;
         let (first, second) = attack.bytes.split_at(attack.bytes.len() / 2);
         let _ = stream.write_all(first);
-        self.check_bystander().map_err(told)?;
+        self.check_bystander().map_err(with_name)?;
         let _ = stream.write_all(second);
         let _ = stream.shutdown(Shutdown::Write);
-        let mut answer = Vec::new();
-        // A reset is as good an end as a proper one.
-        let end = stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut answer);
+        let mut response = Vec::new();
+        // A connection reset is as acceptable as an orderly close.
+        let end = stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response);
         if end.is_err_and(|e| e.kind() == std::io::ErrorKind::WouldBlock) {
-            return Err(told(format!("the connection was still open after {RESPONSE_TIMEOUT:?}")));
+            return Err(with_name(format!(
+                "the connection was still open after {RESPONSE_TIMEOUT:?}"
+            )));
         }
-        self.check_bystander().map_err(told)?;
-        if self.broker.is_running() { Ok(()) } else { Err(told("the broker is gone".into())) }
+        self.check_bystander().map_err(with_name)?;
+        if self.broker.is_running() { Ok(()) } else { Err(with_name("the broker is gone".into())) }
     }
 
-    /// Many connections that promise much, send little and never go on.
+    /// Opens many connections that announce a huge frame, send a little of it and stall.
     fn send_partial_frames(&mut self) -> Result<(), String> {
-        let mut held = Vec::new();
+        let mut streams = Vec::new();
         for _ in 0..PARTIAL_FRAMES {
             let mut stream =
                 TcpStream::connect(self.broker.bootstrap()).map_err(|e| e.to_string())?;
-            let promised = 100_000_000i32.to_be_bytes();
-            let _ =
-                stream.write_all(&[&promised[..], &[0, 3, 0, 9, 0, 0, 0, 1], &[0; 1000]].concat());
-            held.push(stream);
+            let declared_size = 100_000_000i32.to_be_bytes();
+            let _ = stream
+                .write_all(&[&declared_size[..], &[0, 3, 0, 9, 0, 0, 0, 1], &[0; 1000]].concat());
+            streams.push(stream);
         }
         for _ in 0..20 {
             self.check_bystander()?;
         }
-        drop(held);
+        drop(streams);
         self.check_bystander()
     }
 
@@ -192,52 +196,55 @@ impl<'a> HostileFixture<'a> {
     }
 }
 
-/// Made before the first attack.
+/// The bystander's topic, created before the first attack.
 pub const TOPIC: &str = "neighbour";
 const PARTIAL_FRAMES: usize = 200;
-/// No answer to an attack is longer.
 const RESPONSE_BYTES_MAX: u64 = 4 << 20;
 
-/// Each holds most of a small frame, which no account counts.
+/// Each connection sends most of a frame that is too small to count against the broker's memory
+/// pools.
 const STALLED_CONNECTIONS: usize = 800;
 const STALLED_FRAME_BYTES: usize = 60_000;
 
-fn check_memory_is_released(places: &RunContext, folder: &SuiteDir) -> Result<(), String> {
-    let broker = Broker::start(BrokerKind::Ottla, places, "hostile-memory", &folder.settings()?)?;
+fn check_memory_is_released(context: &RunContext, suite_dir: &SuiteDir) -> Result<(), String> {
+    let broker =
+        Broker::start(BrokerKind::Ottla, context, "hostile-memory", &suite_dir.settings()?)?;
     let idle_kib = broker.memory_kib("VmRSS")?;
-    let wait = |what: &str, is_so: &dyn Fn(u64) -> bool| {
-        let until = Instant::now() + 3 * RESPONSE_TIMEOUT;
+    let wait = |label: &str, condition: &dyn Fn(u64) -> bool| {
+        let deadline = Instant::now() + 3 * RESPONSE_TIMEOUT;
         loop {
             let now_kib = broker.memory_kib("VmRSS")?;
-            if is_so(now_kib) {
+            if condition(now_kib) {
                 return Ok(());
             }
-            if Instant::now() > until {
-                return Err(format!("{what}: {idle_kib} KiB at idle, {now_kib} KiB now"));
+            if Instant::now() > deadline {
+                return Err(format!("{label}: {idle_kib} KiB at idle, {now_kib} KiB now"));
             }
             std::thread::sleep(Duration::from_millis(100));
         }
     };
-    let mut held = Vec::new();
+    let mut streams = Vec::new();
     for _ in 0..STALLED_CONNECTIONS {
         let mut stream = TcpStream::connect(broker.bootstrap()).map_err(|e| e.to_string())?;
         let frame = [&65_000_i32.to_be_bytes()[..], &[0; STALLED_FRAME_BYTES]].concat();
         stream.write_all(&frame).map_err(|e| e.to_string())?;
-        held.push(stream);
+        streams.push(stream);
     }
-    let all_kib = (STALLED_CONNECTIONS * STALLED_FRAME_BYTES / 1024) as u64;
-    wait("clients hold memory", &|now_kib| now_kib > idle_kib + all_kib / 2)?;
-    drop(held);
-    wait("all have gone", &|now_kib| now_kib < idle_kib + all_kib / 2)
+    let total_kib = (STALLED_CONNECTIONS * STALLED_FRAME_BYTES / 1024) as u64;
+    wait("clients hold memory", &|now_kib| now_kib > idle_kib + total_kib / 2)?;
+    drop(streams);
+    wait("all have gone", &|now_kib| now_kib < idle_kib + total_kib / 2)
 }
 
-/// One attack on a fresh broker: exactly one warning, which tells who sent what and why it was refused.
+/// One malformed request to a fresh broker must log exactly one warning, naming the peer, the API
+/// and the reason.
 fn check_single_warning(
-    places: &RunContext,
-    folder: &SuiteDir,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
     schemas: &Schemas,
 ) -> Result<(), String> {
-    let broker = Broker::start(BrokerKind::Ottla, places, "hostile-warning", &folder.settings()?)?;
+    let broker =
+        Broker::start(BrokerKind::Ottla, context, "hostile-warning", &suite_dir.settings()?)?;
     let before = broker.log().len();
     let mut connection = Connection::open(&broker.bootstrap(), RESPONSE_TIMEOUT)?;
     let address = connection.stream().local_addr().map_err(|e| e.to_string())?;
@@ -248,13 +255,13 @@ fn check_single_warning(
     std::thread::sleep(Duration::from_millis(200));
     let log = broker.log();
     let warnings: Vec<&str> = log[before..].lines().filter(|l| l.contains("WARN")).collect();
-    // The API by its number or its name; the reason names the field.
-    let tells = |line: &str| {
+    // The API may appear by key or by name. The reason must name the field.
+    let is_informative = |line: &str| {
         let api = line.contains("api_key=3 ") || line.contains("Metadata");
         api && line.contains(&address.to_string()) && line.contains("topics")
     };
     match warnings.as_slice() {
-        [line] if tells(line) => Ok(()),
+        [line] if is_informative(line) => Ok(()),
         lines => {
             Err(format!("wanted one that names {address}, Metadata and topics, got {lines:?}"))
         }

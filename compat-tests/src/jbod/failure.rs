@@ -1,5 +1,6 @@
-//! The disk of one directory loses its power: its partitions are refused and led by nobody, the others go on,
-//! also after a restart without it; once it is back all that was acknowledged is there.
+//! Cuts the power to one log directory's disk. Its partitions must become leaderless and reject
+//! writes while the others keep working, including after a restart without the disk. Once the disk
+//! is back, all acknowledged records must be present.
 
 use super::JbodScenario;
 use crate::broker::{Broker, StopSignal};
@@ -23,74 +24,78 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const LEADER_NOT_AVAILABLE: i64 = 5;
 
 pub fn run(
-    scene: &JbodScenario,
-    folder: &SuiteDir,
+    scenario: &JbodScenario,
+    suite_dir: &SuiteDir,
     broker: &mut Broker,
     disk: &mut LoopDisk,
 ) -> Result<Vec<TestResult>, String> {
-    let mut client = wire::open(scene.context, &broker.bootstrap())?;
+    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
     let topics: Vec<String> = (0..TOPICS).map(|number| format!("topic{number}")).collect();
-    let mut account = Ledger::default();
+    let mut ledger = Ledger::default();
     for topic in &topics {
-        state::create_topic(scene.context, &broker.bootstrap(), topic, 1)?;
-        produce_expecting(&mut client, &mut account, topic, 0)?;
+        state::create_topic(scenario.context, &broker.bootstrap(), topic, 1)?;
+        produce_expecting(&mut client, &mut ledger, topic, 0)?;
     }
     let mut split: [Vec<&str>; 2] = Default::default();
     for topic in &topics {
-        let on_disk = scene.find_dir_index(&format!("{topic}-0"))? == 1;
+        let on_disk = scenario.find_dir_index(&format!("{topic}-0"))? == 1;
         split[usize::from(on_disk)].push(topic);
     }
-    let [sound, hit] = split;
-    if sound.is_empty() || hit.is_empty() {
-        return Err(format!("{sound:?} beside {hit:?}: nothing to tell apart"));
+    let [healthy, affected] = split;
+    if healthy.is_empty() || affected.is_empty() {
+        return Err(format!("{healthy:?} beside {affected:?}: nothing to tell apart"));
     }
-    disk.lose_power(&folder.path.join("../faults/power_off.py"))?;
+    disk.lose_power(&suite_dir.path.join("../faults/power_off.py"))?;
     let mut tests = Vec::new();
-    let mut refused = || {
-        wait_for_storage_error(&mut client, &mut account, hit[0])?;
-        for topic in hit.iter().chain(&sound) {
-            let wanted = if hit.contains(topic) { KAFKA_STORAGE_ERROR } else { 0 };
-            produce_expecting(&mut client, &mut account, topic, wanted)?;
+    let mut check_rejections = || {
+        wait_for_storage_error(&mut client, &mut ledger, affected[0])?;
+        for topic in affected.iter().chain(&healthy) {
+            let expected = if affected.contains(topic) { KAFKA_STORAGE_ERROR } else { 0 };
+            produce_expecting(&mut client, &mut ledger, topic, expected)?;
         }
         Ok(())
     };
-    tests.push(TestResult::from_result(NAMES[0], refused()));
-    tests.push(TestResult::from_result(NAMES[1], check_failure_is_reported(scene, broker)));
-    tests.push(TestResult::from_result(NAMES[2], check_leaders(&mut client, &sound, &hit)));
+    tests.push(TestResult::from_result(NAMES[0], check_rejections()));
+    tests.push(TestResult::from_result(NAMES[1], check_failure_is_reported(scenario, broker)));
+    tests.push(TestResult::from_result(NAMES[2], check_leaders(&mut client, &healthy, &affected)));
     broker.stop(StopSignal::Kill)?;
     disk.unmount()?;
-    let away = &scene.dirs[1];
-    std::fs::write(away, "no directory").map_err(|e| format!("{away:?}: {e}"))?;
+    let missing_dir = &scenario.dirs[1];
+    std::fs::write(missing_dir, "no directory").map_err(|e| format!("{missing_dir:?}: {e}"))?;
     broker.start_again()?;
-    let without = check_without_directory(scene, broker, &mut account, (&sound, &hit));
-    tests.push(TestResult::from_result(NAMES[3], without));
+    let result = check_without_directory(scenario, broker, &mut ledger, (&healthy, &affected));
+    tests.push(TestResult::from_result(NAMES[3], result));
     broker.stop(StopSignal::Term)?;
-    std::fs::remove_file(away).map_err(|e| format!("{away:?}: {e}"))?;
+    std::fs::remove_file(missing_dir).map_err(|e| format!("{missing_dir:?}: {e}"))?;
     disk.mount("")?;
     broker.start_again()?;
-    tests.push(TestResult::from_result(NAMES[4], check_all_recovered(scene, broker, &mut account)));
+    tests.push(TestResult::from_result(
+        NAMES[4],
+        check_all_recovered(scenario, broker, &mut ledger),
+    ));
     Ok(tests)
 }
 
 fn produce_expecting(
     client: &mut Client,
-    account: &mut Ledger,
+    ledger: &mut Ledger,
     topic: &str,
-    wanted: i64,
+    expected: i64,
 ) -> Result<(), String> {
-    let code = account.produce(client, (topic, 0), 5, 200)?;
-    if code == wanted { Ok(()) } else { Err(format!("{topic} is answered with {code}")) }
+    let code = ledger.produce(client, (topic, 0), 5, 200)?;
+    if code == expected { Ok(()) } else { Err(format!("{topic} is answered with {code}")) }
 }
 
-/// Never an ok. Kafka may answer the first appends with UNKNOWN_SERVER_ERROR, before it gives the directory up.
+/// Produces until the broker returns KAFKA_STORAGE_ERROR; no write may succeed. Kafka can return
+/// UNKNOWN_SERVER_ERROR until it has taken the directory offline.
 fn wait_for_storage_error(
     client: &mut Client,
-    account: &mut Ledger,
+    ledger: &mut Ledger,
     topic: &str,
 ) -> Result<(), String> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        match account.produce(client, (topic, 0), 5, 200)? {
+        match ledger.produce(client, (topic, 0), 5, 200)? {
             KAFKA_STORAGE_ERROR => return Ok(()),
             0 => return Err(format!("{topic}: an append is acknowledged")),
             code if Instant::now() > deadline => {
@@ -101,65 +106,67 @@ fn wait_for_storage_error(
     }
 }
 
-fn check_failure_is_reported(scene: &JbodScenario, broker: &Broker) -> Result<(), String> {
-    let rows = scene.describe(broker)?;
+fn check_failure_is_reported(scenario: &JbodScenario, broker: &Broker) -> Result<(), String> {
+    let rows = scenario.describe(broker)?;
     let is_right = |row: &&Value| {
-        let failed = row["logDir"] == scene.dirs[1].display().to_string();
+        let failed = row["logDir"] == scenario.dirs[1].display().to_string();
         row["error"].as_str().is_some_and(|error| error.contains("KafkaStorageException")) == failed
     };
     let wrong = rows.iter().find(|row| !is_right(row));
     wrong.map_or(Ok(()), |row| Err(row.to_string()))
 }
 
-/// Metadata has no leader for what was in the failed directory, and names its replica offline.
-fn check_leaders(client: &mut Client, sound: &[&str], hit: &[&str]) -> Result<(), String> {
+/// Checks that Metadata shows no leader and an offline replica for exactly the affected topics.
+fn check_leaders(client: &mut Client, healthy: &[&str], affected: &[&str]) -> Result<(), String> {
     for (topics, leader, code, offline) in
-        [(hit, -1, LEADER_NOT_AVAILABLE, json!([1])), (sound, 1, 0, json!([]))]
+        [(affected, -1, LEADER_NOT_AVAILABLE, json!([1])), (healthy, 1, 0, json!([]))]
     {
         for topic in topics {
-            let asked = json!({ "topics": [{ "name": topic }], "allowAutoTopicCreation": false });
-            let is_so = |answer: &Value| {
-                let row = &answer["topics"][0]["partitions"][0];
+            let request = json!({ "topics": [{ "name": topic }], "allowAutoTopicCreation": false });
+            let is_expected = |response: &Value| {
+                let row = &response["topics"][0]["partitions"][0];
                 row["leaderId"] == leader
                     && row["errorCode"] == code
                     && row["offlineReplicas"] == offline
             };
-            client.call_until("Metadata", 12, asked, is_so)?;
+            client.call_until("Metadata", 12, request, is_expected)?;
         }
     }
     Ok(())
 }
 
 fn check_without_directory(
-    scene: &JbodScenario,
+    scenario: &JbodScenario,
     broker: &Broker,
-    account: &mut Ledger,
-    (sound, hit): (&[&str], &[&str]),
+    ledger: &mut Ledger,
+    (healthy, affected): (&[&str], &[&str]),
 ) -> Result<(), String> {
-    let mut client = wire::open(scene.context, &broker.bootstrap())?;
-    check_leaders(&mut client, sound, hit)?;
-    for topic in sound {
-        let place = (topic.to_string(), 0);
-        let found = wire::read_partition(&mut client, &place, true)?;
-        account.check(&place, &found, true)?;
-        produce_expecting(&mut client, account, topic, 0)?;
+    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+    check_leaders(&mut client, healthy, affected)?;
+    for topic in healthy {
+        let topic_partition = (topic.to_string(), 0);
+        let contents = wire::read_partition(&mut client, &topic_partition, true)?;
+        ledger.check(&topic_partition, &contents, true)?;
+        produce_expecting(&mut client, ledger, topic, 0)?;
     }
-    check_failure_is_reported(scene, broker)
+    check_failure_is_reported(scenario, broker)
 }
 
 fn check_all_recovered(
-    scene: &JbodScenario,
+    scenario: &JbodScenario,
     broker: &Broker,
-    account: &mut Ledger,
+    ledger: &mut Ledger,
 ) -> Result<(), String> {
-    let mut client = wire::open(scene.context, &broker.bootstrap())?;
-    for place in account.partitions() {
-        let asked = json!({ "topics": [{ "name": place.0 }], "allowAutoTopicCreation": false });
-        let led = |answer: &Value| answer["topics"][0]["partitions"][0]["leaderId"] == 1;
-        client.call_until("Metadata", 12, asked, led)?;
-        let found = wire::read_partition(&mut client, &place, true)?;
-        account.check(&place, &found, true)?;
-        produce_expecting(&mut client, account, &place.0, 0)?;
+    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+    for topic_partition in ledger.partitions() {
+        let request =
+            json!({ "topics": [{ "name": topic_partition.0 }], "allowAutoTopicCreation": false });
+        let has_leaders =
+            |response: &Value| response["topics"][0]["partitions"][0]["leaderId"] == 1;
+        client.call_until("Metadata", 12, request, has_leaders)?;
+        let contents = wire::read_partition(&mut client, &topic_partition, true)?;
+        ledger.check(&topic_partition, &contents, true)?;
+        produce_expecting(&mut client, ledger, &topic_partition.0, 0)?;
     }
     Ok(())
 }

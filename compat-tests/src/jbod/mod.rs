@@ -1,5 +1,6 @@
-//! Several log directories with real clients: Kafka's tool describes them, its admin client moves replicas
-//! under load, one directory fails alone. One of the three is a disk of its own, which loses its power.
+//! The `jbod` suite: three log directories, driven by real clients. Kafka's tool describes them and
+//! its admin client moves replicas under load. One directory is on a separate disk, which `failure`
+//! takes down.
 
 mod failure;
 
@@ -15,71 +16,72 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 const TOPIC: &str = "moved";
-/// Of the disk that holds the second directory.
+/// The size of the disk that holds the second directory.
 const DISK_MIB: u64 = 64;
 const MOVES: usize = 3;
 
 pub fn run(
-    places: &RunContext,
-    folder: &SuiteDir,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
-    let room = places.scratch_dir(&format!("jbod-{}", kind.to_string().to_lowercase()))?;
-    let mut disk = LoopDisk::create(room.join("disk"), DISK_MIB, "")?;
-    let dirs = [room.join("first"), disk.mount_point.join("logs"), room.join("third")];
-    let mut settings = folder.settings()?;
+    let work_dir = context.scratch_dir(&format!("jbod-{}", kind.to_string().to_lowercase()))?;
+    let mut disk = LoopDisk::create(work_dir.join("disk"), DISK_MIB, "")?;
+    let dirs = [work_dir.join("first"), disk.mount_point.join("logs"), work_dir.join("third")];
+    let mut settings = suite_dir.settings()?;
     let list: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
     settings.properties.insert("log.dirs".into(), list.join(","));
-    let metadata = room.join("metadata").display().to_string();
+    let metadata = work_dir.join("metadata").display().to_string();
     settings.properties.insert("metadata.log.dir".into(), metadata);
-    let mut broker = Broker::start(kind, places, "jbod", &settings)?;
-    let scene = JbodScenario { context: places, dirs };
-    state::create_topic(places, &broker.bootstrap(), TOPIC, 4)?;
+    let mut broker = Broker::start(kind, context, "jbod", &settings)?;
+    let scenario = JbodScenario { context, dirs };
+    state::create_topic(context, &broker.bootstrap(), TOPIC, 4)?;
     let mut tests = vec![
         TestResult::from_result(
             "the tool describes three directories",
-            scene.check_description(&broker),
+            scenario.check_description(&broker),
         ),
         TestResult::from_result(
             "replicas move under load",
-            scene.check_moves_under_load(&mut broker),
+            scenario.check_moves_under_load(&mut broker),
         ),
     ];
     broker.restart(StopSignal::Term)?;
     tests.push(TestResult::from_result(
         "all is there after a restart",
-        scene.check_records(&broker),
+        scenario.check_records(&broker),
     ));
-    tests.extend(failure::run(&scene, folder, &mut broker, &mut disk)?);
+    tests.extend(failure::run(&scenario, suite_dir, &mut broker, &mut disk)?);
     Ok(tests)
 }
 
 pub struct JbodScenario<'a> {
     pub context: &'a RunContext,
-    /// The second one is on the disk.
+    /// The log directories. The second is on the loop disk.
     pub dirs: [PathBuf; 3],
 }
 
 impl JbodScenario<'_> {
-    /// What Kafka's tool says of the directories: path, error, and partitions.
+    /// Runs `kafka-log-dirs` and returns each directory's path, error and partitions.
     pub fn describe(&self, broker: &Broker) -> Result<Vec<Value>, String> {
         let mut tool = tools::tool_command(self.context, "org.apache.kafka.tools.LogDirsCommand")?;
         tool.args(["--describe", "--bootstrap-server", &broker.bootstrap()]);
         let printed = capture_stdout(tool)?;
         let line = printed.lines().find(|line| line.starts_with('{'));
-        let told: Value = line
+        let reported: Value = line
             .and_then(|line| serde_json::from_str(line).ok())
             .ok_or_else(|| format!("no JSON in {printed}"))?;
-        let rows = told["brokers"][0]["logDirs"].as_array().cloned();
-        let rows = rows.ok_or_else(|| format!("no directories in {told}"))?;
-        let known = |row: &Value| self.dirs.iter().any(|dir| row["logDir"] == *path_string(dir));
-        match rows.len() == self.dirs.len() && rows.iter().all(known) {
+        let rows = reported["brokers"][0]["logDirs"].as_array().cloned();
+        let rows = rows.ok_or_else(|| format!("no directories in {reported}"))?;
+        let is_known = |row: &Value| self.dirs.iter().any(|dir| row["logDir"] == *path_string(dir));
+        match rows.len() == self.dirs.len() && rows.iter().all(is_known) {
             true => Ok(rows),
             false => Err(format!("other directories: {rows:?}")),
         }
     }
 
-    /// Each partition is in one directory, the one it stands in on the disk.
+    /// Checks that each partition is reported exactly once, in the directory that really contains
+    /// it.
     fn check_description(&self, broker: &Broker) -> Result<(), String> {
         let rows = self.describe(broker)?;
         if let Some(row) = rows.iter().find(|row| !row["error"].is_null()) {
@@ -87,40 +89,43 @@ impl JbodScenario<'_> {
         }
         for partition in 0..4 {
             let name = format!("{TOPIC}-{partition}");
-            let has = |row: &&Value| {
+            let has_partition = |row: &&Value| {
                 let all = row["partitions"].as_array().into_iter().flatten();
-                all.filter(|one| one["partition"] == *name && one["isFuture"] == false).count() == 1
+                all.filter(|entry| entry["partition"] == *name && entry["isFuture"] == false)
+                    .count()
+                    == 1
             };
-            let told: Vec<&Value> = rows.iter().filter(has).map(|row| &row["logDir"]).collect();
-            let stands = self.find_dir_index(&name)?;
-            if told != [&Value::from(path_string(&self.dirs[stands]))] {
-                return Err(format!("{name} is said to be in {told:?}, not {stands}"));
+            let reported: Vec<&Value> =
+                rows.iter().filter(has_partition).map(|row| &row["logDir"]).collect();
+            let actual_dir = self.find_dir_index(&name)?;
+            if reported != [&Value::from(path_string(&self.dirs[actual_dir]))] {
+                return Err(format!("{name} is said to be in {reported:?}, not {actual_dir}"));
             }
         }
         Ok(())
     }
 
-    /// The only directory that has this partition's.
+    /// Returns the index of the directory that contains `partition`. There must be exactly one.
     pub fn find_dir_index(&self, partition: &str) -> Result<usize, String> {
-        let has = |at: &usize| self.dirs[*at].join(partition).is_dir();
-        let found: Vec<usize> = (0..self.dirs.len()).filter(has).collect();
-        match found[..] {
+        let has_partition = |index: &usize| self.dirs[*index].join(partition).is_dir();
+        let indexes: Vec<usize> = (0..self.dirs.len()).filter(has_partition).collect();
+        match indexes[..] {
             [only] => Ok(only),
-            _ => Err(format!("{partition} is in {found:?}")),
+            _ => Err(format!("{partition} is in {indexes:?}")),
         }
     }
 
-    /// A producer writes, a consumer reads, replicas go from one directory to the next.
+    /// Moves replicas from one directory to the next while a producer and a consumer are running.
     fn check_moves_under_load(&self, broker: &mut Broker) -> Result<(), String> {
         let mut reader =
             tools::tool_command(self.context, "org.apache.kafka.tools.consumer.ConsoleConsumer")?;
         reader.args(["--bootstrap-server", &broker.bootstrap(), "--topic", TOPIC]);
         reader.args(["--from-beginning", "--timeout-ms", "15000"]);
-        for shown in ["print.partition=true", "print.offset=true"] {
-            reader.args(["--formatter-property", shown]);
+        for property in ["print.partition=true", "print.offset=true"] {
+            reader.args(["--formatter-property", property]);
         }
-        let read = self.context.scratch_dir("jbod-load")?.join("read");
-        let file = std::fs::File::create(&read).map_err(|e| e.to_string())?;
+        let output_path = self.context.scratch_dir("jbod-load")?.join("read");
+        let file = std::fs::File::create(&output_path).map_err(|e| e.to_string())?;
         reader.stdin(Stdio::null()).stdout(file).stderr(Stdio::null());
         let mut reader = reader.spawn().map_err(|e| e.to_string())?;
         let load = Load {
@@ -129,23 +134,23 @@ impl JbodScenario<'_> {
             records_between_outages: 400,
             records_per_second: 2000,
         };
-        let loaded = load.run(self.context, broker, |broker, round| {
+        let load_result = load.run(self.context, broker, |broker, round| {
             let (partition, name) = (round % 2, format!("{TOPIC}-{}", round % 2));
             let to = &self.dirs[(self.find_dir_index(&name)? + 1) % self.dirs.len()];
             self.move_to(broker, partition, to)
         });
         let _ = reader.wait();
-        loaded?;
-        let text = std::fs::read_to_string(&read).map_err(|e| e.to_string())?;
-        let plain = |line: &str| {
-            let mut words = line.split('\t');
-            let mut number = |front: &str| words.next()?.strip_prefix(front);
+        load_result?;
+        let text = std::fs::read_to_string(&output_path).map_err(|e| e.to_string())?;
+        let to_history_line = |line: &str| {
+            let mut fields = line.split('\t');
+            let mut number = |prefix: &str| fields.next()?.strip_prefix(prefix);
             let (partition, offset) = (number("Partition:")?, number("Offset:")?);
-            Some(format!("{partition} {offset} {}\n", words.next()?))
+            Some(format!("{partition} {offset} {}\n", fields.next()?))
         };
-        let lines: String = text.lines().filter_map(plain).collect();
+        let lines: String = text.lines().filter_map(to_history_line).collect();
         history::check(&self.read_acked()?, &history::parse(&lines)?)
-            .map_err(|why| format!("the consumer: {why}"))
+            .map_err(|reason| format!("the consumer: {reason}"))
     }
 
     fn read_acked(&self) -> Result<Vec<history::HistoryEntry>, String> {
@@ -161,18 +166,20 @@ impl JbodScenario<'_> {
         java.arg(self.context.root_dir.join("jbod/Move.java"));
         java.args([&broker.bootstrap(), TOPIC, &partition.to_string()]).arg(to);
         capture_stdout(java)?;
-        let stands = &self.dirs[self.find_dir_index(&format!("{TOPIC}-{partition}"))?];
-        if stands == to { Ok(()) } else { Err(format!("it is in {stands:?}, not {to:?}")) }
+        let actual_dir = &self.dirs[self.find_dir_index(&format!("{TOPIC}-{partition}"))?];
+        if actual_dir == to { Ok(()) } else { Err(format!("it is in {actual_dir:?}, not {to:?}")) }
     }
 
     fn check_records(&self, broker: &Broker) -> Result<(), String> {
-        let found = self.context.scratch_dir("jbod-load")?.join("found").display().to_string();
+        let output_path =
+            self.context.scratch_dir("jbod-load")?.join("found").display().to_string();
         capture_stdout(script_command(
             self.context,
             "read_all.py",
-            &[&broker.bootstrap(), TOPIC, &found],
+            &[&broker.bootstrap(), TOPIC, &output_path],
         )?)?;
-        let text = std::fs::read_to_string(&found).map_err(|e| format!("{found}: {e}"))?;
+        let text =
+            std::fs::read_to_string(&output_path).map_err(|e| format!("{output_path}: {e}"))?;
         history::check(&self.read_acked()?, &history::parse(&text)?)
     }
 }

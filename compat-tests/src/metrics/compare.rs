@@ -1,4 +1,5 @@
-//! Two pages of metrics, family by family. The head of `metrics/differences` tells the rules.
+//! Compares two metrics pages family by family. The header of `metrics/differences` explains the
+//! rules.
 
 use crate::verdict::TestResult;
 use std::cell::Cell;
@@ -6,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 struct MetricFamily<'a> {
     kind: &'a str,
-    /// By name and labels, as they are written.
+    /// Values by series name and labels, exactly as they appear on the page.
     series: BTreeMap<&'a str, f64>,
 }
 
-/// A line of `metrics/differences`.
+/// One rule and pattern from `metrics/differences`.
 struct Difference<'a> {
     rule: &'a str,
     pattern: &'a str,
@@ -19,7 +20,8 @@ struct Difference<'a> {
 
 struct Differences<'a>(Vec<Difference<'a>>);
 
-/// A test for each family that Ottla has or should have, and one for differences that are none.
+/// Returns one result per family that Ottla has or should have, and one that fails if a listed
+/// difference is unused.
 pub fn compare_pages(
     kafka: &str,
     ottla: &str,
@@ -29,7 +31,7 @@ pub fn compare_pages(
     let differences = Differences::parse(differences);
     let mut tests = Vec::new();
     for name in kafka.keys().chain(ottla.keys()).collect::<BTreeSet<_>>() {
-        let outcome = match (kafka.get(name), ottla.get(name)) {
+        let result = match (kafka.get(name), ottla.get(name)) {
             (Some(kafka), Some(ottla)) => compare_family(kafka, ottla, &differences),
             (Some(_), None) if differences.find_rule(&["absent"], name).is_some() => continue,
             (Some(_), None) => Err("only Kafka has it".into()),
@@ -37,7 +39,7 @@ pub fn compare_pages(
                 differences.find_rule(&["own"], name).map(drop).ok_or("only Ottla has it".into())
             }
         };
-        tests.push(TestResult::from_result(*name, outcome));
+        tests.push(TestResult::from_result(*name, result));
     }
     let unused = differences.0.iter().filter(|line| !line.is_used.get());
     let unused = unused.map(|line| format!("{} {}", line.rule, line.pattern));
@@ -53,30 +55,30 @@ fn compare_family(
     ottla: &MetricFamily,
     differences: &Differences,
 ) -> Result<(), String> {
-    let [wanted, found] = [kafka, ottla].map(|family| (family.kind, family.label_names()));
-    if wanted != found {
-        return Err(format!("type and labels: Kafka {wanted:?}, Ottla {found:?}"));
+    let [expected, actual] = [kafka, ottla].map(|family| (family.kind, family.label_names()));
+    if expected != actual {
+        return Err(format!("type and labels: Kafka {expected:?}, Ottla {actual:?}"));
     }
     let all: BTreeSet<_> = kafka.series.keys().chain(ottla.series.keys()).collect();
-    let wrong = all.into_iter().filter_map(|series| {
-        // Either may make a series only when it has something to count.
-        let [wanted, found] =
-            [kafka, ottla].map(|of| of.series.get(series).copied().unwrap_or(0.0));
-        let fits = match differences.find_rule(&["same", "positive", "any"], series) {
+    let mismatches = all.into_iter().filter_map(|series| {
+        // Either broker may create a series lazily, so a missing one counts as zero.
+        let [expected, actual] =
+            [kafka, ottla].map(|side| side.series.get(series).copied().unwrap_or(0.0));
+        let is_match = match differences.find_rule(&["same", "positive", "any"], series) {
             Some("any") => true,
-            Some("positive") => (wanted > 0.0) == (found > 0.0),
-            _ => wanted == found,
+            Some("positive") => (expected > 0.0) == (actual > 0.0),
+            _ => expected == actual,
         };
-        (!fits).then(|| format!("{series}: Kafka {wanted}, Ottla {found}"))
+        (!is_match).then(|| format!("{series}: Kafka {expected}, Ottla {actual}"))
     });
-    fail_if_any(wrong.collect())
+    fail_if_any(mismatches.collect())
 }
 
 fn fail_if_any(problems: Vec<String>) -> Result<(), String> {
     if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }
 }
 
-/// Reads a page: each family stands once, under its type, and each series once.
+/// Parses a page. Each family must appear once, under its TYPE line, and each series once.
 fn parse_families(page: &str) -> Result<BTreeMap<&str, MetricFamily<'_>>, String> {
     let mut families = BTreeMap::new();
     for section in page.split("\n# TYPE ").skip(1) {
@@ -99,7 +101,7 @@ fn parse_families(page: &str) -> Result<BTreeMap<&str, MetricFamily<'_>>, String
 }
 
 impl<'a> MetricFamily<'a> {
-    /// The different sets of labels that its series have.
+    /// The distinct sets of label names among the family's series.
     fn label_names(&self) -> BTreeSet<Vec<&'a str>> {
         let names = |series: &'a str| {
             let pairs = series.split(['{', ',']).filter_map(|label| label.split_once("=\""));
@@ -112,29 +114,34 @@ impl<'a> MetricFamily<'a> {
 impl<'a> Differences<'a> {
     fn parse(text: &'a str) -> Self {
         let lines = text.lines().filter(|line| !line.starts_with('#'));
-        let all = lines.filter_map(|line| line.split_once(' ')).flat_map(|(word, patterns)| {
-            let one = move |pattern| Difference { rule: word, pattern, is_used: Cell::new(false) };
-            patterns.split_whitespace().map(one)
+        let all = lines.filter_map(|line| line.split_once(' ')).flat_map(|(rule, patterns)| {
+            let to_difference =
+                move |pattern| Difference { rule, pattern, is_used: Cell::new(false) };
+            patterns.split_whitespace().map(to_difference)
         });
         Self(all.collect())
     }
 
-    /// Which of `words` is the first to be said of `name`.
-    fn find_rule(&self, words: &[&str], name: &str) -> Option<&'a str> {
+    /// Returns the first listed rule that is one of `rules` and matches `name`, and marks it as
+    /// used.
+    fn find_rule(&self, rules: &[&str], name: &str) -> Option<&'a str> {
         let applies =
-            |line: &&Difference| words.contains(&line.rule) && matches_glob(line.pattern, name);
+            |line: &&Difference| rules.contains(&line.rule) && matches_glob(line.pattern, name);
         let line = self.0.iter().find(applies)?;
         line.is_used.set(true);
         Some(line.rule)
     }
 }
 
-/// A `*` stands for any text.
+/// Matches `name` against a pattern in which `*` stands for any text.
 fn matches_glob(pattern: &str, name: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };
     let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
     let inner = name.strip_prefix(first).and_then(|name| name.strip_suffix(last));
     inner.is_some_and(|inner| {
-        middle.split('*').try_fold(inner, |left, part| Some(left.split_once(part)?.1)).is_some()
+        middle
+            .split('*')
+            .try_fold(inner, |remaining, part| Some(remaining.split_once(part)?.1))
+            .is_some()
     })
 }

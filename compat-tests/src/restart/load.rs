@@ -1,5 +1,5 @@
-//! An idempotent producer (`load.py`) that writes through outages of its broker; then every acknowledged
-//! record is looked for.
+//! Runs an idempotent producer (`load.py`) through broker outages, then verifies every acknowledged
+//! record.
 
 use super::{capture_stdout, find_python, history};
 use crate::broker::Broker;
@@ -10,72 +10,73 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// What is written and how often the broker goes away meanwhile.
+/// The parameters of one run of the producer.
 pub struct Load<'a> {
-    /// Of the room for its files, and of the topic, which is there.
+    /// The name of an existing topic. It also names the scratch directory.
     pub name: &'a str,
     pub outages: usize,
-    /// Acknowledged between two outages, at least.
+    /// The minimum number of acknowledged records between two outages.
     pub records_between_outages: usize,
-    /// Of the producer; 0: as fast as it can.
+    /// The producer's rate, or 0 for unlimited.
     pub records_per_second: usize,
 }
 
-/// How long the producer may take for some hundred records, outage included.
+/// How long the producer may take to reach the next outage, including recovery from the last.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Load<'_> {
-    /// Runs it; `outage` stops the broker in its way and starts it again. Returns how many records were
-    /// acknowledged, and are there.
+    /// Runs the load. `outage` must stop and restart the broker. Returns the number of acknowledged
+    /// records.
     ///
     /// # Errors
-    /// What was lost, moved, doubled or out of order; a producer that gave up.
+    /// Records were lost, moved, duplicated or reordered, or the producer gave up.
     pub fn run(
         &self,
-        places: &RunContext,
+        context: &RunContext,
         broker: &mut Broker,
         outage: impl FnMut(&mut Broker, usize) -> Result<(), String>,
     ) -> Result<usize, String> {
-        let room = places.scratch_dir(&format!("{}-load", self.name))?;
-        let path = |name: &str| room.join(name).display().to_string();
-        let (acked, found) = (path("acked"), path("found"));
+        let work_dir = context.scratch_dir(&format!("{}-load", self.name))?;
+        let path = |name: &str| work_dir.join(name).display().to_string();
+        let (acked, stored) = (path("acked"), path("found"));
         let bootstrap = broker.bootstrap();
-        let log = File::create(room.join("load.log")).map_err(|e| e.to_string())?;
+        let log = File::create(work_dir.join("load.log")).map_err(|e| e.to_string())?;
         let rate = self.records_per_second.to_string();
-        let mut load = script_command(places, "load.py", &[&bootstrap, self.name, &acked, &rate])?;
-        let mut load = load.stderr(log).spawn().map_err(|e| e.to_string())?;
-        let outcome = self.run_outages(broker, &mut load, acked.as_ref(), outage);
-        let _ = Command::new("kill").arg(load.id().to_string()).status();
-        let ended = load.wait().map_err(|e| e.to_string())?;
-        let outcome = outcome.and_then(|()| match ended.success() {
+        let mut producer =
+            script_command(context, "load.py", &[&bootstrap, self.name, &acked, &rate])?;
+        let mut producer = producer.stderr(log).spawn().map_err(|e| e.to_string())?;
+        let result = self.run_outages(broker, &mut producer, acked.as_ref(), outage);
+        let _ = Command::new("kill").arg(producer.id().to_string()).status();
+        let status = producer.wait().map_err(|e| e.to_string())?;
+        let result = result.and_then(|()| match status.success() {
             true => Ok(()),
-            false => Err(format!("the producer gave up records; {room:?}")),
+            false => Err(format!("the producer gave up records; {work_dir:?}")),
         });
-        // What was acknowledged has to be there however the producer ended.
-        let found = capture_stdout(script_command(
-            places,
+        // Acknowledged records must be present regardless of how the producer exited.
+        let stored = capture_stdout(script_command(
+            context,
             "read_all.py",
-            &[&bootstrap, self.name, &found],
+            &[&bootstrap, self.name, &stored],
         )?)
-        .and_then(|_| compare(&acked, &found));
-        match (outcome, found) {
-            (Err(why), Err(lost)) => Err(format!("{why}; {lost}")),
-            (Err(why), Ok(_)) => Err(format!("{why}; nothing acknowledged is missing")),
-            (Ok(()), found) => found,
+        .and_then(|_| compare(&acked, &stored));
+        match (result, stored) {
+            (Err(reason), Err(lost)) => Err(format!("{reason}; {lost}")),
+            (Err(reason), Ok(_)) => Err(format!("{reason}; nothing acknowledged is missing")),
+            (Ok(()), stored) => stored,
         }
     }
 
     fn run_outages(
         &self,
         broker: &mut Broker,
-        load: &mut Child,
+        producer: &mut Child,
         acked: &Path,
         mut outage: impl FnMut(&mut Broker, usize) -> Result<(), String>,
     ) -> Result<(), String> {
-        let mut seen = None;
+        let mut ack_file = None;
         for round in 0..=self.outages {
-            self.wait_for_progress(load, acked, &mut seen)?;
+            self.wait_for_progress(producer, acked, &mut ack_file)?;
             if round < self.outages {
                 outage(broker, round)?;
             }
@@ -83,29 +84,29 @@ impl Load<'_> {
         Ok(())
     }
 
-    /// Waits until enough records more are acknowledged; an outage in between hits full swing.
-    /// `lines` is the file of acknowledgements, read as far as they were counted.
+    /// Waits for enough new acknowledgements, so that the next outage hits a producer at full
+    /// speed. `ack_file` stays open between calls, positioned after the lines already counted.
     fn wait_for_progress(
         &self,
-        load: &mut Child,
+        producer: &mut Child,
         acked: &Path,
-        lines: &mut Option<File>,
+        ack_file: &mut Option<File>,
     ) -> Result<(), String> {
-        let (mut count, mut new) = (0, Vec::new());
+        let (mut count, mut buffer) = (0, Vec::new());
         for _ in 0..PROGRESS_TIMEOUT.as_millis() / POLL_INTERVAL.as_millis() {
             std::thread::sleep(POLL_INTERVAL);
-            if lines.is_none() {
-                *lines = File::open(acked).ok();
+            if ack_file.is_none() {
+                *ack_file = File::open(acked).ok();
             }
-            if let Some(lines) = lines {
-                new.clear();
-                lines.read_to_end(&mut new).map_err(|e| format!("{acked:?}: {e}"))?;
-                count += new.iter().filter(|byte| **byte == b'\n').count();
+            if let Some(ack_file) = ack_file {
+                buffer.clear();
+                ack_file.read_to_end(&mut buffer).map_err(|e| format!("{acked:?}: {e}"))?;
+                count += buffer.iter().filter(|byte| **byte == b'\n').count();
             }
             if count > self.records_between_outages {
                 return Ok(());
             }
-            if !matches!(load.try_wait(), Ok(None)) {
+            if !matches!(producer.try_wait(), Ok(None)) {
                 return Err("the producer ended by itself".into());
             }
         }
@@ -114,21 +115,21 @@ impl Load<'_> {
 }
 
 /// Returns how many records were acknowledged.
-fn compare(acked: &str, found: &str) -> Result<usize, String> {
+fn compare(acked: &str, stored: &str) -> Result<usize, String> {
     let read = |path: &str| std::fs::read_to_string(path).map_err(|e| format!("{path}: {e}"));
     let acked = history::parse(&read(acked)?)?;
-    history::check(&acked, &history::parse(&read(found)?)?)?;
+    history::check(&acked, &history::parse(&read(stored)?)?)?;
     Ok(acked.len())
 }
 
-/// A script of the restart suite with its arguments.
+/// Builds the command for one of the Python scripts in `restart/`.
 pub fn script_command(
-    places: &RunContext,
+    context: &RunContext,
     name: &str,
     arguments: &[&str],
 ) -> Result<Command, String> {
-    let mut command = Command::new(find_python(places)?);
-    let path: PathBuf = places.root_dir.join("restart").join(name);
+    let mut command = Command::new(find_python(context)?);
+    let path: PathBuf = context.root_dir.join("restart").join(name);
     command.arg(path).args(arguments).stdin(Stdio::null());
     Ok(command)
 }

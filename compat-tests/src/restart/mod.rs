@@ -1,5 +1,9 @@
-//! Restarts and kill -9: nothing acknowledged is lost, groups resume, the files on disk are Kafka's.
-//! Real clients make the load (`restart/*.py`), Kafka's own tools read what is left.
+//! The `restart` suite: after SIGTERM or SIGKILL, no acknowledged record is lost, groups resume,
+//! and the files are in Kafka's format.
+//!
+//! `load` drives a real producer and `history` checks its records. `state` covers topics, configs
+//! and commits, `tools` runs Kafka's tools on the result, and `sync_calls` counts fsyncs at
+//! startup. Other suites reuse these helpers.
 
 pub mod history;
 pub mod load;
@@ -15,67 +19,66 @@ use load::{Load, script_command};
 use std::path::PathBuf;
 use std::process::Command;
 
-/// kill -9 under load, in one run of the suite.
+/// How often the broker is killed under load.
 const KILLS: usize = 5;
 
 pub fn run(
-    places: &RunContext,
-    folder: &SuiteDir,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
     let mut tests =
         vec![TestResult::from_result("the checker names planted anomalies", history::self_check())];
-    let scene = RestartScenario { context: places };
-    let mut broker = Broker::start(kind, places, "restart", &folder.settings()?)?;
+    let scenario = RestartScenario { context };
+    let mut broker = Broker::start(kind, context, "restart", &suite_dir.settings()?)?;
     tests.push(TestResult::from_result(
         "idempotent load through kill -9",
-        check_load_survives_kills(places, &mut broker),
+        check_load_survives_kills(context, &mut broker),
     ));
-    for (how, name) in [(StopSignal::Term, "SIGTERM"), (StopSignal::Kill, "kill -9")] {
+    for (signal, name) in [(StopSignal::Term, "SIGTERM"), (StopSignal::Kill, "kill -9")] {
         tests.push(TestResult::from_result(
             format!("a group resumes after {name}"),
-            scene.check_group_resumes(&mut broker, how, name),
+            scenario.check_group_resumes(&mut broker, signal, name),
         ));
         tests.push(TestResult::from_result(
             format!("state after {name}"),
-            state::check_survives_restart(places, &mut broker, how),
+            state::check_survives_restart(context, &mut broker, signal),
         ));
     }
-    tests.extend(tools::check_console_consumer(places, &broker));
+    tests.extend(tools::check_console_consumer(context, &broker));
     let code = broker.stop(StopSignal::Term);
-    let clean = code.and_then(|code| match (kind, code) {
-        // The JVM reports the signal that ended it.
+    let exit_result = code.and_then(|code| match (kind, code) {
+        // The JVM exits with 128 plus the signal number.
         (BrokerKind::Kafka, Some(0 | 143)) | (BrokerKind::Ottla, Some(0)) => Ok(()),
         (_, code) => Err(format!("exit code {code:?}")),
     });
-    tests.push(TestResult::from_result("SIGTERM ends well", clean));
-    tests.extend(tools::check_dump_log(places, &broker));
+    tests.push(TestResult::from_result("SIGTERM ends well", exit_result));
+    tests.extend(tools::check_dump_log(context, &broker));
     drop(broker);
-    tests.extend(sync_calls::run(places, folder, kind));
+    tests.extend(sync_calls::run(context, suite_dir, kind));
     Ok(tests)
 }
 
-/// For the self-check: the checker of histories names what is planted.
+/// Verifies that the history checker detects injected anomalies.
 pub fn self_check() -> Result<(), String> {
     history::self_check()
 }
 
-pub fn find_python(places: &RunContext) -> Result<PathBuf, String> {
-    let room = format!("confluent-kafka-{}", places.pin("CONFLUENT_KAFKA")?);
-    let python = places.cache_dir.join(room).join("bin/python");
+pub fn find_python(context: &RunContext) -> Result<PathBuf, String> {
+    let venv = format!("confluent-kafka-{}", context.pin("CONFLUENT_KAFKA")?);
+    let python = context.cache_dir.join(venv).join("bin/python");
     if python.exists() { Ok(python) } else { Err(format!("{python:?} is missing: run setup")) }
 }
 
-/// A producer writes through kills; then every acknowledged record is looked for.
-fn check_load_survives_kills(places: &RunContext, broker: &mut Broker) -> Result<(), String> {
-    state::create_topic(places, &broker.bootstrap(), "load", 4)?;
+fn check_load_survives_kills(context: &RunContext, broker: &mut Broker) -> Result<(), String> {
+    state::create_topic(context, &broker.bootstrap(), "load", 4)?;
     let load = Load {
         name: "load",
         outages: KILLS,
         records_between_outages: 400,
         records_per_second: 2000,
     };
-    load.run(places, broker, |broker, _| broker.restart(StopSignal::Kill)).map(|_| ())
+    load.run(context, broker, |broker, _| broker.restart(StopSignal::Kill)).map(|_| ())
 }
 
 struct RestartScenario<'a> {
@@ -86,7 +89,7 @@ impl RestartScenario<'_> {
     fn check_group_resumes(
         &self,
         broker: &mut Broker,
-        how: StopSignal,
+        signal: StopSignal,
         name: &str,
     ) -> Result<(), String> {
         let topic = format!("group-{}", name.replace(' ', ""));
@@ -101,7 +104,7 @@ impl RestartScenario<'_> {
             )?)
         };
         let before = read("2")?;
-        broker.restart(how)?;
+        broker.restart(signal)?;
         let after = read("1")?;
         match (before.trim(), after.trim()) {
             ("a b", "c") => Ok(()),
@@ -110,14 +113,14 @@ impl RestartScenario<'_> {
     }
 }
 
-/// What a program printed; an error if it failed.
+/// Runs a command and returns its stdout. On failure, the error holds the end of its stderr.
 pub fn capture_stdout(mut command: Command) -> Result<String, String> {
-    let done = command.output().map_err(|e| format!("{command:?}: {e}"))?;
+    let output = command.output().map_err(|e| format!("{command:?}: {e}"))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_string();
-    if done.status.success() {
-        return Ok(text(&done.stdout));
+    if output.status.success() {
+        return Ok(text(&output.stdout));
     }
-    let said = text(&done.stderr);
-    let lines: Vec<&str> = said.lines().filter(|l| !l.starts_with("SLF4J")).collect();
+    let stderr = text(&output.stderr);
+    let lines: Vec<&str> = stderr.lines().filter(|l| !l.starts_with("SLF4J")).collect();
     Err(lines[lines.len().saturating_sub(5)..].join(" | "))
 }

@@ -1,5 +1,5 @@
-//! What a broker must still know after a restart: topics with ids and configs, ends of logs, committed
-//! offsets, and not to give out a producer id twice.
+//! A simple request client, and a check of the state that must survive a restart: topic ids and
+//! configs, log end offsets, committed offsets and allocated producer ids.
 
 use crate::broker::{Broker, StopSignal};
 use crate::places::RunContext;
@@ -18,35 +18,35 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn open(places: &RunContext, bootstrap: &str) -> Result<Client, String> {
-        let schemas = Schemas::load(&places.schemas_dir())?;
+    pub fn open(context: &RunContext, bootstrap: &str) -> Result<Client, String> {
+        let schemas = Schemas::load(&context.schemas_dir())?;
         let connection = Connection::open(bootstrap, TIMEOUT)?;
         Ok(Client { schemas, connection })
     }
 
     pub fn call(&mut self, api: &str, version: i16, body: Value) -> Result<Value, String> {
         match self.connection.call(&self.schemas, api, version, &body)? {
-            Response::Body(answer) => Ok(answer),
+            Response::Body(response) => Ok(response),
             other => Err(format!("{api}: {other:?}")),
         }
     }
 
-    /// Asks until an answer pleases.
+    /// Repeats a request until its response satisfies `predicate`, or fails after a timeout.
     pub fn call_until(
         &mut self,
         api: &str,
         version: i16,
         body: Value,
-        pleases: impl Fn(&Value) -> bool,
+        predicate: impl Fn(&Value) -> bool,
     ) -> Result<Value, String> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            let answer = self.call(api, version, body.clone())?;
-            if pleases(&answer) {
-                return Ok(answer);
+            let response = self.call(api, version, body.clone())?;
+            if predicate(&response) {
+                return Ok(response);
             }
             if Instant::now() > deadline {
-                return Err(format!("{api} still answers {answer}"));
+                return Err(format!("{api} still answers {response}"));
             }
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -54,27 +54,28 @@ impl Client {
 }
 
 pub fn create_topic(
-    places: &RunContext,
+    context: &RunContext,
     bootstrap: &str,
     name: &str,
     partitions: i32,
 ) -> Result<(), String> {
-    let mut client = Client::open(places, bootstrap)?;
+    let mut client = Client::open(context, bootstrap)?;
     let topic = json!({ "name": name, "numPartitions": partitions, "replicationFactor": 1 });
     client.call("CreateTopics", 5, json!({ "topics": [topic], "timeoutMs": 10000 }))?;
-    let ends: Vec<Value> =
+    let latest_offsets: Vec<Value> =
         (0..partitions).map(|p| json!({ "partitionIndex": p, "timestamp": -1 })).collect();
-    let asked = json!({ "replicaId": -1, "topics": [{ "name": name, "partitions": ends }] });
-    let served = |answer: &Value| {
-        let partitions = answer["topics"][0]["partitions"].as_array();
+    let request =
+        json!({ "replicaId": -1, "topics": [{ "name": name, "partitions": latest_offsets }] });
+    let is_ready = |response: &Value| {
+        let partitions = response["topics"][0]["partitions"].as_array();
         partitions.is_some_and(|all| all.iter().all(|p| p["errorCode"] == 0))
     };
-    client.call_until("ListOffsets", 6, asked, served).map(|_| ())
+    client.call_until("ListOffsets", 6, request, is_ready).map(|_| ())
 }
 
-/// One record per value, in partition 0.
+/// Produces one record per value to partition 0.
 pub fn produce(
-    places: &RunContext,
+    context: &RunContext,
     bootstrap: &str,
     topic: &str,
     values: &[&str],
@@ -83,35 +84,41 @@ pub fn produce(
     let bytes = to_hex(&batch::build(&json!({ "records": records }))?);
     let partition = json!({ "index": 0, "records": bytes });
     let topic = json!({ "name": topic, "partitionData": [partition] });
-    let mut client = Client::open(places, bootstrap)?;
-    let asked = json!({ "acks": -1, "timeoutMs": 10000, "topicData": [topic] });
-    let taken = |answer: &Value| answer["responses"][0]["partitionResponses"][0]["errorCode"] == 0;
-    client.call_until("Produce", 9, asked, taken).map(|_| ())
+    let mut client = Client::open(context, bootstrap)?;
+    let request = json!({ "acks": -1, "timeoutMs": 10000, "topicData": [topic] });
+    let is_accepted =
+        |response: &Value| response["responses"][0]["partitionResponses"][0]["errorCode"] == 0;
+    client.call_until("Produce", 9, request, is_accepted).map(|_| ())
 }
 
-/// Makes some of everything, restarts, and compares.
+/// Creates each kind of state, restarts the broker and checks that the state is unchanged.
 pub fn check_survives_restart(
-    places: &RunContext,
+    context: &RunContext,
     broker: &mut Broker,
-    how: StopSignal,
+    signal: StopSignal,
 ) -> Result<(), String> {
-    let name = format!("state-{how:?}").to_lowercase();
+    let name = format!("state-{signal:?}").to_lowercase();
     let bootstrap = broker.bootstrap();
-    create_topic(places, &bootstrap, &name, 3)?;
-    produce(places, &bootstrap, &name, &["a", "b"])?;
-    let mut client = Client::open(places, &bootstrap)?;
+    create_topic(context, &bootstrap, &name, 3)?;
+    produce(context, &bootstrap, &name, &["a", "b"])?;
+    let mut client = Client::open(context, &bootstrap)?;
     let config = json!({ "name": "retention.ms", "configOperation": 0, "value": "123456789" });
     let resource = json!({ "resourceType": 2, "resourceName": name, "configs": [config] });
     client.call("IncrementalAlterConfigs", 1, json!({ "resources": [resource] }))?;
     let committed =
         json!({ "partitionIndex": 0, "committedOffset": 1, "committedMetadata": "note" });
     let topics = json!([{ "name": name, "partitions": [committed] }]);
-    let taken = |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] == 0;
-    client.call_until("OffsetCommit", 8, json!({ "groupId": name, "topics": topics }), taken)?;
+    let is_accepted = |response: &Value| response["topics"][0]["partitions"][0]["errorCode"] == 0;
+    client.call_until(
+        "OffsetCommit",
+        8,
+        json!({ "groupId": name, "topics": topics }),
+        is_accepted,
+    )?;
     let before = capture_snapshot(&mut client, &name)?;
     let old_id = init_producer_id(&mut client)?;
-    broker.restart(how)?;
-    let mut client = Client::open(places, &bootstrap)?;
+    broker.restart(signal)?;
+    let mut client = Client::open(context, &bootstrap)?;
     let after = capture_snapshot(&mut client, &name)?;
     if before != after {
         return Err(format!("before {before}, after {after}"));
@@ -121,31 +128,33 @@ pub fn check_survives_restart(
 }
 
 pub fn init_producer_id(client: &mut Client) -> Result<i64, String> {
-    let asked = json!({ "transactionalId": null, "transactionTimeoutMs": 60000 });
-    let given = |answer: &Value| answer["errorCode"] == 0;
-    let answer = client.call_until("InitProducerId", 4, asked, given)?;
-    answer["producerId"].as_i64().ok_or_else(|| "no producer id".into())
+    let request = json!({ "transactionalId": null, "transactionTimeoutMs": 60000 });
+    let is_success = |response: &Value| response["errorCode"] == 0;
+    let response = client.call_until("InitProducerId", 4, request, is_success)?;
+    response["producerId"].as_i64().ok_or_else(|| "no producer id".into())
 }
 
 fn capture_snapshot(client: &mut Client, name: &str) -> Result<Value, String> {
-    let asked = json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": false });
-    let led = |answer: &Value| {
-        let partitions = answer["topics"][0]["partitions"].as_array();
+    let request = json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": false });
+    let has_leaders = |response: &Value| {
+        let partitions = response["topics"][0]["partitions"].as_array();
         partitions.is_some_and(|all| all.len() == 3 && all.iter().all(|p| p["leaderId"] == 1))
     };
-    let metadata = client.call_until("Metadata", 12, asked, led)?;
-    let asked = json!({ "resources": [{ "resourceType": 2, "resourceName": name, "configurationKeys": ["retention.ms"] }] });
-    let set = |answer: &Value| answer["results"][0]["configs"][0]["value"] == "123456789";
-    let configs = client.call_until("DescribeConfigs", 4, asked, set)?;
-    let ends =
+    let metadata = client.call_until("Metadata", 12, request, has_leaders)?;
+    let request = json!({ "resources": [{ "resourceType": 2, "resourceName": name, "configurationKeys": ["retention.ms"] }] });
+    let is_applied =
+        |response: &Value| response["results"][0]["configs"][0]["value"] == "123456789";
+    let configs = client.call_until("DescribeConfigs", 4, request, is_applied)?;
+    let latest_offsets =
         json!([{ "partitionIndex": 0, "timestamp": -1 }, { "partitionIndex": 1, "timestamp": -1 }]);
-    let asked = json!({ "replicaId": -1, "topics": [{ "name": name, "partitions": ends }] });
-    let read = |answer: &Value| answer["topics"][0]["partitions"][1]["errorCode"] == 0;
-    let mut offsets = client.call_until("ListOffsets", 6, asked, read)?;
-    let asked = json!({ "groupId": name, "topics": [{ "name": name, "partitionIndexes": [0] }] });
-    let loaded = |answer: &Value| answer["errorCode"] == 0;
-    let committed = client.call_until("OffsetFetch", 7, asked, loaded)?;
-    // A leader's epoch may rise with a restart.
+    let request =
+        json!({ "replicaId": -1, "topics": [{ "name": name, "partitions": latest_offsets }] });
+    let is_success = |response: &Value| response["topics"][0]["partitions"][1]["errorCode"] == 0;
+    let mut offsets = client.call_until("ListOffsets", 6, request, is_success)?;
+    let request = json!({ "groupId": name, "topics": [{ "name": name, "partitionIndexes": [0] }] });
+    let is_loaded = |response: &Value| response["errorCode"] == 0;
+    let committed = client.call_until("OffsetFetch", 7, request, is_loaded)?;
+    // Ignore leader epochs, which a restart may increase.
     let mut partitions = metadata["topics"][0]["partitions"].clone();
     for row in partitions.as_array_mut().into_iter().flatten() {
         row["leaderEpoch"] = Value::Null;

@@ -1,4 +1,4 @@
-//! How often Ottla waits for the disk between exec and its ready line, counted with strace.
+//! Uses strace to count Ottla's sync calls between exec and the ready line.
 
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::folder::SuiteDir;
@@ -8,7 +8,7 @@ use crate::verdict::{TestResult, Verdict};
 const FRESH_START_SYNCS_MAX: usize = 4;
 const WARM_START_SYNCS_MAX: usize = 1;
 
-pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Vec<TestResult> {
+pub fn run(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> Vec<TestResult> {
     let names = ["sync calls of a fresh start", "sync calls of a warm start"];
     if kind == BrokerKind::Kafka {
         let skip = |name: &str| TestResult {
@@ -18,9 +18,9 @@ pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Vec<Test
         };
         return names.map(skip).into();
     }
-    let counted = count_sync_calls(places, folder);
-    let judge = |counted: &Result<(usize, usize), String>, fresh: bool| match counted {
-        Err(why) => Err(why.clone()),
+    let counts = count_sync_calls(context, suite_dir);
+    let check = |counts: &Result<(usize, usize), String>, fresh: bool| match counts {
+        Err(reason) => Err(reason.clone()),
         Ok((first, second)) => {
             let (n, max) = if fresh {
                 (*first, FRESH_START_SYNCS_MAX)
@@ -31,14 +31,14 @@ pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Vec<Test
         }
     };
     vec![
-        TestResult::from_result(names[0], judge(&counted, true)),
-        TestResult::from_result(names[1], judge(&counted, false)),
+        TestResult::from_result(names[0], check(&counts, true)),
+        TestResult::from_result(names[1], check(&counts, false)),
     ]
 }
 
-/// Calls before the ready line of a fresh start, and of one after SIGTERM.
-fn count_sync_calls(places: &RunContext, folder: &SuiteDir) -> Result<(usize, usize), String> {
-    let trace = places.scratch_dir("sync-calls")?.join("strace");
+/// Returns the counts for a fresh start and for a start after a clean shutdown.
+fn count_sync_calls(context: &RunContext, suite_dir: &SuiteDir) -> Result<(usize, usize), String> {
+    let trace = context.scratch_dir("sync-calls")?.join("strace");
     let wrapper = [
         "strace",
         "-f",
@@ -53,12 +53,12 @@ fn count_sync_calls(places: &RunContext, folder: &SuiteDir) -> Result<(usize, us
         let text = std::fs::read_to_string(&trace).unwrap_or_default();
         text.lines().filter(|line| line.contains("sync") && !line.contains("resumed")).count()
     };
-    let settings = folder.settings()?;
+    let settings = suite_dir.settings()?;
     let mut broker =
-        Broker::start_wrapped(BrokerKind::Ottla, places, "sync-calls", &settings, wrapper)?;
+        Broker::start_wrapped(BrokerKind::Ottla, context, "sync-calls", &settings, wrapper)?;
     let fresh = calls();
     broker.stop(StopSignal::Term)?;
-    // strace writes its file anew with each start.
+    // strace truncates its output file on each start.
     broker.start_again()?;
     Ok((fresh, calls()))
 }

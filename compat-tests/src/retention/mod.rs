@@ -1,7 +1,9 @@
-//! Retention and rolling, with small segments and short intervals: Kafka and another broker get the
-//! same loads side by side, and both must come to the same state, on the wire and in their files.
-//! Lives here: the order of a run, Kafka's tools. The loads are in `scenes.rs`,
-//! the looking in `look.rs`, committed offsets in `offsets.rs`.
+//! The `retention` suite: retention and segment rolling with small segments and short intervals. A
+//! live Kafka and the broker under test get the same load and must reach the same state, on the
+//! wire and on disk.
+//!
+//! `scenarios` defines the loads, `inspector` reads the state and `offsets` covers offset expiry.
+//! This file runs them, followed by Kafka's tools.
 
 mod look;
 mod offsets;
@@ -14,45 +16,47 @@ use crate::verdict::TestResult;
 use look::Inspector;
 use std::time::{Duration, Instant};
 
-/// How long a broker may take to come to a state; both work every 400 ms.
+/// How long a broker may take to reach a state. Both run retention every 400 ms.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
 pub fn run(
-    places: &RunContext,
+    context: &RunContext,
     kafka: &mut Broker,
     other: &mut Broker,
 ) -> Result<Vec<TestResult>, String> {
     let play = |broker: &Broker| -> Vec<(String, Result<(), String>)> {
-        let scenes = scenes::all();
-        let mut looker = match Inspector::new(places, broker) {
-            Ok(looker) => looker,
-            Err(why) => return vec![("a connection".into(), Err(why))],
+        let scenarios = scenes::all();
+        let mut inspector = match Inspector::new(context, broker) {
+            Ok(inspector) => inspector,
+            Err(reason) => return vec![("a connection".into(), Err(reason))],
         };
-        let played = scenes.iter().map(|scene| (scene.name.to_string(), scene.play(&mut looker)));
-        played.chain(offsets::play(places, broker)).collect()
+        let results = scenarios
+            .iter()
+            .map(|scenario| (scenario.name.to_string(), scenario.play(&mut inspector)));
+        results.chain(offsets::play(context, broker)).collect()
     };
-    let (there, here) = (&*kafka, &*other);
-    let (left, right) = std::thread::scope(|scope| {
-        let right = scope.spawn(|| play(here));
-        (play(there), right.join())
+    let (oracle, subject) = (&*kafka, &*other);
+    let (kafka_results, other_results) = std::thread::scope(|scope| {
+        let other_results = scope.spawn(|| play(subject));
+        (play(oracle), other_results.join())
     });
-    let right = right.map_err(|_| "the player of the other broker panicked")?;
+    let other_results = other_results.map_err(|_| "the player of the other broker panicked")?;
     let mut tests = Vec::new();
-    for ((name, kafka), (_, other)) in left.into_iter().zip(right) {
-        let both = kafka.map_err(|why| format!("Kafka: {why}")).and(other);
+    for ((name, kafka), (_, other)) in kafka_results.into_iter().zip(other_results) {
+        let both = kafka.map_err(|reason| format!("Kafka: {reason}")).and(other);
         tests.push(TestResult::from_result(name, both));
     }
-    for (broker, whose) in [(there, "Kafka"), (here, "the other")] {
-        for (name, outcome) in check_shell_tools(places, broker) {
-            tests.push(TestResult::from_result(format!("{name}, {whose}"), outcome));
+    for (broker, label) in [(oracle, "Kafka"), (subject, "the other")] {
+        for (name, result) in check_shell_tools(context, broker) {
+            tests.push(TestResult::from_result(format!("{name}, {label}"), result));
         }
     }
     other.stop(StopSignal::Term)?;
-    tests.extend(tools::check_dump_log(places, other));
+    tests.extend(tools::check_dump_log(context, other));
     Ok(tests)
 }
 
-/// For the self-check: a state that differs in anything is told apart.
+/// Verifies that different partition states compare as unequal.
 pub fn self_check() -> Result<(), String> {
     let state =
         look::PartitionState { earliest: 2, latest: 9, segments: vec![2, 5], ..Default::default() };
@@ -69,60 +73,61 @@ pub fn self_check() -> Result<(), String> {
     }
 }
 
-/// `kafka-get-offsets`, `kafka-delete-records` and `kafka-configs` on a topic of their own.
+/// Runs `kafka-get-offsets`, `kafka-delete-records` and `kafka-configs` on a dedicated topic.
 fn check_shell_tools(
-    places: &RunContext,
+    context: &RunContext,
     broker: &Broker,
 ) -> Vec<(&'static str, Result<(), String>)> {
     let bootstrap = broker.bootstrap();
-    let prepared = Inspector::new(places, broker).and_then(|mut looker| {
-        looker.create_topic("tools", scenes::UNLIMITED_RETENTION)?;
-        (0..5).try_for_each(|_| looker.produce("tools", &["v"], None).map(|_| ()))
+    let setup = Inspector::new(context, broker).and_then(|mut inspector| {
+        inspector.create_topic("tools", scenes::UNLIMITED_RETENTION)?;
+        (0..5).try_for_each(|_| inspector.produce("tools", &["v"], None).map(|_| ()))
     });
-    if let Err(why) = prepared {
-        return vec![("tools", Err(why))];
+    if let Err(reason) = setup {
+        return vec![("tools", Err(reason))];
     }
-    let offsets = |time: &str, wanted: &str| -> Result<(), String> {
-        let mut tool = tools::tool_command(places, "org.apache.kafka.tools.GetOffsetShell")?;
+    let offsets = |time: &str, expected: &str| -> Result<(), String> {
+        let mut tool = tools::tool_command(context, "org.apache.kafka.tools.GetOffsetShell")?;
         tool.args(["--bootstrap-server", &bootstrap, "--topic", "tools", "--time", time]);
-        expect_line(&capture_stdout(tool)?, wanted)
+        expect_line(&capture_stdout(tool)?, expected)
     };
     let delete = || -> Result<(), String> {
-        let file = places.scratch_dir("tools")?.join("offsets.json");
+        let file = context.scratch_dir("tools")?.join("offsets.json");
         let text = r#"{"partitions":[{"topic":"tools","partition":0,"offset":3}],"version":1}"#;
         std::fs::write(&file, text).map_err(|e| e.to_string())?;
-        let mut tool = tools::tool_command(places, "org.apache.kafka.tools.DeleteRecordsCommand")?;
+        let mut tool = tools::tool_command(context, "org.apache.kafka.tools.DeleteRecordsCommand")?;
         tool.args(["--bootstrap-server", &bootstrap, "--offset-json-file"]).arg(&file);
         expect_line(&capture_stdout(tool)?, "partition: tools-0\tlow_watermark: 3")
     };
-    let configs = |order: &[&str], wanted: &str| -> Result<(), String> {
-        let mut tool = tools::tool_command(places, "org.apache.kafka.tools.ConfigCommand")?;
+    let configs = |args: &[&str], expected: &str| -> Result<(), String> {
+        let mut tool = tools::tool_command(context, "org.apache.kafka.tools.ConfigCommand")?;
         tool.args(["--bootstrap-server", &bootstrap, "--entity-type", "topics"]);
-        tool.args(["--entity-name", "tools"]).args(order);
-        expect_line(&capture_stdout(tool)?, wanted)
+        tool.args(["--entity-name", "tools"]).args(args);
+        expect_line(&capture_stdout(tool)?, expected)
     };
-    let order = ["--alter", "--add-config", "retention.bytes=4321"];
+    let args = ["--alter", "--add-config", "retention.bytes=4321"];
     vec![
         ("kafka-get-offsets", offsets("latest", "tools:0:5")),
         ("kafka-delete-records", delete()),
         ("kafka-get-offsets after it", offsets("earliest", "tools:0:3")),
-        ("kafka-configs sets", configs(&order, "Completed updating config for topic tools.")),
+        ("kafka-configs sets", configs(&args, "Completed updating config for topic tools.")),
         ("kafka-configs shows", configs(&["--describe"], "retention.bytes=4321")),
     ]
 }
 
-fn expect_line(printed: &str, wanted: &str) -> Result<(), String> {
-    let found = printed.lines().any(|line| line.contains(wanted));
-    if found { Ok(()) } else { Err(format!("no line with `{wanted}` in `{printed}`")) }
+fn expect_line(printed: &str, expected: &str) -> Result<(), String> {
+    let has_line = printed.lines().any(|line| line.contains(expected));
+    if has_line { Ok(()) } else { Err(format!("no line with `{expected}` in `{printed}`")) }
 }
 
-/// Asks until it is so.
-fn poll_until(mut is_so: impl FnMut() -> Result<Result<(), String>, String>) -> Result<(), String> {
+/// Polls `check` until it succeeds. An inner error is retried until the timeout; an outer error is
+/// returned at once.
+fn poll_until(mut check: impl FnMut() -> Result<Result<(), String>, String>) -> Result<(), String> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        match is_so()? {
+        match check()? {
             Ok(()) => return Ok(()),
-            Err(why) if Instant::now() > deadline => return Err(why),
+            Err(reason) if Instant::now() > deadline => return Err(reason),
             Err(_) => std::thread::sleep(Duration::from_millis(50)),
         }
     }

@@ -1,5 +1,5 @@
-//! How committed offsets and their groups end by age. A commit that brings its own retention stands for
-//! one that is older than the broker's, which is counted in minutes.
+//! Expiry of committed offsets and their groups. The broker's retention is configured in minutes,
+//! so the commits carry their own, shorter retention time.
 
 use crate::broker::Broker;
 use crate::places::RunContext;
@@ -12,9 +12,9 @@ use std::time::Duration;
 type CheckResult = Result<(), String>;
 type ExpiryCase = fn(&mut Client) -> CheckResult;
 
-/// What is of age at once; -1 stands for the broker's retention.
+/// Expires immediately. A retention of -1 would use the broker's setting.
 const SHORT_RETENTION_MS: i64 = 1;
-/// What is of age once its group has members.
+/// Long enough for a member to join before the offset is due to expire.
 const LONG_RETENTION_MS: u64 = 1500;
 const SUBSCRIBED_TOPIC: &str = "used";
 const UNSUBSCRIBED_TOPIC: &str = "unused";
@@ -26,27 +26,26 @@ const CASES: &[(&str, ExpiryCase)] = &[
     ("a consumer group keeps what its members subscribe to", check_consumer_group),
 ];
 
-pub fn play(places: &RunContext, broker: &Broker) -> Vec<(String, CheckResult)> {
-    let prepared = || {
-        let mut client = Client::open(places, &broker.bootstrap())?;
+pub fn play(context: &RunContext, broker: &Broker) -> Vec<(String, CheckResult)> {
+    let set_up = || {
+        let mut client = Client::open(context, &broker.bootstrap())?;
         for name in [SUBSCRIBED_TOPIC, UNSUBSCRIBED_TOPIC] {
-            crate::restart::state::create_topic(places, &broker.bootstrap(), name, 1)?;
+            crate::restart::state::create_topic(context, &broker.bootstrap(), name, 1)?;
         }
         wait_for_coordinators(&mut client).map(|()| client)
     };
-    let mut client = match prepared() {
+    let mut client = match set_up() {
         Ok(client) => client,
-        Err(why) => return vec![("groups".into(), Err(why))],
+        Err(reason) => return vec![("groups".into(), Err(reason))],
     };
     CASES.iter().map(|(name, case)| (name.to_string(), case(&mut client))).collect()
 }
 
-/// Until the coordinators of all the groups here are there.
 fn wait_for_coordinators(client: &mut Client) -> CheckResult {
     for group in ["one-by-one", "last", "classic", "consumer"] {
         client.call("FindCoordinator", 3, json!({ "key": group, "keyType": 0 }))?;
-        let asked = json!({ "groupId": group, "memberId": "nobody", "generationId": 0 });
-        client.call_until("Heartbeat", 3, asked, |answer| answer["errorCode"] == 25)?;
+        let request = json!({ "groupId": group, "memberId": "nobody", "generationId": 0 });
+        client.call_until("Heartbeat", 3, request, |response| response["errorCode"] == 25)?;
     }
     Ok(())
 }
@@ -70,7 +69,7 @@ fn check_classic_group(client: &mut Client) -> CheckResult {
         [&(SUBSCRIBED_TOPIC.len() as i16).to_be_bytes(), SUBSCRIBED_TOPIC.as_bytes()].concat();
     let subscription = [&[0, 0, 0, 0, 0, 1][..], &name, &(-1i32).to_be_bytes()].concat();
     let protocol = json!({ "name": "range", "metadata": to_hex(&subscription) });
-    let joined = client.call(
+    let join_response = client.call(
         "JoinGroup",
         3,
         json!({
@@ -78,9 +77,9 @@ fn check_classic_group(client: &mut Client) -> CheckResult {
             "memberId": "", "protocolType": "consumer", "protocols": [protocol],
         }),
     )?;
-    let member = json!({ "groupId": "classic", "memberId": joined["memberId"] });
+    let member = json!({ "groupId": "classic", "memberId": join_response["memberId"] });
     let mut sync = member.clone();
-    sync["generationId"] = joined["generationId"].clone();
+    sync["generationId"] = join_response["generationId"].clone();
     expect_no_error(&client.call("SyncGroup", 3, sync)?)?;
     wait_for_offset_expiry(client, "classic", UNSUBSCRIBED_TOPIC)?;
     thread::sleep(Duration::from_millis(LONG_RETENTION_MS + 800));
@@ -107,41 +106,44 @@ fn check_consumer_group(client: &mut Client) -> CheckResult {
 
 fn commit(client: &mut Client, group: &str, topic: &str, retention_ms: i64) -> CheckResult {
     let partition = json!({ "partitionIndex": 0, "committedOffset": 7, "committedMetadata": "" });
-    let asked = json!({
+    let request = json!({
         "groupId": group, "generationIdOrMemberEpoch": -1, "memberId": "",
         "retentionTimeMs": retention_ms, "topics": [{ "name": topic, "partitions": [partition] }],
     });
-    let answer = client.call("OffsetCommit", 4, asked)?;
-    expect_no_error(&answer["topics"][0]["partitions"][0])
+    let response = client.call("OffsetCommit", 4, request)?;
+    expect_no_error(&response["topics"][0]["partitions"][0])
 }
 
 fn offset_fetch_request(group: &str, topic: &str) -> Value {
     json!({ "groupId": group, "topics": [{ "name": topic, "partitionIndexes": [0] }] })
 }
 
-fn committed_offset(answer: &Value) -> &Value {
-    &answer["topics"][0]["partitions"][0]["committedOffset"]
+fn committed_offset(response: &Value) -> &Value {
+    &response["topics"][0]["partitions"][0]["committedOffset"]
 }
 
 fn wait_for_offset_expiry(client: &mut Client, group: &str, topic: &str) -> CheckResult {
-    let gone = |answer: &Value| committed_offset(answer) == -1;
-    client.call_until("OffsetFetch", 5, offset_fetch_request(group, topic), gone).map(drop)
+    let is_expired = |response: &Value| committed_offset(response) == -1;
+    client.call_until("OffsetFetch", 5, offset_fetch_request(group, topic), is_expired).map(drop)
 }
 
 fn check_offset_is_retained(client: &mut Client, group: &str, topic: &str) -> CheckResult {
-    let answer = client.call("OffsetFetch", 5, offset_fetch_request(group, topic))?;
-    if committed_offset(&answer) == 7 { Ok(()) } else { Err(format!("{group}, {topic}: {answer}")) }
+    let response = client.call("OffsetFetch", 5, offset_fetch_request(group, topic))?;
+    if committed_offset(&response) == 7 {
+        Ok(())
+    } else {
+        Err(format!("{group}, {topic}: {response}"))
+    }
 }
 
-/// Until the group is not listed any more.
 fn wait_for_group_deletion(client: &mut Client, group: &str) -> CheckResult {
-    let is_gone = |answer: &Value| {
-        let listed = answer["groups"].as_array();
-        listed.is_some_and(|groups| groups.iter().all(|one| one["groupId"] != group))
+    let is_gone = |response: &Value| {
+        let listed = response["groups"].as_array();
+        listed.is_some_and(|groups| groups.iter().all(|entry| entry["groupId"] != group))
     };
     client.call_until("ListGroups", 4, json!({}), is_gone).map(drop)
 }
 
-fn expect_no_error(answer: &Value) -> CheckResult {
-    if answer["errorCode"] == 0 { Ok(()) } else { Err(format!("{answer}")) }
+fn expect_no_error(response: &Value) -> CheckResult {
+    if response["errorCode"] == 0 { Ok(()) } else { Err(format!("{response}")) }
 }

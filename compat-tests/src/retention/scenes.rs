@@ -1,34 +1,32 @@
-//! The loads and what both brokers must come to.
+//! The retention and rolling scenarios, with the states that both brokers must reach.
 
 use super::look::{Inspector, PartitionState};
 use super::poll_until;
 
-/// One value of a batch; a batch of it takes a bit more.
+/// The size of each record's value. A one-record batch is slightly larger.
 const VALUE_BYTES: usize = 500;
-/// Nothing goes.
 pub const UNLIMITED_RETENTION: &[(&str, &str)] =
     &[("retention.ms", "-1"), ("retention.bytes", "-1")];
 const HOUR_MS: i64 = 3_600_000;
 
-/// What is done to a topic, one thing after the other.
+/// An action on a scenario's topic, or an expectation about it.
 enum RetentionStep {
-    /// So many batches of one record, stamped so many milliseconds from now.
+    /// Produces a number of one-record batches, timestamped this many milliseconds from now.
     Produce(usize, i64),
-    /// One, stamped so many milliseconds after a time that is the same in all runs.
+    /// Produces one batch, timestamped this many milliseconds after a fixed time.
     ProduceAt(i64),
-    /// One whose record has no timestamp.
     ProduceWithoutTimestamp,
-    /// Sets a config of the topic.
+    /// Sets a topic config, or deletes it if the value is `-`.
     SetTopicConfig(&'static str, &'static str),
-    /// Sets a default of the broker, `-` to take it back.
+    /// Sets a cluster-wide broker default, or deletes it if the value is `-`.
     SetBrokerDefault(&'static str, &'static str),
     DeleteRecords(i64),
-    /// Files of deleted segments are there under their new name, and go.
+    /// Waits for `.deleted` segment files to appear and then disappear.
     ExpectDeletedFiles,
-    /// Earliest and latest offset, base offsets of the segments, of the first batch that can be
-    /// read, and what the log-start checkpoint has.
+    /// Waits for a state: earliest offset, latest offset, segment base offsets, base offset of the
+    /// first readable batch, and the log start checkpoint.
     Expect(i64, i64, &'static [i64], Option<i64>, Option<i64>),
-    /// The state stays so for a while.
+    /// Checks earliest offset, latest offset and segments after several retention rounds.
     ExpectUnchanged(i64, i64, &'static [i64]),
 }
 
@@ -39,13 +37,13 @@ pub struct RetentionScenario {
     steps: Vec<RetentionStep>,
 }
 
-/// All of them; topics keep everything but for what a scene says.
+/// Returns all scenarios. Their topics have unlimited retention unless they configure otherwise.
 pub fn all() -> Vec<RetentionScenario> {
     use RetentionStep::*;
-    let scene = |name, topic, configs, steps| RetentionScenario { name, topic, configs, steps };
+    let scenario = |name, topic, configs, steps| RetentionScenario { name, topic, configs, steps };
     const TWO_BATCH_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "1200");
     vec![
-        scene(
+        scenario(
             "segments over retention.bytes go, whole ones only",
             "by-size",
             &[TWO_BATCH_SEGMENTS],
@@ -58,7 +56,7 @@ pub fn all() -> Vec<RetentionScenario> {
                 ExpectUnchanged(4, 10, &[4, 6, 8]),
             ],
         ),
-        scene(
+        scenario(
             "retention.bytes=0 empties the log",
             "to-nothing",
             &[TWO_BATCH_SEGMENTS],
@@ -70,7 +68,7 @@ pub fn all() -> Vec<RetentionScenario> {
                 Expect(4, 4, &[4], None, None),
             ],
         ),
-        scene(
+        scenario(
             "segments whose newest record is too old go",
             "by-time",
             &[TWO_BATCH_SEGMENTS],
@@ -81,7 +79,7 @@ pub fn all() -> Vec<RetentionScenario> {
                 Expect(4, 8, &[4, 6], Some(4), None),
             ],
         ),
-        scene(
+        scenario(
             "a record of the future keeps its segment",
             "by-future",
             &[TWO_BATCH_SEGMENTS],
@@ -93,7 +91,7 @@ pub fn all() -> Vec<RetentionScenario> {
                 Expect(2, 6, &[2, 4], Some(2), None),
             ],
         ),
-        scene(
+        scenario(
             "a log that is all too old is empty, its active segment too",
             "all-old",
             &[TWO_BATCH_SEGMENTS],
@@ -106,7 +104,7 @@ pub fn all() -> Vec<RetentionScenario> {
                 Expect(3, 4, &[3], Some(3), None),
             ],
         ),
-        scene(
+        scenario(
             "without timestamps the time of the file counts",
             "unstamped",
             &[TWO_BATCH_SEGMENTS],
@@ -120,7 +118,7 @@ pub fn all() -> Vec<RetentionScenario> {
                 Expect(3, 3, &[3], None, None),
             ],
         ),
-        scene(
+        scenario(
             "segments below the log start go",
             "by-start",
             &[TWO_BATCH_SEGMENTS],
@@ -132,7 +130,7 @@ pub fn all() -> Vec<RetentionScenario> {
                 Expect(8, 8, &[6], None, Some(8)),
             ],
         ),
-        scene(
+        scenario(
             "an empty cleanup.policy keeps everything above the log start",
             "no-policy",
             &[
@@ -150,7 +148,7 @@ pub fn all() -> Vec<RetentionScenario> {
                 Expect(6, 6, &[6], None, None),
             ],
         ),
-        scene(
+        scenario(
             "a default of the broker reaches running logs",
             "by-default",
             &[TWO_BATCH_SEGMENTS],
@@ -166,7 +164,7 @@ pub fn all() -> Vec<RetentionScenario> {
                 SetBrokerDefault("log.retention.ms", "-"),
             ],
         ),
-        scene(
+        scenario(
             "a segment rolls when its first record is segment.ms old",
             "roll-time",
             &[("segment.ms", "1000")],
@@ -179,7 +177,7 @@ pub fn all() -> Vec<RetentionScenario> {
                 Expect(0, 5, &[0, 2, 4], Some(0), None),
             ],
         ),
-        scene(
+        scenario(
             "a changed segment.ms reaches a running log",
             "roll-changed",
             &[],
@@ -191,7 +189,7 @@ pub fn all() -> Vec<RetentionScenario> {
                 Expect(0, 3, &[0, 2], Some(0), None),
             ],
         ),
-        scene(
+        scenario(
             "a segment rolls when its indexes are full",
             "roll-index",
             &[("segment.index.bytes", "48"), ("index.interval.bytes", "1")],
@@ -209,7 +207,7 @@ pub fn all() -> Vec<RetentionScenario> {
                 Expect(0, 10, &[0, 4, 8], Some(0), None),
             ],
         ),
-        scene(
+        scenario(
             "a changed segment size reaches a running log",
             "roll-size",
             &[],
@@ -226,50 +224,59 @@ pub fn all() -> Vec<RetentionScenario> {
 
 impl RetentionScenario {
     /// # Errors
-    /// What the broker did not come to.
-    pub fn play(&self, looker: &mut Inspector) -> Result<(), String> {
+    /// Names the first step that failed.
+    pub fn play(&self, inspector: &mut Inspector) -> Result<(), String> {
         let mut configs = UNLIMITED_RETENTION.to_vec();
-        configs.retain(|(key, _)| self.configs.iter().all(|(own, _)| own != key));
+        configs.retain(|(key, _)| self.configs.iter().all(|(override_key, _)| override_key != key));
         configs.extend(self.configs);
-        looker.create_topic(self.topic, &configs)?;
+        inspector.create_topic(self.topic, &configs)?;
         let value = "v".repeat(VALUE_BYTES);
-        for (at, step) in self.steps.iter().enumerate() {
-            self.run_step(looker, step, &value).map_err(|why| format!("step {at}: {why}"))?;
+        for (index, step) in self.steps.iter().enumerate() {
+            self.run_step(inspector, step, &value)
+                .map_err(|reason| format!("step {index}: {reason}"))?;
         }
         Ok(())
     }
 
     fn run_step(
         &self,
-        looker: &mut Inspector,
+        inspector: &mut Inspector,
         step: &RetentionStep,
         value: &str,
     ) -> Result<(), String> {
         let topic = self.topic;
         match step {
             RetentionStep::Produce(count, from_now) => {
-                let at = now_ms() + from_now;
-                (0..*count).try_for_each(|_| looker.produce(topic, &[value], Some(at)).map(|_| ()))
+                let timestamp = now_ms() + from_now;
+                (0..*count).try_for_each(|_| {
+                    inspector.produce(topic, &[value], Some(timestamp)).map(|_| ())
+                })
             }
-            RetentionStep::ProduceAt(after) => {
-                looker.produce(topic, &[value], Some(1_700_000_000_000 + after)).map(|_| ())
+            RetentionStep::ProduceAt(delta_ms) => {
+                inspector.produce(topic, &[value], Some(1_700_000_000_000 + delta_ms)).map(|_| ())
             }
             RetentionStep::ProduceWithoutTimestamp => {
-                looker.produce(topic, &[value], Some(-1)).map(|_| ())
+                inspector.produce(topic, &[value], Some(-1)).map(|_| ())
             }
-            RetentionStep::SetTopicConfig(key, to) => looker.alter_config(2, topic, key, to),
-            RetentionStep::SetBrokerDefault(key, to) => looker.alter_config(4, "", key, to),
-            RetentionStep::DeleteRecords(offset) => looker.delete_records(topic, *offset),
+            RetentionStep::SetTopicConfig(key, new_value) => {
+                inspector.alter_config(2, topic, key, new_value)
+            }
+            RetentionStep::SetBrokerDefault(key, new_value) => {
+                inspector.alter_config(4, "", key, new_value)
+            }
+            RetentionStep::DeleteRecords(offset) => inspector.delete_records(topic, *offset),
             RetentionStep::ExpectDeletedFiles => {
-                let gone = |looker: &mut Inspector| {
-                    looker.list_base_offsets(topic, ".log.deleted").is_empty()
+                let is_gone = |inspector: &mut Inspector| {
+                    inspector.list_base_offsets(topic, ".log.deleted").is_empty()
                 };
-                let when = |is_so: bool, why: &str| if is_so { Ok(()) } else { Err(why.into()) };
-                poll_until(|| Ok(when(!gone(looker), "no file is called .deleted")))?;
-                poll_until(|| Ok(when(gone(looker), "deleted files stay")))
+                let require = |condition: bool, reason: &str| {
+                    if condition { Ok(()) } else { Err(reason.into()) }
+                };
+                poll_until(|| Ok(require(!is_gone(inspector), "no file is called .deleted")))?;
+                poll_until(|| Ok(require(is_gone(inspector), "deleted files stay")))
             }
             RetentionStep::Expect(earliest, latest, segments, first, checkpoint) => {
-                let wanted = PartitionState {
+                let expected = PartitionState {
                     earliest: *earliest,
                     latest: *latest,
                     error_below_start: i64::from(*earliest > 0),
@@ -278,19 +285,19 @@ impl RetentionScenario {
                     checkpoint: *checkpoint,
                 };
                 poll_until(|| {
-                    let state = looker.read_state(topic)?;
-                    let differs = || format!("{state:?}, wanted {wanted:?}");
-                    Ok(if state == wanted { Ok(()) } else { Err(differs()) })
+                    let state = inspector.read_state(topic)?;
+                    let mismatch = || format!("{state:?}, wanted {expected:?}");
+                    Ok(if state == expected { Ok(()) } else { Err(mismatch()) })
                 })
             }
             RetentionStep::ExpectUnchanged(earliest, latest, segments) => {
                 std::thread::sleep(std::time::Duration::from_millis(1500));
-                let state = looker.read_state(topic)?;
-                let is = (state.earliest, state.latest, &*state.segments);
-                if is == (*earliest, *latest, *segments) {
+                let state = inspector.read_state(topic)?;
+                let actual = (state.earliest, state.latest, &*state.segments);
+                if actual == (*earliest, *latest, *segments) {
                     return Ok(());
                 }
-                Err(format!("{is:?}, wanted {:?}", (earliest, latest, segments)))
+                Err(format!("{actual:?}, wanted {:?}", (earliest, latest, segments)))
             }
         }
     }

@@ -1,45 +1,50 @@
-//! The programs that copy, each kept running, replaced while it runs, killed and paused.
+//! Supervises the client programs that copy the source topic, and replaces, kills or pauses them.
 
 use crate::places::RunContext;
 use crate::restart::{capture_stdout, find_python};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-/// One client's copying program and all its starts.
+/// One client library's copy program, across all its restarts.
 pub struct Copier {
-    /// Of its topic, group and transactional ids.
+    /// Used in the copier's topic, group id and transactional ids.
     pub name: &'static str,
     args: Vec<String>,
     bootstrap: String,
     work_dir: PathBuf,
     starts: usize,
-    /// The newest one last.
+    /// The live processes, oldest first.
     running: Vec<Child>,
 }
 
 impl Copier {
-    /// All of them, not yet started.
-    pub fn all(places: &RunContext, bootstrap: &str, room: PathBuf) -> Result<[Copier; 3], String> {
-        let text = |path: PathBuf| path.display().to_string();
-        let folder = places.root_dir.join("torture");
-        let librdkafka = vec![text(find_python(places)?), text(folder.join("copy.py"))];
-        let jars =
-            places.cache_dir.join(format!("java-client-{}/libs/*", places.pin("JAVA_CLIENT_NEW")?));
-        let (jars, classes) = (text(jars), text(room.join("classes")));
+    /// Prepares the three copiers without starting them.
+    pub fn all(
+        context: &RunContext,
+        bootstrap: &str,
+        work_dir: PathBuf,
+    ) -> Result<[Copier; 3], String> {
+        let path_string = |path: PathBuf| path.display().to_string();
+        let dir = context.root_dir.join("torture");
+        let librdkafka = vec![path_string(find_python(context)?), path_string(dir.join("copy.py"))];
+        let jars = context
+            .cache_dir
+            .join(format!("java-client-{}/libs/*", context.pin("JAVA_CLIENT_NEW")?));
+        let (jars, classes) = (path_string(jars), path_string(work_dir.join("classes")));
         let mut javac = Command::new("javac");
-        javac.args(["-nowarn", "-d", &classes, "-cp", &jars]).arg(folder.join("Copy.java"));
+        javac.args(["-nowarn", "-d", &classes, "-cp", &jars]).arg(dir.join("Copy.java"));
         capture_stdout(javac)?;
         let java = "java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp".split(' ');
         let mut java: Vec<String> = java.map(String::from).collect();
         java.extend([format!("{classes}:{jars}"), "Copy".into()]);
-        let franz_go = places.cache_dir.join(format!("torture-{}/copy", places.pin("FRANZ_GO")?));
+        let franz_go = context.cache_dir.join(format!("torture-{}/copy", context.pin("FRANZ_GO")?));
         let clients =
-            [("librdkafka", librdkafka), ("java", java), ("franz-go", vec![text(franz_go)])];
-        Ok(clients.map(|(name, words)| Copier {
+            [("librdkafka", librdkafka), ("java", java), ("franz-go", vec![path_string(franz_go)])];
+        Ok(clients.map(|(name, args)| Copier {
             name,
-            args: words,
+            args,
             bootstrap: bootstrap.into(),
-            work_dir: room.clone(),
+            work_dir: work_dir.clone(),
             starts: 0,
             running: Vec::new(),
         }))
@@ -49,7 +54,7 @@ impl Copier {
         self.work_dir.join(format!("{}-{start}.log", self.name))
     }
 
-    /// What all its starts wrote down.
+    /// Returns the concatenated transaction logs of all instances.
     pub fn read_logs(&self) -> String {
         let read = |start| std::fs::read_to_string(self.log_path(start)).unwrap_or_default();
         (1..=self.starts).map(read).collect()
@@ -71,19 +76,19 @@ impl Copier {
         Ok(())
     }
 
-    /// Starts it unless it runs: a client whose transactional id was taken ends by itself.
+    /// Starts an instance if none is running. A fenced instance exits on its own.
     pub fn ensure_running(&mut self) -> Result<(), String> {
         self.running.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
         if self.running.is_empty() { self.start() } else { Ok(()) }
     }
 
-    /// Starts another one with the same transactional ids beside it.
+    /// Starts a second instance with the same transactional ids, which fences the running one.
     pub fn replace(&mut self) -> Result<(), String> {
         self.kill_replaced()?;
         self.start()
     }
 
-    /// Kills what was replaced and still runs.
+    /// Kills all instances but the newest.
     fn kill_replaced(&mut self) -> Result<(), String> {
         while self.running.len() > 1 {
             kill(self.running.remove(0))?;
@@ -96,7 +101,7 @@ impl Copier {
         self.start()
     }
 
-    /// `-STOP` or `-CONT`, to all that run; `-TERM` lets them finish.
+    /// Signals every instance: `-STOP` pauses, `-CONT` resumes and `-TERM` lets it finish.
     pub fn signal(&self, signal: &str) {
         for child in &self.running {
             let _ = Command::new("kill").args([signal, &child.id().to_string()]).status();

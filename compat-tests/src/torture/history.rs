@@ -1,77 +1,77 @@
-//! What copying clients wrote down, what was read of their copies, and the judgement on it: the anomalies
-//! of Jepsen's Kafka workload, for transactions that copy.
+//! Checks the copiers' transaction logs and output topics for the anomalies of Jepsen's Kafka
+//! workload, adapted to transactions that copy records.
 
 use crate::restart::history::HistoryEntry;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One record of a copy.
+/// A record in a copier's output topic.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CopiedRecord {
     pub partition: i32,
     pub offset: i64,
-    /// Offset of its original in the same partition of the source.
+    /// The offset of the original record in the same partition of the source topic.
     pub source: i64,
-    /// Value of its original.
+    /// The value of the original record.
     pub number: u64,
     pub txn: String,
-    /// Records of its transaction.
+    /// The number of records in the transaction.
     pub txn_size: usize,
 }
 
 impl CopiedRecord {
-    /// Reads `partition offset source number txn place size`.
+    /// Parses `partition offset source number txn index size`.
     pub fn parse(line: &str) -> Result<CopiedRecord, String> {
-        let words: Vec<&str> = line.split(' ').collect();
-        let &[partition, offset, source, number, txn, _, size] = words.as_slice() else {
+        let fields: Vec<&str> = line.split(' ').collect();
+        let &[partition, offset, source, number, txn, _, size] = fields.as_slice() else {
             return Err(format!("`{line}` is no copy"));
         };
-        let number_of = |word: &str| word.parse::<i64>().map_err(|e| format!("`{line}`: {e}"));
+        let parse_number = |word: &str| word.parse::<i64>().map_err(|e| format!("`{line}`: {e}"));
         Ok(CopiedRecord {
-            partition: number_of(partition)? as i32,
-            offset: number_of(offset)?,
-            source: number_of(source)?,
-            number: number_of(number)? as u64,
+            partition: parse_number(partition)? as i32,
+            offset: parse_number(offset)?,
+            source: parse_number(source)?,
+            number: parse_number(number)? as u64,
             txn: txn.into(),
-            txn_size: number_of(size)? as usize,
+            txn_size: parse_number(size)? as usize,
         })
     }
 }
 
-/// What its client said of a transaction.
+/// The events that a copier logged for one transaction.
 #[derive(Debug, Clone, Default)]
 pub struct TxnLog {
-    /// When it asked for the commit, in microseconds since 1970.
+    /// When the commit was requested, in microseconds since the Unix epoch.
     pub commit_us: Option<i64>,
     pub committed: bool,
     pub aborted: bool,
 }
 
-/// All that is known of one client's copy.
+/// Everything observed about one copier.
 #[derive(Debug, Clone, Default)]
 pub struct History {
     pub source: Vec<HistoryEntry>,
     pub txns: BTreeMap<String, TxnLog>,
-    /// Read while the clients were at work, each with its time in microseconds since 1970.
+    /// The records read during the run, with the read time in microseconds since the Unix epoch.
     pub live_reads: Vec<(i64, CopiedRecord)>,
-    /// Read in the end, each partition in its order.
+    /// The records read after the run, in offset order per partition.
     pub copies: Vec<CopiedRecord>,
-    /// Partition and offset that the group had committed, as time went by.
+    /// Chronological samples of the group's committed offsets, as partition and offset.
     pub committed: Vec<(i32, i64)>,
 }
 
 impl History {
-    /// Takes up the log of a client: `commit TXN TIME`, `committed TXN`, `abort TXN`, `aborted TXN`.
+    /// Adds a copier's log lines: `commit TXN TIME`, `committed TXN`, `abort TXN`, `aborted TXN`.
     pub fn add_log(&mut self, log: &str) {
         for line in log.lines() {
-            let mut words = line.split(' ');
-            let (Some(word), Some(txn)) = (words.next(), words.next()) else { continue };
+            let mut fields = line.split(' ');
+            let (Some(word), Some(txn)) = (fields.next(), fields.next()) else { continue };
             let known = matches!(word, "commit" | "committed" | "abort" | "aborted");
             if !known {
                 continue;
             }
             let txn = self.txns.entry(txn.into()).or_default();
             match word {
-                "commit" => txn.commit_us = words.next().and_then(|time| time.parse().ok()),
+                "commit" => txn.commit_us = fields.next().and_then(|time| time.parse().ok()),
                 "committed" => txn.committed = true,
                 _ => txn.aborted = true,
             }
@@ -79,7 +79,7 @@ impl History {
     }
 
     /// # Errors
-    /// Names each kind of anomaly with its first example.
+    /// Reports each kind of anomaly with its first example.
     pub fn check(&self) -> Result<(), String> {
         let anomalies = [
             ("lost", self.lost_records()),
@@ -92,15 +92,15 @@ impl History {
             ("another record stands there", self.changed_records()),
             ("offset regress", self.offset_regressions()),
         ];
-        let told = |(what, found): (&str, Vec<String>)| {
-            let first = found.first()?;
-            Some(format!("{what}: {first} and {} more", found.len() - 1))
+        let problems = |(label, examples): (&str, Vec<String>)| {
+            let first = examples.first()?;
+            Some(format!("{label}: {first} and {} more", examples.len() - 1))
         };
-        let mut told: Vec<String> = anomalies.into_iter().filter_map(told).collect();
+        let mut problems: Vec<String> = anomalies.into_iter().filter_map(problems).collect();
         if self.copies.is_empty() || self.live_reads.is_empty() || self.committed.is_empty() {
-            told.push("nothing to check".into());
+            problems.push("nothing to check".into());
         }
-        if told.is_empty() { Ok(()) } else { Err(told.join("; ")) }
+        if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }
     }
 
     fn lost_records(&self) -> Vec<String> {
@@ -111,20 +111,21 @@ impl History {
     }
 
     fn duplicates(&self) -> Vec<String> {
-        let mut seen = BTreeSet::new();
-        let twice = self.copies.iter().filter(|copy| !seen.insert((copy.partition, copy.source)));
-        twice.map(describe).collect()
+        let mut sources = BTreeSet::new();
+        let duplicates =
+            self.copies.iter().filter(|copy| !sources.insert((copy.partition, copy.source)));
+        duplicates.map(describe).collect()
     }
 
     fn reordered_records(&self) -> Vec<String> {
         let mut last = BTreeMap::new();
-        let back = self.copies.iter().filter(|copy| {
-            last.insert(copy.partition, copy.source).is_some_and(|before| copy.source < before)
+        let regressions = self.copies.iter().filter(|copy| {
+            last.insert(copy.partition, copy.source).is_some_and(|previous| copy.source < previous)
         });
-        back.map(describe).collect()
+        regressions.map(describe).collect()
     }
 
-    /// All copies that a reader was shown, whenever that was.
+    /// Every record that a reader received, during or after the run.
     fn all_reads(&self) -> impl Iterator<Item = &CopiedRecord> {
         self.live_reads.iter().map(|(_, copy)| copy).chain(&self.copies)
     }
@@ -136,12 +137,13 @@ impl History {
         self.all_reads().filter(is_aborted).map(describe).collect()
     }
 
-    /// Shown before its client asked for the commit, or although it never did.
+    /// Finds records that were read before their commit was requested, or whose commit never was.
     fn precommitted_reads(&self) -> Vec<String> {
         let early = self.live_reads.iter().filter(|(time, copy)| {
             let txn = self.txns.get(&copy.txn);
             let commit_us = txn.and_then(|txn| txn.commit_us);
-            !txn.is_some_and(|txn| txn.aborted) && commit_us.is_none_or(|asked| *time < asked)
+            !txn.is_some_and(|txn| txn.aborted)
+                && commit_us.is_none_or(|commit_time| *time < commit_time)
         });
         early.map(|(_, copy)| describe(copy)).collect()
     }
@@ -171,20 +173,23 @@ impl History {
     }
 
     fn changed_records(&self) -> Vec<String> {
-        let place = |copy: &CopiedRecord| (copy.partition, copy.offset);
-        let places: BTreeMap<_, _> = self.copies.iter().map(|copy| (place(copy), copy)).collect();
-        let moved =
-            self.live_reads.iter().filter(|(_, seen)| places.get(&place(seen)) != Some(&seen));
+        let position = |copy: &CopiedRecord| (copy.partition, copy.offset);
+        let by_position: BTreeMap<_, _> =
+            self.copies.iter().map(|copy| (position(copy), copy)).collect();
+        let moved = self
+            .live_reads
+            .iter()
+            .filter(|(_, live_read)| by_position.get(&position(live_read)) != Some(&live_read));
         moved.map(|(_, copy)| describe(copy)).collect()
     }
 
     fn offset_regressions(&self) -> Vec<String> {
         let mut last = BTreeMap::new();
-        let back = self.committed.iter().filter_map(|(partition, offset)| {
-            let before = last.insert(*partition, *offset)?;
-            (*offset < before).then(|| format!("{partition}: {offset} after {before}"))
+        let regressions = self.committed.iter().filter_map(|(partition, offset)| {
+            let previous = last.insert(*partition, *offset)?;
+            (*offset < previous).then(|| format!("{partition}: {offset} after {previous}"))
         });
-        back.collect()
+        regressions.collect()
     }
 }
 
@@ -193,16 +198,16 @@ fn describe(copy: &CopiedRecord) -> String {
     format!("{partition}/{offset}, a copy of {source} by {txn}")
 }
 
-/// Shows the checker a history with each anomaly planted: it must name every one.
+/// Verifies that [`History::check`] reports each kind of injected anomaly.
 pub fn self_check() -> Result<(), String> {
-    let good = valid_history();
-    good.check().map_err(|why| format!("a good history is refused: {why}"))?;
+    let valid = valid_history();
+    valid.check().map_err(|reason| format!("a good history is refused: {reason}"))?;
     type Injection = fn(&mut History);
-    let planted: [(&str, Injection); 9] = [
+    let anomalies: [(&str, Injection); 9] = [
         ("lost", |history| history.copies.retain(|copy| copy.txn != "t/1")),
         ("duplicate", |history| {
-            let again = CopiedRecord { offset: 99, ..history.copies[3].clone() };
-            history.copies.push(again);
+            let duplicate = CopiedRecord { offset: 99, ..history.copies[3].clone() };
+            history.copies.push(duplicate);
         }),
         ("reordered", |history| history.copies.swap(2, 3)),
         ("aborted read", |history| history.copies[4].txn = "t/aborted".into()),
@@ -214,18 +219,18 @@ pub fn self_check() -> Result<(), String> {
         ("another record stands there", |history| history.live_reads[0].1.number = 77),
         ("offset regress", |history| history.committed.push((0, 0))),
     ];
-    for (name, plant) in planted {
-        let mut history = good.clone();
-        plant(&mut history);
+    for (name, inject) in anomalies {
+        let mut history = valid.clone();
+        inject(&mut history);
         match history.check() {
-            Err(said) if said.contains(name) => {}
-            said => return Err(format!("a history with `{name}` planted: {said:?}")),
+            Err(report) if report.contains(name) => {}
+            report => return Err(format!("a history with `{name}` planted: {report:?}")),
         }
     }
     Ok(())
 }
 
-/// Twelve records, copied by three transactions; a fourth one was aborted.
+/// Twelve records copied by three transactions, plus one aborted transaction.
 fn valid_history() -> History {
     let copy = |source: i64| CopiedRecord {
         partition: 0,

@@ -1,5 +1,5 @@
-//! A slow way to the broker: ends of transactions are held back, some until their client has asked again,
-//! and what belongs to a transaction arrives once more when that one is long over.
+//! A proxy relay that delays EndTxn requests, some until the client has retried, and replays
+//! transactional requests after their transaction has ended.
 
 use crate::proxy::{read_frame, write_frame};
 use std::net::{Shutdown, TcpStream};
@@ -8,19 +8,20 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 const END_TXN: i16 = 26;
-/// Requests of a transaction, with the first version whose epoch belongs to one transaction alone
-/// (KIP-890). Before that Kafka too takes a late one for part of the next transaction.
+/// The API keys of Produce, EndTxn and TxnOffsetCommit, each with the first version in which an
+/// epoch belongs to a single transaction (KIP-890). With older versions, even Kafka treats a late
+/// request as part of the next transaction.
 const REPLAYABLE_REQUESTS: &[(i16, i16)] = &[(0, 12), (END_TXN, 5), (28, 5)];
 
-/// Held back at most, in ms. Clients of the old protocol must not ask again meanwhile.
+/// The delay limit for the old transaction protocol, whose clients must not time out and retry.
 const V1_DELAY_MS_MAX: u64 = 800;
-/// Longer than the others wait for an answer.
+/// The delay limit for transaction version 2. It exceeds the clients' request timeout.
 const V2_DELAY_MS_MAX: u64 = 4_500;
 const DELAY_ONE_IN: u64 = 12;
 const REPLAY_ONE_IN: u64 = 10;
 const REPLAY_DELAY_MS_MAX: u64 = 3_000;
 
-/// What it has done so far.
+/// The state and fault counters that all proxied connections share.
 #[derive(Default)]
 pub struct DelayingRelay {
     pub delayed_count: AtomicUsize,
@@ -39,7 +40,7 @@ impl DelayingRelay {
         })
     }
 
-    /// Everything goes straight through from now on.
+    /// Stops injecting faults.
     pub fn disable(&self) {
         self.is_disabled.store(true, Ordering::Relaxed);
     }
@@ -64,28 +65,29 @@ impl DelayingRelay {
         Ok(())
     }
 
-    /// Keeps the end of a transaction, and all behind it on the connection, for a while.
+    /// Randomly delays an EndTxn, and with it the later requests on its connection.
     fn maybe_delay(&self, frame: &[u8]) {
         let Some((END_TXN, version)) = key_and_version(frame) else { return };
         if self.should_inject(DELAY_ONE_IN) {
-            let most = if version >= 5 { V2_DELAY_MS_MAX } else { V1_DELAY_MS_MAX };
+            let delay_ms_max = if version >= 5 { V2_DELAY_MS_MAX } else { V1_DELAY_MS_MAX };
             self.delayed_count.fetch_add(1, Ordering::Relaxed);
-            std::thread::sleep(Duration::from_millis(self.random_below(most)));
+            std::thread::sleep(Duration::from_millis(self.random_below(delay_ms_max)));
         }
     }
 
-    /// Sends a copy later, by another connection, and waits for whatever comes back.
+    /// Randomly resends a request later on a new connection, ignoring the content of the response.
     fn maybe_replay(self: &Arc<Self>, frame: &[u8]) {
         let Some((key, version)) = key_and_version(frame) else { return };
-        let is_of_one =
-            REPLAYABLE_REQUESTS.iter().any(|(of, since)| key == *of && version >= *since);
-        if !is_of_one || !self.should_inject(REPLAY_ONE_IN) {
+        let is_replayable = REPLAYABLE_REQUESTS
+            .iter()
+            .any(|(api_key, first_version)| key == *api_key && version >= *first_version);
+        if !is_replayable || !self.should_inject(REPLAY_ONE_IN) {
             return;
         }
         let (this, frame) = (self.clone(), frame.to_vec());
-        let after = Duration::from_millis(self.random_below(REPLAY_DELAY_MS_MAX));
+        let delay = Duration::from_millis(self.random_below(REPLAY_DELAY_MS_MAX));
         std::thread::spawn(move || {
-            std::thread::sleep(after);
+            std::thread::sleep(delay);
             let Ok(mut broker) = TcpStream::connect(("127.0.0.1", this.broker_port)) else {
                 return;
             };
@@ -100,7 +102,7 @@ impl DelayingRelay {
         !self.is_disabled.load(Ordering::Relaxed) && self.random_below(one_in) == 0
     }
 
-    /// The seed decides the numbers, the clients' pace who gets which.
+    /// The seed fixes the sequence of numbers, but timing decides which connection draws which.
     fn random_below(&self, bound: u64) -> u64 {
         const STEP: u64 = 0x9E37_79B9_7F4A_7C15;
         let state = self.random.fetch_add(STEP, Ordering::Relaxed);
@@ -110,6 +112,7 @@ impl DelayingRelay {
 }
 
 fn key_and_version(frame: &[u8]) -> Option<(i16, i16)> {
-    let int16 = |at: usize| Some(i16::from_be_bytes(frame.get(at..at + 2)?.try_into().ok()?));
+    let int16 =
+        |index: usize| Some(i16::from_be_bytes(frame.get(index..index + 2)?.try_into().ok()?));
     Some((int16(0)?, int16(2)?))
 }

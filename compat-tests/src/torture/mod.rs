@@ -1,6 +1,9 @@
-//! Three real clients copy a topic in transactions while their broker is killed, their transactional ids
-//! are taken, they are killed and paused themselves, and ends of transactions come late or twice. Every
-//! record is there once, in order; nobody was shown what was not committed.
+//! The `torture` suite: three real clients copy a topic in transactions while the broker is killed,
+//! the clients are fenced, killed and paused, and requests are delayed or replayed. Every record
+//! must be copied exactly once and in order, and no reader may see uncommitted data.
+//!
+//! `copier` supervises the clients, `delay` injects the network faults, `offsets` samples committed
+//! offsets and `history` checks the result.
 
 mod clients;
 mod history;
@@ -27,37 +30,37 @@ use std::process::{Child, Command};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Partitions of the source and of each copy.
+/// The partition count of the source topic and of each output topic.
 const PARTITIONS: i32 = 4;
 const RECORDS_PER_SECOND: usize = 200;
-/// Written to the source between two faults, so that they are three seconds apart.
+/// Spaces the faults three seconds apart.
 const RECORDS_BETWEEN_FAULTS: usize = 3 * RECORDS_PER_SECOND;
-/// Of a run in CI, three minutes; ten times as many in a long one.
+/// Gives a three-minute run. `--long` injects ten times as many faults.
 const FAULTS: usize = 60;
-/// Clients may take so long to copy what is left when all is well again.
+/// How long the copiers may take to finish after the last fault.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub fn run(
-    places: &RunContext,
-    folder: &SuiteDir,
+    context: &RunContext,
+    suite_dir: &SuiteDir,
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
-    let scene = FaultScenario { context: places, suite_dir: folder, seed: seed() };
-    println!("    seed {}", scene.seed);
-    let planted =
+    let scenario = FaultScenario { context, suite_dir, seed: seed() };
+    println!("    seed {}", scenario.seed);
+    let self_check_result =
         TestResult::from_result("the checker names planted anomalies", history::self_check());
-    let outcome = run_workload(&scene, kind)?;
-    let copies = outcome.histories.iter().map(|(name, history)| {
+    let result = run_workload(&scenario, kind)?;
+    let copies = result.histories.iter().map(|(name, history)| {
         let committed = history.txns.values().filter(|txn| txn.committed).count();
         let counts = vec![("transactions committed", committed), ("records", history.copies.len())];
         report_activity(format!("{name} copies exactly once"), history.check().map(|()| counts))
     });
     let copies: Vec<TestResult> = copies.collect();
-    let faults = report_activity("faults were injected", Ok(outcome.faults));
-    Ok([vec![planted], copies, vec![faults]].concat())
+    let faults = report_activity("faults were injected", Ok(result.faults));
+    Ok([vec![self_check_result], copies, vec![faults]].concat())
 }
 
-/// For the self-check.
+/// Verifies that the history checker detects injected anomalies.
 pub fn self_check() -> Result<(), String> {
     history::self_check()
 }
@@ -67,74 +70,79 @@ struct TortureResult {
     faults: ActivityCounts,
 }
 
-fn run_workload(scene: &FaultScenario<'_>, kind: BrokerKind) -> Result<TortureResult, String> {
-    let places = scene.context;
-    let room =
-        places.scratch_dir(&format!("torture-{}-clients", kind.to_string().to_lowercase()))?;
+fn run_workload(scenario: &FaultScenario<'_>, kind: BrokerKind) -> Result<TortureResult, String> {
+    let context = scenario.context;
+    let work_dir =
+        context.scratch_dir(&format!("torture-{}-clients", kind.to_string().to_lowercase()))?;
     let port = ports::find_free()?;
-    let late = DelayingRelay::new(port, scene.seed);
-    let joining = late.clone();
-    let way = Proxy::serve(port, move |client, broker| joining.start(client, broker))?;
-    let mut broker = Broker::start(kind, places, "torture", &settings(scene, port, way.port)?)?;
-    let mut clients = Copier::all(places, &format!("127.0.0.1:{}", way.port), room.clone())?;
-    state::create_topic(places, &broker.bootstrap(), "in", PARTITIONS)?;
-    for client in &mut clients {
-        state::create_topic(places, &broker.bootstrap(), &output_topic(client), PARTITIONS)?;
-        client.ensure_running()?;
+    let relay = DelayingRelay::new(port, scenario.seed);
+    let shared_relay = relay.clone();
+    let proxy = Proxy::serve(port, move |copier, broker| shared_relay.start(copier, broker))?;
+    let mut broker =
+        Broker::start(kind, context, "torture", &settings(scenario, port, proxy.port)?)?;
+    let mut copiers = Copier::all(context, &format!("127.0.0.1:{}", proxy.port), work_dir.clone())?;
+    state::create_topic(context, &broker.bootstrap(), "in", PARTITIONS)?;
+    for copier in &mut copiers {
+        state::create_topic(context, &broker.bootstrap(), &output_topic(copier), PARTITIONS)?;
+        copier.ensure_running()?;
     }
-    let groups = clients.iter().map(group_id).collect();
-    let offsets = OffsetWatcher::start(places, broker.bootstrap(), groups)?;
-    let seen = room.join("seen");
-    let watch = start_live_reader(places, way.port, &seen, &clients)?;
+    let groups = copiers.iter().map(group_id).collect();
+    let offsets = OffsetWatcher::start(context, broker.bootstrap(), groups)?;
+    let live_reads = work_dir.join("seen");
+    let live_reader = start_live_reader(context, proxy.port, &live_reads, &copiers)?;
 
-    let mut faults = FaultInjector { random: Box::new(scene.random(1)), counts: BTreeMap::new() };
-    let outages = if places.tier == Tier::Long { 10 * FAULTS } else { FAULTS };
+    let mut faults =
+        FaultInjector { random: Box::new(scenario.random(1)), counts: BTreeMap::new() };
+    let outages = if context.tier == Tier::Long { 10 * FAULTS } else { FAULTS };
     let load = Load {
         name: "in",
         outages,
         records_between_outages: RECORDS_BETWEEN_FAULTS,
         records_per_second: RECORDS_PER_SECOND,
     };
-    load.run(places, &mut broker, |broker, _| faults.inject(broker, &mut clients))?;
-    late.disable();
-    // One that an outage has left hanging is started again, as its supervisor would.
-    clients.iter_mut().try_for_each(Copier::kill_and_restart)?;
-    let originals = source::parse(&read_all(places, &broker, "in")?)?;
-    catch_up(places, &broker, &mut clients, &originals)?;
-    clients.iter_mut().try_for_each(Copier::stop)?;
-    drop(watch);
+    load.run(context, &mut broker, |broker, _| faults.inject(broker, &mut copiers))?;
+    relay.disable();
+    // Restart the copiers as a supervisor would, in case an outage left one hanging.
+    copiers.iter_mut().try_for_each(Copier::kill_and_restart)?;
+    let originals = source::parse(&read_all(context, &broker, "in")?)?;
+    catch_up(context, &broker, &mut copiers, &originals)?;
+    copiers.iter_mut().try_for_each(Copier::stop)?;
+    drop(live_reader);
 
     let offsets = offsets.stop()?;
-    let histories = clients.iter().map(|client| {
-        Ok((client.name, collect_history(places, &broker, client, &originals, (&seen, &offsets))?))
+    let histories = copiers.iter().map(|copier| {
+        Ok((
+            copier.name,
+            collect_history(context, &broker, copier, &originals, (&live_reads, &offsets))?,
+        ))
     });
     let histories: BTreeMap<_, _> = histories.collect::<Result<_, String>>()?;
-    let fenced = clients.iter().map(|client| count_fenced(&client.read_logs())).sum();
+    let fenced = copiers.iter().map(|copier| count_fenced(&copier.read_logs())).sum();
     let mut counts: ActivityCounts = faults.counts.into_iter().collect();
     counts.push(("producers fenced", fenced));
-    counts.push(("ends held back", late.delayed_count.load(Ordering::Relaxed)));
-    counts.push(("requests repeated late", late.replayed_count.load(Ordering::Relaxed)));
+    counts.push(("ends held back", relay.delayed_count.load(Ordering::Relaxed)));
+    counts.push(("requests repeated late", relay.replayed_count.load(Ordering::Relaxed)));
     Ok(TortureResult { histories, faults: counts })
 }
 
-/// Clients are told the address of the slow way.
-fn settings(scene: &FaultScenario<'_>, port: u16, told: u16) -> Result<Settings, String> {
-    let mut settings = scene.suite_dir.settings()?;
-    for (key, port) in [("listeners", port), ("advertised.listeners", told)] {
+/// Returns settings that advertise the proxy's port instead of the broker's.
+fn settings(scenario: &FaultScenario<'_>, port: u16, proxy_port: u16) -> Result<Settings, String> {
+    let mut settings = scenario.suite_dir.settings()?;
+    for (key, port) in [("listeners", port), ("advertised.listeners", proxy_port)] {
         settings.properties.insert(key.into(), format!("PLAINTEXT://127.0.0.1:{port}"));
     }
     Ok(settings)
 }
 
-fn output_topic(client: &Copier) -> String {
-    format!("out-{}", client.name)
+fn output_topic(copier: &Copier) -> String {
+    format!("out-{}", copier.name)
 }
 
-fn group_id(client: &Copier) -> String {
-    format!("copy-{}", client.name)
+fn group_id(copier: &Copier) -> String {
+    format!("copy-{}", copier.name)
 }
 
-/// Reads what is committed, as it comes; ends when dropped.
+/// A `read_committed` consumer that logs records as they arrive. It stops when dropped.
 struct LiveReader(Child);
 
 impl Drop for LiveReader {
@@ -145,17 +153,18 @@ impl Drop for LiveReader {
 }
 
 fn start_live_reader(
-    places: &RunContext,
+    context: &RunContext,
     port: u16,
-    seen: &Path,
-    clients: &[Copier],
+    live_reads: &Path,
+    copiers: &[Copier],
 ) -> Result<LiveReader, String> {
-    let script = places.root_dir.join("torture/watch.py");
-    let log = std::fs::File::create(seen.with_extension("stderr")).map_err(|e| e.to_string())?;
-    let mut command = Command::new(crate::restart::find_python(places)?);
-    command.stderr(log).arg(script).arg(format!("127.0.0.1:{port}")).arg(seen);
+    let script = context.root_dir.join("torture/watch.py");
+    let log =
+        std::fs::File::create(live_reads.with_extension("stderr")).map_err(|e| e.to_string())?;
+    let mut command = Command::new(crate::restart::find_python(context)?);
+    command.stderr(log).arg(script).arg(format!("127.0.0.1:{port}")).arg(live_reads);
     command
-        .args(clients.iter().map(output_topic))
+        .args(copiers.iter().map(output_topic))
         .spawn()
         .map(LiveReader)
         .map_err(|e| e.to_string())
@@ -167,25 +176,25 @@ struct FaultInjector {
 }
 
 impl FaultInjector {
-    /// One fault; what a former one stopped goes on.
-    fn inject(&mut self, broker: &mut Broker, clients: &mut [Copier]) -> Result<(), String> {
-        for client in &mut *clients {
-            client.signal("-CONT");
-            client.ensure_running()?;
+    /// Resumes the copiers that an earlier fault paused or fenced, then injects one random fault.
+    fn inject(&mut self, broker: &mut Broker, copiers: &mut [Copier]) -> Result<(), String> {
+        for copier in &mut *copiers {
+            copier.signal("-CONT");
+            copier.ensure_running()?;
         }
-        let client = (self.random)(clients.len() as u64) as usize;
-        let client = &mut clients[client];
-        let what = match (self.random)(8) {
+        let copier = (self.random)(copiers.len() as u64) as usize;
+        let copier = &mut copiers[copier];
+        let label = match (self.random)(8) {
             0 | 1 => {
-                client.replace()?;
+                copier.replace()?;
                 "clients replaced"
             }
             2 => {
-                client.kill_and_restart()?;
+                copier.kill_and_restart()?;
                 "clients killed"
             }
             3 => {
-                client.signal("-STOP");
+                copier.signal("-STOP");
                 "clients paused"
             }
             _ => {
@@ -193,68 +202,69 @@ impl FaultInjector {
                 "brokers killed"
             }
         };
-        *self.counts.entry(what).or_default() += 1;
+        *self.counts.entry(label).or_default() += 1;
         Ok(())
     }
 }
 
-/// Lets the clients finish: all that is in the source is committed by each group.
+/// Waits until every copier's group has committed the end offsets of the source topic.
 fn catch_up(
-    places: &RunContext,
+    context: &RunContext,
     broker: &Broker,
-    clients: &mut [Copier],
+    copiers: &mut [Copier],
     originals: &[source::HistoryEntry],
 ) -> Result<(), String> {
-    let ends_of: BTreeMap<i32, i64> =
+    let end_offsets: BTreeMap<i32, i64> =
         originals.iter().map(|(partition, offset, _)| (*partition, offset + 1)).collect();
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     loop {
-        for client in &mut *clients {
-            client.signal("-CONT");
-            client.ensure_running()?;
+        for copier in &mut *copiers {
+            copier.signal("-CONT");
+            copier.ensure_running()?;
         }
         std::thread::sleep(Duration::from_millis(500));
-        let groups: Vec<String> = clients.iter().map(group_id).collect();
-        let committed = offsets::fetch_current(places, &broker.bootstrap(), &groups)?;
+        let groups: Vec<String> = copiers.iter().map(group_id).collect();
+        let committed = offsets::fetch_current(context, &broker.bootstrap(), &groups)?;
         let is_done = |group: &String| {
             let last: BTreeMap<i32, i64> =
                 committed.get(group).into_iter().flatten().copied().collect();
-            last == ends_of
+            last == end_offsets
         };
         if groups.iter().all(is_done) {
             return Ok(());
         }
         if Instant::now() > deadline {
-            return Err(format!("the clients stand still: {committed:?}, ends {ends_of:?}"));
+            return Err(format!("the clients stand still: {committed:?}, ends {end_offsets:?}"));
         }
     }
 }
 
-fn read_all(places: &RunContext, broker: &Broker, topic: &str) -> Result<String, String> {
-    let found = places.scratch_dir("torture-read")?.join(topic);
-    let path = found.display().to_string();
-    capture_stdout(script_command(places, "read_all.py", &[&broker.bootstrap(), topic, &path])?)?;
-    std::fs::read_to_string(&found).map_err(|e| format!("{path}: {e}"))
+fn read_all(context: &RunContext, broker: &Broker, topic: &str) -> Result<String, String> {
+    let output_path = context.scratch_dir("torture-read")?.join(topic);
+    let path = output_path.display().to_string();
+    capture_stdout(script_command(context, "read_all.py", &[&broker.bootstrap(), topic, &path])?)?;
+    std::fs::read_to_string(&output_path).map_err(|e| format!("{path}: {e}"))
 }
 
 fn collect_history(
-    places: &RunContext,
+    context: &RunContext,
     broker: &Broker,
-    client: &Copier,
+    copier: &Copier,
     originals: &[source::HistoryEntry],
-    (seen, offsets): (&Path, &OffsetHistory),
+    (live_reads, offsets): (&Path, &OffsetHistory),
 ) -> Result<History, String> {
     let mut history = History {
         source: originals.to_vec(),
-        committed: offsets.get(&group_id(client)).cloned().unwrap_or_default(),
+        committed: offsets.get(&group_id(copier)).cloned().unwrap_or_default(),
         ..History::default()
     };
-    history.add_log(&client.read_logs());
-    let copies = read_all(places, broker, &output_topic(client))?;
+    history.add_log(&copier.read_logs());
+    let copies = read_all(context, broker, &output_topic(copier))?;
     history.copies = copies.lines().map(CopiedRecord::parse).collect::<Result<_, _>>()?;
-    let seen = std::fs::read_to_string(seen).map_err(|e| format!("{seen:?}: {e}"))?;
-    let name = output_topic(client);
-    for line in seen.lines() {
+    let live_reads =
+        std::fs::read_to_string(live_reads).map_err(|e| format!("{live_reads:?}: {e}"))?;
+    let name = output_topic(copier);
+    for line in live_reads.lines() {
         let (time, rest) = line.split_once(' ').ok_or("a line without a time")?;
         if let Some(copy) = rest.strip_prefix(&name).and_then(|rest| rest.strip_prefix(' ')) {
             let time = time.parse().map_err(|e| format!("`{line}`: {e}"))?;
@@ -264,8 +274,8 @@ fn collect_history(
     Ok(history)
 }
 
-/// Workers that ended because another one has their transactional id.
+/// Counts the workers that exited because another instance took over their transactional id.
 fn count_fenced(log: &str) -> usize {
-    let ended = log.lines().filter(|line| line.starts_with("ended "));
-    ended.filter(|line| line.to_lowercase().contains("fence")).count()
+    let exits = log.lines().filter(|line| line.starts_with("ended "));
+    exits.filter(|line| line.to_lowercase().contains("fence")).count()
 }

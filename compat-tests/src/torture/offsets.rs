@@ -1,4 +1,4 @@
-//! Looks at the committed offsets of the copying groups again and again; they may never go back.
+//! Samples the committed offsets of the copiers' groups, which must never decrease.
 
 use crate::places::RunContext;
 use crate::wire::connection::{Connection, Response};
@@ -13,7 +13,7 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Partition and committed offset as time went by, by group.
+/// Chronological samples of partition and committed offset, by group.
 pub type OffsetHistory = BTreeMap<String, Vec<(i32, i64)>>;
 
 pub struct OffsetWatcher {
@@ -23,32 +23,32 @@ pub struct OffsetWatcher {
 
 impl OffsetWatcher {
     pub fn start(
-        places: &RunContext,
+        context: &RunContext,
         bootstrap: String,
         groups: Vec<String>,
     ) -> Result<OffsetWatcher, String> {
-        let schemas = Schemas::load(&places.schemas_dir())?;
-        let over = Arc::new(AtomicBool::new(false));
-        let flag = over.clone();
+        let schemas = Schemas::load(&context.schemas_dir())?;
+        let stop_requested = Arc::new(AtomicBool::new(false));
+        let stop_flag = stop_requested.clone();
         let thread = std::thread::spawn(move || {
-            let (mut seen, mut connection) = (OffsetHistory::new(), None);
-            while !flag.load(Ordering::Relaxed) {
+            let (mut history, mut connection) = (OffsetHistory::new(), None);
+            while !stop_flag.load(Ordering::Relaxed) {
                 std::thread::sleep(POLL_INTERVAL);
                 if connection.is_none() {
                     connection = Connection::open(&bootstrap, RESPONSE_TIMEOUT).ok();
                 }
                 let Some(open) = &mut connection else { continue };
                 match fetch_offsets(&schemas, open, &groups) {
-                    // The broker is gone for now.
+                    // The broker is down. Reconnect on the next poll.
                     None => connection = None,
-                    Some(found) => found.into_iter().for_each(|(group, partition, offset)| {
-                        seen.entry(group).or_default().push((partition, offset));
+                    Some(offsets) => offsets.into_iter().for_each(|(group, partition, offset)| {
+                        history.entry(group).or_default().push((partition, offset));
                     }),
                 }
             }
-            seen
+            history
         });
-        Ok(OffsetWatcher { stop_requested: over, thread })
+        Ok(OffsetWatcher { stop_requested, thread })
     }
 
     pub fn stop(self) -> Result<OffsetHistory, String> {
@@ -57,21 +57,21 @@ impl OffsetWatcher {
     }
 }
 
-/// What the groups have committed now.
+/// Takes a single sample of the groups' committed offsets.
 pub fn fetch_current(
-    places: &RunContext,
+    context: &RunContext,
     bootstrap: &str,
     groups: &[String],
 ) -> Result<OffsetHistory, String> {
-    let schemas = Schemas::load(&places.schemas_dir())?;
+    let schemas = Schemas::load(&context.schemas_dir())?;
     let mut connection = Connection::open(bootstrap, RESPONSE_TIMEOUT)?;
-    let found =
+    let offsets =
         fetch_offsets(&schemas, &mut connection, groups).ok_or("no answer to OffsetFetch")?;
-    let mut seen = OffsetHistory::new();
-    for (group, partition, offset) in found {
-        seen.entry(group).or_default().push((partition, offset));
+    let mut history = OffsetHistory::new();
+    for (group, partition, offset) in offsets {
+        history.entry(group).or_default().push((partition, offset));
     }
-    Ok(seen)
+    Ok(history)
 }
 
 fn fetch_offsets(
@@ -81,20 +81,20 @@ fn fetch_offsets(
 ) -> Option<Vec<(String, i32, i64)>> {
     let group = |id: &String| json!({ "groupId": id, "memberEpoch": -1, "topics": null });
     let groups: Vec<Value> = groups.iter().map(group).collect();
-    let asked = json!({ "groups": groups, "requireStable": false });
-    let Ok(Response::Body(answer)) = connection.call(schemas, "OffsetFetch", 9, &asked) else {
+    let request = json!({ "groups": groups, "requireStable": false });
+    let Ok(Response::Body(response)) = connection.call(schemas, "OffsetFetch", 9, &request) else {
         return None;
     };
-    let mut found = Vec::new();
-    for group in answer["groups"].as_array().into_iter().flatten() {
+    let mut offsets = Vec::new();
+    for group in response["groups"].as_array().into_iter().flatten() {
         let id = group["groupId"].as_str()?;
         let topics = group["topics"].as_array().into_iter().flatten();
-        for one in topics.flat_map(|topic| topic["partitions"].as_array().into_iter().flatten()) {
-            let (partition, offset) = (&one["partitionIndex"], &one["committedOffset"]);
-            if one["errorCode"] == 0 && offset.as_i64() >= Some(0) {
-                found.push((id.to_string(), partition.as_i64()? as i32, offset.as_i64()?));
+        for entry in topics.flat_map(|topic| topic["partitions"].as_array().into_iter().flatten()) {
+            let (partition, offset) = (&entry["partitionIndex"], &entry["committedOffset"]);
+            if entry["errorCode"] == 0 && offset.as_i64() >= Some(0) {
+                offsets.push((id.to_string(), partition.as_i64()? as i32, offset.as_i64()?));
             }
         }
     }
-    Some(found)
+    Some(offsets)
 }

@@ -1,22 +1,29 @@
-//! Record batches from a JSON description, right or wrong, and back to JSON for comparison.
+//! Builds valid or deliberately invalid record batches from a JSON spec, and decodes batches to
+//! JSON for comparison.
 //!
-//! A description: `{"records": [{"key": "k", "value": "v", "headers": [["h", "x"]], "timestamp": 1}],
-//! "codec": "gzip", "producerId": 1, "producerEpoch": 0, "baseSequence": 0, "baseTimestamp": 1}`.
-//! What would make it wrong: `magic`, `count`, `lastOffsetDelta`, `length`, `attributes`, `crc` (any
-//! number replaces the right one), `baseOffset`, `maxTimestamp`, `cut` (bytes dropped from the end),
-//! `append` (hex digits), `body` (hex digits in place of the records), `message` (0 or 1: the formats
-//! before record batches). `{"value": "x", "times": 1000}` repeats a value's text.
+//! ```json
+//! {"records": [{"key": "k", "value": "v", "headers": [["h", "x"]], "timestamp": 1}],
+//!  "codec": "gzip", "producerId": 1, "producerEpoch": 0, "baseSequence": 0, "baseTimestamp": 1}
+//! ```
+//!
+//! In a record, `"times": 1000` repeats the value. These keys produce invalid batches:
+//!
+//! - `magic`, `count`, `lastOffsetDelta`, `length`, `attributes`, `crc`, `baseOffset` and
+//!   `maxTimestamp` override the header field.
+//! - `cut` drops that many bytes from the end, and `append` adds bytes given in hex.
+//! - `body` replaces the records with bytes given in hex.
+//! - `message` selects the legacy message format 0 or 1.
 
 use super::codec::{from_hex, to_hex};
 use serde_json::{Value, json};
 use std::io::Write;
 
-/// Where the CRC of a batch stands; it covers all that follows it.
+/// The CRC covers all bytes that follow it.
 const CRC_POSITION: usize = 17;
 const HEADER_BYTES: usize = 61;
 
 /// # Errors
-/// A sentence about the description.
+/// The spec names an unknown codec or contains invalid hex.
 pub fn build(spec: &Value) -> Result<Vec<u8>, String> {
     let mut out = match spec["message"].as_u64() {
         Some(magic) => build_legacy_messages(spec, magic as u8)?,
@@ -25,31 +32,31 @@ pub fn build(spec: &Value) -> Result<Vec<u8>, String> {
     if let Some(cut) = spec["cut"].as_u64() {
         out.truncate(out.len().saturating_sub(cut as usize));
     }
-    if let Some(more) = spec["append"].as_str() {
-        out.extend(from_hex(more).ok_or("`append` is not hex")?);
+    if let Some(suffix) = spec["append"].as_str() {
+        out.extend(from_hex(suffix).ok_or("`append` is not hex")?);
     }
     Ok(out)
 }
 
 fn build_v2_batch(spec: &Value) -> Result<Vec<u8>, String> {
-    let none = Vec::new();
-    let records = spec["records"].as_array().unwrap_or(&none);
+    let empty = Vec::new();
+    let records = spec["records"].as_array().unwrap_or(&empty);
     let number = |key: &str, default: i64| spec[key].as_i64().unwrap_or(default);
     let base_timestamp = number("baseTimestamp", 1_700_000_000_000);
-    let mut plain = Vec::new();
+    let mut uncompressed = Vec::new();
     let mut max_timestamp = base_timestamp;
     for (index, record) in records.iter().enumerate() {
         let timestamp = record["timestamp"].as_i64().unwrap_or(base_timestamp);
         max_timestamp = max_timestamp.max(timestamp);
-        put_record(&mut plain, record, timestamp - base_timestamp, index as i64)?;
+        put_record(&mut uncompressed, record, timestamp - base_timestamp, index as i64)?;
     }
     if let Some(body) = spec["body"].as_str() {
-        plain = from_hex(body).ok_or("`body` is not hex")?;
+        uncompressed = from_hex(body).ok_or("`body` is not hex")?;
     }
-    let (codec, body) = compress(spec["codec"].as_str().unwrap_or("none"), &plain)?;
-    let flag = |key: &str, bit: i64| if spec[key].as_bool() == Some(true) { bit } else { 0 };
+    let (codec, body) = compress(spec["codec"].as_str().unwrap_or("none"), &uncompressed)?;
+    let flag_bit = |key: &str, bit: i64| if spec[key].as_bool() == Some(true) { bit } else { 0 };
     let attributes =
-        codec | flag("transactional", 16) | flag("control", 32) | flag("appendTime", 8);
+        codec | flag_bit("transactional", 16) | flag_bit("control", 32) | flag_bit("appendTime", 8);
     let count = records.len() as i64;
 
     let mut out = Vec::with_capacity(HEADER_BYTES + body.len());
@@ -85,8 +92,8 @@ fn put_record(
     let times = record["times"].as_u64().unwrap_or(1) as usize;
     let value = record["value"].as_str().map(|text| text.repeat(times));
     put_field(&mut body, value.as_ref().map(String::as_bytes));
-    let none = Vec::new();
-    let headers = record["headers"].as_array().unwrap_or(&none);
+    let empty = Vec::new();
+    let headers = record["headers"].as_array().unwrap_or(&empty);
     put_signed(&mut body, record["headerCount"].as_i64().unwrap_or(headers.len() as i64));
     for header in headers {
         put_field(&mut body, header[0].as_str().map(str::as_bytes));
@@ -102,25 +109,25 @@ fn put_field(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     out.extend(bytes.unwrap_or_default());
 }
 
-/// A zigzag varint, as records use them.
+/// Writes a zigzag varint.
 fn put_signed(out: &mut Vec<u8>, value: i64) {
     super::codec::put_varint(out, ((value << 1) ^ (value >> 63)) as u64);
 }
 
-/// Returns the codec's number in the attributes and the compressed bytes.
-pub fn compress(codec: &str, plain: &[u8]) -> Result<(i64, Vec<u8>), String> {
-    let failed = |e: std::io::Error| format!("{codec}: {e}");
+/// Returns the codec's id for the batch attributes, and the compressed bytes.
+pub fn compress(codec: &str, uncompressed: &[u8]) -> Result<(i64, Vec<u8>), String> {
+    let to_error = |e: std::io::Error| format!("{codec}: {e}");
     Ok(match codec {
-        "none" => (0, plain.to_vec()),
+        "none" => (0, uncompressed.to_vec()),
         "gzip" => {
             let level = flate2::Compression::default();
             let mut encoder = flate2::write::GzEncoder::new(Vec::new(), level);
-            encoder.write_all(plain).map_err(failed)?;
-            (1, encoder.finish().map_err(failed)?)
+            encoder.write_all(uncompressed).map_err(to_error)?;
+            (1, encoder.finish().map_err(to_error)?)
         }
-        "snappy" => (2, snappy_block(plain)?),
+        "snappy" => (2, snappy_block(uncompressed)?),
         "xerial" => {
-            let block = snappy_block(plain)?;
+            let block = snappy_block(uncompressed)?;
             let mut out = vec![0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1];
             out.extend((block.len() as i32).to_be_bytes());
             out.extend(block);
@@ -128,23 +135,23 @@ pub fn compress(codec: &str, plain: &[u8]) -> Result<(i64, Vec<u8>), String> {
         }
         "lz4" => {
             let mut encoder = lz4_flex::frame::FrameEncoder::new(Vec::new());
-            encoder.write_all(plain).map_err(failed)?;
+            encoder.write_all(uncompressed).map_err(to_error)?;
             (3, encoder.finish().map_err(|e| format!("lz4: {e}"))?)
         }
-        "zstd" => (4, zstd::encode_all(plain, 1).map_err(failed)?),
+        "zstd" => (4, zstd::encode_all(uncompressed, 1).map_err(to_error)?),
         other => return Err(format!("no codec is called `{other}`")),
     })
 }
 
-fn snappy_block(plain: &[u8]) -> Result<Vec<u8>, String> {
-    snap::raw::Encoder::new().compress_vec(plain).map_err(|e| format!("snappy: {e}"))
+fn snappy_block(uncompressed: &[u8]) -> Result<Vec<u8>, String> {
+    snap::raw::Encoder::new().compress_vec(uncompressed).map_err(|e| format!("snappy: {e}"))
 }
 
-/// Formats 0 and 1: one message per record, no batch around them.
+/// Builds a message set in format 0 or 1, with one message per record.
 fn build_legacy_messages(spec: &Value, magic: u8) -> Result<Vec<u8>, String> {
-    let none = Vec::new();
+    let empty = Vec::new();
     let mut out = Vec::new();
-    for (index, record) in spec["records"].as_array().unwrap_or(&none).iter().enumerate() {
+    for (index, record) in spec["records"].as_array().unwrap_or(&empty).iter().enumerate() {
         let mut body = vec![magic, 0];
         if magic == 1 {
             let timestamp = record["timestamp"].as_i64().unwrap_or(1_700_000_000_000);
@@ -165,14 +172,19 @@ fn build_legacy_messages(spec: &Value, magic: u8) -> Result<Vec<u8>, String> {
     Ok(out)
 }
 
-/// The batches in the bytes of a Fetch answer, one object each; a tail that is not whole says so.
+/// Decodes the records field of a Fetch response into one object per batch. An incomplete last
+/// batch becomes a `tail` object.
 pub fn describe(bytes: &[u8]) -> Value {
     let mut batches = Vec::new();
     let mut rest = bytes;
     while rest.len() >= HEADER_BYTES {
-        let int4 = |at: usize| i32::from_be_bytes(rest[at..at + 4].try_into().unwrap_or_default());
-        let int8 = |at: usize| i64::from_be_bytes(rest[at..at + 8].try_into().unwrap_or_default());
-        let int2 = |at: usize| i16::from_be_bytes([rest[at], rest[at + 1]]);
+        let int4 = |position: usize| {
+            i32::from_be_bytes(rest[position..position + 4].try_into().unwrap_or_default())
+        };
+        let int8 = |position: usize| {
+            i64::from_be_bytes(rest[position..position + 8].try_into().unwrap_or_default())
+        };
+        let int2 = |position: usize| i16::from_be_bytes([rest[position], rest[position + 1]]);
         let size = 12 + int4(8).max(0) as usize;
         if size > rest.len() || size < HEADER_BYTES {
             break;

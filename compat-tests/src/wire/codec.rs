@@ -1,11 +1,11 @@
-//! Encodes any message at any version from a JSON value.
-//! Values: numbers and booleans as themselves; uuids as 32 hex digits; bytes and records as hex digits.
-//! A missing field gets the schema's default; a field that the version does not have is left out.
+//! Encodes any message at any version from a JSON value. UUIDs, bytes and records are given as hex
+//! strings. A missing field gets the schema's default, and a field that the version lacks is
+//! omitted.
 
 use super::schema::{Field, FieldType, Message, Versions};
 use serde_json::{Value, json};
 
-/// What a length in an encoded message counts.
+/// The unit that a length field counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LengthUnit {
     Elements,
@@ -14,16 +14,17 @@ pub enum LengthUnit {
     TaggedFields,
 }
 
-/// Where a length stands in an encoded message; hostile bodies are made by rewriting one.
+/// The location of a length in an encoded message. Malformed bodies are built by overwriting one.
 #[derive(Debug, Clone)]
 pub struct LengthField {
-    /// The field, as in `topics[0].name`.
+    /// The path of the field, such as `topics[0].name`.
     pub path: String,
     pub unit: LengthUnit,
-    /// Position and size of the length in bytes.
+    /// The byte position of the length, which occupies `size` bytes.
     pub position: usize,
     pub size: usize,
-    /// An unsigned varint (the value plus one, for all but tagged fields).
+    /// Whether the length is an unsigned varint. Except for tag counts, it stores the length plus
+    /// one.
     pub compact: bool,
 }
 
@@ -33,7 +34,7 @@ pub struct EncodedMessage {
 }
 
 /// # Errors
-/// A sentence that names the field: of a wrong type, or unknown to every version of the message.
+/// A field has the wrong type or does not exist in any version of the message.
 pub fn encode(message: &Message, version: i16, value: &Value) -> Result<EncodedMessage, String> {
     let mut writer = Writer { version, out: Vec::new(), length_fields: Vec::new() };
     let flexible = message.flexible.contains(version);
@@ -43,7 +44,6 @@ pub fn encode(message: &Message, version: i16, value: &Value) -> Result<EncodedM
     Ok(EncodedMessage { bytes: writer.out, length_fields: writer.length_fields })
 }
 
-/// The value a field has when nobody sets it.
 pub fn default_value(field: &Field, version: i16) -> Value {
     let nullable = field.nullable.contains(version);
     match (&field.default, &field.kind) {
@@ -135,9 +135,9 @@ impl Writer {
         tagged: &[(u32, &Field, Value)],
         path: &str,
     ) -> Result<(), String> {
-        let at = self.out.len();
+        let position = self.out.len();
         put_varint(&mut self.out, tagged.len() as u64);
-        self.record_length_field(format!("{path}tags"), LengthUnit::TaggedFields, at, true);
+        self.record_length_field(format!("{path}tags"), LengthUnit::TaggedFields, position, true);
         for (tag, field, value) in tagged {
             put_varint(&mut self.out, u64::from(*tag));
             let mut inner =
@@ -182,25 +182,25 @@ impl Writer {
         compact: bool,
         path: &str,
     ) -> Result<(), String> {
-        let wrong = || format!("`{path}` cannot be {value}");
-        let int = || value.as_i64().ok_or_else(wrong);
+        let type_error = || format!("`{path}` cannot be {value}");
+        let int = || value.as_i64().ok_or_else(type_error);
         match kind {
-            FieldType::Bool => self.out.push(u8::from(value.as_bool().ok_or_else(wrong)?)),
+            FieldType::Bool => self.out.push(u8::from(value.as_bool().ok_or_else(type_error)?)),
             FieldType::Int8 => self.out.push(int()? as u8),
             FieldType::Int16 | FieldType::Uint16 => self.out.extend((int()? as i16).to_be_bytes()),
             FieldType::Int32 | FieldType::Uint32 => self.out.extend((int()? as i32).to_be_bytes()),
             FieldType::Int64 => self.out.extend(int()?.to_be_bytes()),
             FieldType::Float64 => {
-                self.out.extend(value.as_f64().ok_or_else(wrong)?.to_be_bytes());
+                self.out.extend(value.as_f64().ok_or_else(type_error)?.to_be_bytes());
             }
             FieldType::Uuid => {
-                let bytes = value.as_str().and_then(from_hex).ok_or_else(wrong)?;
+                let bytes = value.as_str().and_then(from_hex).ok_or_else(type_error)?;
                 self.out.extend(bytes);
             }
             FieldType::String => match value {
                 Value::Null => self.write_null(LengthUnit::StringBytes, compact, path),
                 value => {
-                    let text = text_bytes(value.as_str().ok_or_else(wrong)?);
+                    let text = text_bytes(value.as_str().ok_or_else(type_error)?);
                     self.write_length(text.len(), LengthUnit::StringBytes, compact, path);
                     self.out.extend(text);
                 }
@@ -208,7 +208,7 @@ impl Writer {
             FieldType::Bytes | FieldType::Records => match value {
                 Value::Null => self.write_null(LengthUnit::Bytes, compact, path),
                 value => {
-                    let bytes = value.as_str().and_then(from_hex).ok_or_else(wrong)?;
+                    let bytes = value.as_str().and_then(from_hex).ok_or_else(type_error)?;
                     self.write_length(bytes.len(), LengthUnit::Bytes, compact, path);
                     self.out.extend(bytes);
                 }
@@ -221,7 +221,7 @@ impl Writer {
                     self.write_null(LengthUnit::Elements, compact, path);
                     return Ok(());
                 }
-                let elements = value.as_array().ok_or_else(wrong)?;
+                let elements = value.as_array().ok_or_else(type_error)?;
                 self.write_length(elements.len(), LengthUnit::Elements, compact, path);
                 for (index, value) in elements.iter().enumerate() {
                     self.write_value(element, value, compact, &format!("{path}[{index}]"))?;
@@ -231,30 +231,36 @@ impl Writer {
         Ok(())
     }
 
-    /// A null is written as given, also where the schema forbids it: brokers must bear it.
-    fn write_null(&mut self, counts: LengthUnit, compact: bool, path: &str) {
-        let at = self.out.len();
-        match (compact, counts) {
+    /// Writes a null even where the schema forbids it, so that tests can send invalid requests.
+    fn write_null(&mut self, unit: LengthUnit, compact: bool, path: &str) {
+        let position = self.out.len();
+        match (compact, unit) {
             (true, _) => self.out.push(0),
             (false, LengthUnit::StringBytes) => self.out.extend((-1i16).to_be_bytes()),
             (false, _) => self.out.extend((-1i32).to_be_bytes()),
         }
-        self.record_length_field(path.to_string(), counts, at, compact);
+        self.record_length_field(path.to_string(), unit, position, compact);
     }
 
-    fn write_length(&mut self, n: usize, counts: LengthUnit, compact: bool, path: &str) {
-        let at = self.out.len();
-        match (compact, counts) {
+    fn write_length(&mut self, n: usize, unit: LengthUnit, compact: bool, path: &str) {
+        let position = self.out.len();
+        match (compact, unit) {
             (true, _) => put_varint(&mut self.out, n as u64 + 1),
             (false, LengthUnit::StringBytes) => self.out.extend((n as i16).to_be_bytes()),
             (false, _) => self.out.extend((n as i32).to_be_bytes()),
         }
-        self.record_length_field(path.to_string(), counts, at, compact);
+        self.record_length_field(path.to_string(), unit, position, compact);
     }
 
-    fn record_length_field(&mut self, path: String, counts: LengthUnit, at: usize, compact: bool) {
-        let size = self.out.len() - at;
-        self.length_fields.push(LengthField { path, unit: counts, position: at, size, compact });
+    fn record_length_field(
+        &mut self,
+        path: String,
+        unit: LengthUnit,
+        position: usize,
+        compact: bool,
+    ) {
+        let size = self.out.len() - position;
+        self.length_fields.push(LengthField { path, unit, position, size, compact });
     }
 }
 

@@ -1,4 +1,4 @@
-//! A blocking connection to a broker: frames out, frames in, each with a deadline.
+//! A blocking connection to a broker, with read and write timeouts.
 
 use super::codec::{encode, put_varint};
 use super::decode::{decode, decode_prefix};
@@ -8,15 +8,14 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// What came back for a request.
+/// The outcome of a request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Response {
     Body(Value),
-    /// The broker closed the connection without an answer.
+    /// The broker closed the connection without responding.
     Closed,
-    /// Nothing came within the time limit.
     TimedOut,
-    /// Bytes that the schema does not read.
+    /// The response does not match its schema.
     Malformed(String),
 }
 
@@ -26,7 +25,7 @@ impl Response {
             Response::Body(value) => value.clone(),
             Response::Closed => json!("connection closed"),
             Response::TimedOut => json!("no answer in time"),
-            Response::Malformed(why) => json!(format!("unreadable: {why}")),
+            Response::Malformed(reason) => json!(format!("unreadable: {reason}")),
         }
     }
 }
@@ -34,15 +33,15 @@ impl Response {
 pub struct Connection {
     stream: TcpStream,
     next_correlation_id: i32,
-    /// Of requests sent and not yet answered, in order.
+    /// The API, version and correlation id of each request that awaits a response, oldest first.
     in_flight: Vec<(String, i16, i32)>,
 }
 
 impl Connection {
-    pub fn open(address: &str, patience: Duration) -> Result<Connection, String> {
+    pub fn open(address: &str, timeout: Duration) -> Result<Connection, String> {
         let stream = TcpStream::connect(address).map_err(|e| format!("{address}: {e}"))?;
-        let set = stream.set_read_timeout(Some(patience)).and(stream.set_nodelay(true));
-        set.and(stream.set_write_timeout(Some(patience))).map_err(|e| e.to_string())?;
+        let result = stream.set_read_timeout(Some(timeout)).and(stream.set_nodelay(true));
+        result.and(stream.set_write_timeout(Some(timeout))).map_err(|e| e.to_string())?;
         Ok(Connection { stream, next_correlation_id: 1, in_flight: Vec::new() })
     }
 
@@ -52,60 +51,60 @@ impl Connection {
 
     pub fn call(
         &mut self,
-        s: &Schemas,
+        schemas: &Schemas,
         api: &str,
         version: i16,
         body: &Value,
     ) -> Result<Response, String> {
-        self.send(s, api, version, body)?;
-        self.receive(s)
+        self.send(schemas, api, version, body)?;
+        self.receive(schemas)
     }
 
-    /// Sends a request; its answer is read by `receive`.
+    /// Sends a request. Use [`Self::receive`] to read its response.
     pub fn send(
         &mut self,
-        s: &Schemas,
+        schemas: &Schemas,
         api: &str,
         version: i16,
         body: &Value,
     ) -> Result<(), String> {
-        let bytes = encode(s.request(api)?, version, body)?.bytes;
-        self.send_body(s, api, version, &bytes)
+        let bytes = encode(schemas.request(api)?, version, body)?.bytes;
+        self.send_body(schemas, api, version, &bytes)
     }
 
-    /// Sends a request whose body is already encoded, right or wrong.
+    /// Sends a request with an already encoded body, which may be malformed.
     pub fn send_body(
         &mut self,
-        s: &Schemas,
+        schemas: &Schemas,
         api: &str,
         version: i16,
         body: &[u8],
     ) -> Result<(), String> {
-        let correlation = self.next_correlation_id;
+        let correlation_id = self.next_correlation_id;
         self.next_correlation_id += 1;
-        let frame = encode_frame(s, api, version, correlation, body)?;
-        self.in_flight.push((api.to_string(), version, correlation));
-        // A broker that has closed already shows it when the answer is read.
+        let frame = encode_frame(schemas, api, version, correlation_id, body)?;
+        self.in_flight.push((api.to_string(), version, correlation_id));
+        // If the broker has closed the connection, the next read reports it.
         let _ = self.stream.write_all(&frame);
         Ok(())
     }
 
-    /// Forgets the newest request: a Produce with acks 0 has no answer.
+    /// Marks the last request as having no response, as for a Produce with acks=0.
     pub fn expect_no_response(&mut self) {
         self.in_flight.pop();
     }
 
-    /// Reads the answer of the oldest request that still waits for one.
+    /// Reads the response to the oldest in-flight request.
     pub fn receive(&mut self, schemas: &Schemas) -> Result<Response, String> {
         if self.in_flight.is_empty() {
             return Err("no request waits for an answer".into());
         }
-        let (api, version, correlation) = self.in_flight.remove(0);
+        let (api, version, correlation_id) = self.in_flight.remove(0);
         let bytes = match self.read_frame() {
             Ok(bytes) => bytes,
-            Err(answer) => return Ok(answer),
+            Err(response) => return Ok(response),
         };
-        Ok(decode_response(schemas, &api, version, correlation, &bytes))
+        Ok(decode_response(schemas, &api, version, correlation_id, &bytes))
     }
 
     fn read_frame(&mut self) -> Result<Vec<u8>, Response> {
@@ -120,20 +119,20 @@ impl Connection {
         Ok(bytes)
     }
 
-    fn read_exact(&mut self, into: &mut [u8]) -> Result<(), Response> {
-        self.stream.read_exact(into).map_err(|error| match error.kind() {
+    fn read_exact(&mut self, buffer: &mut [u8]) -> Result<(), Response> {
+        self.stream.read_exact(buffer).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock | ErrorKind::TimedOut => Response::TimedOut,
             _ => Response::Closed,
         })
     }
 }
 
-/// A whole frame: size, header, body.
+/// Encodes the size prefix, the request header and `body`.
 pub fn encode_frame(
     schemas: &Schemas,
     api: &str,
     version: i16,
-    correlation: i32,
+    correlation_id: i32,
     body: &[u8],
 ) -> Result<Vec<u8>, String> {
     let request = schemas.request(api)?;
@@ -141,11 +140,11 @@ pub fn encode_frame(
     let mut out = vec![0; 4];
     out.extend(key.to_be_bytes());
     out.extend(version.to_be_bytes());
-    out.extend(correlation.to_be_bytes());
-    let client = b"compat";
-    out.extend((client.len() as i16).to_be_bytes());
-    out.extend(client);
-    // A version above the known ones is written as the newest form that is known.
+    out.extend(correlation_id.to_be_bytes());
+    let client_id = b"compat";
+    out.extend((client_id.len() as i16).to_be_bytes());
+    out.extend(client_id);
+    // Versions above the known range use the newest known header format.
     if request.flexible.contains(version) {
         put_varint(&mut out, 0);
     }
@@ -156,24 +155,24 @@ pub fn encode_frame(
 }
 
 fn decode_response(
-    s: &Schemas,
+    schemas: &Schemas,
     api: &str,
     version: i16,
-    correlation: i32,
+    correlation_id: i32,
     bytes: &[u8],
 ) -> Response {
     let parse = || -> Result<Value, String> {
-        let response = s.response(api)?;
-        let header = s.get("ResponseHeader").ok_or("no schema of ResponseHeader")?;
-        // ApiVersions is asked before versions are known, so its answer never has a flexible header.
+        let response = schemas.response(api)?;
+        let header = schemas.get("ResponseHeader").ok_or("no schema of ResponseHeader")?;
+        // ApiVersions precedes version negotiation, so its response header is never flexible.
         let flexible = response.flexible.contains(version) && api != "ApiVersions";
-        let (head, used) = decode_prefix(header, i16::from(flexible), bytes)?;
-        if head["correlationId"] != json!(correlation) {
-            return Err(format!("correlation id {}, not {correlation}", head["correlationId"]));
+        let (head, header_len) = decode_prefix(header, i16::from(flexible), bytes)?;
+        if head["correlationId"] != json!(correlation_id) {
+            return Err(format!("correlation id {}, not {correlation_id}", head["correlationId"]));
         }
-        let body = &bytes[used..];
+        let body = &bytes[header_len..];
         match decode(response, version.min(response.valid.max), body) {
-            // Error 35 comes in version 0, whatever was asked.
+            // UNSUPPORTED_VERSION is always returned in version 0.
             Err(_) if api == "ApiVersions" => decode(response, 0, body),
             other => other,
         }

@@ -1,23 +1,23 @@
-//! Decodes any message at any version to a JSON value (see `codec` for the form of values).
-//! Strict: bytes that are left over, a null where the schema forbids it or an unknown tag are errors.
+//! Decodes any message at any version to JSON, in the representation that `codec` describes.
+//! Decoding is strict: trailing bytes, forbidden nulls and unknown tags are errors.
 
 use super::codec::{default_value, to_hex};
 use super::schema::{Field, FieldType, Message, Versions};
 use serde_json::{Map, Value, json};
 
 /// # Errors
-/// A sentence that names the field and the position.
+/// The bytes do not match the schema. The message names the field and position.
 pub fn decode(message: &Message, version: i16, bytes: &[u8]) -> Result<Value, String> {
     let mut reader = Reader { version, bytes, position: 0 };
     let flexible = message.flexible.contains(version);
     let value = reader.read_fields(&message.fields, flexible).and_then(|value| {
-        let left = bytes.len() - reader.position;
-        if left == 0 { Ok(value) } else { Err(format!("{left} bytes are left over")) }
+        let trailing = bytes.len() - reader.position;
+        if trailing == 0 { Ok(value) } else { Err(format!("{trailing} bytes are left over")) }
     });
     value.map_err(|e| format!("{} v{version}, at byte {}: {e}", message.name, reader.position))
 }
 
-/// Reads a message that may be followed by other bytes; returns how many it took.
+/// Decodes a message from the start of `bytes`. Also returns the number of bytes consumed.
 pub fn decode_prefix(
     message: &Message,
     version: i16,
@@ -38,9 +38,9 @@ impl Reader<'_> {
     fn take(&mut self, n: usize) -> Result<&[u8], String> {
         let end = self.position.checked_add(n).filter(|end| *end <= self.bytes.len());
         let end = end.ok_or_else(|| format!("{n} bytes wanted, too few are left"))?;
-        let taken = &self.bytes[self.position..end];
+        let slice = &self.bytes[self.position..end];
         self.position = end;
-        Ok(taken)
+        Ok(slice)
     }
 
     fn read_array<const N: usize>(&mut self) -> Result<[u8; N], String> {
@@ -157,7 +157,7 @@ impl Reader<'_> {
         })
     }
 
-    /// Returns none for null.
+    /// Returns `None` for null.
     fn read_length(&mut self, compact: bool, size: usize) -> Result<Option<usize>, String> {
         let length = match (compact, size) {
             (true, _) => self.read_varint()? as i64 - 1,
@@ -178,14 +178,13 @@ mod tests {
     use super::super::schema::Schemas;
     use super::*;
 
-    /// What is encoded reads back, at every version of every message, with one element per array.
     #[test]
     fn every_message_round_trips_at_every_version() {
-        let places = crate::places::RunContext::from_env().unwrap();
-        if !places.schemas_dir().exists() {
-            return; // before `setup` there is nothing to read; `run` looks at the schemas again
+        let context = crate::places::RunContext::from_env().unwrap();
+        if !context.schemas_dir().exists() {
+            return; // The schemas exist only after `setup`; `run` exercises them too.
         }
-        let schemas = Schemas::load(&places.schemas_dir()).unwrap();
+        let schemas = Schemas::load(&context.schemas_dir()).unwrap();
         for message in schemas.all() {
             for version in message.valid.min..=message.valid.max {
                 let sample = crate::differential::sample::body(message, version, "sample");

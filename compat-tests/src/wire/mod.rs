@@ -1,6 +1,8 @@
-//! Kafka's wire as Kafka's own JSON schemas describe it, independent of Ottla's tables.
-//! Lives here: reading the schemas, a codec for any message and version, record batches made by hand
-//! (wrong ones too), a blocking connection. May not live here: what an answer should be.
+//! A Kafka protocol client driven by Kafka's own JSON schemas, so that it shares no code with
+//! Ottla.
+//!
+//! `schema` loads the schemas, `codec` and `decode` convert between JSON and bytes, `batch` builds
+//! record batches and `connection` sends requests. Expectations about responses do not belong here.
 
 pub mod batch;
 pub mod codec;

@@ -56,12 +56,12 @@ pub enum FieldType {
 
 #[derive(Debug, Clone)]
 pub struct Field {
-    /// As in Kafka's JSON form: the first letter is lower case.
+    /// The name in camelCase, as in Kafka's JSON representation of messages.
     pub name: String,
     pub kind: FieldType,
     pub versions: Versions,
     pub nullable: Versions,
-    /// The tag and the versions in which the field is a tagged one.
+    /// The tag, and the versions in which the field is tagged.
     pub tagged: Option<(u32, Versions)>,
     /// The `default` of the schema, if it has one.
     pub default: Option<Value>,
@@ -76,9 +76,9 @@ pub struct Message {
     pub key: Option<i16>,
     /// `request`, `response`, `header`, `metadata`, `coordinator-key`, `coordinator-value`, `data`.
     pub kind: String,
-    /// What a release serves.
+    /// The versions that the release serves.
     pub valid: Versions,
-    /// What the file says, an unstable newest version included.
+    /// The versions that the file declares, including an unstable latest version.
     pub declared: Versions,
     pub flexible: Versions,
     pub fields: Vec<Field>,
@@ -90,10 +90,10 @@ pub struct Schemas {
 }
 
 impl Schemas {
-    /// - `folder`: holds the `.json` files, in any subfolders.
-    pub fn load(folder: &Path) -> Result<Schemas, String> {
+    /// Loads all `.json` files under `dir`, recursively.
+    pub fn load(dir: &Path) -> Result<Schemas, String> {
         let mut by_name = BTreeMap::new();
-        for path in json_files(folder)? {
+        for path in json_files(dir)? {
             let text = std::fs::read_to_string(&path).map_err(|e| format!("{path:?}: {e}"))?;
             let value: Value = serde_json::from_str(&strip_comments(&text))
                 .map_err(|e| format!("{path:?}: {e}"))?;
@@ -101,27 +101,27 @@ impl Schemas {
             by_name.insert(message.name.clone(), message);
         }
         if by_name.is_empty() {
-            return Err(format!("no schemas in {folder:?}; run compat-tests/setup"));
+            return Err(format!("no schemas in {dir:?}; run compat-tests/setup"));
         }
         Ok(Schemas { by_name })
     }
 
-    /// An array of messages in the words of Kafka's files, as Ottla prints its own table.
+    /// Parses a JSON array of schemas in Kafka's format, which is how Ottla exports its own.
     pub fn parse(text: &str) -> Result<Schemas, String> {
-        let all: Value = serde_json::from_str(text).map_err(|e| e.to_string())?;
-        let messages = all.as_array().ok_or("not an array of messages")?.iter();
-        let named = messages.map(|value| {
+        let array: Value = serde_json::from_str(text).map_err(|e| e.to_string())?;
+        let messages = array.as_array().ok_or("not an array of messages")?.iter();
+        let entries = messages.map(|value| {
             let message = parse_message(value).ok_or_else(|| format!("not a message: {value}"))?;
             Ok((message.name.clone(), message))
         });
-        Ok(Schemas { by_name: named.collect::<Result<_, String>>()? })
+        Ok(Schemas { by_name: entries.collect::<Result<_, String>>()? })
     }
 
     pub fn get(&self, name: &str) -> Option<&Message> {
         self.by_name.get(name)
     }
 
-    /// The request of an API called by its bare name, as in `Metadata`.
+    /// Returns the request schema for an API name such as `Metadata`.
     pub fn request(&self, api: &str) -> Result<&Message, String> {
         self.get(&format!("{api}Request")).ok_or_else(|| format!("no API is called {api}"))
     }
@@ -130,7 +130,6 @@ impl Schemas {
         self.get(&format!("{api}Response")).ok_or_else(|| format!("no API is called {api}"))
     }
 
-    /// The bare name of an API key.
     pub fn api_name(&self, key: i16) -> Option<&str> {
         self.by_name
             .values()
@@ -143,25 +142,25 @@ impl Schemas {
     }
 }
 
-fn json_files(folder: &Path) -> Result<Vec<std::path::PathBuf>, String> {
-    let mut found = Vec::new();
-    let entries = std::fs::read_dir(folder).map_err(|e| format!("{folder:?}: {e}"))?;
+fn json_files(dir: &Path) -> Result<Vec<std::path::PathBuf>, String> {
+    let mut files = Vec::new();
+    let entries = std::fs::read_dir(dir).map_err(|e| format!("{dir:?}: {e}"))?;
     for entry in entries.flatten() {
         let path = entry.path();
         if path.is_dir() {
-            found.extend(json_files(&path)?);
+            files.extend(json_files(&path)?);
         } else if path.extension().is_some_and(|e| e == "json") {
-            found.push(path);
+            files.push(path);
         }
     }
-    Ok(found)
+    Ok(files)
 }
 
-/// Drops `//` comments; no schema has `//` inside a string of the fields that are read here.
+/// Removes `//` comments that are not inside a string.
 fn strip_comments(text: &str) -> String {
     text.lines()
         .map(|line| match line.find("//") {
-            Some(at) if line[..at].matches('"').count() % 2 == 0 => &line[..at],
+            Some(index) if line[..index].matches('"').count() % 2 == 0 => &line[..index],
             _ => line,
         })
         .collect::<Vec<_>>()
@@ -174,7 +173,7 @@ fn parse_message(value: &Value) -> Option<Message> {
     let declared = Versions::parse(value["validVersions"].as_str().unwrap_or("none"));
     let mut valid = declared;
     if value["latestVersionUnstable"] == true {
-        valid.max -= 1; // not advertised without a setting for developers
+        valid.max -= 1; // Kafka advertises it only under a developer setting.
     }
     Some(Message {
         name: value["name"].as_str()?.to_string(),
@@ -187,14 +186,14 @@ fn parse_message(value: &Value) -> Option<Message> {
     })
 }
 
-/// Struct types may refer to each other; deeper than this none of Kafka's do.
+/// Bounds the recursion through struct references. None of Kafka's schemas nests deeper.
 const DEPTH_MAX: usize = 12;
 
 fn parse_fields(value: &Value, common: &[Value], depth: usize) -> Option<Vec<Field>> {
     if depth > DEPTH_MAX {
         return Some(Vec::new());
     }
-    // Retired messages have no fields at all.
+    // Removed messages have no fields.
     let fields = value.as_array().map_or(&[][..], Vec::as_slice);
     fields.iter().map(|f| parse_field(f, common, depth)).collect()
 }
@@ -202,7 +201,7 @@ fn parse_fields(value: &Value, common: &[Value], depth: usize) -> Option<Vec<Fie
 fn parse_field(value: &Value, common: &[Value], depth: usize) -> Option<Field> {
     let name = value["name"].as_str()?;
     let range = |key: &str| value[key].as_str().map_or(Versions::NONE, Versions::parse);
-    // A field that is always tagged may have no other versions.
+    // A field that is always tagged may omit `versions`.
     let tagged = value["taggedVersions"].as_str().map(Versions::parse);
     let versions = tagged.filter(|_| value["versions"].is_null());
     let versions = versions.unwrap_or_else(|| range("versions"));
