@@ -10,10 +10,10 @@
 
 mod ids;
 mod invariant;
-mod proof;
 mod token_bucket;
 mod txn_end;
 pub mod varint;
+mod verification_guard;
 
 pub use ids::{
     BrokerId, LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ParseUuidError, ProducerEpoch,
@@ -21,6 +21,6 @@ pub use ids::{
 };
 pub use invariant::broken_invariant;
 pub(crate) use invariant::invariant;
-pub use proof::VerificationGuard;
 pub use token_bucket::{Quota, TokenBucket};
 pub use txn_end::TxnEnd;
+pub use verification_guard::VerificationGuard;

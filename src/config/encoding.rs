@@ -1,7 +1,7 @@
 //! Detects and decodes the text encoding of a settings file.
 
 use super::error::ConfigError;
-use super::source::ConfigOrigin;
+use super::static_config::ConfigOrigin;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 

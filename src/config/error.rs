@@ -1,6 +1,6 @@
 //! The error type of configuration parsing and validation.
 
-use super::source::ConfigOrigin;
+use super::static_config::ConfigOrigin;
 
 /// An invalid broker, topic or group configuration.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]

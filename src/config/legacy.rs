@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::broker::LogKeys;
 use super::load::StartupSources;
 use super::properties;
-use super::source::{ConfigOrigin, StaticConfig};
+use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
 use super::variables::{BITNAMI_PREFIX, OTTLA_PREFIX, key_for_variable};
 

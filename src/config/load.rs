@@ -4,10 +4,10 @@
 use super::broker::{BrokerConfig, NodeKeys};
 use super::error::ConfigError;
 use super::key::KeySupport;
-use super::notices::ConfigWarnings;
 use super::providers::PROVIDERS_KEY;
-use super::source::{ConfigOrigin, StaticConfig};
-use super::{encoding, image, known, legacy, properties, providers, variables};
+use super::static_config::{ConfigOrigin, StaticConfig};
+use super::warnings::ConfigWarnings;
+use super::{container_image, encoding, known, legacy, properties, providers, variables};
 use crate::env::{Files, SimFiles};
 
 /// The inputs of a node's static configuration.
@@ -93,9 +93,9 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
     let unresolved = providers::resolve(&mut statics, sources)?;
     let (mut legacy_overrides, mut container) = (Vec::new(), Vec::new());
     if sources.is_image() {
-        image::translate_variables(&mut statics, sources)?;
-        container.extend(image::select_data_dir(&mut statics, &sources.files)?);
-        container.extend(image::prefer_stored_cluster_id(&mut statics, &sources.files));
+        container_image::translate_variables(&mut statics, sources)?;
+        container.extend(container_image::select_data_dir(&mut statics, &sources.files)?);
+        container.extend(container_image::prefer_stored_cluster_id(&mut statics, &sources.files));
     } else if !sources.is_kafka_script {
         // The first release had neither the image nor the scripts.
         legacy_overrides = legacy::preserve_identity(&mut statics, sources);
@@ -107,12 +107,12 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         container,
         ..check_key_support(&statics, sources)?
     };
-    let keeps_port = sources.is_image() && image::keeps_default_port(&statics);
+    let keeps_port = sources.is_image() && container_image::keeps_default_port(&statics);
     if sources.port.is_none() && !keeps_port {
         variables::derive_listeners(&mut statics);
     }
     if sources.is_image() {
-        image::expose_listeners(&mut statics, sources.port);
+        container_image::expose_listeners(&mut statics, sources.port);
     }
     if let Some(port) = sources.port {
         set_port(&mut statics, port)?;
@@ -227,7 +227,7 @@ fn check_key_support(
     for (name, value, origin) in
         statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS_KEY))
     {
-        if sources.is_image() && image::is_allow_all_authorizer_key(name, statics) {
+        if sources.is_image() && container_image::is_allow_all_authorizer_key(name, statics) {
             let reason = "There are no ACLs, so everyone is allowed everything";
             warnings.no_effect.entry(reason).or_default().push(name.to_owned());
             continue;

@@ -35,23 +35,22 @@ use std::collections::BTreeMap;
 
 mod broker;
 mod changes;
+mod container_image;
 mod describe;
 mod duration;
 mod dynamic;
 mod encoding;
 mod error;
 mod group;
-mod image;
 mod key;
 mod known;
 mod legacy;
 mod listeners;
 mod load;
-mod notices;
 mod properties;
 mod providers;
 mod rules;
-mod source;
+mod static_config;
 mod stored;
 mod table;
 #[cfg(test)]
@@ -59,6 +58,7 @@ mod tests;
 pub mod topic;
 mod value;
 mod variables;
+mod warnings;
 
 #[cfg(test)]
 pub(crate) use broker::key_fields;
@@ -77,17 +77,17 @@ pub use group::{
 pub use key::{
     ConfigKey, ConfigType, ConfigValue, DefaultValue, KeySupport, UpdateMode, Validator,
 };
-pub use known::{broker_key, broker_keys, nearest_broker_key};
+pub use known::{broker_key, broker_keys};
 pub use legacy::METADATA_DIR_NAME;
 pub use listeners::{EndPoint, Listeners, SecurityProtocol};
 pub use load::{StartupSources, load};
-pub use notices::ConfigWarnings;
 pub use rules::MEMORY_BYTES_MIN;
-pub use source::{ConfigOrigin, StaticConfig};
+pub use static_config::{ConfigOrigin, StaticConfig};
 pub use stored::{IgnoredSetting, SettingFallback};
 pub use topic::TopicConfig;
 pub use value::{CleanupPolicy, CompressionType, MigrationPolicy, TimestampType};
 pub use variables::{key_for_variable, strip_quotes};
+pub use warnings::ConfigWarnings;
 
 /// The raw config values of one resource by key name, as stored in the metadata image.
 pub type ConfigMap = BTreeMap<String, String>;

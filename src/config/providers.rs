@@ -9,7 +9,7 @@ use regex::Regex;
 
 use super::error::ConfigError;
 use super::load::StartupSources;
-use super::source::{ConfigOrigin, StaticConfig};
+use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
 use super::{encoding, properties};
 

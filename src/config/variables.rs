@@ -2,7 +2,7 @@
 
 use super::broker::OttlaKeys;
 use super::known;
-use super::source::{ConfigOrigin, StaticConfig};
+use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
 
 /// The prefix that Bitnami's image uses instead of `KAFKA_`.

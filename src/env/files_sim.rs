@@ -16,7 +16,7 @@ use super::faults::{FaultInjector, FileOp};
 use super::files::{DirEntry, OpenMode};
 use super::random::Random;
 use super::shortage::fatal_sync_error;
-use super::trace::TraceHash;
+use super::trace_hash::TraceHash;
 
 /// The granularity at which a crash tears a write, as on a real disk.
 const SECTOR_BYTES: usize = 512;

@@ -17,6 +17,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "the doors are where the originals are used")]
 
+mod background_writer;
 mod clock;
 pub mod container;
 pub mod descriptors;
@@ -31,17 +32,17 @@ pub mod heap;
 mod lock;
 mod net;
 mod net_sim;
-mod outlet;
 pub mod process;
 mod random;
 #[cfg(test)]
 pub(crate) mod seeds;
 mod shortage;
 mod signals;
-mod spare;
+mod standby_thread;
 mod tasks;
-mod trace;
+mod trace_hash;
 
+pub use background_writer::BackgroundWriter;
 pub use clock::{Clock, Instant};
 pub use faults::FileOp;
 pub use file_cache::{DiskReaders, FileSlice};
@@ -51,12 +52,11 @@ pub use headroom::Headroom;
 pub use lock::FileLock;
 pub use net::{BoundSocket, Listener, Net, Stream};
 pub use net_sim::SimNet;
-pub use outlet::BackgroundWriter;
 pub use random::Random;
 pub use shortage::{is_resource_shortage, too_many_open_files};
 pub use signals::{Signals, TerminationSignal};
 pub use tasks::{Tasks, try_map_parallel};
-pub use trace::TraceHash;
+pub use trace_hash::TraceHash;
 
 /// The interfaces of one node. Clones share the same state.
 #[derive(Clone)]

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::random::Random;
-use super::spare::StandbyThread;
+use super::standby_thread::StandbyThread;
 
 const BLOCKING_DELAY_US_MAX: u64 = 3_000;
 

@@ -6,8 +6,8 @@
 //! The Kafka protocol, the definition of health (the caller supplies a probe) and the metrics
 //! themselves do not belong here.
 
-mod guests;
-mod scrapes;
+mod connections;
+mod renderer;
 
 use std::convert::Infallible;
 use std::io;
@@ -25,8 +25,8 @@ use tokio::task::JoinHandle;
 
 use crate::env::{Env, Listener};
 use crate::telemetry::Metrics;
-use guests::{HttpConnection, HttpConnections};
-use scrapes::MetricsRenderer;
+use connections::{HttpConnection, HttpConnections};
+use renderer::MetricsRenderer;
 
 /// The node's health, as reported by `/health`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

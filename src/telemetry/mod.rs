@@ -14,18 +14,18 @@
 //! (times are arguments) and knows no HTTP (`http` serves [`Metrics::render`]).
 
 mod distribution;
-mod limit;
 pub mod loggers;
 mod logging;
 mod metrics;
 mod page;
+mod rate_limit;
 mod table;
 
 pub use distribution::Distribution;
-pub use limit::RateLimit;
 pub use logging::{LogFilterError, init_logging};
 pub use metrics::TopicCounter;
 pub use page::MetricsPage;
+pub use rate_limit::RateLimit;
 pub use table::{Metrics, ScrapedMetric};
 
 /// An occurrence that is counted, logged, or both. Doing both in one place keeps them consistent.

@@ -30,12 +30,12 @@ use super::error::ConfigError;
 use super::key::ConfigKey;
 use super::known;
 use super::listeners::Listeners;
-use super::notices::ConfigWarnings;
 use super::rules;
-use super::source::StaticConfig;
+use super::static_config::StaticConfig;
 use super::stored::{self, IgnoredSetting, SettingFallback};
 use super::table::RawConfig;
 use super::topic::{self, TopicConfig};
+use super::warnings::ConfigWarnings;
 
 /// The node's effective configuration, including dynamic values. It is immutable: a change creates
 /// a new instance.

@@ -1,9 +1,9 @@
 //! Compares the key tables and DescribeConfigs entries with `fixtures/`, which were recorded from
 //! Apache Kafka 4.4.
 
-mod image;
+mod container_image;
 mod sources;
-mod start;
+mod startup;
 mod values;
 
 use std::collections::BTreeMap;

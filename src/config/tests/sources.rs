@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::start::{environment, file};
+use super::startup::{environment, file};
 use crate::config::*;
 
 fn raw_file(content: impl Into<Vec<u8>>) -> StartupSources {

@@ -312,9 +312,10 @@ fn lists_and_doubles_are_read_as_in_java() {
 #[test]
 fn running_broker_rejects_the_same_changes_as_kafka() {
     use DynamicScope::{Broker, Cluster};
-    let (config, _) =
-        load(&super::start::file("listeners=PLAINTEXT://:1,CONTROLLER://:2;log.retention.bytes=5"))
-            .unwrap();
+    let (config, _) = load(&super::startup::file(
+        "listeners=PLAINTEXT://:1,CONTROLLER://:2;log.retention.bytes=5",
+    ))
+    .unwrap();
     for (scope, name, value, reason) in [
         (Broker, "listeners", "PLAINTEXT://:1", Some("controller.listener.names must")),
         (Broker, "log.cleanup.policy", "delete,delete", Some("must not be duplicated")),

@@ -1,6 +1,6 @@
 //! Tests of the settings that apply in the container image.
 
-use super::start::environment;
+use super::startup::environment;
 use crate::config::{BrokerConfig, ConfigError, ConfigWarnings, StartupSources, load};
 use crate::env::Files;
 

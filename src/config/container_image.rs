@@ -10,7 +10,7 @@ use super::broker::LogKeys;
 use super::error::ConfigError;
 use super::load::StartupSources;
 use super::properties;
-use super::source::{ConfigOrigin, StaticConfig};
+use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
 use super::variables::{BITNAMI_PREFIX, strip_quotes};
 use crate::env::{Files, container};

@@ -205,5 +205,5 @@ fn write_all(stream: &impl AsFd, mut bytes: &[u8]) -> Result<(), Errno> {
 }
 
 #[cfg(test)]
-#[path = "outlet_tests.rs"]
+#[path = "background_writer_tests.rs"]
 mod tests;
