@@ -65,7 +65,8 @@ impl TopicId {
     /// Whether the text forms of two ids differ in at most one character. Ids are random, so a near
     /// match is a corrupt copy of the same id, not another topic.
     pub fn is_near_match(self, other: Self) -> bool {
-        let (own, other) = (self.to_string(), other.to_string());
+        let own = self.to_string();
+        let other = other.to_string();
         own.bytes().zip(other.bytes()).filter(|(a, b)| a != b).count() <= 1
     }
 }

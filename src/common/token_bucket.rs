@@ -21,7 +21,8 @@ impl TokenBucket {
     /// quota. `now` is monotonic time since any fixed origin.
     pub fn record(&mut self, amount: f64, quota: Quota, now: Duration) -> Duration {
         let refilled = now.saturating_sub(self.updated_at).as_secs_f64() * quota.per_second;
-        (self.debt, self.updated_at) = ((self.debt - refilled).max(0.0) + amount, now);
+        self.debt = (self.debt - refilled).max(0.0) + amount;
+        self.updated_at = now;
         let excess = self.debt - quota.per_second * quota.burst.as_secs_f64();
         if excess <= 0.0 {
             return Duration::ZERO;

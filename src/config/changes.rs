@@ -110,8 +110,8 @@ fn check_local_retention(before: &BrokerConfig, after: &BrokerConfig) -> Result<
         ("ms", topic.retention_ms, topic.local_retention_ms, topic.remote_copy_lag_ms),
         ("bytes", topic.retention_bytes, topic.local_retention_bytes, topic.remote_copy_lag_bytes),
     ] {
-        let (total_key, local_key) =
-            (format!("log.retention.{unit}"), format!("log.local.retention.{unit}"));
+        let total_key = format!("log.retention.{unit}");
+        let local_key = format!("log.local.retention.{unit}");
         let local = if local == SAME_AS_RETENTION { total } else { local };
         let (key, value, rule) = if total >= 0 && local == -1 {
             (local_key, local, format!("be -1 as {total_key} value is set as {total}."))

@@ -8,11 +8,11 @@ use std::path::Path;
 
 use super::broker::LogKeys;
 use super::error::ConfigError;
+use super::legacy::read_meta_properties;
 use super::load::StartupSources;
-use super::properties;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
-use super::variables::{BITNAMI_PREFIX, strip_quotes};
+use super::variables::{BITNAMI_PREFIX, derive_listeners, strip_quotes};
 use crate::env::{Files, container};
 
 /// The volume that Ottla's image declares, followed by the other images' default data directories.
@@ -26,11 +26,24 @@ const BUILTIN_AUTHORIZERS: [&str; 2] = [
     "kafka.security.authorizer.AclAuthorizer",
 ];
 
+/// Translates the vendors' variables and selects the data directory and cluster id. Returns
+/// warnings for the operator.
+pub(super) fn apply_conventions(
+    statics: &mut StaticConfig,
+    sources: &StartupSources,
+) -> Result<Vec<String>, ConfigError> {
+    translate_variables(statics, sources)?;
+    let mut warnings = Vec::new();
+    warnings.extend(select_data_dir(statics, &sources.files)?);
+    warnings.extend(prefer_stored_cluster_id(statics, &sources.files));
+    Ok(warnings)
+}
+
 /// Translates the variables of the vendors' start scripts into the equivalent settings.
 ///
 /// # Errors
 /// Fails if a credentials file cannot be read.
-pub(super) fn translate_variables(
+fn translate_variables(
     statics: &mut StaticConfig,
     sources: &StartupSources,
 ) -> Result<(), ConfigError> {
@@ -91,7 +104,7 @@ pub(super) fn is_allow_all_authorizer_key(name: &str, statics: &StaticConfig) ->
 
 /// Whether to listen on 9092 regardless of the advertised port. Bitnami's image does, so its users
 /// advertise a mapped port.
-pub(super) fn keeps_default_port(statics: &StaticConfig) -> bool {
+fn keeps_default_port(statics: &StaticConfig) -> bool {
     let key = "advertised.listeners";
     matches!(statics.origin(key), Some(ConfigOrigin::Variable(name)) if name.starts_with(BITNAMI_PREFIX))
         && statics
@@ -101,6 +114,9 @@ pub(super) fn keeps_default_port(statics: &StaticConfig) -> bool {
 
 /// Sets defaults that make the node reachable from outside its container.
 pub(super) fn expose_listeners(statics: &mut StaticConfig, client_port: Option<u16>) {
+    if client_port.is_none() && !keeps_default_port(statics) {
+        derive_listeners(statics);
+    }
     statics.set_if_absent("ottla.http.host", "0.0.0.0", ConfigOrigin::OttlaDefault);
     // `--port` would otherwise select a random HTTP port, which cannot be mapped in advance.
     statics.set_if_absent("ottla.http.port", "9664", ConfigOrigin::OttlaDefault);
@@ -132,7 +148,7 @@ pub(super) fn expose_listeners(statics: &mut StaticConfig, client_port: Option<u
 ///
 /// # Errors
 /// Fails if several directories are formatted, because any choice would hide data.
-pub(super) fn select_data_dir(
+fn select_data_dir(
     statics: &mut StaticConfig,
     files: &Files,
 ) -> Result<Option<String>, ConfigError> {
@@ -167,14 +183,10 @@ pub(super) fn select_data_dir(
 ///
 /// The vendors' images use `CLUSTER_ID` only to format a new directory, and Testcontainers formats
 /// with a different id than it sets.
-pub(super) fn prefer_stored_cluster_id(
-    statics: &mut StaticConfig,
-    files: &Files,
-) -> Option<String> {
+fn prefer_stored_cluster_id(statics: &mut StaticConfig, files: &Files) -> Option<String> {
     let log = LogKeys::read(statics).ok()?;
     let dir = log.directories().first()?;
-    let bytes = files.read(&Path::new(dir).join("meta.properties")).ok()?;
-    let stored = properties::parse(&String::from_utf8_lossy(&bytes));
+    let stored = read_meta_properties(files, dir)?;
     let (_, _, stored) = stored.into_iter().find(|(_, key, _)| key == "cluster.id")?;
     let (id, _) = statics.remove("ottla.cluster.id").filter(|(id, _)| id.trim() != stored)?;
     Some(format!("the cluster id stays {stored} and not {id}, because {dir} is formatted with it"))

@@ -107,7 +107,7 @@ impl BrokerConfig {
         if let Some(broker_key) = key.broker_synonym {
             synonyms.extend(self.synonyms(broker_key));
         }
-        let inherited = || match (self.topic_defaults.derived(key.name), key.broker_synonym) {
+        let inherited = || match (self.topic_defaults.derived_value(key.name), key.broker_synonym) {
             (Some(number), _) => Some(number.to_string()),
             (None, Some(broker)) => {
                 let text = self.layers.raw_value(broker).or(key.default_text());
@@ -147,7 +147,9 @@ impl BrokerConfig {
         let default = key.default_text().map(str::to_owned);
         match key.broker_synonym {
             Some(name) => synonyms.extend(self.synonyms(name)),
-            None => synonyms.extend(default.clone().map(|it| synonym(it, ConfigSource::Default))),
+            None => {
+                synonyms.extend(default.clone().map(|text| synonym(text, ConfigSource::Default)))
+            }
         }
         let inherited = || match self.broker_value(key.broker_synonym?)? {
             // `streams.assignor.name` defaults to the first of the broker's assignors.

@@ -10,12 +10,11 @@ pub fn parse(text: &str) -> Option<i128> {
         Some(rest) => (true, rest),
         None => (false, text.strip_prefix('+').unwrap_or(&text)),
     };
-    let (date, time) = match rest.strip_prefix('P')?.split_once('T') {
+    let (mut date, mut time) = match rest.strip_prefix('P')?.split_once('T') {
         Some((_, "")) => return None,
         Some((date, time)) => (date, time),
         None => (rest.strip_prefix('P')?, ""),
     };
-    let (mut date, mut time) = (date, time);
     let parts = [
         take_component(&mut date, 'D', 86_400)?,
         take_component(&mut time, 'H', 3600)?,

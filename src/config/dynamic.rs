@@ -52,7 +52,7 @@ pub(super) fn check(scope: DynamicScope, values: &ConfigMap) -> Result<(), Confi
     )?;
     for (name, value, key) in known() {
         key.parse(value)?;
-        if let KeySupport::Refused(reason) = key.support
+        if let KeySupport::Rejected(reason) = key.support
             && Some(value.trim()) != key.default_text()
         {
             return Err(ConfigError::invalid_value(name, value, reason));

@@ -15,13 +15,13 @@ use super::table::row;
 macro_rules! group_keys {
     ($(
         $(#[doc = $doc:literal])+
-        $name:literal: $type:ty = $default:tt, $valid:expr
+        $name:literal: $type:ty = $default:tt, $validator:expr
             $(, broker $broker:literal)? $(, flag $internal:ident)?;
     )+) => {
         /// Every group key of Kafka 4.4, in the order in which Kafka validates them.
         pub(super) const KEYS: &[ConfigKey] = &[
             $(row!(
-                $type, $name, $default, $valid, ReadOnly,
+                $type, $name, $default, $validator, ReadOnly,
                 group_keys!(@broker $($broker)?), [$($internal)?], $($doc),+
             ),)+
         ];
@@ -249,7 +249,8 @@ impl BrokerConfig {
             Some(ConfigValue::Int(value)) => Some(*value),
             _ => None,
         };
-        let (group_session, group_heartbeat) = (group_value(&session), group_value(&heartbeat));
+        let group_session = group_value(&session);
+        let group_heartbeat = group_value(&heartbeat);
         if group_session.is_none() && group_heartbeat.is_none() {
             return Ok(());
         }

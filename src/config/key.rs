@@ -99,13 +99,13 @@ pub enum UpdateMode {
 /// How Ottla treats one of Kafka's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeySupport {
-    Yes,
+    Honoured,
     /// The key tunes a part of Kafka that has no counterpart in Ottla.
     NoEffect,
     /// The key belongs to a feature that Ottla does not implement yet.
-    NotYet,
+    NotImplemented,
     /// Ignoring the key would be unsafe, so any non-default value is rejected with this reason.
-    Refused(&'static str),
+    Rejected(&'static str),
 }
 
 /// The definition of a config key, from one row of a key table.
@@ -199,8 +199,8 @@ impl ConfigKey {
             ConfigType::List => {
                 // Kafka removes duplicate entries from all lists except those of throttled
                 // replicas.
-                let (may_repeat, mut seen) =
-                    (self.validator == Validator::ThrottledReplicas, BTreeSet::new());
+                let may_repeat = self.validator == Validator::ThrottledReplicas;
+                let mut seen = BTreeSet::new();
                 let items =
                     text.split(',').map(str::trim).filter(|item| may_repeat || seen.insert(*item));
                 Ok(ConfigValue::List(items.map(str::to_owned).collect()))

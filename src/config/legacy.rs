@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 
 use super::broker::LogKeys;
 use super::load::StartupSources;
-use super::properties;
+use super::properties::{self, PropertyLine};
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
 use super::variables::{BITNAMI_PREFIX, OTTLA_PREFIX, key_for_variable};
+use crate::env::Files;
 
 /// The directory of the quorum's log, inside the metadata directory.
 pub const METADATA_DIR_NAME: &str = "__ottla_metadata";
@@ -90,10 +91,7 @@ pub(super) fn refers_to_existing_node(statics: &StaticConfig, sources: &StartupS
     let Ok(log) = LogKeys::read(&identity) else { return false };
     let setting = |key: &str| identity.raw_value(key).map(str::trim);
     let has_matching_ids = |dir: &String| {
-        let Ok(bytes) = sources.files.read(&Path::new(dir).join("meta.properties")) else {
-            return false;
-        };
-        let stored = properties::parse(&String::from_utf8_lossy(&bytes));
+        let Some(stored) = read_meta_properties(&sources.files, dir) else { return false };
         stored.iter().all(|(_, name, value)| match name.as_str() {
             "node.id" => setting("node.id") == Some(value),
             "cluster.id" => setting("ottla.cluster.id").is_none_or(|id| id == value),
@@ -102,6 +100,12 @@ pub(super) fn refers_to_existing_node(statics: &StaticConfig, sources: &StartupS
     };
     existing_metadata_dir(statics, sources).is_some()
         && log.directories().iter().all(has_matching_ids)
+}
+
+/// The lines of a log directory's `meta.properties`, or `None` if it cannot be read.
+pub(super) fn read_meta_properties(files: &Files, dir: &str) -> Option<Vec<PropertyLine>> {
+    let bytes = files.read(&Path::new(dir).join("meta.properties")).ok()?;
+    Some(properties::parse(&String::from_utf8_lossy(&bytes)))
 }
 
 /// The configured directory of the metadata log, if it exists.

@@ -92,12 +92,13 @@ impl Listeners {
             Some(entries) => parse_endpoints(entries, &protocols)?,
             None => client.clone(),
         };
-        let (told, advertised): (Vec<_>, Vec<_>) =
+        let (controller_overrides, advertised): (Vec<_>, Vec<_>) =
             advertised.into_iter().partition(|listener| is_controller(&listener.name, node));
-        let told = |own: &EndPoint| {
-            told.iter().find(|listener| listener.name == own.name).unwrap_or(own).clone()
+        let advertised_address = |listener: &EndPoint| {
+            let explicit = controller_overrides.iter().find(|it| it.name == listener.name);
+            explicit.unwrap_or(listener).clone()
         };
-        let controller_advertised = controller.iter().map(told).collect();
+        let controller_advertised = controller.iter().map(advertised_address).collect();
         let inter_broker = match &node.inter_broker_listener_name {
             Some(name) => name.to_uppercase(),
             None => node.security_inter_broker_protocol.clone(),
@@ -164,7 +165,8 @@ impl Listeners {
         }
         for endpoint in &self.advertised {
             if endpoint.host.parse().is_ok_and(|address: IpAddr| address.is_unspecified()) {
-                let (name, port) = (&endpoint.name, endpoint.port);
+                let name = &endpoint.name;
+                let port = endpoint.port;
                 return Err(ConfigError::rule_with_hint(
                     format!(
                         "advertised.listeners cannot use the nonroutable meta-address {}. Use a \

@@ -91,11 +91,10 @@ impl StartupSources {
 pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
     let mut statics = sources.merge()?;
     let unresolved = providers::resolve(&mut statics, sources)?;
-    let (mut legacy_overrides, mut container) = (Vec::new(), Vec::new());
+    let mut container = Vec::new();
+    let mut legacy_overrides = Vec::new();
     if sources.is_image() {
-        container_image::translate_variables(&mut statics, sources)?;
-        container.extend(container_image::select_data_dir(&mut statics, &sources.files)?);
-        container.extend(container_image::prefer_stored_cluster_id(&mut statics, &sources.files));
+        container = container_image::apply_conventions(&mut statics, sources)?;
     } else if !sources.is_kafka_script {
         // The first release had neither the image nor the scripts.
         legacy_overrides = legacy::preserve_identity(&mut statics, sources);
@@ -107,12 +106,10 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         container,
         ..check_key_support(&statics, sources)?
     };
-    let keeps_port = sources.is_image() && container_image::keeps_default_port(&statics);
-    if sources.port.is_none() && !keeps_port {
-        variables::derive_listeners(&mut statics);
-    }
     if sources.is_image() {
         container_image::expose_listeners(&mut statics, sources.port);
+    } else if sources.port.is_none() {
+        variables::derive_listeners(&mut statics);
     }
     if let Some(port) = sources.port {
         set_port(&mut statics, port)?;
@@ -159,10 +156,7 @@ fn set_port(statics: &mut StaticConfig, port: u16) -> Result<(), ConfigError> {
     let node = NodeKeys::read(&with_defaults)?;
     let is_client = |text: &str| {
         let name = text.split("://").next().unwrap_or(text);
-        !node
-            .controller_listener_names
-            .iter()
-            .any(|controller| controller.eq_ignore_ascii_case(name))
+        !node.controller_listener_names.iter().any(|it| it.eq_ignore_ascii_case(name))
     };
     let clients: Vec<_> = node.listeners.iter().filter(|text| is_client(text)).collect();
     let [client] = clients.as_slice() else {
@@ -246,17 +240,17 @@ fn check_key_support(
         };
         let is_default = value.trim().is_empty() || Some(value.trim()) == key.default_text();
         match key.support {
-            KeySupport::Refused(_) if is_default => {}
-            KeySupport::Refused(reason) => {
+            KeySupport::Rejected(_) if is_default => {}
+            KeySupport::Rejected(reason) => {
                 let reason = format!("`{name}` cannot be honoured: {reason}");
                 let hint = format!("take `{name}` out");
                 return Err(ConfigError::rule_with_hint(reason, hint).with_origin(origin));
             }
-            KeySupport::Yes | KeySupport::NotYet | KeySupport::NoEffect => {
+            KeySupport::Honoured | KeySupport::NotImplemented | KeySupport::NoEffect => {
                 warnings.add_unless_honoured(name, Some(key))
             }
         }
-        if key.support != KeySupport::Yes || known::LISTENER_KEYS.contains(&key.name) {
+        if key.support != KeySupport::Honoured || known::LISTENER_KEYS.contains(&key.name) {
             key.parse(value).map_err(|error| error.with_origin(origin))?;
         }
     }

@@ -50,7 +50,8 @@ pub(super) fn resolve(
             .map_err(|error| error.with_origin(origin))?;
         providers.insert(name, provider);
     }
-    let (mut resolved, mut unresolved) = (Vec::<(String, String, ConfigOrigin)>::new(), Vec::new());
+    let mut resolved = Vec::<(String, String, ConfigOrigin)>::new();
+    let mut unresolved = Vec::new();
     for (name, value, origin) in statics.iter().filter(|(_, value, _)| value.contains("${")) {
         let (value, is_complete) =
             substitute(value, &providers, sources).map_err(|error| error.with_origin(origin))?;
@@ -69,7 +70,8 @@ fn substitute(
     providers: &BTreeMap<&str, ConfigProvider>,
     sources: &StartupSources,
 ) -> Result<(String, bool), ConfigError> {
-    let (mut result, mut is_complete) = (String::new(), true);
+    let mut result = String::new();
+    let mut is_complete = true;
     while let Some((before, rest)) = text.split_once("${")
         && let Some((variable, after)) = rest.split_once('}')
     {

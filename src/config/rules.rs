@@ -191,7 +191,8 @@ fn check_logs(config: &BrokerConfig) -> Result<(), ConfigError> {
 }
 
 fn check_cordoned_dirs(config: &BrokerConfig) -> Result<(), ConfigError> {
-    let (cordoned, log_dirs) = (config.log.cordoned_directories(), config.log.directories());
+    let cordoned = config.log.cordoned_directories();
+    let log_dirs = config.log.directories();
     let missing: Vec<_> = cordoned.iter().filter(|dir| !log_dirs.contains(dir)).cloned().collect();
     if missing.iter().any(|dir| dir == "*") {
         return reject("When cordoned.log.dirs is set to *, it must not contain other values");

@@ -83,7 +83,9 @@ impl TopicConfig {
                     SettingFallback::Value(nearest)
                 }
                 _ if controls_deletion(name) => SettingFallback::RetainAllRecords,
-                _ => config.shown(name).map_or(SettingFallback::NoEffect, SettingFallback::Value),
+                _ => config
+                    .display_value(name)
+                    .map_or(SettingFallback::NoEffect, SettingFallback::Value),
             };
             config.ignore_setting(name, text, error.to_string(), fallback);
         }
@@ -103,7 +105,8 @@ impl TopicConfig {
         reason: String,
         fallback: SettingFallback,
     ) {
-        let (name, value) = (name.to_owned(), text.to_owned());
+        let name = name.to_owned();
+        let value = text.to_owned();
         self.left_out.push(IgnoredSetting { name, value, reason, fallback });
     }
 

@@ -3,7 +3,7 @@
 
 use super::error::ConfigError;
 use super::key::{ConfigKey, ConfigValue, DefaultValue};
-use super::value::Value;
+use super::value::FromConfigValue;
 
 /// A source of unparsed config values.
 pub(crate) trait RawConfig {
@@ -15,11 +15,11 @@ pub(crate) trait RawConfig {
 ///
 /// # Errors
 /// Fails if the value is invalid or a required key is not set.
-pub(crate) fn read_typed<T: Value>(
+pub(crate) fn read_typed<T: FromConfigValue>(
     key: &ConfigKey,
-    texts: &dyn RawConfig,
+    raw: &dyn RawConfig,
 ) -> Result<T, ConfigError> {
-    let parsed = match (texts.raw_value(key.name), key.default) {
+    let parsed = match (raw.raw_value(key.name), key.default) {
         (Some(text), _) | (None, DefaultValue::Text(text)) => key.parse(text)?,
         (None, DefaultValue::Null) => ConfigValue::Null,
         (None, DefaultValue::Required) => {
@@ -29,7 +29,7 @@ pub(crate) fn read_typed<T: Value>(
             )));
         }
     };
-    let value_text = texts.raw_value(key.name).unwrap_or_default();
+    let value_text = raw.raw_value(key.name).unwrap_or_default();
     T::from_parsed(parsed)
         .ok_or_else(|| ConfigError::invalid_value(key.name, value_text, "Not allowed here"))
 }
@@ -47,7 +47,7 @@ macro_rules! config_keys {
         $(#[doc = $head:literal])+ $family:ident;
         $(
             $(#[doc = $doc:literal])+
-            $field:ident: $type:ty = $default:tt, $valid:expr;
+            $field:ident: $type:ty = $default:tt, $validator:expr;
                 key $name:literal, dynamic $dynamic:ident $(, $internal:ident)?;
         )+
     ) => {
@@ -60,7 +60,7 @@ macro_rules! config_keys {
         impl $family {
             pub const KEYS: &'static [$crate::config::ConfigKey] = &[
                 $($crate::config::table::row!(
-                    $type, $name, $default, $valid, $dynamic, None, [$($internal)?], $($doc),+
+                    $type, $name, $default, $validator, $dynamic, None, [$($internal)?], $($doc),+
                 ),)+
             ];
 
@@ -70,14 +70,14 @@ macro_rules! config_keys {
                 &[$(($name, stringify!($field)),)+];
 
             pub(in $crate::config) fn read(
-                texts: &dyn $crate::config::table::RawConfig,
+                raw: &dyn $crate::config::table::RawConfig,
             ) -> Result<Self, $crate::config::ConfigError> {
                 Ok(Self {
                     $($field: {
                         const KEY: $crate::config::ConfigKey = $crate::config::table::row!(
-                            $type, $name, $default, $valid, $dynamic, None, [], $($doc),+
+                            $type, $name, $default, $validator, $dynamic, None, [], $($doc),+
                         );
-                        $crate::config::table::read_typed(&KEY, texts)?
+                        $crate::config::table::read_typed(&KEY, raw)?
                     },)+
                 })
             }
@@ -88,16 +88,16 @@ macro_rules! config_keys {
 /// Builds the [`ConfigKey`] of an honoured key.
 macro_rules! row {
     (
-        $type:ty, $name:expr, $default:tt, $valid:expr, $dynamic:ident, $broker:expr,
+        $type:ty, $name:expr, $default:tt, $validator:expr, $dynamic:ident, $broker:expr,
         [$($internal:ident)?], $($doc:expr),+
     ) => {
         $crate::config::ConfigKey {
             name: $name,
-            config_type: <$type as $crate::config::value::Value>::KIND,
-            default: $crate::config::table::fallback!($default),
-            validator: { use $crate::config::key::Validator::*; $valid },
+            config_type: <$type as $crate::config::value::FromConfigValue>::KIND,
+            default: $crate::config::table::default_value!($default),
+            validator: { use $crate::config::key::Validator::*; $validator },
             update_mode: $crate::config::key::UpdateMode::$dynamic,
-            support: $crate::config::key::KeySupport::Yes,
+            support: $crate::config::key::KeySupport::Honoured,
             is_internal: $crate::config::table::is_internal!($($internal)?),
             broker_synonym: $broker,
             doc: concat!($($doc),+),
@@ -105,7 +105,7 @@ macro_rules! row {
     };
 }
 
-macro_rules! fallback {
+macro_rules! default_value {
     (null) => {
         $crate::config::key::DefaultValue::Null
     };
@@ -127,4 +127,4 @@ macro_rules! is_internal {
     };
 }
 
-pub(crate) use {config_keys, fallback, is_internal, row};
+pub(crate) use {config_keys, default_value, is_internal, row};

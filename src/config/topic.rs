@@ -19,7 +19,7 @@ use super::value::{CleanupPolicy, CompressionType, TimestampType};
 macro_rules! topic_keys {
     ($(
         $(#[doc = $doc:literal])+
-        $field:ident: $type:ty = $default:tt, $valid:expr;
+        $field:ident: $type:ty = $default:tt, $validator:expr;
             key $name:literal
                 $(, same $same:literal)? $(, broker $first:literal by $by:expr)?
                 $(, flag $internal:ident)?;
@@ -37,7 +37,7 @@ macro_rules! topic_keys {
             /// Every topic key of Kafka 4.4.
             pub const KEYS: &'static [ConfigKey] = &[
                 $(row!(
-                    $type, $name, $default, $valid, ReadOnly,
+                    $type, $name, $default, $validator, ReadOnly,
                     topic_keys!(@first $($same)? $($first)?), [$($internal)?], $($doc),+
                 ),)+
             ];
@@ -49,15 +49,15 @@ macro_rules! topic_keys {
 
             /// The broker keys that are defaults of topic keys.
             pub const BROKER_KEYS: &'static [&'static [ConfigKey]] = &[
-                $(topic_keys!(@broker [$type, $default, $valid, $($doc),+] $($same)?),)+
+                $(topic_keys!(@broker [$type, $default, $validator, $($doc),+] $($same)?),)+
             ];
 
             /// Reads the defaults for topics from the broker's configuration.
-            pub(super) fn of_broker(texts: &dyn RawConfig, log: &LogKeys) -> Result<Self, ConfigError> {
+            pub(super) fn from_broker(raw: &dyn RawConfig, log: &LogKeys) -> Result<Self, ConfigError> {
                 Ok(Self {
                     $($field: topic_keys!(
-                        @default texts, log,
-                        [$type, topic_keys!(@name $name $($same)?), $default, $valid]
+                        @default raw, log,
+                        [$type, topic_keys!(@name $name $($same)?), $default, $validator]
                         $($by)?
                     ),)+
                     left_out: Vec::new(),
@@ -65,7 +65,7 @@ macro_rules! topic_keys {
             }
 
             /// The value of `name`, if its default is derived from several broker keys.
-            pub(super) fn derived(&self, name: &str) -> Option<i64> {
+            pub(super) fn derived_value(&self, name: &str) -> Option<i64> {
                 $($(
                     if name == $name {
                         let _: fn(&LogKeys) -> i64 = $by;
@@ -76,7 +76,7 @@ macro_rules! topic_keys {
             }
 
             /// Formats the value of `name` for log messages.
-            pub(super) fn shown(&self, name: &str) -> Option<String> {
+            pub(super) fn display_value(&self, name: &str) -> Option<String> {
                 match name {
                     $($name => Some(format!("{:?}", self.$field)),)+
                     _ => None,
@@ -84,40 +84,40 @@ macro_rules! topic_keys {
             }
 
             /// Parses and sets one value. Fails if the key is unknown or the value is invalid.
-            pub(super) fn set(&mut self, name: &str, one: &dyn RawConfig) -> Result<(), ConfigError> {
+            pub(super) fn set(&mut self, name: &str, raw: &dyn RawConfig) -> Result<(), ConfigError> {
                 match name {
                     $($name => {
                         const KEY: ConfigKey = row!(
-                            $type, $name, $default, $valid, ReadOnly, None, [], $($doc),+
+                            $type, $name, $default, $validator, ReadOnly, None, [], $($doc),+
                         );
-                        self.$field = read_typed(&KEY, one)?;
+                        self.$field = read_typed(&KEY, raw)?;
                     })+
                     _ => return Err(unknown_key_error(name)),
                 }
-                self.left_out.retain(|left| left.name != name);
+                self.left_out.retain(|ignored| ignored.name != name);
                 Ok(())
             }
         }
     };
     (@broker [$($row:tt)+]) => { &[] };
-    (@broker [$type:ty, $default:tt, $valid:expr, $($doc:literal),+] $same:literal) => {
-        &[row!($type, $same, $default, $valid, ClusterWide, None, [], $($doc),+)]
+    (@broker [$type:ty, $default:tt, $validator:expr, $($doc:literal),+] $same:literal) => {
+        &[row!($type, $same, $default, $validator, ClusterWide, None, [], $($doc),+)]
     };
     (@first) => { None };
     (@first $name:literal) => { Some($name) };
     (@name $name:literal) => { $name };
     (@name $name:literal $same:literal) => { $same };
-    (@default $texts:ident, $log:ident, [$type:ty, $name:expr, $default:tt, $valid:expr]) => {{
-        const KEY: ConfigKey = row!($type, $name, $default, $valid, ReadOnly, None, [], "");
-        read_typed(&KEY, $texts)?
+    (@default $raw:ident, $log:ident, [$type:ty, $name:expr, $default:tt, $validator:expr]) => {{
+        const KEY: ConfigKey = row!($type, $name, $default, $validator, ReadOnly, None, [], "");
+        read_typed(&KEY, $raw)?
     }};
-    (@default $texts:ident, $log:ident, [$($row:tt)+] $by:expr) => { $by($log) };
+    (@default $raw:ident, $log:ident, [$($row:tt)+] $by:expr) => { $by($log) };
 }
 
 topic_keys! {
     /// What happens to old segments: `delete` drops them by age and size, `compact` keeps the
     /// newest record of each key, both do both, an empty list keeps everything.
-    cleanup_policy: CleanupPolicy = "delete", ListOf(CleanupPolicy::WORDS);
+    cleanup_policy: CleanupPolicy = "delete", ListOf(CleanupPolicy::NAMES);
         key "cleanup.policy", same "log.cleanup.policy";
     /// Level of gzip where `compression.type` is gzip; -1 leaves it to the library.
     compression_gzip_level: i32 = "-1", GzipLevel;
@@ -126,7 +126,7 @@ topic_keys! {
     compression_lz4_level: i32 = "9", Between(1, 17);
         key "compression.lz4.level", same "compression.lz4.level";
     /// What batches are stored with; `producer` keeps what the producer chose.
-    compression_type: CompressionType = "producer", OneOf(CompressionType::WORDS);
+    compression_type: CompressionType = "producer", OneOf(CompressionType::NAMES);
         key "compression.type", same "compression.type";
     /// Level of zstd where `compression.type` is zstd.
     compression_zstd_level: i32 = "3", Between(-131_072, 22);
@@ -183,7 +183,7 @@ topic_keys! {
     message_timestamp_before_max_ms: i64 = "9223372036854775807", AtLeast(0);
         key "message.timestamp.before.max.ms", same "log.message.timestamp.before.max.ms";
     /// Whose clock stamps a record: the producer's or, at the append, the broker's.
-    message_timestamp_type: TimestampType = "CreateTime", OneOf(TimestampType::WORDS);
+    message_timestamp_type: TimestampType = "CreateTime", OneOf(TimestampType::NAMES);
         key "message.timestamp.type", same "log.message.timestamp.type";
     /// Compaction starts when this part of a log is not compacted yet.
     min_cleanable_dirty_ratio: f64 = "0.5", BetweenDoubles(0.0, 1.0);
@@ -311,7 +311,8 @@ impl TopicConfig {
     }
 
     fn check(&self) -> Result<(), ConfigError> {
-        let (min_lag_ms, max_lag_ms) = (self.min_compaction_lag_ms, self.max_compaction_lag_ms);
+        let min_lag_ms = self.min_compaction_lag_ms;
+        let max_lag_ms = self.max_compaction_lag_ms;
         if min_lag_ms > max_lag_ms {
             return Err(ConfigError::rule(format!(
                 "conflict topic config setting min.compaction.lag.ms ({min_lag_ms}) > \

@@ -3,16 +3,16 @@
 use super::key::{ConfigType, ConfigValue};
 
 /// A Rust type that a config field may have.
-pub trait Value: Sized {
+pub trait FromConfigValue: Sized {
     const KIND: ConfigType;
     /// Returns `None` only if the key's row allows a value that the type cannot represent. That is
     /// a bug in the table, which the test that reads every default detects.
     fn from_parsed(parsed: ConfigValue) -> Option<Self>;
 }
 
-macro_rules! numbers {
+macro_rules! integer_fields {
     ($($type:ty = $kind:ident)+) => {$(
-        impl Value for $type {
+        impl FromConfigValue for $type {
             const KIND: ConfigType = ConfigType::$kind;
             fn from_parsed(parsed: ConfigValue) -> Option<Self> {
                 match parsed {
@@ -24,9 +24,9 @@ macro_rules! numbers {
     )+};
 }
 
-numbers! { i16 = Short i32 = Int i64 = Long }
+integer_fields! { i16 = Short i32 = Int i64 = Long }
 
-impl Value for f64 {
+impl FromConfigValue for f64 {
     const KIND: ConfigType = ConfigType::Double;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
@@ -36,7 +36,7 @@ impl Value for f64 {
     }
 }
 
-impl Value for bool {
+impl FromConfigValue for bool {
     const KIND: ConfigType = ConfigType::Boolean;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
@@ -46,7 +46,7 @@ impl Value for bool {
     }
 }
 
-impl Value for String {
+impl FromConfigValue for String {
     const KIND: ConfigType = ConfigType::String;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
@@ -56,7 +56,7 @@ impl Value for String {
     }
 }
 
-impl Value for Vec<String> {
+impl FromConfigValue for Vec<String> {
     const KIND: ConfigType = ConfigType::List;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
@@ -66,7 +66,7 @@ impl Value for Vec<String> {
     }
 }
 
-impl<T: Value> Value for Option<T> {
+impl<T: FromConfigValue> FromConfigValue for Option<T> {
     const KIND: ConfigType = T::KIND;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
@@ -76,21 +76,21 @@ impl<T: Value> Value for Option<T> {
     }
 }
 
-macro_rules! words {
+macro_rules! string_enums {
     ($($(#[doc = $doc:literal])+ $name:ident { $($variant:ident = $word:literal,)+ })+) => {$(
         $(#[doc = $doc])+
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum $name { $($variant,)+ }
 
         impl $name {
-            pub const WORDS: &'static [&'static str] = &[$($word),+];
+            pub const NAMES: &'static [&'static str] = &[$($word),+];
 
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $word,)+ }
             }
         }
 
-        impl Value for $name {
+        impl FromConfigValue for $name {
             const KIND: ConfigType = ConfigType::String;
             fn from_parsed(parsed: ConfigValue) -> Option<Self> {
                 match parsed {
@@ -105,7 +105,7 @@ macro_rules! words {
     )+};
 }
 
-words! {
+string_enums! {
     /// `compression.type`: the codec that batches are stored with. The order is that of Kafka's
     /// error message.
     CompressionType {
@@ -131,10 +131,10 @@ pub struct CleanupPolicy {
 }
 
 impl CleanupPolicy {
-    pub const WORDS: &'static [&'static str] = &["compact", "delete"];
+    pub const NAMES: &'static [&'static str] = &["compact", "delete"];
 }
 
-impl Value for CleanupPolicy {
+impl FromConfigValue for CleanupPolicy {
     const KIND: ConfigType = ConfigType::List;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         let items = Vec::from_parsed(parsed)?;
@@ -156,15 +156,15 @@ pub enum MigrationPolicy {
 
 impl MigrationPolicy {
     /// The case-insensitive names, in the order of Kafka's error message.
-    pub const WORDS: &'static [&'static str] =
+    pub const NAMES: &'static [&'static str] =
         &["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"];
 }
 
-impl Value for MigrationPolicy {
+impl FromConfigValue for MigrationPolicy {
     const KIND: ConfigType = ConfigType::String;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         let text = String::from_parsed(parsed)?;
-        let index = Self::WORDS.iter().position(|word| word.eq_ignore_ascii_case(&text))?;
+        let index = Self::NAMES.iter().position(|word| word.eq_ignore_ascii_case(&text))?;
         [Self::Disabled, Self::Downgrade, Self::Upgrade, Self::Bidirectional].get(index).copied()
     }
 }

@@ -27,7 +27,9 @@ impl ConfigWarnings {
     /// Records a warning for `name` unless it is honoured. `key` is its definition, if it has one.
     pub(super) fn add_unless_honoured(&mut self, name: &str, key: Option<&'static ConfigKey>) {
         let reason = match key {
-            Some(key) if key.support != KeySupport::Yes => key.doc.trim().trim_end_matches('.'),
+            Some(key) if key.support != KeySupport::Honoured => {
+                key.doc.trim().trim_end_matches('.')
+            }
             Some(key) if name == key.name || known::LISTENER_KEYS.contains(&key.name) => return,
             Some(_) => "Not a setting of single listeners",
             None if known::is_plugin_key(name) => "Ottla loads no Java plug-ins",

@@ -137,7 +137,8 @@ impl LineChannel {
 
     /// The main loop of the writer thread.
     fn run_writer(&self, stream: &impl AsFd, report_dropped: &impl Fn(u64)) {
-        let (mut bytes, mut failed_lines) = (Vec::new(), 0);
+        let mut bytes = Vec::new();
+        let mut failed_lines = 0;
         loop {
             let lines = self.next_chunk(&mut bytes, report_dropped);
             // Failed writes (a closed pipe, a full disk) are reported as dropped lines once a write

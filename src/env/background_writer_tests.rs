@@ -32,7 +32,8 @@ fn line(number: usize) -> String {
 
 /// Reads until the latest complete line starts with `last`.
 fn read_until(reader: &mut PipeReader, last: &str) -> Vec<String> {
-    let (mut text, mut bytes) = (String::new(), [0; 1 << 16]);
+    let mut text = String::new();
+    let mut bytes = [0; 1 << 16];
     while !text.lines().next_back().is_some_and(|line| line.starts_with(last))
         || !text.ends_with('\n')
     {

@@ -209,9 +209,12 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn all_reads_complete_within_the_concurrency_limit() {
         let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
-        let (running, peak) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(0)));
+        let running = Arc::new(AtomicUsize::new(0));
+        let peak = Arc::new(Mutex::new(0));
         let reads = (0..500).map(|number| {
-            let (readers, running, peak) = (readers.clone(), running.clone(), peak.clone());
+            let readers = readers.clone();
+            let running = running.clone();
+            let peak = peak.clone();
             tokio::task::spawn(async move {
                 let read = readers.run(move || {
                     let now = running.fetch_add(1, Ordering::SeqCst) + 1;
@@ -237,7 +240,8 @@ mod tests {
         let copy =
             readers.try_reserve(COPIED_BYTES_MAX - 10).unwrap().attach(Bytes::from_static(b"kept"));
         assert!(readers.try_reserve(11).is_none());
-        let (small, part) = (readers.try_reserve(10), copy.slice(1..2));
+        let small = readers.try_reserve(10);
+        let part = copy.slice(1..2);
         assert!(small.is_some() && readers.try_reserve(1).is_none());
         drop(copy);
         assert_eq!((&part[..], readers.try_reserve(1).is_none()), (&b"e"[..], true));

@@ -86,7 +86,8 @@ impl Files {
     /// Reads a small file completely.
     pub fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let Self::Sim(_) = self else { return fs::read(path) };
-        let (file, mut content) = (self.open(path, OpenMode::Read)?, Vec::new());
+        let file = self.open(path, OpenMode::Read)?;
+        let mut content = Vec::new();
         file.read_append(&mut content, 0, file.size_bytes()? as usize)?;
         Ok(content)
     }
@@ -338,7 +339,8 @@ impl File {
     /// # Errors
     /// `UnexpectedEof` if the file is too short. On any error `out` is unchanged.
     pub fn read_append(&self, out: &mut Vec<u8>, position: u64, count: usize) -> io::Result<()> {
-        let (original_len, end) = (out.len(), out.len() + count);
+        let original_len = out.len();
+        let end = out.len() + count;
         let Self::Real(file) = self else {
             out.resize(end, 0);
             let read = self.read_exact_at(&mut out[original_len..], position);

@@ -397,7 +397,8 @@ impl SimFiles {
             }
             (Ok(inode), _) => inode,
             (Err(_), OpenMode::Create | OpenMode::CreateNew) => {
-                let (content, durable) = (Vec::new(), Vec::new());
+                let content = Vec::new();
+                let durable = Vec::new();
                 state.create(path, Inode::File { content, durable, pending: Vec::new() })?
             }
             (Err(error), _) => return Err(error),
@@ -446,7 +447,8 @@ impl SimFiles {
         ancestors.reverse();
         for path in ancestors.into_iter().filter(|path| path.file_name().is_some()) {
             if state.find(path).is_err() {
-                let (names, durable) = (DirEntries::new(), DirEntries::new());
+                let names = DirEntries::new();
+                let durable = DirEntries::new();
                 state.create(path, Inode::Dir { names, durable, pending: Vec::new() })?;
             }
         }
@@ -456,7 +458,8 @@ impl SimFiles {
     pub(super) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state();
         let moved = state.find(from)?;
-        let ((from_dir, from_name), (to_dir, to_name)) = (state.parent(from)?, state.parent(to)?);
+        let (from_dir, from_name) = state.parent(from)?;
+        let (to_dir, to_name) = state.parent(to)?;
         if from_dir == to_dir {
             return state.change_dir(to_dir, vec![(from_name, None), (to_name, Some(moved))]);
         }

@@ -42,7 +42,8 @@ impl Headroom {
         limit_bytes: u64,
         in_flight_bytes: impl Fn() -> usize + Send + Sync + 'static,
     ) -> Self {
-        let (in_flight_bytes, sample) = (Box::new(in_flight_bytes), Mutex::default());
+        let in_flight_bytes = Box::new(in_flight_bytes);
+        let sample = Mutex::default();
         Self(Some(Arc::new(MemoryMeter { env, limit_bytes, in_flight_bytes, sample })))
     }
 

@@ -64,8 +64,13 @@ impl Tasks {
 
     /// Runs data and control tasks on the current runtime. Meant for tests and tools.
     pub fn current() -> Self {
-        let (data, control) = (Handle::current(), Handle::current());
-        Self { data, control, counts: Arc::default(), process: ProcessMode::Real, standby: None }
+        Self {
+            data: Handle::current(),
+            control: Handle::current(),
+            counts: Arc::default(),
+            process: ProcessMode::Real,
+            standby: None,
+        }
     }
 
     /// Like [`Tasks::current`], but without threads. Blocking work runs in a task, after a random
@@ -199,7 +204,8 @@ pub fn try_map_parallel<T: Send, R: Send, E: Send>(
         return items.into_iter().map(work).collect();
     }
     let helpers = threads.min(items.len()) - 1;
-    let (remaining, failed) = (Mutex::new(items.into_iter().enumerate()), AtomicBool::new(false));
+    let remaining = Mutex::new(items.into_iter().enumerate());
+    let failed = AtomicBool::new(false);
     let next_item = || remaining.lock().unwrap_or_else(PoisonError::into_inner).next();
     let worker = || {
         let mut results = Vec::new();

@@ -58,7 +58,8 @@ mod tests {
     #[tokio::test]
     async fn waiting_scrapes_share_one_fresh_page_and_cancelled_scrapes_render_none() {
         let renderer = MetricsRenderer::new(Arc::default(), Tasks::current());
-        let ((release, blocker), mut pages) = (std::sync::mpsc::channel::<()>(), 0);
+        let (release, blocker) = std::sync::mpsc::channel::<()>();
+        let mut pages = 0;
         renderer.metrics.on_scrape(move |page| {
             // This times out only if the page is rendered on the runtime's own thread.
             let _ = blocker.recv_timeout(Duration::from_secs(60));

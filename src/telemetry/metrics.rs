@@ -16,7 +16,7 @@ pub(super) type ScrapeCallbacks = Mutex<Vec<Box<dyn FnMut(&mut MetricsPage) + Se
 impl Metrics {
     /// Creates all metrics with the value zero.
     pub fn new() -> Self {
-        Self::at_zero().unwrap_or_else(|error| {
+        Self::zeroed().unwrap_or_else(|error| {
             crate::common::broken_invariant(
                 concat!(file!(), ":", line!()),
                 "the handles of metrics are well formed",
@@ -28,7 +28,7 @@ impl Metrics {
     /// Registers a callback that runs on every [`Metrics::render`]. Use it for values that are
     /// cheaper to compute on demand than to maintain, such as log sizes and group counts.
     pub fn on_scrape(&self, callback: impl FnMut(&mut MetricsPage) + Send + 'static) {
-        lock(&self.readers).push(Box::new(callback));
+        lock(&self.scrape_callbacks).push(Box::new(callback));
     }
 
     /// Removes the series of a deleted topic. Its counts remain in the broker's totals.
@@ -49,7 +49,7 @@ impl Metrics {
     /// Renders all metrics in the Prometheus text format, version 0.0.4.
     pub fn render(&self) -> String {
         let mut page = MetricsPage::new();
-        lock(&self.readers).iter_mut().for_each(|callback| callback(&mut page));
+        lock(&self.scrape_callbacks).iter_mut().for_each(|callback| callback(&mut page));
         self.sections().chain(page.0).map(FamilySection::finish).collect()
     }
 }
@@ -62,11 +62,11 @@ impl Default for Metrics {
 
 /// Stores a counted metric: a single value, or one for each value of a label.
 pub(super) trait MetricHandle {
-    fn at_zero() -> prometheus::Result<Self>
+    fn zeroed() -> prometheus::Result<Self>
     where
         Self: Sized;
 
-    fn show(&self, section: &mut FamilySection);
+    fn render_into(&self, section: &mut FamilySection);
 }
 
 /// The `prometheus` crate requires a name for each handle, but the exposed names come from the
@@ -78,21 +78,21 @@ fn placeholder_opts() -> Opts {
 macro_rules! handles {
     ($($plain:ty, $labelled:ty;)+) => {$(
         impl MetricHandle for $plain {
-            fn at_zero() -> prometheus::Result<Self> {
+            fn zeroed() -> prometheus::Result<Self> {
                 Self::with_opts(placeholder_opts())
             }
 
-            fn show(&self, section: &mut FamilySection) {
+            fn render_into(&self, section: &mut FamilySection) {
                 section.put(&[], &self.get());
             }
         }
 
         impl MetricHandle for $labelled {
-            fn at_zero() -> prometheus::Result<Self> {
+            fn zeroed() -> prometheus::Result<Self> {
                 Self::new(placeholder_opts(), &["label"])
             }
 
-            fn show(&self, section: &mut FamilySection) {
+            fn render_into(&self, section: &mut FamilySection) {
                 values_by_label(self).iter().for_each(|(label, value)| section.put(&[label], value));
             }
         }
@@ -144,11 +144,11 @@ impl TopicCounter {
 }
 
 impl MetricHandle for TopicCounter {
-    fn at_zero() -> prometheus::Result<Self> {
-        Ok(Self { by_topic: MetricHandle::at_zero()?, removed_total: Mutex::default() })
+    fn zeroed() -> prometheus::Result<Self> {
+        Ok(Self { by_topic: MetricHandle::zeroed()?, removed_total: Mutex::default() })
     }
 
-    fn show(&self, section: &mut FamilySection) {
+    fn render_into(&self, section: &mut FamilySection) {
         let removed_total = lock(&self.removed_total);
         let topics = values_by_label(&self.by_topic);
         let total = *removed_total + topics.iter().map(|(_, count)| *count as u64).sum::<u64>();
@@ -169,11 +169,11 @@ impl LatencyHistogram {
 }
 
 impl MetricHandle for LatencyHistogram {
-    fn at_zero() -> prometheus::Result<Self> {
+    fn zeroed() -> prometheus::Result<Self> {
         Ok(Self(Mutex::default()))
     }
 
-    fn show(&self, section: &mut FamilySection) {
+    fn render_into(&self, section: &mut FamilySection) {
         for (quantile, micros) in lock(&self.0).quantiles() {
             section.put(&[quantile], &(micros as f64 / 1e3));
         }
@@ -210,7 +210,8 @@ mod tests {
 
     #[test]
     fn scrape_does_not_repeat_series_from_earlier_scrapes() {
-        let (metrics, mut scrapes) = (Metrics::new(), 0);
+        let metrics = Metrics::new();
+        let mut scrapes = 0;
         metrics.on_scrape(move |page| {
             scrapes += 1;
             page.put_labelled(ScrapedMetric::LogSize, &[&scrapes.to_string(), "t"], scrapes);
@@ -243,7 +244,9 @@ mod tests {
     fn the_docs_list_every_name_and_no_other() {
         let mut rows = Vec::new();
         for family in Metrics::FAMILIES.iter().chain(ScrapedMetric::FAMILIES) {
-            let (name, kind, labels) = (family.name, family.kind, family.labels.join(", "));
+            let name = family.name;
+            let kind = family.kind;
+            let labels = family.labels.join(", ");
             let own = if name.contains('{') { "" } else { &labels };
             rows.push(format!("| `{name}` | {kind} | {own} | {} |", family.help.trim()));
             let row = |(alias, kind)| format!("| `{alias}` | {kind} | {labels} | `{name}` |");

@@ -44,19 +44,15 @@ impl FamilySection {
             && let Some((_, suffix)) = rest.split_once('}')
         {
             let infix = label.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+            let name = format!("{prefix}{infix}{suffix}");
             let mut series = String::new();
-            family.write(
-                &mut series,
-                (&format!("{prefix}{infix}{suffix}"), family.kind),
-                &[],
-                value,
-            );
+            family.write(&mut series, &name, family.kind, &[], value);
             self.lines.push_str(&series);
         } else {
-            family.write(&mut self.lines, (family.name, family.kind), labels, value);
+            family.write(&mut self.lines, family.name, family.kind, labels, value);
         }
-        if let Some(alias) = family.alias {
-            family.write(&mut self.alias_lines, alias, labels, value);
+        if let Some((name, kind)) = family.alias {
+            family.write(&mut self.alias_lines, name, kind, labels, value);
         }
     }
 
@@ -71,7 +67,8 @@ impl MetricFamily {
     fn write(
         &self,
         out: &mut String,
-        (name, kind): (&str, &str),
+        name: &str,
+        kind: &str,
         labels: &[&str],
         value: &dyn Display,
     ) {

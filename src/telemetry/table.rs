@@ -32,7 +32,7 @@ macro_rules! counted {
     )+) => {
         /// The counted metrics of one node, and the callbacks that supply its scraped metrics.
         pub struct Metrics {
-            pub(super) readers: ScrapeCallbacks,
+            pub(super) scrape_callbacks: ScrapeCallbacks,
             $(#[doc = $help] pub $field: $handle,)+
         }
 
@@ -40,15 +40,15 @@ macro_rules! counted {
             pub(super) const FAMILIES: &[MetricFamily] =
                 &[$(family!($help $kind [$($label)?] $name $($alias_kind $alias)?)),+];
 
-            pub(super) fn at_zero() -> prometheus::Result<Self> {
-                Ok(Self { readers: ScrapeCallbacks::default(), $($field: MetricHandle::at_zero()?),+ })
+            pub(super) fn zeroed() -> prometheus::Result<Self> {
+                Ok(Self { scrape_callbacks: ScrapeCallbacks::default(), $($field: MetricHandle::zeroed()?),+ })
             }
 
             pub(super) fn sections(&self) -> impl Iterator<Item = FamilySection> {
                 let handles = [$(&self.$field as &dyn MetricHandle),+];
                 Self::FAMILIES.iter().zip(handles).map(|(family, handle)| {
                     let mut section = FamilySection::new(family);
-                    handle.show(&mut section);
+                    handle.render_into(&mut section);
                     section
                 })
             }
@@ -58,7 +58,7 @@ macro_rules! counted {
 
 /// Declares metrics that are computed only at scrape time. Each row becomes a variant of
 /// [`ScrapedMetric`].
-macro_rules! read {
+macro_rules! scraped {
     ($(
         #[doc = $help:literal]
         $kind:ident $variant:ident $([$($label:literal),+])?: $name:literal
@@ -173,7 +173,7 @@ counted! {
         alias counter "kafka_server_groupcoordinatormetrics_offset_expiration_count";
 }
 
-read! {
+scraped! {
     /// Requests received.
     counter Requests["request", "version"]: "kafka_network_requestmetrics_requests_total";
     /// Error codes in responses, including NONE.

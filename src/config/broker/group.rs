@@ -69,7 +69,7 @@ config_keys! {
     /// Which groups change their protocol with their members: a classic one to consumer
     /// (`upgrade`), a consumer one to classic (`downgrade`), either or neither.
     consumer_migration_policy: MigrationPolicy =
-        "bidirectional", OneOfAnyCase(MigrationPolicy::WORDS);
+        "bidirectional", OneOfAnyCase(MigrationPolicy::NAMES);
         key "group.consumer.migration.policy", dynamic ReadOnly;
     /// Shortest assignment interval that a group may set, in milliseconds.
     consumer_min_assignment_interval_ms: i32 = "0", AtLeast(0);

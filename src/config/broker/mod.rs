@@ -64,8 +64,13 @@ pub(in crate::config) struct ConfigLayers {
     pub statics: Arc<StaticConfig>,
 }
 
-/// A stored dynamic value that cannot be applied, with the reason.
-type RejectedValue<'a> = (DynamicScope, &'a String, &'a String, ConfigError);
+/// A dynamic broker setting from the metadata log.
+#[derive(Clone, Copy)]
+struct DynamicValue<'a> {
+    scope: DynamicScope,
+    name: &'a str,
+    value: &'a str,
+}
 
 impl RawConfig for ConfigLayers {
     fn raw_value(&self, name: &str) -> Option<&str> {
@@ -75,6 +80,15 @@ impl RawConfig for ConfigLayers {
 }
 
 impl ConfigLayers {
+    fn without_dynamic(&self) -> Self {
+        Self { statics: self.statics.clone(), ..Self::default() }
+    }
+
+    fn insert(&mut self, setting: DynamicValue<'_>) {
+        let values = Arc::make_mut(self.dynamic_mut(setting.scope));
+        values.insert(setting.name.to_owned(), setting.value.to_owned());
+    }
+
     fn dynamic_mut(&mut self, scope: DynamicScope) -> &mut Arc<ConfigMap> {
         match scope {
             DynamicScope::Cluster => &mut self.cluster,
@@ -145,11 +159,9 @@ impl BrokerConfig {
         let log = LogKeys::read(&layers)?;
         let mut group = GroupKeys::read(&layers)?;
         group.normalize_assignor_names();
+        let is_map_explicit = layers.is_explicit("listener.security.protocol.map");
         let config = Self {
-            listeners: Listeners::from_keys(
-                &node,
-                layers.is_explicit("listener.security.protocol.map"),
-            )?,
+            listeners: Listeners::from_keys(&node, is_map_explicit)?,
             node,
             network: NetworkKeys::read(&layers)?,
             cleaner: CleanerKeys::read(&layers)?,
@@ -157,7 +169,7 @@ impl BrokerConfig {
             group,
             txn: TxnKeys::read(&layers)?,
             ottla: OttlaKeys::read(&layers)?,
-            topic_defaults: TopicConfig::of_broker(&layers, &log)?,
+            topic_defaults: TopicConfig::from_broker(&layers, &log)?,
             log,
             layers,
         };
@@ -176,26 +188,28 @@ impl BrokerConfig {
         per_broker: &ConfigMap,
     ) -> (Self, Vec<IgnoredSetting>) {
         let scopes = [(DynamicScope::Cluster, cluster), (DynamicScope::Broker, per_broker)];
-        let mut rejected: Vec<RejectedValue<'_>> = Vec::new();
-        let mut layers =
-            ConfigLayers { statics: self.layers.statics.clone(), ..ConfigLayers::default() };
+        let mut valid = Vec::new();
+        let mut rejected = Vec::new();
         for (scope, values) in scopes {
-            let mut usable = ConfigMap::new();
             for (name, value) in values {
+                let setting = DynamicValue { scope, name, value };
                 match scope.check_stored_value(name, value) {
-                    Ok(()) => drop(usable.insert(name.clone(), value.clone())),
-                    Err(error) => rejected.push((scope, name, value, error)),
+                    Ok(()) => valid.push(setting),
+                    Err(error) => rejected.push((setting, error)),
                 }
             }
-            *layers.dynamic_mut(scope) = Arc::new(usable);
         }
-        let mut config = match Self::from_layers(layers.clone()) {
+        let mut layers = self.layers.without_dynamic();
+        valid.iter().for_each(|setting| layers.insert(*setting));
+        let mut config = match Self::from_layers(layers) {
             Ok(config) => config,
             // The values are valid individually, but conflict with each other.
-            Err(_) => self.with_compatible_values(&layers, scopes, &mut rejected),
+            Err(_) => self.with_compatible_values(valid, &mut rejected),
         };
-        let ignored =
-            rejected.into_iter().map(|rejected| config.ignore_setting(rejected)).collect();
+        let ignored = rejected
+            .iter()
+            .map(|(setting, error)| config.ignore_setting(*setting, error))
+            .collect();
         (config, ignored)
     }
 
@@ -203,47 +217,33 @@ impl BrokerConfig {
     /// Skipped values may depend on later ones, so they are retried until a pass makes no progress.
     fn with_compatible_values<'a>(
         &self,
-        usable: &ConfigLayers,
-        scopes: [(DynamicScope, &'a ConfigMap); 2],
-        rejected: &mut Vec<RejectedValue<'a>>,
+        mut pending: Vec<DynamicValue<'a>>,
+        rejected: &mut Vec<(DynamicValue<'a>, ConfigError)>,
     ) -> Self {
-        let is_usable = |scope: DynamicScope, name: &String| match scope {
-            DynamicScope::Cluster => usable.cluster.contains_key(name),
-            DynamicScope::Broker => usable.per_broker.contains_key(name),
-        };
-        let all = scopes.into_iter().flat_map(|(scope, values)| {
-            values.iter().map(move |(name, value)| (scope, name, value))
-        });
-        let mut waiting: Vec<_> = all.filter(|(scope, name, _)| is_usable(*scope, name)).collect();
-        let fixed =
-            ConfigLayers { statics: self.layers.statics.clone(), ..ConfigLayers::default() };
-        let mut config = Self::from_layers(fixed).unwrap_or_else(|_| self.clone());
+        let mut config =
+            Self::from_layers(self.layers.without_dynamic()).unwrap_or_else(|_| self.clone());
         loop {
-            let (before, mut errors) = (waiting.len(), Vec::new());
-            waiting.retain(|(scope, name, value)| {
+            let mut skipped = Vec::new();
+            for &setting in &pending {
                 let mut layers = config.layers.clone();
-                Arc::make_mut(layers.dynamic_mut(*scope)).insert((*name).clone(), (*value).clone());
+                layers.insert(setting);
                 match Self::from_layers(layers) {
-                    Ok(with_it) => config = with_it,
-                    Err(error) => {
-                        errors.push(error);
-                        return true;
-                    }
+                    Ok(updated) => config = updated,
+                    Err(error) => skipped.push((setting, error)),
                 }
-                false
-            });
-            if waiting.len() == before {
-                let left = waiting.into_iter().zip(errors);
-                rejected
-                    .extend(left.map(|((scope, name, value), error)| (scope, name, value, error)));
+            }
+            if skipped.len() == pending.len() {
+                rejected.extend(skipped);
                 return config;
             }
+            pending = skipped.into_iter().map(|(setting, _)| setting).collect();
         }
     }
 
     /// Determines the fallback for a rejected value. If the setting controls deletion, topics that
     /// do not override it retain all their records.
-    fn ignore_setting(&mut self, (scope, name, value, error): RejectedValue<'_>) -> IgnoredSetting {
+    fn ignore_setting(&mut self, setting: DynamicValue<'_>, error: &ConfigError) -> IgnoredSetting {
+        let DynamicValue { scope, name, value } = setting;
         let key = known::broker_key(name);
         let is_secret = key.is_none_or(ConfigKey::is_sensitive);
         let value = if is_secret { "[hidden]" } else { value };
@@ -264,7 +264,7 @@ impl BrokerConfig {
             }
         };
         IgnoredSetting {
-            name: name.clone(),
+            name: name.to_owned(),
             value: value.to_owned(),
             reason: error.to_string(),
             fallback,

@@ -20,10 +20,10 @@ use super::key::ConfigKey;
 
 /// Declares a table of keys that have no typed field. The table's doc comment is the reason shown
 /// in the operator's warning and in DescribeConfigs.
-macro_rules! other_keys {
+macro_rules! untyped_keys {
     (
-        #[doc = $doc:literal] $table:ident, $honour:ident;
-        $($name:literal: $kind:ident = $default:tt, $valid:expr, $dynamic:ident
+        #[doc = $doc:literal] $table:ident, $support:ident;
+        $($name:literal: $kind:ident = $default:tt, $validator:expr, $dynamic:ident
             $(, $flag:ident $($reason:literal)?)?;)+
     ) => {
         #[doc = $doc]
@@ -31,13 +31,13 @@ macro_rules! other_keys {
             $($crate::config::ConfigKey {
                 name: $name,
                 config_type: $crate::config::ConfigType::$kind,
-                default: $crate::config::table::fallback!($default),
+                default: $crate::config::table::default_value!($default),
                 validator: {
                     use $crate::config::key::Validator::*;
-                    $valid
+                    $validator
                 },
                 update_mode: $crate::config::UpdateMode::$dynamic,
-                support: $crate::config::known::honour!($honour $($flag $($reason)?)?),
+                support: $crate::config::known::key_support!($support $($flag $($reason)?)?),
                 is_internal: $crate::config::table::is_internal!($($flag)?),
                 broker_synonym: None,
                 doc: $doc,
@@ -46,23 +46,23 @@ macro_rules! other_keys {
     };
 }
 
-macro_rules! honour {
-    ($honour:ident) => {
-        $crate::config::KeySupport::$honour
+macro_rules! key_support {
+    ($support:ident) => {
+        $crate::config::KeySupport::$support
     };
-    ($honour:ident internal) => {
-        $crate::config::KeySupport::$honour
+    ($support:ident internal) => {
+        $crate::config::KeySupport::$support
     };
-    ($honour:ident refused $reason:literal) => {
-        $crate::config::KeySupport::Refused($reason)
+    ($support:ident rejected $reason:literal) => {
+        $crate::config::KeySupport::Rejected($reason)
     };
 }
 
-pub(super) use {honour, other_keys};
+pub(super) use {key_support, untyped_keys};
 
-other_keys! {
+untyped_keys! {
     /// Providers of the variables in static values, separated by commas.
-    LOADING, Yes;
+    PROVIDERS, Honoured;
 
     "config.providers": List = "", Any, ClusterWide;
 }
@@ -83,14 +83,14 @@ const AUTHORIZER_KEYS: &[&str] = &["super.users", "allow.everyone.if.no.acl.foun
 /// Every broker key of Kafka 4.4 and Ottla's own.
 pub fn broker_keys() -> impl Iterator<Item = &'static ConfigKey> {
     let others = [
-        not_implemented::LATER,
-        not_implemented::REMOTE,
+        not_implemented::FEATURES,
+        not_implemented::TIERED_STORAGE,
         not_implemented::THROTTLES,
         not_implemented::CLUSTER,
         not_implemented::POLICIES,
         tuning::SOCKET_BUFFERS,
         tuning::SNAPSHOTS,
-        LOADING,
+        PROVIDERS,
         security::SECURITY,
         tuning::TUNING,
     ];

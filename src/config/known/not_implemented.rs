@@ -1,14 +1,14 @@
 //! Keys of features that Ottla does not implement yet: two-phase commit, share and streams groups,
 //! quotas, tiered storage and multi-node clusters.
 
-use super::other_keys;
+use super::untyped_keys;
 
-other_keys! {
+untyped_keys! {
     /// Share and streams groups, two-phase commit, quotas and client telemetry are not built yet.
-    LATER, NotYet;
+    FEATURES, NotImplemented;
 
     "client.quota.callback.class": Class =
-        null, Any, ReadOnly, refused "Ottla loads no Java classes";
+        null, Any, ReadOnly, rejected "Ottla loads no Java classes";
     "controller.quota.window.num": Int = "11", AtLeast(1), ReadOnly;
     "controller.quota.window.size.seconds": Int = "1", AtLeast(1), ReadOnly;
     "errors.deadletterqueue.auto.create.topics.enable": Boolean = "false", Any, ClusterWide;
@@ -84,9 +84,9 @@ other_keys! {
     "transaction.two.phase.commit.enable": Boolean = "false", Any, ReadOnly;
 }
 
-other_keys! {
+untyped_keys! {
     /// Tiered storage is not built yet.
-    REMOTE, NotYet;
+    TIERED_STORAGE, NotImplemented;
 
     "follower.fetch.last.tiered.offset.enable": Boolean = "false", Any, ClusterWide;
     "remote.fetch.max.wait.ms": Int = "500", AtLeast(1), ClusterWide;
@@ -124,9 +124,9 @@ other_keys! {
     "remote.log.storage.system.enable": Boolean = "false", Any, ReadOnly;
 }
 
-other_keys! {
+untyped_keys! {
     /// A single node has no replication to throttle.
-    THROTTLES, NotYet;
+    THROTTLES, NotImplemented;
 
     "follower.replication.throttled.rate": Long =
         "9223372036854775807", AtLeast(0), ClusterWide, internal;
@@ -134,9 +134,9 @@ other_keys! {
         "9223372036854775807", AtLeast(0), ClusterWide, internal;
 }
 
-other_keys! {
+untyped_keys! {
     /// A single node has no others to wait for or to copy from.
-    CLUSTER, NotYet;
+    CLUSTER, NotImplemented;
 
     "auto.leader.rebalance.enable": Boolean = "true", Any, ReadOnly;
     "broker.heartbeat.interval.ms": Int = "2000", Any, ReadOnly;
@@ -170,12 +170,12 @@ other_keys! {
     "unclean.leader.election.interval.ms": Long = "300000", AtLeast(1), ReadOnly, internal;
 }
 
-other_keys! {
+untyped_keys! {
     /// A policy is a Java class.
-    POLICIES, NotYet;
+    POLICIES, NotImplemented;
 
     "alter.config.policy.class.name": Class =
-        null, Any, ReadOnly, refused "Ottla loads no Java classes, and configs would be changed against the policy";
+        null, Any, ReadOnly, rejected "Ottla loads no Java classes, and configs would be changed against the policy";
     "create.topic.policy.class.name": Class =
-        null, Any, ReadOnly, refused "Ottla loads no Java classes, and topics would be created against the policy";
+        null, Any, ReadOnly, rejected "Ottla loads no Java classes, and topics would be created against the policy";
 }

@@ -1,13 +1,13 @@
 //! Keys of TLS, SASL, delegation tokens and access control.
 
-use super::other_keys;
+use super::untyped_keys;
 
-other_keys! {
+untyped_keys! {
     /// Security is not built yet.
-    SECURITY, NotYet;
+    SECURITY, NotImplemented;
 
     "authorizer.class.name": String =
-        "", Any, ReadOnly, refused "access control is not built yet, and a broker without it would let everyone in";
+        "", Any, ReadOnly, rejected "access control is not built yet, and a broker without it would let everyone in";
     "connection.failed.authentication.delay.ms": Int = "100", AtLeast(0), ReadOnly;
     "connections.max.reauth.ms": Long = "0", Any, ReadOnly;
     "delegation.token.expiry.check.interval.ms": Long = "3600000", AtLeast(1), ReadOnly;
@@ -15,7 +15,7 @@ other_keys! {
     "delegation.token.max.lifetime.ms": Long = "604800000", AtLeast(1), ReadOnly;
     "delegation.token.secret.key": Password = null, Any, ReadOnly;
     "principal.builder.class": Class =
-        "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Any, PerBroker, refused "Ottla loads no Java classes";
+        "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Any, PerBroker, rejected "Ottla loads no Java classes";
     "sasl.client.callback.handler.class": Class = null, Any, ReadOnly;
     "sasl.enabled.mechanisms": List = "GSSAPI", Any, PerBroker;
     "sasl.jaas.config": Password = null, Any, PerBroker;

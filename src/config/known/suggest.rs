@@ -55,7 +55,8 @@ fn candidates(name: &str, limit: usize) -> impl Iterator<Item = &'static str> {
 
 /// The number of byte insertions, deletions, substitutions and adjacent swaps between `a` and `b`.
 fn edit_distance(a: &str, b: &str) -> usize {
-    let (a, b) = (a.as_bytes(), b.as_bytes());
+    let a = a.as_bytes();
+    let b = b.as_bytes();
     let mut second_last_row: Vec<usize> = Vec::new();
     let mut last_row: Vec<usize> = (0..=b.len()).collect();
     for i in 1..=a.len() {
@@ -102,7 +103,8 @@ mod tests {
         };
         let mut suggestions = 0;
         for (index, key) in broker_keys().enumerate().step_by(7) {
-            let (first_position, edits) = (index % key.name.len(), index % 6);
+            let first_position = index % key.name.len();
+            let edits = index % 6;
             let mut misspelt = key.name.as_bytes().to_vec();
             for edit in 0..edits {
                 let position = (first_position + 3 * edit) % (misspelt.len() - 1);

@@ -1,9 +1,9 @@
 //! Keys that tune parts of Kafka with no counterpart in Ottla: thread pools, Java metrics,
 //! purgatories, and the segments of Kafka's metadata log.
 
-use super::other_keys;
+use super::untyped_keys;
 
-other_keys! {
+untyped_keys! {
     /// Tunes a part of Kafka that Ottla does not have.
     TUNING, NoEffect;
 
@@ -47,7 +47,7 @@ other_keys! {
     "unstable.feature.versions.enable": Boolean = "false", Any, ReadOnly, internal;
 }
 
-other_keys! {
+untyped_keys! {
     /// The kernel sizes the buffers of sockets.
     SOCKET_BUFFERS, NoEffect;
 
@@ -55,7 +55,7 @@ other_keys! {
     "socket.send.buffer.bytes": Int = "102400", Any, ReadOnly;
 }
 
-other_keys! {
+untyped_keys! {
     /// The metadata log is Ottla's own and takes snapshots by its own rule.
     SNAPSHOTS, NoEffect;
 

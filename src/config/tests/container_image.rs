@@ -28,8 +28,8 @@ fn data_dir_prefers_existing_data_then_a_mounted_volume() {
         ("/bitnami/kafka/config", "/none",              "/var/lib/kafka/data",      0),
     ];
     for (mount, formatted, chosen, warning_count) in table {
-        let (mounts, identity) =
-            (format!("disk {mount} ext4"), format!("{formatted}/meta.properties"));
+        let mounts = format!("disk {mount} ext4");
+        let identity = format!("{formatted}/meta.properties");
         let (config, warnings) =
             load_in_image(&[], &[("/proc/self/mounts", &mounts), (&identity, "")]).unwrap();
         assert_eq!(config.log.directories(), [chosen], "{mount} {formatted}");

@@ -111,7 +111,7 @@ fn every_key_has_documentation_and_a_valid_default() {
     for key in broker_keys().chain(TopicConfig::KEYS).chain(group::KEYS) {
         assert!(!key.doc.trim().is_empty(), "{}", key.name);
         if let Some(text) = key.default_text()
-            && !matches!(key.support, KeySupport::Refused(_))
+            && !matches!(key.support, KeySupport::Rejected(_))
         {
             assert!(key.parse(text).is_ok(), "{}: {:?}", key.name, key.parse(text));
         }

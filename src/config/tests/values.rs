@@ -259,7 +259,8 @@ fn invalid_stored_broker_value_does_not_affect_the_others() {
     let values = |pairs: Pairs| -> ConfigMap {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     };
-    let (max_bytes, retention) = (("message.max.bytes", "5"), ("log.retention.ms", "-1"));
+    let max_bytes = ("message.max.bytes", "5");
+    let retention = ("log.retention.ms", "-1");
     // The first value is valid only together with the second. The third is never valid.
     let cleaner = [
         ("log.cleaner.dedupe.buffer.size", "2000000"),
