@@ -16,8 +16,8 @@ pub mod varint;
 mod verification_guard;
 
 pub use ids::{
-    BrokerId, LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ParseUuidError, ProducerEpoch,
-    ProducerId, TopicId, TopicName, TopicPartition, TransactionalId, format_uuid, parse_uuid,
+    BrokerId, LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, TopicId,
+    TopicName, TopicPartition, TransactionalId, format_uuid, parse_uuid,
 };
 pub use invariant::broken_invariant;
 pub(crate) use invariant::invariant;

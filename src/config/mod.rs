@@ -60,13 +60,10 @@ mod value;
 mod variables;
 mod warnings;
 
+pub use broker::{BrokerConfig, CleanerKeys, GroupKeys, TxnKeys};
 #[cfg(test)]
-pub(crate) use broker::key_fields;
-pub use broker::{
-    BrokerConfig, CleanerKeys, GroupKeys, LogKeys, NetworkKeys, NodeKeys, OttlaKeys, TopicKeys,
-    TxnKeys, honoured_keys,
-};
-pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, describe_cluster_default};
+pub(crate) use broker::{honoured_keys, key_fields};
+pub use describe::{ConfigEntry, ConfigSource, describe_cluster_default};
 pub use duration::parse as parse_iso_duration;
 pub use dynamic::DynamicScope;
 pub use encoding::decode as decode_text;
@@ -74,18 +71,20 @@ pub use error::ConfigError;
 pub use group::{
     GroupSettings, ignored_settings as ignored_group_settings, validate as validate_group_setting,
 };
-pub use key::{
-    ConfigKey, ConfigType, ConfigValue, DefaultValue, KeySupport, UpdateMode, Validator,
-};
-pub use known::{broker_key, broker_keys};
+#[cfg(test)]
+pub use key::Validator;
+pub use key::{ConfigKey, ConfigType, KeySupport, UpdateMode};
+pub use known::broker_key;
 pub use legacy::METADATA_DIR_NAME;
-pub use listeners::{EndPoint, Listeners, SecurityProtocol};
+pub use listeners::EndPoint;
 pub use load::{StartupSources, load};
 pub use rules::MEMORY_BYTES_MIN;
-pub use static_config::{ConfigOrigin, StaticConfig};
-pub use stored::{IgnoredSetting, SettingFallback};
+pub use static_config::ConfigOrigin;
+#[cfg(test)]
+pub use static_config::StaticConfig;
+pub use stored::IgnoredSetting;
 pub use topic::TopicConfig;
-pub use value::{CleanupPolicy, CompressionType, MigrationPolicy, TimestampType};
+pub use value::{CompressionType, MigrationPolicy, TimestampType};
 pub use variables::{key_for_variable, strip_quotes};
 pub use warnings::ConfigWarnings;
 

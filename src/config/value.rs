@@ -84,10 +84,6 @@ macro_rules! string_enums {
 
         impl $name {
             pub const NAMES: &'static [&'static str] = &[$($word),+];
-
-            pub fn as_str(self) -> &'static str {
-                match self { $(Self::$variant => $word,)+ }
-            }
         }
 
         impl FromConfigValue for $name {

@@ -34,7 +34,10 @@ pub struct Clock {
 #[derive(Clone)]
 enum WallClock {
     System,
-    Simulated { base_ms: i64 },
+    #[cfg(test)]
+    Simulated {
+        base_ms: i64,
+    },
 }
 
 impl Clock {
@@ -43,6 +46,7 @@ impl Clock {
     }
 
     /// Creates a clock whose wall time starts at `base_ms` and advances only with tokio's clock.
+    #[cfg(test)]
     pub fn simulated(base_ms: i64) -> Self {
         Self { base: tokio::time::Instant::now(), wall: WallClock::Simulated { base_ms } }
     }
@@ -58,6 +62,7 @@ impl Clock {
                 let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
             }
+            #[cfg(test)]
             WallClock::Simulated { base_ms } => base_ms + self.now().0.as_millis() as i64,
         }
     }

@@ -38,6 +38,7 @@ pub(super) struct FaultInjector {
 }
 
 impl FaultInjector {
+    #[cfg(test)]
     pub fn add(&mut self, op: FileOp, calls_to_skip: u64, errno: i32) {
         self.pending.push(InjectedFault { op, calls_to_skip, errno });
     }

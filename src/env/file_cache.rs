@@ -143,6 +143,7 @@ impl DiskReaders {
     }
 
     /// The number of bytes that are currently reserved.
+    #[cfg(test)]
     pub fn copied_bytes(&self) -> usize {
         self.copied_bytes.load(Ordering::Relaxed)
     }

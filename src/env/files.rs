@@ -1,7 +1,7 @@
 //! The file system interface: positioned reads and writes, atomic replacement and fsync.
 //!
 //! Methods return the operating system's error unless they document otherwise. The simulated
-//! implementation is in `files_sim.rs`, and file locks are in `lock.rs`.
+//! implementation is in `files_sim/`, and file locks are in `lock.rs`.
 
 use std::convert::Infallible;
 use std::fs;

@@ -15,7 +15,7 @@
 //!
 //! Code that interprets the contents of a file or a connection does not belong here.
 
-#![expect(clippy::disallowed_methods, reason = "the doors are where the originals are used")]
+#![expect(clippy::disallowed_methods, reason = "this module wraps the forbidden calls")]
 
 mod background_writer;
 mod clock;
@@ -44,18 +44,21 @@ mod trace_hash;
 
 pub use background_writer::BackgroundWriter;
 pub use clock::{Clock, Instant};
+#[cfg(test)]
 pub use faults::FileOp;
 pub use file_cache::{DiskReaders, FileSlice};
 pub use files::{DirEntry, DiskSpace, File, Files, OpenMode};
-pub use files_sim::{FileOpCounts, SimFiles};
+pub use files_sim::SimFiles;
 pub use headroom::Headroom;
 pub use lock::FileLock;
 pub use net::{BoundSocket, Listener, Net, Stream};
+#[cfg(test)]
 pub use net_sim::SimNet;
 pub use random::Random;
 pub use shortage::{is_resource_shortage, too_many_open_files};
 pub use signals::{Signals, TerminationSignal};
 pub use tasks::{Tasks, try_map_parallel};
+#[cfg(test)]
 pub use trace_hash::TraceHash;
 
 /// The interfaces of one node. Clones share the same state.

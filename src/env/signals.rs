@@ -4,6 +4,7 @@ use std::fmt;
 use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
+#[cfg(test)]
 use tokio::sync::mpsc;
 
 use super::Files;
@@ -41,6 +42,7 @@ pub enum Signals {
         /// `None` if the process was started with SIGHUP ignored.
         hang_up: Option<Signal>,
     },
+    #[cfg(test)]
     Simulated(mpsc::UnboundedReceiver<TerminationSignal>),
 }
 
@@ -61,6 +63,7 @@ impl Signals {
     }
 
     /// Creates a stream that yields the signals which a test sends.
+    #[cfg(test)]
     pub fn simulated() -> (mpsc::UnboundedSender<TerminationSignal>, Self) {
         let (sender, signals) = mpsc::unbounded_channel();
         (sender, Self::Simulated(signals))
@@ -83,6 +86,7 @@ impl Signals {
                     else => None,
                 }
             }
+            #[cfg(test)]
             Self::Simulated(signals) => signals.recv().await,
         };
         match next {

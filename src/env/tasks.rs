@@ -41,6 +41,8 @@ struct TaskCounts {
 #[derive(Clone)]
 enum ProcessMode {
     Real,
+    /// Holds the abort flag and the source of the delays of blocking work.
+    #[cfg_attr(not(test), expect(dead_code, reason = "only tests simulate a process"))]
     Simulated(Arc<watch::Sender<bool>>, Random),
 }
 
@@ -75,6 +77,7 @@ impl Tasks {
 
     /// Like [`Tasks::current`], but without threads. Blocking work runs in a task, after a random
     /// delay of up to [`BLOCKING_DELAY_US_MAX`] that imitates a busy pool.
+    #[cfg(test)]
     pub fn simulated(random: Random) -> Self {
         let process = ProcessMode::Simulated(Arc::new(watch::Sender::new(false)), random);
         Self { process, ..Self::current() }
@@ -96,6 +99,7 @@ impl Tasks {
     }
 
     /// Whether the simulated process has aborted.
+    #[cfg(test)]
     pub fn is_aborted(&self) -> bool {
         match &self.process {
             ProcessMode::Real => false,
@@ -104,6 +108,7 @@ impl Tasks {
     }
 
     /// Completes when the simulated process aborts.
+    #[cfg(test)]
     pub async fn wait_for_abort(&self) {
         match &self.process {
             ProcessMode::Real => std::future::pending().await,
@@ -180,11 +185,13 @@ impl Tasks {
     }
 
     /// The number of spawned tasks that have not finished. Work on threads is not counted.
+    #[cfg(test)]
     pub fn running_count(&self) -> usize {
         self.counts.running.load(Ordering::Relaxed)
     }
 
     /// The number of spawned tasks that have panicked.
+    #[cfg(test)]
     pub fn panicked_count(&self) -> usize {
         self.counts.panicked.load(Ordering::Relaxed)
     }

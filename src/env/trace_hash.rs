@@ -17,6 +17,7 @@ impl TraceHash {
         }
     }
 
+    #[cfg(test)]
     pub fn value(self) -> u64 {
         self.0
     }

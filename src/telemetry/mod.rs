@@ -22,7 +22,7 @@ mod rate_limit;
 mod table;
 
 pub use distribution::Distribution;
-pub use logging::{LogFilterError, init_logging};
+pub use logging::init_logging;
 pub use metrics::TopicCounter;
 pub use page::MetricsPage;
 pub use rate_limit::RateLimit;

@@ -8,7 +8,8 @@ mod values;
 
 use std::collections::BTreeMap;
 
-use super::key::KeySupport;
+use super::key::DefaultValue;
+use super::known::broker_keys;
 use super::*;
 
 fn parse_tsv(text: &str) -> impl Iterator<Item = Vec<&str>> {

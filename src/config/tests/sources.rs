@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::startup::{environment, file};
+use crate::config::known::broker_keys;
 use crate::config::*;
 
 fn raw_file(content: impl Into<Vec<u8>>) -> StartupSources {

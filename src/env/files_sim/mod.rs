@@ -5,6 +5,11 @@
 //! lost, and which prefix of each directory's unsynced changes survives. Power can fail at any
 //! mutating call. The code under test sees an ordinary file system.
 
+#[cfg(test)]
+mod controls;
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Component, Path, PathBuf};
@@ -14,12 +19,9 @@ use tokio::sync::watch;
 
 use super::faults::{FaultInjector, FileOp};
 use super::files::{DirEntry, OpenMode};
-use super::random::Random;
 use super::shortage::fatal_sync_error;
 use super::trace_hash::TraceHash;
 
-/// The granularity at which a crash tears a write, as on a real disk.
-const SECTOR_BYTES: usize = 512;
 const ROOT_INODE: usize = 0;
 const ENOSPC: i32 = 28;
 
@@ -47,7 +49,7 @@ struct SimDisk {
     free_bytes: u64,
     /// How many mutating calls succeed before the power fails, if a failure is scheduled.
     calls_until_power_loss: Option<u64>,
-    /// While this is true, every call fails. [`SimFiles::crash`] and [`SimFiles::kill`] reset it.
+    /// While this is true, every call fails. `SimFiles::crash` and `SimFiles::kill` reset it.
     powered_off: watch::Sender<bool>,
     is_full: bool,
     trace: TraceHash,
@@ -80,33 +82,6 @@ impl FileChange {
                 content[*position..end].copy_from_slice(bytes);
             }
             Self::SetLen(size) => content.resize(*size, 0),
-        }
-    }
-
-    /// Returns the parts of this change that survive a crash: all, none, a prefix, or random
-    /// sectors. A lost sector keeps its previous content, or zeros past the old end of the file.
-    fn tear(self, random: &Random) -> Vec<Self> {
-        let (position, bytes) = match self {
-            Self::Write { position, bytes } => (position, bytes),
-            Self::SetLen(_) => return Vec::from_iter((random.below(2) == 0).then_some(self)),
-        };
-        match random.below(4) {
-            0 => vec![Self::Write { position, bytes }],
-            1 => Vec::new(),
-            2 => {
-                let surviving = random.below(bytes.len() as u64 + 1) as usize;
-                vec![Self::Write { position, bytes: bytes[..surviving].to_vec() }]
-            }
-            _ => {
-                let extension = Self::Write { position: position + bytes.len(), bytes: Vec::new() };
-                let sectors = (position..).step_by(SECTOR_BYTES).zip(bytes.chunks(SECTOR_BYTES));
-                let surviving = sectors.filter(|_| random.below(2) == 1);
-                let surviving = surviving.map(|(position, sector)| {
-                    let bytes = sector.to_vec();
-                    Self::Write { position, bytes }
-                });
-                surviving.chain([extension]).collect()
-            }
         }
     }
 }
@@ -143,91 +118,6 @@ impl Default for SimFiles {
     }
 }
 
-/// Controls and observations for tests.
-impl SimFiles {
-    /// Simulates a reboot after power loss. `seed` decides which unsynced changes survive, are torn
-    /// or are lost. Open files and locks become stale.
-    pub fn crash(&self, seed: u64) {
-        let mut state = self.state();
-        let random = Random::seeded(seed);
-        state.restart();
-        for inode in &mut state.inodes {
-            match inode {
-                Inode::Dir { names, durable, pending } => {
-                    let surviving = random.below(pending.len() as u64 + 1) as usize;
-                    pending[..surviving]
-                        .iter()
-                        .for_each(|change| apply_dir_change(durable, change));
-                    pending.clear();
-                    names.clone_from(durable);
-                }
-                Inode::File { content, durable, pending } => {
-                    let surviving = pending.drain(..).flat_map(|change| change.tear(&random));
-                    surviving.for_each(|change| change.apply(durable));
-                    content.clone_from(durable);
-                }
-            }
-        }
-    }
-
-    /// Simulates `kill -9`: the page cache survives, but open files and locks become stale.
-    pub fn kill(&self) {
-        self.state().restart();
-    }
-
-    /// Cuts the power after `calls_to_skip` more writes, syncs or directory changes. The next such
-    /// call fails, possibly half done, and all later calls fail too.
-    pub fn lose_power_after(&self, calls_to_skip: u64) {
-        self.state().calls_until_power_loss = Some(calls_to_skip);
-    }
-
-    pub fn has_power(&self) -> bool {
-        !*self.state().powered_off.borrow()
-    }
-
-    /// Completes when the power fails.
-    pub async fn power_lost(&self) {
-        let mut powered_off = self.state().powered_off.subscribe();
-        // The sender lives in `self`, so waiting cannot fail.
-        let _ = powered_off.wait_for(|powered_off| *powered_off).await;
-    }
-
-    /// While the disk is full, writes and file creation fail with `ENOSPC`.
-    pub fn set_full(&self, is_full: bool) {
-        self.state().is_full = is_full;
-    }
-
-    /// The number of calls since the last crash or kill that hit an injected fault or a full disk.
-    pub fn faults_hit(&self) -> u64 {
-        self.state().faults.hit_count
-    }
-
-    /// A hash of the sequence of writes, syncs and directory changes so far.
-    pub fn trace(&self) -> u64 {
-        self.state().trace.value()
-    }
-
-    /// Makes one call of class `op` fail with `errno` (EIO 5, ENOSPC 28, EMFILE 24), after
-    /// `calls_to_skip` have succeeded. A failed write stores half its bytes, and a failed fsync
-    /// discards the changes that it should have made durable.
-    pub fn inject_fault(&self, op: FileOp, calls_to_skip: u64, errno: i32) {
-        self.state().faults.add(op, calls_to_skip, errno);
-    }
-
-    /// Sets the reported free space. Writes are not checked against it.
-    pub fn set_free_bytes(&self, free_bytes: u64) {
-        self.state().free_bytes = free_bytes;
-    }
-
-    pub fn counts(&self) -> FileOpCounts {
-        self.state().counts
-    }
-
-    fn state(&self) -> MutexGuard<'_, SimDisk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 fn not_found_error(path: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("{}: no such file", path.display()))
 }
@@ -237,14 +127,6 @@ fn stale_handle_error() -> io::Error {
 }
 
 impl SimDisk {
-    fn restart(&mut self) {
-        self.generation += 1;
-        self.locks.clear();
-        self.faults = FaultInjector::default();
-        self.calls_until_power_loss = None;
-        self.powered_off.send_replace(false);
-    }
-
     fn check_power(&self) -> io::Result<()> {
         if *self.powered_off.borrow() { Err(stale_handle_error()) } else { Ok(()) }
     }
@@ -387,6 +269,10 @@ impl SimDisk {
 
 /// The simulated counterparts of the methods of `Files`.
 impl SimFiles {
+    fn state(&self) -> MutexGuard<'_, SimDisk> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn open(&self, path: &Path, mode: OpenMode) -> io::Result<SimFile> {
         let mut state = self.state();
         state.counts.opens += 1;
@@ -412,19 +298,11 @@ impl SimFiles {
         state.content(state.find(path)?).map(|content| content.len() as u64)
     }
 
-    /// Returns the time set by [`SimFiles::set_modified`]. Writes do not update it.
+    /// Returns the time set by `SimFiles::set_modified`. Writes do not update it.
     pub(super) fn modified_ms(&self, path: &Path) -> io::Result<Option<i64>> {
         let state = self.state();
         let inode = state.find(path)?;
         Ok(state.modified_ms.get(&inode).copied())
-    }
-
-    /// Sets a file's modification time.
-    pub fn set_modified(&self, path: &Path, modified_ms: i64) -> io::Result<()> {
-        let mut state = self.state();
-        let inode = state.find(path)?;
-        state.modified_ms.insert(inode, modified_ms);
-        Ok(())
     }
 
     pub(super) fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -575,7 +453,3 @@ impl SimFile {
         self.state()?.sync(self.inode).map_err(fatal_sync_error)
     }
 }
-
-#[cfg(test)]
-#[path = "files_tests.rs"]
-mod tests;
