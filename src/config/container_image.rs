@@ -167,14 +167,16 @@ fn select_data_dir(
         [dir] => dir,
         several => {
             return Err(ConfigError::rule_with_hint(
-                format!("several directories have a node's data: {}", several.join(", ")),
-                "name the one to start from in KAFKA_LOG_DIRS",
+                format!("several directories contain a node's data: {}", several.join(", ")),
+                "select one with KAFKA_LOG_DIRS",
             ));
         }
     };
     statics.set("log.dirs", dir, ConfigOrigin::OttlaDefault);
     Ok(mounted.filter(|mounted| *mounted != dir).map(|mounted| {
-        format!("{mounted} is mounted but not used, because {dir} has data; KAFKA_LOG_DIRS chooses")
+        format!(
+            "{mounted} is mounted but unused because {dir} has data; set KAFKA_LOG_DIRS to choose"
+        )
     }))
 }
 

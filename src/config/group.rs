@@ -164,7 +164,7 @@ pub fn ignored_settings(overrides: &ConfigMap) -> Vec<IgnoredSetting> {
     let to_ignored = |(name, value): (&String, &String)| {
         let reason = validate(name, value).err()?.to_string();
         let fallback = match key(name) {
-            Some(_) => SettingFallback::Value("the broker's setting for groups".to_owned()),
+            Some(_) => SettingFallback::Value("the broker's default".to_owned()),
             None => SettingFallback::NoEffect,
         };
         Some(IgnoredSetting { name: name.clone(), value: value.clone(), reason, fallback })
@@ -393,8 +393,8 @@ mod tests {
         let expected = [
             "consumer.colour=red: Unknown group config name: consumer.colour; it has no effect",
             "consumer.session.timeout.ms=soon: Invalid value soon for configuration \
-             consumer.session.timeout.ms: Not a number of type INT; the broker's setting for groups \
-             holds",
+             consumer.session.timeout.ms: Not a number of type INT; using the broker's default \
+             instead",
         ];
         assert_eq!(messages, expected);
     }

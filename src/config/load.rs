@@ -137,8 +137,8 @@ fn check_identity_is_resolved(
         Some((name, value, origin)) if !legacy::refers_to_existing_node(statics, sources) => {
             Err(ConfigError::rule_with_hint(
                 format!("`{name}` has a variable that no config provider resolves: {value}"),
-                "set it; the providers are Kafka's EnvVarConfigProvider, FileConfigProvider and \
-                 DirectoryConfigProvider",
+                "define the variable; the supported providers are Kafka's EnvVarConfigProvider, \
+                 FileConfigProvider and DirectoryConfigProvider",
             )
             .with_origin(origin))
         }

@@ -36,9 +36,9 @@ impl fmt::Display for SettingFallback {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoEffect => f.write_str("it has no effect"),
-            Self::Value(value) => write!(f, "{value} holds"),
+            Self::Value(value) => write!(f, "using {value} instead"),
             Self::RetainAllRecords => {
-                f.write_str("nothing is deleted or compacted until it is set anew or removed")
+                f.write_str("nothing is deleted or compacted until it is corrected or removed")
             }
         }
     }
@@ -91,7 +91,7 @@ impl TopicConfig {
         }
         if config.remote_storage_enable {
             config.remote_storage_enable = false;
-            let reason = "there is no remote storage here".to_owned();
+            let reason = "remote storage is not supported".to_owned();
             let fallback = SettingFallback::Value("false".to_owned());
             config.ignore_setting("remote.storage.enable", "true", reason, fallback);
         }

@@ -31,7 +31,7 @@ impl ConfigWarnings {
                 key.doc.trim().trim_end_matches('.')
             }
             Some(key) if name == key.name || known::LISTENER_KEYS.contains(&key.name) => return,
-            Some(_) => "Not a setting of single listeners",
+            Some(_) => "Cannot be set per listener",
             None if known::is_plugin_key(name) => "Ottla loads no Java plug-ins",
             None if name.starts_with("zookeeper.")
                 || matches!(name, "enable.kraft" | "kraft.mode") =>
@@ -53,7 +53,7 @@ impl ConfigWarnings {
             let groups = self.no_effect.iter();
             let groups = groups.map(|(reason, names)| format!("{reason}: {}", names.join(", ")));
             let names = groups.collect::<Vec<_>>().join(". ");
-            tracing::warn!(names, "some settings of Kafka change nothing here");
+            tracing::warn!(names, "these Kafka settings have no effect in Ottla");
         }
         if !self.unknown.is_empty() {
             let names = self.unknown.iter().map(|(name, suggestion)| match suggestion {
@@ -61,22 +61,22 @@ impl ConfigWarnings {
                 None => name.clone(),
             });
             let names = names.collect::<Vec<_>>().join(", ");
-            tracing::warn!(names, "unknown settings");
+            tracing::warn!(names, "ignoring unknown settings");
         }
         if !self.non_utf8_variables.is_empty() {
             let names = self.non_utf8_variables.join(", ");
-            tracing::warn!(names, "environment variables that are not UTF-8 count as not set");
+            tracing::warn!(names, "ignoring environment variables that are not UTF-8");
         }
         if !self.unresolved.is_empty() {
             let names = self.unresolved.join(", ");
-            tracing::warn!(names, "variables that no config provider has stay as they are written");
+            tracing::warn!(names, "no config provider resolves the variables in these settings");
         }
         if !self.legacy_overrides.is_empty() {
             tracing::warn!(
                 names = self.legacy_overrides.join(", "),
-                "these settings are not followed: an earlier release misread them, and the node \
-                 stays on the data that it has; set them to what the ready line says, or move that \
-                 directory away to begin anew"
+                "ignoring these settings to keep the node on its existing data, which an earlier \
+                 release created after misreading them; set them to the values in the ready line, \
+                 or move that directory away to start empty"
             );
         }
     }

@@ -16,7 +16,7 @@ fn piped_writer() -> (BackgroundWriter, PipeReader) {
 /// Creates a writer that reports dropped lines to its own stream, as the broker's logger does.
 fn writer_to(stream: impl AsFd + Send + 'static) -> BackgroundWriter {
     let (sender, own_writer) = mpsc::channel::<BackgroundWriter>();
-    let writer = BackgroundWriter::new("outlet", stream, move |dropped| {
+    let writer = BackgroundWriter::new("writer", stream, move |dropped| {
         let own_writer = own_writer.recv().unwrap();
         own_writer.write_through(format!("lost {dropped}\n").as_bytes());
     });
@@ -38,7 +38,7 @@ fn read_until(reader: &mut PipeReader, last: &str) -> Vec<String> {
         || !text.ends_with('\n')
     {
         let count = reader.read(&mut bytes).unwrap();
-        assert_ne!(count, 0, "`{last}` did not come");
+        assert_ne!(count, 0, "`{last}` never arrived");
         text.push_str(std::str::from_utf8(&bytes[..count]).unwrap());
     }
     text.lines().map(str::to_owned).collect()
@@ -83,7 +83,7 @@ fn stalled_reader_does_not_block_callers_and_the_gap_is_reported_in_place() {
     (0..count).for_each(|number| writer.write_through(line(number).as_bytes()));
     writer.flush(Duration::ZERO);
     let queued_bytes = writer.0.lock().size_bytes;
-    assert!(queued_bytes <= QUEUE_BYTES_MAX, "{queued_bytes} bytes wait");
+    assert!(queued_bytes <= QUEUE_BYTES_MAX, "{queued_bytes} bytes are queued");
 
     let lines = read_until(&mut reader, "lost");
     let (report, delivered) = lines.split_last().unwrap();

@@ -231,7 +231,7 @@ mod tests {
             assert_eq!(read.await.unwrap(), Some(number));
         }
         assert!((1..=CONCURRENT_READS_MAX).contains(&*peak.lock().unwrap()));
-        assert_eq!(readers.run(|| panic!("a read breaks")).await, None::<()>);
+        assert_eq!(readers.run(|| panic!("simulated read panic")).await, None::<()>);
         assert_eq!(readers.permits.available_permits(), CONCURRENT_READS_MAX);
     }
 

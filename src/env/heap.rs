@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     #[ignore = "run in another process by the test below"]
-    fn under_a_limit() {
+    fn child_allocates_under_rlimit() {
         use rustix::process::{Resource, Rlimit, setrlimit};
         const THREADS: usize = 16;
         if std::env::var_os("OTTLA_TEST_LIMITED").is_none() {
@@ -155,7 +155,9 @@ mod tests {
     #[test]
     fn threads_do_not_use_up_a_limited_address_space() {
         let mut child = std::process::Command::new(std::env::current_exe().unwrap());
-        child.args(["--ignored", "heap::tests::under_a_limit"]).env("OTTLA_TEST_LIMITED", "1");
+        child
+            .args(["--ignored", "heap::tests::child_allocates_under_rlimit"])
+            .env("OTTLA_TEST_LIMITED", "1");
         let stdout = String::from_utf8(child.output().unwrap().stdout).unwrap();
         assert!(stdout.contains("1 passed"), "{stdout}");
     }

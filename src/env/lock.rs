@@ -27,7 +27,7 @@ pub struct FileLock {
 }
 
 enum LockHandle {
-    Real(#[expect(dead_code, reason = "held, not used")] fs::File),
+    Real(#[expect(dead_code, reason = "held only to keep the lock")] fs::File),
     Sim(SimLock),
 }
 
@@ -124,8 +124,8 @@ mod tests {
     /// Takes the lock as a JVM does.
     #[test]
     #[ignore = "run in another process by the test below"]
-    fn in_another_process() {
-        let path = std::env::var_os(PATH_VARIABLE).expect("told by the test below");
+    fn child_takes_posix_lock() {
+        let path = std::env::var_os(PATH_VARIABLE).expect("set by the parent test");
         let (file, _) = open_or_create(path.as_ref()).unwrap();
         fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).unwrap();
     }
@@ -136,14 +136,14 @@ mod tests {
         let path = dir.path().join(".lock");
         let is_free = || {
             let mut child = Command::new(std::env::current_exe().unwrap());
-            child.args(["--ignored", "--exact", "env::lock::tests::in_another_process"]);
+            child.args(["--ignored", "--exact", "env::lock::tests::child_takes_posix_lock"]);
             child.env(PATH_VARIABLE, &path).output().unwrap().status.success()
         };
         let lock = Files::Real.lock(&path).unwrap().keep_file();
         assert!(!is_free());
         let second_attempt = Files::Real.lock(&path).err().map(|error| error.kind());
         assert_eq!(second_attempt, Some(io::ErrorKind::WouldBlock));
-        assert!(!is_free(), "a refused one took it away");
+        assert!(!is_free(), "the failed attempt released the lock");
         drop(lock);
         assert!(is_free());
     }
@@ -158,7 +158,7 @@ mod tests {
             assert!(!files.exists(&path));
             files.write(&path, b"").unwrap();
             drop(files.lock(&path).unwrap());
-            assert!(files.exists(&path), "it was there before");
+            assert!(files.exists(&path), "an existing file is not removed");
         }
     }
 }

@@ -104,16 +104,16 @@ mod tests {
         let (_client, mut newest) = connect();
         let (client, oldest) = &mut open[0];
         client.write_all(b"?").await.expect("open");
-        assert_eq!(oldest.read_u8().await.expect("it stays"), b'?');
+        assert_eq!(oldest.read_u8().await.expect("not evicted"), b'?');
         let mut pending_read = std::pin::pin!(oldest.read_u8());
         let mut context = Context::from_waker(std::task::Waker::noop());
         assert!(pending_read.as_mut().poll(&mut context).is_pending());
         let _last = connect();
         assert_eq!(
-            pending_read.await.expect_err("it has to go").kind(),
+            pending_read.await.expect_err("evicted").kind(),
             io::ErrorKind::ConnectionAborted
         );
         assert!(open[0].1.write_all(b"!").await.is_err());
-        newest.write_all(b"!").await.expect("it stays");
+        newest.write_all(b"!").await.expect("not evicted");
     }
 }

@@ -74,7 +74,7 @@ pub fn serve(
         };
         let result = axum::serve(incoming, router).with_graceful_shutdown(shutdown).await;
         if let Err(error) = result {
-            tracing::error!(%error, "HTTP server ended");
+            tracing::error!(%error, "HTTP server failed");
         }
     });
     HttpServer { stop, task, env: env.clone() }
@@ -132,7 +132,7 @@ impl axum::serve::Listener for HttpListener {
             match self.listener.accept().await {
                 Ok((stream, peer)) => return (self.connections.register(stream), peer),
                 Err(error) => {
-                    tracing::debug!(%error, "HTTP connection not accepted");
+                    tracing::debug!(%error, "failed to accept an HTTP connection");
                     self.env.clock.sleep(ACCEPT_BACKOFF).await;
                 }
             }

@@ -122,7 +122,7 @@ mod tests {
         loggers.set_level("ottla::broker", Some(Level::DEBUG));
         assert!(is_enabled("ottla::broker::handlers::fetch", tracing::Level::DEBUG));
         assert!(!is_enabled("ottla::replica", tracing::Level::DEBUG));
-        assert!(!is_enabled("ottla::net", tracing::Level::INFO), "what stood before stays");
+        assert!(!is_enabled("ottla::net", tracing::Level::INFO), "other levels are unchanged");
         loggers.set_level("ottla", Some(Level::ERROR));
         assert!(!is_enabled("ottla::replica", tracing::Level::WARN));
         loggers.set_level("ottla::broker", None);

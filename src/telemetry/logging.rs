@@ -14,7 +14,7 @@ use super::loggers::{self, Loggers};
 /// The filter is not of the form `level` or `target=level,…`, or logging was initialized twice.
 #[derive(Debug, thiserror::Error)]
 pub enum LogFilterError {
-    #[error("log filter `{filter}` is not understood: {reason}")]
+    #[error("invalid log filter `{filter}`: {reason}")]
     Syntax { filter: String, reason: String },
     #[error("a log subscriber is already set")]
     AlreadySet,

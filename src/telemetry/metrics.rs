@@ -19,7 +19,7 @@ impl Metrics {
         Self::zeroed().unwrap_or_else(|error| {
             crate::common::broken_invariant(
                 concat!(file!(), ":", line!()),
-                "the handles of metrics are well formed",
+                "the metric definitions are valid",
                 &error.to_string(),
             )
         })

@@ -259,7 +259,7 @@ impl BrokerConfig {
             false => {
                 let effective = self.raw_value(name).or(key.and_then(ConfigKey::default_text));
                 let text =
-                    if is_secret { "what was set before" } else { effective.unwrap_or("null") };
+                    if is_secret { "the previous value" } else { effective.unwrap_or("null") };
                 SettingFallback::Value(text.to_owned())
             }
         };
@@ -334,7 +334,7 @@ impl Default for BrokerConfig {
             Ok(config) => config,
             Err(error) => crate::common::broken_invariant(
                 concat!(file!(), ":", line!()),
-                "the defaults are a configuration",
+                "the default configuration is valid",
                 &error.to_string(),
             ),
         }

@@ -23,7 +23,7 @@ fn write_file(sources: &StartupSources, path: &str, content: &str) {
 }
 
 fn load_error(sources: &StartupSources) -> String {
-    load(sources).expect_err("refused").to_string()
+    load(sources).expect_err("loading fails").to_string()
 }
 
 #[test]
@@ -82,8 +82,8 @@ fn empty_variables_never_fail_startup() {
     let empty = environment(&[("KAFKA_NODE_ID", " "), ("KAFKA_CORDONED_LOG_DIRS", "")]).variables;
     let sources = StartupSources { variables: empty, ..file("node.id=7;cordoned.log.dirs=*") };
     let (config, _) = load(&sources).unwrap();
-    assert_eq!(config.node.node_id, 7, "it cannot be empty");
-    assert!(config.log.cordoned_directories().is_empty(), "it can be");
+    assert_eq!(config.node.node_id, 7, "an empty node id is ignored");
+    assert!(config.log.cordoned_directories().is_empty(), "an empty list is applied");
 }
 
 #[test]

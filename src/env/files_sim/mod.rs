@@ -123,7 +123,7 @@ fn not_found_error(path: &Path) -> io::Error {
 }
 
 fn stale_handle_error() -> io::Error {
-    io::Error::other("the handle is of before the crash")
+    io::Error::other("the handle was opened before the crash")
 }
 
 impl SimDisk {

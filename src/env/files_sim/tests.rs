@@ -58,7 +58,7 @@ fn a_kill_keeps_the_page_cache_and_frees_the_lock() {
     let file = create_file(&files, "a", b"cached");
     sim.kill();
     assert_eq!(files.read(&path("a")).unwrap(), b"cached");
-    assert!(file.write_all_at(&[b"x"], 0).is_err(), "a handle of before is stale");
+    assert!(file.write_all_at(&[b"x"], 0).is_err(), "the old handle is stale");
     let new_lock = files.lock(&path(".lock")).unwrap();
     drop(lock);
     assert!(files.lock(&path(".lock")).is_err(), "the old guard does not free the new lock");
@@ -120,7 +120,7 @@ fn failed_open_is_a_resource_shortage_but_failed_fsync_is_not() {
         assert!(is_resource_shortage(&files.sync_dir(Path::new(DIR)).unwrap_err()));
         files.sync_dir(Path::new(DIR)).unwrap();
         sim.inject_fault(FileOp::SyncData, 0, errno);
-        assert!(!is_resource_shortage(&file.sync_data().unwrap_err()), "what it dropped is lost");
+        assert!(!is_resource_shortage(&file.sync_data().unwrap_err()), "not retriable");
     }
     // fsync reports ENOSPC or EDQUOT on thin-provisioned volumes and network file systems.
     for errno in [28, 122] {
