@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs and AlterConfigs: each resource is changed whole or not at all.
+//! IncrementalAlterConfigs and AlterConfigs. The changes to each resource are atomic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use super::world::ProposedConfigs;
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord};
 
-/// What happens to one key. The wire's numbers are Kafka's `AlterConfigOp.OpType`.
+/// An operation on one config key (Kafka's `AlterConfigOp.OpType`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConfigOperation {
     Set,
@@ -47,20 +47,21 @@ impl ConfigOperation {
 
 pub(super) fn plan(
     image: &Image,
-    ask: &AlterConfigsParams,
+    request: &AlterConfigsParams,
     cx: &ControllerContext<'_>,
 ) -> ControllerResult<Vec<AlterConfigResult>> {
-    let judge = |resource: &ConfigEdits| incremental_records(image, resource, ask.recipient, cx);
+    let build_records =
+        |resource: &ConfigEdits| incremental_records(image, resource, request.recipient, cx);
     let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
-    plan_resources(&ask.resources, key, judge, ask.validate_only, cx)
+    plan_resources(&request.resources, key, build_records, request.validate_only, cx)
 }
 
 pub(super) fn plan_replace(
     image: &Image,
-    ask: &ReplaceConfigsParams,
+    request: &ReplaceConfigsParams,
     cx: &ControllerContext<'_>,
 ) -> ControllerResult<Vec<AlterConfigResult>> {
-    let edits_of = |resource: &super::request::NewConfigs| ConfigEdits {
+    let to_edits = |resource: &super::request::NewConfigs| ConfigEdits {
         kind: resource.kind,
         name: resource.name.clone(),
         edits: resource
@@ -69,16 +70,17 @@ pub(super) fn plan_replace(
             .map(|(key, value)| ConfigEdit { key: key.clone(), operation: 0, value: value.clone() })
             .collect(),
     };
-    let resources: Vec<_> = ask.resources.iter().map(edits_of).collect();
-    let judge = |resource: &ConfigEdits| replacement_records(image, resource, ask.recipient, cx);
+    let resources: Vec<_> = request.resources.iter().map(to_edits).collect();
+    let build_records =
+        |resource: &ConfigEdits| replacement_records(image, resource, request.recipient, cx);
     let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
-    plan_resources(&resources, key, judge, ask.validate_only, cx)
+    plan_resources(&resources, key, build_records, request.validate_only, cx)
 }
 
 fn plan_resources(
     resources: &[ConfigEdits],
     key: impl Fn(&ConfigEdits) -> (i8, String),
-    judge: impl Fn(&ConfigEdits) -> Result<Vec<MetadataRecord>, ControllerError>,
+    build_records: impl Fn(&ConfigEdits) -> Result<Vec<MetadataRecord>, ControllerError>,
     validate_only: bool,
     cx: &ControllerContext<'_>,
 ) -> ControllerResult<Vec<AlterConfigResult>> {
@@ -86,23 +88,23 @@ fn plan_resources(
     for resource in resources {
         *counts.entry(key(resource)).or_default() += 1;
     }
-    let result = |resource: &ConfigEdits, outcome| AlterConfigResult {
+    let resource_result = |resource: &ConfigEdits, result| AlterConfigResult {
         kind: resource.kind,
         name: resource.name.clone(),
-        result: outcome,
+        result,
     };
     let mut plan = ControllerResult::without_records(Vec::with_capacity(resources.len()));
     for resource in resources {
-        let outcome = if counts[&key(resource)] > 1 {
+        let result = if counts[&key(resource)] > 1 {
             Err(InvalidRequestError::DuplicateResource.into())
         } else {
-            judge(resource).map(|records| plan.records.extend(records))
+            build_records(resource).map(|records| plan.records.extend(records))
         };
-        plan.response.push(result(resource, outcome));
+        plan.response.push(resource_result(resource, result));
     }
     if !plan.fits_in_batch(cx) {
-        let refused = |resource| result(resource, Err(SizeLimitError::Batch.into()));
-        return ControllerResult::without_records(resources.iter().map(refused).collect());
+        let reject = |resource| resource_result(resource, Err(SizeLimitError::Batch.into()));
+        return ControllerResult::without_records(resources.iter().map(reject).collect());
     }
     if validate_only {
         plan.records.clear();
@@ -112,43 +114,45 @@ fn plan_resources(
 
 fn incremental_records(
     image: &Image,
-    ask: &ConfigEdits,
-    at: Recipient,
+    request: &ConfigEdits,
+    recipient: Recipient,
     cx: &ControllerContext<'_>,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
-    let operations = ask.parse_operations()?;
-    let resource = resolve_resource(ask, at)?;
-    let own = image.configs(&resource).map(|own| (**own).clone()).unwrap_or_default();
-    let mut change = ConfigDraft { overrides: own.clone(), ..ConfigDraft::default() };
-    for (edit, operation) in ask.edits.iter().zip(operations) {
-        change.apply(&resource, edit, operation, cx)?;
+    let operations = request.parse_operations()?;
+    let resource = resolve_resource(request, recipient)?;
+    let overrides =
+        image.configs(&resource).map(|overrides| (**overrides).clone()).unwrap_or_default();
+    let mut draft = ConfigDraft { overrides: overrides.clone(), ..ConfigDraft::default() };
+    for (edit, operation) in request.edits.iter().zip(operations) {
+        draft.apply(&resource, edit, operation, cx)?;
     }
-    change.into_records(image, &resource, &own, at, cx)
+    draft.into_records(image, &resource, &overrides, recipient, cx)
 }
 
 fn replacement_records(
     image: &Image,
-    ask: &ConfigEdits,
-    at: Recipient,
+    request: &ConfigEdits,
+    recipient: Recipient,
     cx: &ControllerContext<'_>,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
-    ask.parse_operations()?;
-    let resource = resolve_resource(ask, at)?;
-    let own = image.configs(&resource).map(|own| (**own).clone()).unwrap_or_default();
-    let mut change = ConfigDraft::default();
-    for edit in &ask.edits {
-        change.apply(&resource, edit, ConfigOperation::Set, cx)?;
+    request.parse_operations()?;
+    let resource = resolve_resource(request, recipient)?;
+    let overrides =
+        image.configs(&resource).map(|overrides| (**overrides).clone()).unwrap_or_default();
+    let mut draft = ConfigDraft::default();
+    for edit in &request.edits {
+        draft.apply(&resource, edit, ConfigOperation::Set, cx)?;
     }
-    let gone = own.keys().filter(|key| !change.overrides.contains_key(*key)).cloned();
-    change.deleted_keys = gone.collect();
-    change.into_records(image, &resource, &own, at, cx)
+    let removed_keys = overrides.keys().filter(|key| !draft.overrides.contains_key(*key)).cloned();
+    draft.deleted_keys = removed_keys.collect();
+    draft.into_records(image, &resource, &overrides, recipient, cx)
 }
 
 impl ConfigEdits {
-    /// What is to be done with each key.
+    /// Returns the operation of each edit.
     ///
     /// # Errors
-    /// What makes no sense whatever the resource is: unknown operations, a key twice, null values.
+    /// An unknown operation, a duplicate key, or a null value outside a deletion.
     pub fn parse_operations(&self) -> Result<Vec<ConfigOperation>, InvalidRequestError> {
         let mut operations = Vec::with_capacity(self.edits.len());
         let mut keys = BTreeSet::new();
@@ -172,22 +176,26 @@ impl ConfigEdits {
     }
 }
 
-/// The resource named, where that name can be altered at all.
-fn resolve_resource(ask: &ConfigEdits, at: Recipient) -> Result<ConfigResource, ControllerError> {
-    let (Recipient::Broker(at) | Recipient::Controller(at)) = at;
-    let name = ask.name.as_str();
-    let kind = ConfigResourceType::from_number(ask.kind)
-        .ok_or(InvalidRequestError::UnknownResource(ask.kind))?;
+/// Resolves the resource that `request` names and checks that it can be altered via `recipient`.
+fn resolve_resource(
+    request: &ConfigEdits,
+    recipient: Recipient,
+) -> Result<ConfigResource, ControllerError> {
+    let (Recipient::Broker(recipient) | Recipient::Controller(recipient)) = recipient;
+    let name = request.name.as_str();
+    let kind = ConfigResourceType::from_number(request.kind)
+        .ok_or(InvalidRequestError::UnknownResource(request.kind))?;
     match kind {
         ConfigResourceType::Broker if !name.is_empty() => match parse_node_id(name)? {
-            received if received == at.0 => Ok(ConfigResource::broker(at)),
+            received if received == recipient.0 => Ok(ConfigResource::broker(recipient)),
             received => {
-                Err(InvalidRequestError::UnexpectedBrokerId { expected: at, received }.into())
+                Err(InvalidRequestError::UnexpectedBrokerId { expected: recipient, received }
+                    .into())
             }
         },
-        // The broker that took the request has them, and is the only one that can change them.
+        // Log levels are not metadata; only the broker that received the request can change them.
         ConfigResourceType::BrokerLogger => {
-            Err(InvalidRequestError::UnknownResource(ask.kind).into())
+            Err(InvalidRequestError::UnknownResource(request.kind).into())
         }
         ConfigResourceType::ClientMetrics if name.is_empty() => {
             Err(InvalidRequestError::EmptySubscription.into())
@@ -202,15 +210,15 @@ fn resolve_resource(ask: &ConfigEdits, at: Recipient) -> Result<ConfigResource, 
     }
 }
 
-/// The number of the node whose configs are named.
+/// Parses the name of a broker resource as a node id.
 ///
 /// # Errors
-/// [`RequestFault::NodeIdNotANumber`].
+/// [`InvalidRequestError::NodeIdNotANumber`].
 pub fn parse_node_id(name: &str) -> Result<i32, InvalidRequestError> {
     name.parse().map_err(|_| InvalidRequestError::NodeIdNotANumber(name.to_owned()))
 }
 
-/// A resource's settings while the edits are applied.
+/// A working copy of a resource's settings, to which edits are applied.
 #[derive(Default)]
 struct ConfigDraft {
     overrides: Configs,
@@ -227,19 +235,19 @@ impl ConfigDraft {
         cx: &ControllerContext<'_>,
     ) -> Result<(), ControllerError> {
         let key = edit.key.clone();
-        let Some(given) = edit.value.as_deref().filter(|_| operation != ConfigOperation::Delete)
+        let Some(operand) = edit.value.as_deref().filter(|_| operation != ConfigOperation::Delete)
         else {
             self.overrides.remove(&key);
             self.deleted_keys.push(key);
             return Ok(());
         };
         let value = match operation {
-            ConfigOperation::Set | ConfigOperation::Delete => given.to_owned(),
+            ConfigOperation::Set | ConfigOperation::Delete => operand.to_owned(),
             ConfigOperation::Append | ConfigOperation::Subtract => {
                 let default = cx.inputs.rules.list_default(resource.kind, &key);
                 let default = default.ok_or_else(|| not_a_list_error(resource, edit, operation))?;
-                let now = self.overrides.get(&key).unwrap_or(&default);
-                edit_list(now, given, operation)
+                let current = self.overrides.get(&key).unwrap_or(&default);
+                edit_list(current, operand, operation)
             }
         };
         if value.len() > CONFIG_VALUE_BYTES_MAX {
@@ -250,13 +258,13 @@ impl ConfigDraft {
         Ok(())
     }
 
-    /// The last checks, and a record per key whose value differs from `before`.
+    /// Validates the draft and returns a record for each key whose value differs from `before`.
     fn into_records(
         self,
         image: &Image,
         resource: &ConfigResource,
         before: &Configs,
-        at: Recipient,
+        recipient: Recipient,
         cx: &ControllerContext<'_>,
     ) -> Result<Vec<MetadataRecord>, ControllerError> {
         if resource.kind == ConfigResourceType::Topic {
@@ -272,7 +280,7 @@ impl ConfigDraft {
             if !supports_cordons(image) {
                 return Err(InvalidConfigError::CordonUnsupported.into());
             }
-            if matches!(at, Recipient::Controller(_)) {
+            if matches!(recipient, Recipient::Controller(_)) {
                 cordon::check_direct_change(before, &self.overrides)?;
             }
         }
@@ -300,21 +308,21 @@ impl ConfigDraft {
         Ok(changed.map(record).collect())
     }
 
-    /// While eligible leader replicas count, all brokers must agree on min.insync.replicas.
+    /// While eligible leader replicas are enabled, all brokers must agree on `min.insync.replicas`.
     fn check_min_isr(
         &self,
         image: &Image,
         resource: &ConfigResource,
     ) -> Result<(), InvalidConfigError> {
-        let names = |keys: &[String]| keys.iter().any(|key| key == MIN_ISR);
+        let has_min_isr = |keys: &[String]| keys.iter().any(|key| key == MIN_ISR);
         if resource.kind != ConfigResourceType::Broker || image.feature_level(ELR_FEATURE) == 0 {
             return Ok(());
         }
         match resource.name.is_empty() {
-            false if names(&self.set_keys) || names(&self.deleted_keys) => {
+            false if has_min_isr(&self.set_keys) || has_min_isr(&self.deleted_keys) => {
                 Err(InvalidConfigError::BrokerLevelMinIsr)
             }
-            true if names(&self.deleted_keys) => Err(InvalidConfigError::MinIsrRemoved),
+            true if has_min_isr(&self.deleted_keys) => Err(InvalidConfigError::MinIsrRemoved),
             _ => Ok(()),
         }
     }
@@ -337,13 +345,14 @@ fn not_a_list_error(
     }
 }
 
-/// The list `now` with the entries of `given` added where missing, or taken away. Entries are
-/// compared as written, spaces included, and empty ones are lost, as in Kafka.
-fn edit_list(now: &str, given: &str, operation: ConfigOperation) -> String {
-    let mut entries: Vec<_> = now.split(',').filter(|entry| !entry.is_empty()).collect();
-    for entry in split_like_java(given) {
-        match (operation, entries.iter().position(|it| *it == entry)) {
-            // Of an entry that stands twice, Kafka takes away only the first.
+/// Appends the missing entries of `operand` to the list `current`, or subtracts them from it. As in
+/// Kafka, entries are compared verbatim, including spaces, and empty entries of `current` are
+/// dropped.
+fn edit_list(current: &str, operand: &str, operation: ConfigOperation) -> String {
+    let mut entries: Vec<_> = current.split(',').filter(|entry| !entry.is_empty()).collect();
+    for entry in split_like_java(operand) {
+        match (operation, entries.iter().position(|existing| *existing == entry)) {
+            // Kafka removes only the first occurrence of a duplicated entry.
             (ConfigOperation::Subtract, Some(first)) => _ = entries.remove(first),
             (ConfigOperation::Append, None) => entries.push(entry),
             _ => {}
@@ -352,7 +361,7 @@ fn edit_list(now: &str, given: &str, operation: ConfigOperation) -> String {
     entries.join(",")
 }
 
-/// Java's `String.split(",")`.
+/// Splits at commas like Java's `String.split(",")`, which drops trailing empty entries.
 fn split_like_java(text: &str) -> Vec<&str> {
     if text.is_empty() {
         return vec![""];

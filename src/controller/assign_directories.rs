@@ -1,4 +1,4 @@
-//! Which log directory of a broker holds which replica (KIP-858).
+//! Records which of a broker's log directories holds each replica (KIP-858).
 
 use uuid::Uuid;
 
@@ -10,33 +10,37 @@ use super::request::AssignDirectoriesParams;
 use crate::metadata::{Image, PartitionRegistration};
 use crate::protocol::records::metadata::PartitionChangeRecord;
 
-/// A replica that is gone, or a directory that the broker did not register, is left out.
-/// What nobody led, because it was where the broker has no directory, is led again.
+/// Skips replicas that no longer exist and directories that the broker has not registered. A
+/// partition that was leaderless because its directory was offline gets a leader again.
 pub(super) fn plan(
     image: &Image,
-    ask: &AssignDirectoriesParams,
+    request: &AssignDirectoriesParams,
     cx: &ControllerContext<'_>,
 ) -> ControllerResult<Result<usize, ControllerError>> {
-    if let Err(why) = check_broker_epoch(image, ask.broker, ask.broker_epoch) {
-        return ControllerResult::without_records(Err(why.into()));
+    if let Err(error) = check_broker_epoch(image, request.broker, request.broker_epoch) {
+        return ControllerResult::without_records(Err(error.into()));
     }
-    let registered = image.broker(ask.broker).map_or(&[] as &[Uuid], |broker| &broker.log_dirs);
+    let registered_dirs =
+        image.broker(request.broker).map_or(&[] as &[Uuid], |broker| &broker.log_dirs);
     let election = LeaderElection { image, rules: &*cx.inputs.rules };
-    let (mut records, mut known) = (Vec::new(), 0);
-    for (topic, index, directory) in &ask.replicas {
+    let (mut records, mut assigned_count) = (Vec::new(), 0);
+    for (topic, index, directory) in &request.replicas {
         let Some(topic) = image.topics().by_id(*topic) else { continue };
-        let partition = topic.partition(*index).filter(|_| registered.contains(directory));
+        let partition = topic.partition(*index).filter(|_| registered_dirs.contains(directory));
         let Some(partition) = partition else { continue };
-        let Some(at) = partition.replicas.iter().position(|id| *id == ask.broker) else { continue };
-        known += 1;
-        let mut after = PartitionRegistration::clone(partition);
-        after.directories.resize(after.replicas.len(), Uuid::nil());
-        after.directories[at] = *directory;
-        if after.directories != partition.directories {
-            let change = election.elect_if_leaderless((topic, *index, &after));
-            let directories = Some(after.directories);
+        let Some(replica_index) = partition.replicas.iter().position(|id| *id == request.broker)
+        else {
+            continue;
+        };
+        assigned_count += 1;
+        let mut updated = PartitionRegistration::clone(partition);
+        updated.directories.resize(updated.replicas.len(), Uuid::nil());
+        updated.directories[replica_index] = *directory;
+        if updated.directories != partition.directories {
+            let change = election.elect_if_leaderless((topic, *index, &updated));
+            let directories = Some(updated.directories);
             records.push(PartitionChangeRecord { directories, ..change }.into());
         }
     }
-    ControllerResult { records, response: Ok(known) }
+    ControllerResult { records, response: Ok(assigned_count) }
 }

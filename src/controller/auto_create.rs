@@ -1,4 +1,4 @@
-//! Topics that are made because somebody asked for them.
+//! The settings of topics that the broker creates automatically on first use.
 
 use super::request::NewTopic;
 use crate::common::TopicName;
@@ -6,9 +6,10 @@ use crate::config::BrokerConfig;
 use crate::metadata::{GROUP_TOPIC, TXN_TOPIC};
 
 impl NewTopic {
-    /// The topic `name` as the broker makes it by itself: one of Kafka's own with its settings,
-    /// any other with the broker's defaults. Whoever comes second gets
-    /// [`Refusal::TopicExists`](super::Refusal::TopicExists), which then means success.
+    /// Describes the topic `name` for automatic creation. Internal topics get their dedicated
+    /// settings, and all others the broker's defaults. If two creations race, the second fails with
+    /// [`TopicExists`](super::ControllerError::TopicExists), which the caller should treat as
+    /// success.
     pub fn for_auto_creation(name: impl Into<TopicName>, config: &BrokerConfig) -> Self {
         let name = name.into();
         match &*name {

@@ -1,4 +1,4 @@
-//! What a fresh cluster's metadata log begins with.
+//! The supported features, and the first records of a new cluster's metadata log.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,14 @@ use crate::machine::{AppendMode, JournalBatch, Record};
 use crate::metadata::{BrokerRegistration, ConfigResourceType, FeatureRange, TXN_FEATURE};
 use crate::protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
-/// A feature of Kafka 4.4 that this version runs.
+/// A feature of Kafka 4.4 that this version supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SupportedFeature {
     pub name: &'static str,
-    /// Levels that a broker supports.
+    /// The lowest supported level; `max` is the highest.
     pub min: i16,
     pub max: i16,
-    /// Finalized in a fresh cluster; 0: left out.
+    /// The level that a new cluster finalizes. Level 0 writes no record.
     pub default_level: i16,
 }
 
@@ -28,10 +28,11 @@ impl SupportedFeature {
 pub const METADATA_FEATURE: &str = "metadata.version";
 pub const ELR_FEATURE: &str = "eligible.leader.replicas.version";
 pub const GROUP_FEATURE: &str = "group.version";
-/// All brokers must agree on it while [`ELR_FEATURE`] is on.
+/// The config that all brokers must agree on while [`ELR_FEATURE`] is enabled.
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
 
-/// `min.insync.replicas` of all brokers (an empty name) or of one; `None` removes it.
+/// A record that sets `min.insync.replicas` for the broker `name`, or cluster-wide if `name` is
+/// empty. A `value` of `None` removes the setting.
 pub(super) fn min_isr_record(name: &str, value: Option<String>) -> MetadataRecord {
     let config = ConfigRecord {
         resource_type: ConfigResourceType::Broker as i8,
@@ -42,9 +43,10 @@ pub(super) fn min_isr_record(name: &str, value: Option<String>) -> MetadataRecor
     config.into()
 }
 
-/// Said once: what brokers register with and what a fresh cluster finalizes. The metadata
-/// version stands first, since it says how to read the rest. Levels are those of a fresh
-/// Kafka 4.4.0; its other features (share, streams) follow with their coordinators.
+/// The features that brokers register with and that a new cluster finalizes. `metadata.version`
+/// comes first because it determines how later records are read. The default levels are those of
+/// Kafka 4.4.0. Its share and streams features are absent because they need coordinators of their
+/// own.
 pub const FEATURES: &[SupportedFeature] = &[
     SupportedFeature { name: METADATA_FEATURE, min: 7, max: 33, default_level: 33 },
     SupportedFeature { name: ELR_FEATURE, min: 0, max: 1, default_level: 1 },
@@ -52,18 +54,18 @@ pub const FEATURES: &[SupportedFeature] = &[
     SupportedFeature { name: TXN_FEATURE, min: 0, max: 2, default_level: 2 },
 ];
 
-/// Finalized levels by the names of [`FEATURES`]; one that is not there is at level 0.
+/// Finalized levels, keyed by the names in [`FEATURES`]. A missing feature is at level 0.
 pub type FeatureLevels = BTreeMap<&'static str, i16>;
 
-/// Those that a cluster begins with when nobody said others.
+/// The levels of a new cluster whose storage was not formatted with others.
 pub fn default_feature_levels() -> FeatureLevels {
     FEATURES.iter().map(|feature| (feature.name, feature.default_level)).collect()
 }
 
-/// The first records of a fresh single-node cluster, from offset 0 on: the broker's own
-/// registration last, and serving at once.
-/// - `min_insync_replicas`: the static value; Kafka makes it the cluster's dynamic one where
-///   eligible leader replicas count (KIP-966), since all brokers must agree on it then.
+/// Returns the first records of a new single-node cluster, starting at offset 0. The last one
+/// registers `broker`, already unfenced.
+/// - `min_insync_replicas`: the static value. With eligible leader replicas (KIP-966) all brokers
+///   must agree on it, so it becomes the cluster-wide dynamic default, as in Kafka.
 pub fn bootstrap(
     broker: &RegisterBrokerParams,
     min_insync_replicas: i32,
@@ -95,8 +97,7 @@ pub fn bootstrap(
     records
 }
 
-/// `records` as one batch of the metadata log.
-/// - `now_ms`: wall time, in milliseconds since the Unix epoch.
+/// Encodes `records` as one batch with the timestamp `now_ms` (milliseconds since the Unix epoch).
 pub fn encode_metadata_batch(records: &[MetadataRecord], now_ms: i64) -> JournalBatch {
     JournalBatch {
         mode: AppendMode::Plain,

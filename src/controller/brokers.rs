@@ -1,4 +1,4 @@
-//! The life of a broker: registered, fenced until it has caught up, serving, on its way out.
+//! The broker lifecycle: registration, heartbeats, fencing, controlled shutdown and unregistration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,17 +19,17 @@ use crate::protocol::records::metadata::{
     UnregisterBrokerRecord,
 };
 
-/// Partition changes per decision, with room for what goes with them.
+/// The most partition changes in one decision, leaving space for the accompanying broker records.
 pub(super) const PARTITION_CHANGES_MAX: usize = Decision::<Controller>::RECORDS_MAX - 10;
 
-/// When each broker was last heard of. A new leader counts from its election on.
+/// Broker sessions. They are not replicated: a new leader restarts every session timeout.
 #[derive(Debug, Default)]
 pub struct ControllerSoftState {
     sessions: BTreeMap<BrokerId, BrokerSession>,
-    /// Brokers that do not serve, with partitions that still name them: more than one decision
-    /// could change.
+    /// Brokers that are down and may still have partitions to hand over, which can take several
+    /// decisions.
     pending_handover: BTreeSet<BrokerId>,
-    /// `broker.session.timeout.ms` as last seen; `None`: sessions do not end.
+    /// The latest value of `broker.session.timeout.ms`, or `None` if sessions never expire.
     session_timeout: Option<Duration>,
 }
 
@@ -37,9 +37,10 @@ pub struct ControllerSoftState {
 struct BrokerSession {
     broker_epoch: i64,
     deadline: Instant,
-    /// The last metadata offset that the broker has applied, as it told.
+    /// The highest metadata offset that the broker has reported as applied.
     metadata_offset: i64,
-    /// Set in controlled shutdown: where the metadata stood when it began.
+    /// During controlled shutdown, the end offset of the records that moved the broker's
+    /// leaderships.
     shutdown_offset: Option<i64>,
 }
 
@@ -59,15 +60,15 @@ impl ControllerSoftState {
         cx: &ControllerContext<'_>,
     ) -> &mut BrokerSession {
         self.session_timeout = cx.inputs.session_timeout;
-        let fresh = BrokerSession {
+        let new_session = BrokerSession {
             broker_epoch,
             deadline: cx.now,
             metadata_offset: -1,
             shutdown_offset: None,
         };
-        let session = self.sessions.entry(id).or_insert(fresh);
+        let session = self.sessions.entry(id).or_insert(new_session);
         if session.broker_epoch != broker_epoch {
-            *session = fresh;
+            *session = new_session;
         }
         session.deadline = cx.now + self.session_timeout.unwrap_or_default();
         session
@@ -76,16 +77,20 @@ impl ControllerSoftState {
     fn has_valid_session(&self, broker: &BrokerRegistration, cx: &ControllerContext<'_>) -> bool {
         let session = self.sessions.get(&broker.id);
         cx.inputs.session_timeout.is_some()
-            && session.is_some_and(|it| it.broker_epoch == broker.epoch && cx.now < it.deadline)
+            && session.is_some_and(|current| {
+                current.broker_epoch == broker.epoch && cx.now < current.deadline
+            })
     }
 
-    /// Brokers to be fenced for their silence, or fenced ones with work left.
+    /// Removes expired sessions. Returns the brokers that must be fenced or still have partitions
+    /// to hand over.
     pub(super) fn expire_sessions(&mut self, image: &Image, now: Instant) -> Vec<BrokerId> {
         if self.session_timeout.is_some() {
-            let is_over =
-                |id: &BrokerId| self.sessions.get(id).is_some_and(|it| it.deadline <= now);
-            let silent = image.alive_brokers().map(|broker| broker.id).filter(is_over);
-            self.pending_handover.extend(silent);
+            let is_expired = |id: &BrokerId| {
+                self.sessions.get(id).is_some_and(|current| current.deadline <= now)
+            };
+            let expired = image.alive_brokers().map(|broker| broker.id).filter(is_expired);
+            self.pending_handover.extend(expired);
             self.sessions.retain(|_, session| now < session.deadline);
         }
         self.pending_handover.iter().copied().collect()
@@ -100,7 +105,7 @@ impl ControllerSoftState {
     }
 }
 
-/// Whether `broker_epoch` is that of the broker's present registration.
+/// Checks that `broker_epoch` is the epoch of the broker's current registration.
 pub(super) fn check_broker_epoch(
     image: &Image,
     id: BrokerId,
@@ -118,70 +123,75 @@ pub(super) fn check_broker_epoch(
 pub(super) fn register(
     image: &Image,
     soft: &mut ControllerSoftState,
-    ask: &RegisterBrokerParams,
+    request: &RegisterBrokerParams,
     cx: &ControllerContext<'_>,
 ) -> ControllerResult<Result<RegisterBrokerResult, ControllerError>> {
-    if let Err(why) = check_registration(image, soft, ask, cx) {
-        return ControllerResult::without_records(Err(why));
+    if let Err(error) = check_registration(image, soft, request, cx) {
+        return ControllerResult::without_records(Err(error));
     }
-    let former = image.broker(ask.id);
-    let same = former.filter(|it| it.incarnation_id == ask.incarnation_id);
+    let previous = image.broker(request.id);
+    let same_incarnation =
+        previous.filter(|existing| existing.incarnation_id == request.incarnation_id);
     let broker = BrokerRegistration {
-        id: ask.id,
-        epoch: same.map_or(cx.position.0, |it| it.epoch),
-        incarnation_id: ask.incarnation_id,
-        endpoints: ask.endpoints.clone(),
-        features: ask.features.clone(),
-        rack: ask.rack.as_deref().map(Into::into),
-        is_fenced: !ask.is_caught_up && same.is_none_or(|it| it.is_fenced),
-        in_controlled_shutdown: same.is_some_and(|it| it.in_controlled_shutdown),
-        log_dirs: ask.log_dirs.clone(),
-        cordoned_log_dirs: ask.is_caught_up.then(Vec::new),
+        id: request.id,
+        epoch: same_incarnation.map_or(cx.position.0, |existing| existing.epoch),
+        incarnation_id: request.incarnation_id,
+        endpoints: request.endpoints.clone(),
+        features: request.features.clone(),
+        rack: request.rack.as_deref().map(Into::into),
+        is_fenced: !request.is_caught_up
+            && same_incarnation.is_none_or(|existing| existing.is_fenced),
+        in_controlled_shutdown: same_incarnation
+            .is_some_and(|existing| existing.in_controlled_shutdown),
+        log_dirs: request.log_dirs.clone(),
+        cordoned_log_dirs: request.is_caught_up.then(Vec::new),
     };
     let mut records = vec![MetadataRecord::from(broker.to_record())];
-    if let (None, Some(former)) = (same, former) {
-        let is_unclean = ask.previous_broker_epoch != former.epoch;
+    if let (None, Some(previous)) = (same_incarnation, previous) {
+        let is_unclean = request.previous_broker_epoch != previous.epoch;
         let election = LeaderElection { image, rules: &*cx.inputs.rules };
-        if !ask.is_caught_up {
-            let changes = election.on_broker_down(ask.id, is_unclean).take(PARTITION_CHANGES_MAX);
-            records.extend(changes.map(MetadataRecord::from));
-            soft.pending_handover.insert(ask.id);
-        } else {
+        if !request.is_caught_up {
             let changes =
-                election.on_broker_restarted(ask.id, &ask.log_dirs).take(PARTITION_CHANGES_MAX);
+                election.on_broker_down(request.id, is_unclean).take(PARTITION_CHANGES_MAX);
+            records.extend(changes.map(MetadataRecord::from));
+            soft.pending_handover.insert(request.id);
+        } else {
+            let changes = election
+                .on_broker_restarted(request.id, &request.log_dirs)
+                .take(PARTITION_CHANGES_MAX);
             records.extend(changes.map(MetadataRecord::from));
         }
     }
-    soft.renew_session(ask.id, broker.epoch, cx);
+    soft.renew_session(request.id, broker.epoch, cx);
     ControllerResult { records, response: Ok(RegisterBrokerResult { broker_epoch: broker.epoch }) }
 }
 
 fn check_registration(
     image: &Image,
     soft: &ControllerSoftState,
-    ask: &RegisterBrokerParams,
+    request: &RegisterBrokerParams,
     cx: &ControllerContext<'_>,
 ) -> Result<(), ControllerError> {
-    if let Some(former) = image.broker(ask.id)
-        && former.incarnation_id != ask.incarnation_id
-        && !former.in_controlled_shutdown
-        && soft.has_valid_session(former, cx)
+    if let Some(previous) = image.broker(request.id)
+        && previous.incarnation_id != request.incarnation_id
+        && !previous.in_controlled_shutdown
+        && soft.has_valid_session(previous, cx)
     {
         return Err(BrokerRequestError::DuplicateRegistration.into());
     }
-    if ask.log_dirs.is_empty() {
+    if request.log_dirs.is_empty() {
         return Err(InvalidRequestError::NoDirectories.into());
     }
-    for (at, dir) in ask.log_dirs.iter().enumerate() {
+    for (index, dir) in request.log_dirs.iter().enumerate() {
         if is_reserved_directory(*dir) {
             return Err(InvalidRequestError::ReservedDirectory.into());
         }
-        if ask.log_dirs[..at].contains(dir) {
+        if request.log_dirs[..index].contains(dir) {
             return Err(InvalidRequestError::DuplicateDirectory.into());
         }
     }
     for (name, level) in image.features() {
-        let range = ask.features.iter().find(|range| range.name == *name);
+        let range = request.features.iter().find(|range| range.name == *name);
         let (min, max) = range.map_or((0, 0), |range| (range.min, range.max));
         if !(min..=max).contains(&level) {
             let feature = name.to_string();
@@ -194,63 +204,68 @@ fn check_registration(
 pub(super) fn heartbeat(
     image: &Image,
     soft: &mut ControllerSoftState,
-    ask: &BrokerHeartbeatParams,
+    request: &BrokerHeartbeatParams,
     cx: &ControllerContext<'_>,
 ) -> ControllerResult<Result<BrokerHeartbeatResult, ControllerError>> {
-    if let Err(why) = check_broker_epoch(image, ask.id, ask.broker_epoch) {
-        return ControllerResult::without_records(Err(why.into()));
+    if let Err(error) = check_broker_epoch(image, request.id, request.broker_epoch) {
+        return ControllerResult::without_records(Err(error.into()));
     }
-    let Some(broker) = image.broker(ask.id) else {
-        return ControllerResult::without_records(Err(
-            BrokerRequestError::NotRegistered(ask.id).into()
-        ));
+    let Some(broker) = image.broker(request.id) else {
+        return ControllerResult::without_records(Err(BrokerRequestError::NotRegistered(
+            request.id,
+        )
+        .into()));
     };
-    let session = soft.renew_session(ask.id, ask.broker_epoch, cx);
-    session.metadata_offset = session.metadata_offset.max(ask.metadata_offset);
-    // Its registration stands at its epoch: who has applied that knows what it was part of.
-    let is_caught_up = ask.metadata_offset >= broker.epoch;
+    let session = soft.renew_session(request.id, request.broker_epoch, cx);
+    session.metadata_offset = session.metadata_offset.max(request.metadata_offset);
+    // The epoch is the offset of the registration record, so the broker has applied all metadata
+    // from before it registered.
+    let is_caught_up = request.metadata_offset >= broker.epoch;
     let election = LeaderElection { image, rules: &*cx.inputs.rules };
     let mut records = Vec::new();
-    let mut state = BrokerHeartbeatResult {
+    let mut result = BrokerHeartbeatResult {
         is_caught_up,
         is_fenced: broker.is_fenced,
         should_shut_down: false,
     };
     if broker.is_fenced {
-        if ask.wants_shutdown {
-            state.should_shut_down = true;
-        } else if !ask.wants_fence && is_caught_up && !soft.pending_handover.contains(&ask.id) {
-            let unfence = UnfenceBrokerRecord { id: ask.id.0, epoch: broker.epoch };
+        if request.wants_shutdown {
+            result.should_shut_down = true;
+        } else if !request.wants_fence
+            && is_caught_up
+            && !soft.pending_handover.contains(&request.id)
+        {
+            let unfence = UnfenceBrokerRecord { id: request.id.0, epoch: broker.epoch };
             records.push(unfence.into());
             records.extend(
                 election
-                    .on_broker_unfenced(ask.id)
+                    .on_broker_unfenced(request.id)
                     .take(PARTITION_CHANGES_MAX)
                     .map(MetadataRecord::from),
             );
-            state.is_fenced = false;
+            result.is_fenced = false;
         }
-    } else if ask.wants_fence {
+    } else if request.wants_fence {
         records = fence(&election, soft, broker);
-        state = BrokerHeartbeatResult {
+        result = BrokerHeartbeatResult {
             is_fenced: true,
-            should_shut_down: ask.wants_shutdown,
-            ..state
+            should_shut_down: request.wants_shutdown,
+            ..result
         };
-    } else if ask.wants_shutdown
+    } else if request.wants_shutdown
         && !broker.in_controlled_shutdown
-        && election.has_leaderships(ask.id)
+        && election.has_leaderships(request.id)
     {
         records = begin_controlled_shutdown(&election, broker);
-        session_mut(soft, ask.id).shutdown_offset = Some(cx.position.0 + records.len() as i64);
-    } else if ask.wants_shutdown
-        && !election.has_leaderships(ask.id)
-        && is_handover_propagated(image, soft, ask.id)
+        session_mut(soft, request.id).shutdown_offset = Some(cx.position.0 + records.len() as i64);
+    } else if request.wants_shutdown
+        && !election.has_leaderships(request.id)
+        && is_handover_propagated(image, soft, request.id)
     {
         records = fence(&election, soft, broker);
-        state = BrokerHeartbeatResult { is_fenced: true, should_shut_down: true, ..state };
+        result = BrokerHeartbeatResult { is_fenced: true, should_shut_down: true, ..result };
     }
-    ControllerResult { records, response: Ok(state) }
+    ControllerResult { records, response: Ok(result) }
 }
 
 fn session_mut(soft: &mut ControllerSoftState, id: BrokerId) -> &mut BrokerSession {
@@ -268,7 +283,7 @@ fn begin_controlled_shutdown(
     election: &LeaderElection<'_>,
     broker: &BrokerRegistration,
 ) -> Vec<MetadataRecord> {
-    let begin = BrokerRegistrationChangeRecord {
+    let record = BrokerRegistrationChangeRecord {
         broker_id: broker.id.0,
         broker_epoch: broker.epoch,
         in_controlled_shutdown: 1,
@@ -278,21 +293,21 @@ fn begin_controlled_shutdown(
         .on_broker_down(broker.id, false)
         .take(PARTITION_CHANGES_MAX)
         .map(MetadataRecord::from);
-    std::iter::once(begin.into()).chain(changes).collect()
+    std::iter::once(record.into()).chain(changes).collect()
 }
 
-/// Whether every broker that serves has applied the end of this one's leaderships.
+/// Whether every other unfenced broker has applied the records that moved the leaderships of `id`.
 fn is_handover_propagated(image: &Image, soft: &ControllerSoftState, id: BrokerId) -> bool {
     let Some(offset) = soft.sessions.get(&id).and_then(|session| session.shutdown_offset) else {
-        return true; // it never led
+        return true; // The broker had no leaderships to hand over.
     };
     image.alive_brokers().filter(|broker| broker.id != id).all(|broker| {
         soft.sessions.get(&broker.id).is_some_and(|session| session.metadata_offset >= offset)
     })
 }
 
-/// Fences a broker that serves, after the last of its partitions was handed over: with more
-/// partitions than one batch holds the next decisions go on.
+/// Hands over the broker's partitions and then fences it. If the changes exceed one batch, later
+/// decisions continue the handover and write the fence record.
 fn fence(
     election: &LeaderElection<'_>,
     soft: &mut ControllerSoftState,
@@ -317,7 +332,7 @@ pub(super) fn fence_stale_broker(
 ) -> ControllerResult<()> {
     let election = LeaderElection { image, rules: &*cx.inputs.rules };
     let records = match image.broker(id) {
-        // It was heard of since.
+        // The broker has sent a heartbeat in the meantime.
         Some(broker) if !broker.is_fenced && soft.has_valid_session(broker, cx) => {
             soft.pending_handover.remove(&id);
             Vec::new()
@@ -338,23 +353,24 @@ pub(super) fn fence_stale_broker(
 pub(super) fn unregister(
     image: &Image,
     soft: &mut ControllerSoftState,
-    ask: &UnregisterBrokerParams,
+    request: &UnregisterBrokerParams,
     cx: &ControllerContext<'_>,
 ) -> ControllerResult<Result<(), ControllerError>> {
-    let Some(broker) = image.broker(ask.id) else {
-        return ControllerResult::without_records(Err(
-            BrokerRequestError::NotRegistered(ask.id).into()
-        ));
+    let Some(broker) = image.broker(request.id) else {
+        return ControllerResult::without_records(Err(BrokerRequestError::NotRegistered(
+            request.id,
+        )
+        .into()));
     };
     let election = LeaderElection { image, rules: &*cx.inputs.rules };
     let mut records: Vec<_> = election
-        .on_broker_down(ask.id, true)
+        .on_broker_down(request.id, true)
         .take(PARTITION_CHANGES_MAX)
         .map(MetadataRecord::from)
         .collect();
-    let gone = UnregisterBrokerRecord { broker_id: ask.id.0, broker_epoch: broker.epoch };
-    records.push(gone.into());
-    soft.sessions.remove(&ask.id);
-    soft.pending_handover.insert(ask.id);
+    let record = UnregisterBrokerRecord { broker_id: request.id.0, broker_epoch: broker.epoch };
+    records.push(record.into());
+    soft.sessions.remove(&request.id);
+    soft.pending_handover.insert(request.id);
     ControllerResult { records, response: Ok(()) }
 }

@@ -1,4 +1,4 @@
-//! Log directories that take no new replicas (KIP-1066).
+//! Cordoned log directories, which accept no new replicas (KIP-1066).
 
 use super::bootstrap::METADATA_FEATURE;
 use super::brokers::check_broker_epoch;
@@ -10,7 +10,7 @@ use crate::protocol::records::metadata::BrokerRegistrationChangeRecord;
 
 pub(super) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 
-/// Whether registrations can name cordoned directories: from metadata version 4.3-IV0 on.
+/// Whether registrations can list cordoned directories, which requires metadata version 4.3-IV0.
 pub fn supports_cordons(image: &Image) -> bool {
     image.feature_level(METADATA_FEATURE) >= 30
 }
@@ -19,8 +19,8 @@ pub(super) fn plan(
     image: &Image,
     request: &CordonDirectoriesParams,
 ) -> ControllerResult<Result<(), ControllerError>> {
-    if let Err(fault) = check_broker_epoch(image, request.broker, request.broker_epoch) {
-        return ControllerResult::without_records(Err(fault.into()));
+    if let Err(error) = check_broker_epoch(image, request.broker, request.broker_epoch) {
+        return ControllerResult::without_records(Err(error.into()));
     }
     let change = BrokerRegistrationChangeRecord {
         broker_id: request.broker.0,
@@ -31,7 +31,7 @@ pub(super) fn plan(
     ControllerResult { records: vec![change.into()], response: Ok(()) }
 }
 
-/// Only a broker knows its directories, so a client that asks the controller directly may lift
+/// Only a broker knows its directories, so a request sent directly to the controller may remove
 /// cordons but not add any.
 pub(super) fn check_direct_change(
     before: &Configs,

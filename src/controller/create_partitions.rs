@@ -1,4 +1,4 @@
-//! CreatePartitions: topics only grow; old partitions stay where they are.
+//! CreatePartitions. A topic can only grow, and its existing partitions are not moved.
 
 use std::collections::BTreeSet;
 
@@ -17,86 +17,95 @@ use crate::protocol::records::metadata::MetadataRecord;
 
 pub(super) fn plan(
     image: &Image,
-    ask: &CreatePartitionsParams,
+    request: &CreatePartitionsParams,
     cx: &ControllerContext<'_>,
 ) -> ControllerResult<Vec<CreatePartitionsResult>> {
     let random = Random::seeded(cx.seed);
-    let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
-    for topic in &ask.topics {
-        if !seen.insert(&topic.name) {
-            twice.insert(&topic.name);
+    let (mut names, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
+    for topic in &request.topics {
+        if !names.insert(&topic.name) {
+            duplicates.insert(&topic.name);
         }
     }
     let added = |topic: &NewPartitions| {
-        image.topic(&topic.name).map_or(0, |it| topic.count.saturating_sub(it.partition_count()))
+        image
+            .topic(&topic.name)
+            .map_or(0, |existing| topic.count.saturating_sub(existing.partition_count()))
     };
-    let once = ask.topics.iter().filter(|topic| !twice.contains(&topic.name));
-    let total: i64 = once.map(|topic| i64::from(added(topic).max(0))).sum();
+    let unique_topics = request.topics.iter().filter(|topic| !duplicates.contains(&topic.name));
+    let total: i64 = unique_topics.map(|topic| i64::from(added(topic).max(0))).sum();
     if total > PARTITIONS_MAX {
         return ControllerResult::without_records(reject_all(
-            ask,
+            request,
             SizeLimitError::AdditionalPartitions,
         ));
     }
-    let mut plan = ControllerResult::without_records(Vec::with_capacity(seen.len()));
-    for topic in &ask.topics {
-        if !seen.remove(&topic.name) {
+    let mut plan = ControllerResult::without_records(Vec::with_capacity(names.len()));
+    for topic in &request.topics {
+        if !names.remove(&topic.name) {
             continue; // a duplicate is answered once
         }
-        let outcome = if twice.contains(&topic.name) {
+        let result = if duplicates.contains(&topic.name) {
             Err(InvalidRequestError::DuplicateTopic.into())
         } else {
             add_partitions(image, topic, &random)
         };
-        let outcome = outcome.map(|records| plan.records.extend(records));
-        plan.response.push(CreatePartitionsResult { name: topic.name.clone(), result: outcome });
+        let result = result.map(|records| plan.records.extend(records));
+        plan.response.push(CreatePartitionsResult { name: topic.name.clone(), result });
     }
     if !plan.fits_in_batch(cx) {
-        return ControllerResult::without_records(reject_all(ask, SizeLimitError::Batch));
+        return ControllerResult::without_records(reject_all(request, SizeLimitError::Batch));
     }
-    if ask.validate_only {
+    if request.validate_only {
         plan.records.clear();
     }
     plan
 }
 
-fn reject_all(ask: &CreatePartitionsParams, why: SizeLimitError) -> Vec<CreatePartitionsResult> {
-    let refused = |topic: &NewPartitions| CreatePartitionsResult {
+fn reject_all(
+    request: &CreatePartitionsParams,
+    error: SizeLimitError,
+) -> Vec<CreatePartitionsResult> {
+    let reject = |topic: &NewPartitions| CreatePartitionsResult {
         name: topic.name.clone(),
-        result: Err(why.clone().into()),
+        result: Err(error.clone().into()),
     };
-    ask.topics.iter().map(refused).collect()
+    request.topics.iter().map(reject).collect()
 }
 
 fn add_partitions(
     image: &Image,
-    ask: &NewPartitions,
+    request: &NewPartitions,
     random: &Random,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
-    let topic = image.topic(&ask.name).ok_or(ControllerError::UnknownTopic)?;
-    let now = topic.partition_count();
-    if ask.count == now {
-        return Err(PartitionCountError::Unchanged(now).into());
+    let topic = image.topic(&request.name).ok_or(ControllerError::UnknownTopic)?;
+    let current = topic.partition_count();
+    if request.count == current {
+        return Err(PartitionCountError::Unchanged(current).into());
     }
-    if ask.count < now {
-        let name = ask.name.clone();
+    if request.count < current {
+        let name = request.name.clone();
         return Err(
-            PartitionCountError::NoIncrease { name, current: now, requested: ask.count }.into()
+            PartitionCountError::NoIncrease { name, current, requested: request.count }.into()
         );
     }
-    let added = ask.count - now;
-    let partitions = match &ask.assignments {
+    let added = request.count - current;
+    let partitions = match &request.assignments {
         Some(assignments) => validate_assignments(image, topic, added, assignments)?,
-        None => {
-            placement::place_replicas(image, now, added, topic.replication_factor() as i32, random)?
-        }
+        None => placement::place_replicas(
+            image,
+            current,
+            added,
+            topic.replication_factor() as i32,
+            random,
+        )?,
     };
     let mut records = Vec::with_capacity(partitions.len());
-    for (index, replicas) in (now..).zip(partitions) {
-        let copies = replicas.len() as i32;
+    for (index, replicas) in (current..).zip(partitions) {
+        let replication_factor = replicas.len() as i32;
         match placement::new_partition_record(image, topic.id, index, replicas) {
             Some(record) => records.push(record),
-            None => return Err(PlacementError::NoneActive(copies).into()),
+            None => return Err(PlacementError::NoneActive(replication_factor).into()),
         }
     }
     Ok(records)

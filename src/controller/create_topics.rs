@@ -1,4 +1,4 @@
-//! CreateTopics: the checks in Kafka's order, each topic alone.
+//! CreateTopics. Each topic is validated independently, with the checks in Kafka's order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,59 +17,59 @@ use crate::env::Random;
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image, METADATA_TOPIC};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 
-/// Most partitions that one request may add.
+/// The most partitions that one request may add.
 pub const PARTITIONS_MAX: i64 = 10_000;
-/// Longest config value, in bytes (Kafka's `Short.MAX_VALUE`).
+/// The maximum length of a config value (Kafka uses `Short.MAX_VALUE`).
 pub(super) const CONFIG_VALUE_BYTES_MAX: usize = 32_767;
 
 pub(super) fn plan(
     image: &Image,
-    ask: &CreateTopicsParams,
+    request: &CreateTopicsParams,
     cx: &ControllerContext<'_>,
 ) -> ControllerResult<Vec<CreateTopicResult>> {
     let random = Random::seeded(cx.seed);
-    let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
-    for topic in &ask.topics {
-        if !seen.insert(&topic.name) {
-            twice.insert(&topic.name);
+    let (mut topic_names, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
+    for topic in &request.topics {
+        if !topic_names.insert(&topic.name) {
+            duplicates.insert(&topic.name);
         }
     }
-    let once = ask.topics.iter().filter(|topic| !twice.contains(&topic.name));
-    let total: i64 = once.map(|topic| requested_partition_count(topic, cx)).sum();
+    let unique_topics = request.topics.iter().filter(|topic| !duplicates.contains(&topic.name));
+    let total: i64 = unique_topics.map(|topic| requested_partition_count(topic, cx)).sum();
     if total > PARTITIONS_MAX {
-        return ControllerResult::without_records(reject_all(ask, SizeLimitError::Partitions));
+        return ControllerResult::without_records(reject_all(request, SizeLimitError::Partitions));
     }
-    let mut plan = ControllerResult::without_records(Vec::with_capacity(seen.len()));
-    for topic in &ask.topics {
-        if !seen.remove(&topic.name) {
-            continue; // a duplicate is answered once
+    let mut plan = ControllerResult::without_records(Vec::with_capacity(topic_names.len()));
+    for topic in &request.topics {
+        if !topic_names.remove(&topic.name) {
+            continue; // A duplicate gets only one result.
         }
-        let outcome = if twice.contains(&topic.name) {
+        let result = if duplicates.contains(&topic.name) {
             Err(InvalidRequestError::DuplicateTopic.into())
         } else {
             create_topic(image, topic, cx, &random)
         };
-        let outcome = outcome.map(|(created, records)| {
+        let result = result.map(|(created, records)| {
             plan.records.extend(records);
             created
         });
-        plan.response.push(CreateTopicResult { name: topic.name.clone(), result: outcome });
+        plan.response.push(CreateTopicResult { name: topic.name.clone(), result });
     }
     if !plan.fits_in_batch(cx) {
-        return ControllerResult::without_records(reject_all(ask, SizeLimitError::Batch));
+        return ControllerResult::without_records(reject_all(request, SizeLimitError::Batch));
     }
-    if ask.validate_only {
+    if request.validate_only {
         plan.records.clear();
     }
     plan
 }
 
-fn reject_all(ask: &CreateTopicsParams, why: SizeLimitError) -> Vec<CreateTopicResult> {
-    let refused = |topic: &NewTopic| CreateTopicResult {
+fn reject_all(request: &CreateTopicsParams, error: SizeLimitError) -> Vec<CreateTopicResult> {
+    let reject = |topic: &NewTopic| CreateTopicResult {
         name: topic.name.clone(),
-        result: Err(why.clone().into()),
+        result: Err(error.clone().into()),
     };
-    ask.topics.iter().map(refused).collect()
+    request.topics.iter().map(reject).collect()
 }
 
 fn requested_partition_count(topic: &NewTopic, cx: &ControllerContext<'_>) -> i64 {
@@ -131,38 +131,38 @@ fn topic_records(
         })
     }));
     for (index, replicas) in partitions.into_iter().enumerate() {
-        let copies = replicas.len() as i32;
+        let replication_factor = replicas.len() as i32;
         match placement::new_partition_record(image, id, index as i32, replicas) {
             Some(record) => records.push(record),
-            None => return Err(PlacementError::NoneActive(copies).into()),
+            None => return Err(PlacementError::NoneActive(replication_factor).into()),
         }
     }
     Ok(records)
 }
 
-/// The topic's own settings, where the last of two values for a key counts.
+/// Validates and returns the topic's config overrides. If a key is repeated, the last value wins.
 fn validate_configs(
     image: &Image,
     topic: &NewTopic,
     cx: &ControllerContext<'_>,
 ) -> Result<Configs, ControllerError> {
-    let nulls: Vec<_> =
+    let null_keys: Vec<_> =
         topic.configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| &**key).collect();
     let mut settings = Configs::new();
-    let mut set = Vec::new();
+    let mut set_keys = Vec::new();
     for (key, value) in &topic.configs {
         let Some(value) = value else { continue };
         if value.len() > CONFIG_VALUE_BYTES_MAX {
             return Err(InvalidConfigError::TooLong.into());
         }
         settings.insert(key.clone(), value.clone());
-        set.push(key.clone());
+        set_keys.push(key.clone());
     }
-    if !nulls.is_empty() {
-        return Err(InvalidConfigError::NullOnCreate(nulls.join(",")).into());
+    if !null_keys.is_empty() {
+        return Err(InvalidConfigError::NullOnCreate(null_keys.join(",")).into());
     }
     let proposed =
-        ProposedConfigs { settings: &settings, set_keys: &set, deleted_keys: &[], image };
+        ProposedConfigs { settings: &settings, set_keys: &set_keys, deleted_keys: &[], image };
     cx.inputs.rules.validate(&ConfigResource::topic(topic.name.clone()), &proposed)?;
     Ok(settings)
 }
@@ -179,7 +179,8 @@ fn place_automatically(
     if topic.partitions < -1 || topic.partitions == 0 {
         return Err(PartitionCountError::NotPositive.into());
     }
-    let or_default = |asked: i32, default: i32| if asked == -1 { default } else { asked };
+    let or_default =
+        |requested: i32, default: i32| if requested == -1 { default } else { requested };
     let partitions = or_default(topic.partitions, cx.inputs.num_partitions);
     let replication_factor =
         or_default(topic.replication_factor.into(), cx.inputs.default_replication_factor);
@@ -215,8 +216,8 @@ fn validate_assignments(
     Ok(partitions.into_values().collect())
 }
 
-/// Random; as Kafka, none whose text starts with a dash (it would look like an option), and none
-/// of those with a meaning of their own (0 and 1).
+/// Generates an unused random topic id. Like Kafka, it avoids the reserved ids 0 and 1, and ids
+/// whose text starts with a dash and would look like a command-line option.
 fn generate_topic_id(image: &Image, random: &Random) -> TopicId {
     loop {
         let id = TopicId(random.uuid());

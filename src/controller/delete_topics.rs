@@ -1,4 +1,4 @@
-//! DeleteTopics: by name or by id; what was named twice is not deleted.
+//! DeleteTopics, by name or by id. A topic that the request names twice is not deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,18 +11,18 @@ use crate::protocol::records::metadata::RemoveTopicRecord;
 
 pub(super) fn plan(
     image: &Image,
-    ask: &DeleteTopicsParams,
+    request: &DeleteTopicsParams,
     cx: &ControllerContext<'_>,
 ) -> ControllerResult<Vec<DeleteTopicResult>> {
-    let counts = TopicOccurrences::from_request(ask);
-    let mut answered = BTreeSet::new();
+    let counts = TopicOccurrences::from_request(request);
+    let mut reported = BTreeSet::new();
     let mut plan = ControllerResult::without_records(Vec::new());
-    for topic in &ask.topics {
+    for topic in &request.topics {
         let key = (topic.name.clone(), topic.id);
         let result = if !cx.inputs.is_deletion_enabled {
             topic_result(topic, Err(ControllerError::DeletionDisabled))
-        } else if topic.is_well_formed() && !answered.insert(key) {
-            continue; // a duplicate is answered once
+        } else if topic.is_well_formed() && !reported.insert(key) {
+            continue; // A duplicate gets only one result.
         } else if let Some(result) = resolve_topic(image, topic, &counts) {
             result
         } else {
@@ -34,22 +34,22 @@ pub(super) fn plan(
         plan.response.push(result);
     }
     if !plan.fits_in_batch(cx) {
-        let refused = |topic| topic_result(topic, Err(SizeLimitError::Batch.into()));
-        return ControllerResult::without_records(ask.topics.iter().map(refused).collect());
+        let reject = |topic| topic_result(topic, Err(SizeLimitError::Batch.into()));
+        return ControllerResult::without_records(request.topics.iter().map(reject).collect());
     }
     plan
 }
 
-/// How often each name and id was given alone.
+/// How often each name and each id occurs in the request's well-formed entries.
 struct TopicOccurrences {
     names: BTreeMap<TopicName, usize>,
     ids: BTreeMap<TopicId, usize>,
 }
 
 impl TopicOccurrences {
-    fn from_request(ask: &DeleteTopicsParams) -> Self {
+    fn from_request(request: &DeleteTopicsParams) -> Self {
         let mut counts = Self { names: BTreeMap::new(), ids: BTreeMap::new() };
-        for topic in &ask.topics {
+        for topic in &request.topics {
             match &topic.name {
                 Some(name) if topic.id == TopicId::NONE => {
                     *counts.names.entry(name.clone()).or_default() += 1;
@@ -64,36 +64,37 @@ impl TopicOccurrences {
     }
 }
 
-/// `None`: answered with the name that stands for the same topic.
+/// Returns the result for one entry, or `None` for an id whose topic is also listed by name. That
+/// topic's result is reported under its name.
 fn resolve_topic(
     image: &Image,
     topic: &TopicReference,
     counts: &TopicOccurrences,
 ) -> Option<DeleteTopicResult> {
-    let refused = |why: ControllerError| Some(topic_result(topic, Err(why)));
-    let by =
+    let reject = |error: ControllerError| Some(topic_result(topic, Err(error)));
+    let success =
         |name: &TopicName, id| DeleteTopicResult { name: Some(name.clone()), id, result: Ok(()) };
     match &topic.name {
-        Some(_) if topic.id != TopicId::NONE => refused(InvalidRequestError::BothNameAndId.into()),
-        None if topic.id == TopicId::NONE => refused(InvalidRequestError::NeitherNameNorId.into()),
-        Some(name) if counts.names[name] > 1 => refused(InvalidRequestError::DuplicateTopic.into()),
-        None if counts.ids[&topic.id] > 1 => refused(InvalidRequestError::DuplicateTopicId.into()),
+        Some(_) if topic.id != TopicId::NONE => reject(InvalidRequestError::BothNameAndId.into()),
+        None if topic.id == TopicId::NONE => reject(InvalidRequestError::NeitherNameNorId.into()),
+        Some(name) if counts.names[name] > 1 => reject(InvalidRequestError::DuplicateTopic.into()),
+        None if counts.ids[&topic.id] > 1 => reject(InvalidRequestError::DuplicateTopicId.into()),
         Some(name) => match image.topics().id(name) {
-            None => refused(ControllerError::UnknownTopic),
+            None => reject(ControllerError::UnknownTopic),
             Some(id) if counts.ids.contains_key(&id) => Some(DeleteTopicResult {
                 result: Err(InvalidRequestError::NameDuplicatesId.into()),
-                ..by(name, id)
+                ..success(name, id)
             }),
-            Some(id) => Some(by(name, id)),
+            Some(id) => Some(success(name, id)),
         },
         None => match image.topics().by_id(topic.id) {
-            None => refused(ControllerError::UnknownTopicId),
-            Some(found) if counts.names.get(&found.name) == Some(&1) => None,
-            Some(found) => Some(by(&found.name, topic.id)),
+            None => reject(ControllerError::UnknownTopicId),
+            Some(existing) if counts.names.get(&existing.name) == Some(&1) => None,
+            Some(existing) => Some(success(&existing.name, topic.id)),
         },
     }
 }
 
-fn topic_result(topic: &TopicReference, outcome: Result<(), ControllerError>) -> DeleteTopicResult {
-    DeleteTopicResult { name: topic.name.clone(), id: topic.id, result: outcome }
+fn topic_result(topic: &TopicReference, result: Result<(), ControllerError>) -> DeleteTopicResult {
+    DeleteTopicResult { name: topic.name.clone(), id: topic.id, result }
 }

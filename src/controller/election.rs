@@ -1,4 +1,5 @@
-//! Who is in sync and who leads when a broker goes or comes (KIP-966 where its feature is on).
+//! ISR changes and leader elections when a broker or a log directory goes offline or comes back.
+//! Eligible leader replicas (ELR, KIP-966) are tracked if that feature is enabled.
 
 use uuid::Uuid;
 
@@ -9,18 +10,19 @@ use crate::common::{BrokerId, TopicId};
 use crate::metadata::{Image, PartitionRegistration, TopicImage};
 use crate::protocol::records::metadata::PartitionChangeRecord;
 
-/// `PartitionChangeRecord.Leader`: the leader stays.
+/// The value of `PartitionChangeRecord.Leader` that keeps the current leader.
 const LEADER_UNCHANGED: i32 = -2;
 const NO_LEADER: i32 = -1;
-/// `PartitionChangeRecord.LeaderRecoveryState`.
+/// The value of `PartitionChangeRecord.LeaderRecoveryState` that keeps the current state.
 const RECOVERY_UNCHANGED: i8 = -1;
 
+/// Computes the partition changes that an event causes in `image`.
 pub(super) struct LeaderElection<'a> {
     pub image: &'a Image,
     pub rules: &'a dyn ConfigRules,
 }
 
-/// What a partition is to become; compared with what it is to find the record.
+/// The target state of a partition. The record is its difference from the current state.
 struct PartitionChangeBuilder {
     isr: Vec<BrokerId>,
     elr: Vec<BrokerId>,
@@ -50,12 +52,12 @@ impl PartitionChangeBuilder {
         self.is_recovering = is_recovering;
     }
 
-    /// `None` when nothing differs.
+    /// Returns the change record, or `None` if nothing changes.
     fn build(
         self,
         topic: TopicId,
         index: i32,
-        now: &PartitionRegistration,
+        current: &PartitionRegistration,
     ) -> Option<PartitionChangeRecord> {
         let changed = |new: &Vec<BrokerId>, old: &Vec<BrokerId>| {
             (new != old).then(|| new.iter().map(|id| id.0).collect::<Vec<_>>())
@@ -63,17 +65,17 @@ impl PartitionChangeBuilder {
         let record = PartitionChangeRecord {
             partition_id: index,
             topic_id: topic.0,
-            isr: changed(&self.isr, &now.isr),
+            isr: changed(&self.isr, &current.isr),
             leader: match self.leader {
-                leader if leader == now.leader => LEADER_UNCHANGED,
+                leader if leader == current.leader => LEADER_UNCHANGED,
                 leader => leader.map_or(NO_LEADER, |id| id.0),
             },
             leader_recovery_state: match self.is_recovering {
-                state if state == now.is_recovering => RECOVERY_UNCHANGED,
+                state if state == current.is_recovering => RECOVERY_UNCHANGED,
                 state => i8::from(state),
             },
-            eligible_leader_replicas: changed(&self.elr, &now.elr),
-            last_known_elr: changed(&self.last_known_elr, &now.last_known_elr),
+            eligible_leader_replicas: changed(&self.elr, &current.elr),
+            last_known_elr: changed(&self.last_known_elr, &current.last_known_elr),
             ..empty_change(topic, index)
         };
         (record != empty_change(topic, index)).then_some(record)
@@ -92,9 +94,9 @@ fn empty_change(topic: TopicId, index: i32) -> PartitionChangeRecord {
 }
 
 impl LeaderElection<'_> {
-    /// `broker` no longer serves: it leaves ISRs and hands over what it leads.
-    /// - `is_unclean`: what it had not flushed may be lost, so it is not eligible either.
-    /// - Order: by topic name, then partition; lazy, so that a caller can take a part.
+    /// Removes `broker` from ISRs and moves its leaderships. The changes are ordered by topic name
+    /// and partition, and are computed lazily so that the caller can take a prefix.
+    /// - `is_unclean`: the broker may have lost unflushed records, so it is removed from ELRs too.
     pub fn on_broker_down(
         &self,
         broker: BrokerId,
@@ -103,15 +105,14 @@ impl LeaderElection<'_> {
         self.partitions().filter_map(move |at| self.take_replica_offline(at, broker, is_unclean))
     }
 
-    /// As [`Election::leaves`] in an orderly way, of the replicas in directories of `broker` that
-    /// have failed.
+    /// Like a clean [`Self::on_broker_down`], but only for the replicas in `failed_dirs`.
     pub fn on_directories_failed(
         &self,
         broker: BrokerId,
-        failed: &[Uuid],
+        failed_dirs: &[Uuid],
     ) -> impl Iterator<Item = PartitionChangeRecord> {
         self.partitions().filter_map(move |at @ (_, _, partition)| {
-            let is_lost = failed.contains(&partition.replica_directory(broker));
+            let is_lost = failed_dirs.contains(&partition.replica_directory(broker));
             is_lost.then(|| self.take_replica_offline(at, broker, false)).flatten()
         })
     }
@@ -122,40 +123,42 @@ impl LeaderElection<'_> {
         broker: BrokerId,
         is_unclean: bool,
     ) -> Option<PartitionChangeRecord> {
-        let is_concerned = partition.isr.contains(&broker)
+        let is_affected = partition.isr.contains(&broker)
             || partition.leader == Some(broker)
             || (is_unclean && partition.elr.contains(&broker));
-        if !is_concerned {
+        if !is_affected {
             return None;
         }
         let mut target = PartitionChangeBuilder::from_partition(partition);
         self.shrink_isr(&mut target, topic, partition, broker, is_unclean);
-        let serves = |id: &BrokerId| *id != broker && self.is_acceptable_leader(partition, *id);
-        if !target.leader.is_some_and(|leader| serves(&leader)) {
-            self.elect_leader(&mut target, topic, partition, serves);
+        let is_acceptable =
+            |id: &BrokerId| *id != broker && self.is_acceptable_leader(partition, *id);
+        if !target.leader.is_some_and(|leader| is_acceptable(&leader)) {
+            self.elect_leader(&mut target, topic, partition, is_acceptable);
         }
         target.build(topic.id, index, partition)
     }
 
-    /// A leader for a partition that has none, of those that have it in an online directory now.
+    /// Elects a leader among the online replicas if the partition has none. Returns an empty change
+    /// if it has one or none can be elected.
     pub fn elect_if_leaderless(
         &self,
         (topic, index, partition): (&TopicImage, i32, &PartitionRegistration),
     ) -> PartitionChangeRecord {
         let mut target = PartitionChangeBuilder::from_partition(partition);
         if target.leader.is_none() {
-            let serves = |id: &BrokerId| self.is_acceptable_leader(partition, *id);
-            self.elect_leader(&mut target, topic, partition, serves);
+            let is_acceptable = |id: &BrokerId| self.is_acceptable_leader(partition, *id);
+            self.elect_leader(&mut target, topic, partition, is_acceptable);
         }
-        let found = target.build(topic.id, index, partition);
-        found.unwrap_or_else(|| empty_change(topic.id, index))
+        let change = target.build(topic.id, index, partition);
+        change.unwrap_or_else(|| empty_change(topic.id, index))
     }
 
     fn is_acceptable_leader(&self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
         is_active(self.image, broker) && self.image.has_online_replica(partition, broker)
     }
 
-    /// `broker` serves again: it leads where nobody could.
+    /// Elects leaders for the leaderless partitions that have a replica on the returning `broker`.
     pub fn on_broker_unfenced(
         &self,
         broker: BrokerId,
@@ -165,37 +168,38 @@ impl LeaderElection<'_> {
                 return None;
             }
             let mut target = PartitionChangeBuilder::from_partition(partition);
-            let online = self.image.broker(broker).map_or(&[] as &[Uuid], |node| &node.log_dirs);
-            let serves = |id: &BrokerId| match *id == broker {
-                true => partition.is_in_online_directory(broker, online),
+            let online_dirs =
+                self.image.broker(broker).map_or(&[] as &[Uuid], |node| &node.log_dirs);
+            let is_acceptable = |id: &BrokerId| match *id == broker {
+                true => partition.is_in_online_directory(broker, online_dirs),
                 false => self.is_acceptable_leader(partition, *id),
             };
-            self.elect_leader(&mut target, topic, partition, serves);
+            self.elect_leader(&mut target, topic, partition, is_acceptable);
             target.build(topic.id, index, partition)
         })
     }
 
-    /// `broker` is back, with the directories `online`, and serves at once: what it leads gets a new
-    /// leader epoch as on any return, so that readers of records that an unclean stop has lost
-    /// notice (KIP-320).
+    /// Handles a broker that restarts with `online_dirs` and is unfenced immediately. The
+    /// partitions that it leads get a new leader epoch, as after any return, so that consumers can
+    /// detect records lost in an unclean shutdown (KIP-320).
     pub fn on_broker_restarted(
         &self,
         broker: BrokerId,
-        online: &[Uuid],
+        online_dirs: &[Uuid],
     ) -> impl Iterator<Item = PartitionChangeRecord> {
         self.partitions().filter_map(move |(topic, index, partition)| {
-            let is_concerned = match partition.leader {
-                // What it has of it, it has without that directory.
-                _ if !partition.is_in_online_directory(broker, online) => {
+            let is_affected = match partition.leader {
+                // The replica is in a directory that the broker no longer has.
+                _ if !partition.is_in_online_directory(broker, online_dirs) => {
                     return self.take_replica_offline((topic, index, partition), broker, false);
                 }
                 None if partition.isr.contains(&broker) => true,
-                // It left in order, as the last one: it is eligible still.
+                // The broker may still be eligible, if it was the last ISR member and left cleanly.
                 None if partition.replicas.contains(&broker) => {
                     let mut target = PartitionChangeBuilder::from_partition(partition);
-                    let serves =
+                    let is_acceptable =
                         |id: &BrokerId| *id == broker || self.is_acceptable_leader(partition, *id);
-                    self.elect_leader(&mut target, topic, partition, serves);
+                    self.elect_leader(&mut target, topic, partition, is_acceptable);
                     return target.build(topic.id, index, partition);
                 }
                 None => false,
@@ -203,7 +207,7 @@ impl LeaderElection<'_> {
             };
             let record =
                 || PartitionChangeRecord { leader: broker.0, ..empty_change(topic.id, index) };
-            is_concerned.then(record)
+            is_affected.then(record)
         })
     }
 
@@ -213,10 +217,9 @@ impl LeaderElection<'_> {
     }
 
     fn partitions(&self) -> impl Iterator<Item = (&TopicImage, i32, &PartitionRegistration)> {
-        self.image
-            .topics()
-            .iter()
-            .flat_map(|topic| topic.partitions.iter().map(|(index, it)| (&**topic, *index, &**it)))
+        self.image.topics().iter().flat_map(|topic| {
+            topic.partitions.iter().map(|(index, partition)| (&**topic, *index, &**partition))
+        })
     }
 
     fn is_elr_enabled(&self) -> bool {
@@ -227,69 +230,75 @@ impl LeaderElection<'_> {
         &self,
         target: &mut PartitionChangeBuilder,
         topic: &TopicImage,
-        now: &PartitionRegistration,
+        current: &PartitionRegistration,
         broker: BrokerId,
         is_unclean: bool,
     ) {
-        let mut isr = now.isr.clone();
+        let mut isr = current.isr.clone();
         isr.retain(|id| *id != broker);
         if !self.is_elr_enabled() {
-            // Its last member keeps its place: nobody else has the data.
+            // The last ISR member stays, because no other replica has all the data.
             if !isr.is_empty() {
                 target.isr = isr;
             }
             return;
         }
-        let own = self.image.topic_configs(&topic.name).map(|own| &**own);
-        let enough = self.rules.min_insync_replicas(self.image, own).min(now.replicas.len());
-        if isr.len() >= enough {
+        let overrides = self.image.topic_configs(&topic.name).map(|overrides| &**overrides);
+        let min_isr =
+            self.rules.min_insync_replicas(self.image, overrides).min(current.replicas.len());
+        if isr.len() >= min_isr {
             target.elr.clear();
             target.last_known_elr.clear();
         } else {
-            for id in &now.isr {
+            for id in &current.isr {
                 if !target.elr.contains(id) {
                     target.elr.push(*id);
                 }
             }
             target.elr.retain(|id| !isr.contains(id) && (!is_unclean || *id != broker));
         }
-        if isr.is_empty() && now.last_known_elr.is_empty() {
-            target.last_known_elr = now.leader.into_iter().collect();
+        if isr.is_empty() && current.last_known_elr.is_empty() {
+            target.last_known_elr = current.leader.into_iter().collect();
         }
         target.isr = isr;
     }
 
-    /// In this order: in sync, eligible, the last known leader, and where the topic allows it
-    /// any replica. The last two may lose records, so the leader recovers first.
+    /// Elects the first acceptable replica from the ISR, then the ELR, then the last known leader,
+    /// and finally, if the topic allows unclean elections, any replica. The last two choices may
+    /// lose records, so such a leader starts in the recovering state.
     fn elect_leader(
         &self,
         target: &mut PartitionChangeBuilder,
         topic: &TopicImage,
-        now: &PartitionRegistration,
-        serves: impl Fn(&BrokerId) -> bool,
+        current: &PartitionRegistration,
+        is_acceptable: impl Fn(&BrokerId) -> bool,
     ) {
-        let first =
-            |of: &[BrokerId]| now.replicas.iter().copied().find(|id| of.contains(id) && serves(id));
-        if let Some(leader) = first(&target.isr).or_else(|| first(&target.elr)) {
+        let first_acceptable = |candidates: &[BrokerId]| {
+            current.replicas.iter().copied().find(|id| candidates.contains(id) && is_acceptable(id))
+        };
+        if let Some(leader) =
+            first_acceptable(&target.isr).or_else(|| first_acceptable(&target.elr))
+        {
             return target.set_leader(leader, target.is_recovering);
         }
-        let own = self.image.topic_configs(&topic.name).map(|own| &**own);
+        let overrides = self.image.topic_configs(&topic.name).map(|overrides| &**overrides);
         let last_known = match target.isr.is_empty() && target.elr.is_empty() {
-            true => first(&target.last_known_elr),
+            true => first_acceptable(&target.last_known_elr),
             false => None,
         };
-        let any = || match self.rules.is_unclean_election_enabled(self.image, own) {
-            true => first(&now.replicas),
+        let unclean_leader = || match self.rules.is_unclean_election_enabled(self.image, overrides)
+        {
+            true => first_acceptable(&current.replicas),
             false => None,
         };
-        match last_known.or_else(any) {
+        match last_known.or_else(unclean_leader) {
             Some(leader) => target.set_leader(leader, true),
             None => target.leader = None,
         }
     }
 }
 
-/// A directory id that stands for something else than a directory (Kafka's `DirectoryId`).
+/// Whether `id` is reserved for a special meaning (see Kafka's `DirectoryId`).
 pub(super) fn is_reserved_directory(id: Uuid) -> bool {
     id.as_u128() < 100
 }

@@ -1,9 +1,10 @@
-//! Why the controller refused an item. The texts are Kafka's: clients show them.
+//! The controller's errors. Clients display the messages, so they match Kafka's.
 
 use crate::common::{BrokerId, TopicName};
 
-/// A refusal, one variant per kind that clients tell apart (per Kafka error code, named in the
-/// docs); what is inside says which rule. The client has to act unless the doc says otherwise.
+/// Why the controller rejected a request or one of its items. Each variant names its Kafka error
+/// code, and the nested error names the violated rule. Unless noted otherwise, the client must
+/// correct the request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ControllerError {
     /// TOPIC_ALREADY_EXISTS.
@@ -12,10 +13,10 @@ pub enum ControllerError {
     /// INVALID_TOPIC_EXCEPTION.
     #[error(transparent)]
     TopicName(#[from] TopicNameError),
-    /// UNKNOWN_TOPIC_OR_PARTITION. CreatePartitions shows it without a message.
+    /// UNKNOWN_TOPIC_OR_PARTITION. CreatePartitions returns it without a message.
     #[error("This server does not host this topic-partition.")]
     UnknownTopic,
-    /// UNKNOWN_TOPIC_OR_PARTITION, where configs are asked for.
+    /// UNKNOWN_TOPIC_OR_PARTITION, in a request that alters configs.
     #[error("The topic '{0}' does not exist.")]
     NoTopicToConfigure(TopicName),
     /// UNKNOWN_TOPIC_ID.
@@ -45,12 +46,12 @@ pub enum ControllerError {
     /// INVALID_UPDATE_VERSION.
     #[error(transparent)]
     Feature(#[from] FeatureUpdateError),
-    /// See each variant.
+    /// The error code depends on the nested variant.
     #[error(transparent)]
     Broker(#[from] BrokerRequestError),
 }
 
-/// What is wrong with a topic's name.
+/// An invalid topic name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TopicNameError {
     #[error("Topic name is invalid: the empty string is not allowed")]
@@ -64,12 +65,12 @@ pub enum TopicNameError {
          alphanumerics, '.', '_' and '-'"
     )]
     IllegalCharacters(String),
-    /// Metric names cannot tell '.' from '_'.
+    /// The names differ only in '.' and '_', which metric names do not distinguish.
     #[error("Topic '{name}' collides with existing topic: {existing}")]
     Collision { name: TopicName, existing: TopicName },
 }
 
-/// What is wrong with a number of partitions.
+/// An invalid partition count.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PartitionCountError {
     #[error("Number of partitions was set to an invalid non-positive value.")]
@@ -93,13 +94,13 @@ pub enum PlacementError {
          brokers have all their log directories cordoned."
     )]
     TooFewBrokers { requested: i32, brokers: usize },
-    /// An operator has to act: no broker is up.
+    /// No broker is available; the operator must start one.
     #[error(
         "Unable to replicate the partition {0} time(s): All brokers are currently fenced, or have \
          all their log directories cordoned."
     )]
     AllFenced(i32),
-    /// An operator has to act: every broker is on its way out.
+    /// Every chosen broker is fenced or shutting down; the operator must start one.
     #[error(
         "Unable to replicate the partition {0} time(s): All brokers are currently fenced or in \
          controlled shutdown."
@@ -107,7 +108,7 @@ pub enum PlacementError {
     NoneActive(i32),
 }
 
-/// What is wrong with a manual assignment.
+/// An invalid manual replica assignment.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReplicaAssignmentError {
     #[error("partitions should be a consecutive 0-based integer sequence")]
@@ -144,10 +145,10 @@ pub enum ReplicaAssignmentError {
     CountMismatch { requested: i32, given: usize },
 }
 
-/// What is wrong with a config change.
+/// An invalid config change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidConfigError {
-    /// Said by the rules of the config room; the text is Kafka's.
+    /// A topic or group config failed validation in the `config` module. The message is Kafka's.
     #[error("{0}")]
     Value(String),
     #[error("Null value not supported for topic configs: {0}")]
@@ -184,7 +185,7 @@ pub enum InvalidConfigError {
     LogLevel { logger: String, level: String },
 }
 
-/// What makes no sense as a request.
+/// A malformed or self-contradictory request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidRequestError {
     #[error("Duplicate topic name.")]
@@ -229,7 +230,7 @@ pub enum InvalidRequestError {
     LoggerOperation(&'static str),
     #[error("Removing the log level of the root logger is not allowed")]
     RootLogger,
-    /// Said by the rules of the config room about a broker's configs; the text is Kafka's.
+    /// A broker config failed validation in the `config` module. The message is Kafka's.
     #[error("{0}")]
     BrokerConfig(String),
     #[error("No directories specified in request")]
@@ -240,7 +241,7 @@ pub enum InvalidRequestError {
     DuplicateDirectory,
 }
 
-/// What would be too much for one batch of records.
+/// A request whose records would not fit in one batch.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SizeLimitError {
     #[error("Excessively large number of partitions per request.")]
@@ -251,7 +252,7 @@ pub enum SizeLimitError {
     Batch,
 }
 
-/// Why a feature cannot have a level.
+/// Why a feature update was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FeatureUpdateError {
     #[error("Invalid update version {level} for feature {feature}. {reason}")]
@@ -261,7 +262,7 @@ pub enum FeatureUpdateError {
          requested downgrade because it might delete metadata information."
     )]
     LossyDowngrade { from: i16, to: i16 },
-    /// The same with the loss accepted.
+    /// A lossy downgrade for which the client has accepted the loss.
     #[error(
         "Unsupported metadata.version downgrade from {from} to {to}. Unsafe metadata downgrade is \
          not supported in this version."
@@ -269,7 +270,7 @@ pub enum FeatureUpdateError {
     UnsafeDowngrade { from: i16, to: i16 },
 }
 
-/// What is wrong with a feature's new level.
+/// Why a feature's requested level is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FeatureLevelError {
     #[error("The controller does not support the given upgrade type.")]
@@ -296,11 +297,11 @@ pub enum FeatureLevelError {
     MetadataVersionTooLow { feature: &'static str, level: i16, metadata: i16 },
 }
 
-/// What a broker did wrong, or what is wrong with a broker.
+/// Why a request from or about a broker was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BrokerRequestError {
-    /// DUPLICATE_BROKER_REGISTRATION: the operator gave an id twice, or the broker must wait for
-    /// its former session to end.
+    /// DUPLICATE_BROKER_REGISTRATION: two brokers have the same id, or a restarted broker must wait
+    /// for its previous session to expire.
     #[error(
         "Another broker is registered with that broker id. If the broker was recently restarted \
          this should self-resolve once the heartbeat manager expires the broker's session."
@@ -315,11 +316,11 @@ pub enum BrokerRequestError {
     /// STALE_BROKER_EPOCH: the broker must register again.
     #[error("Expected broker epoch {expected}, but got broker epoch {actual}")]
     StaleEpoch { expected: i64, actual: i64 },
-    /// STALE_BROKER_EPOCH where the broker acts, BROKER_ID_NOT_REGISTERED where an operator
-    /// unregisters it.
+    /// STALE_BROKER_EPOCH for a broker's own request, BROKER_ID_NOT_REGISTERED for
+    /// UnregisterBroker.
     #[error("No broker registration found for broker id {0}")]
     NotRegistered(BrokerId),
-    /// UNKNOWN_SERVER_ERROR: nobody can act.
+    /// UNKNOWN_SERVER_ERROR: there is no remedy.
     #[error(
         "Exhausted all producerIds as the next block's end producerId has exceeded the int64 type \
          limit"

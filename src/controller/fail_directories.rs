@@ -1,4 +1,4 @@
-//! Log directories of a broker that have failed while it runs (KIP-858).
+//! Handles log directories that fail while their broker is running (KIP-858).
 
 use uuid::Uuid;
 
@@ -10,35 +10,38 @@ use super::request::FailDirectoriesParams;
 use crate::metadata::Image;
 use crate::protocol::records::metadata::{BrokerRegistrationChangeRecord, MetadataRecord};
 
-/// The broker is registered without them, and its replicas there lead no more. A broker that is left
-/// without any stops by itself.
+/// Removes the directories from the broker's registration and takes leadership away from the
+/// replicas in them, until the broker restarts with those directories. If no directory is left,
+/// nothing is written, because the broker shuts itself down.
 pub(super) fn plan(
     image: &Image,
-    ask: &FailDirectoriesParams,
+    request: &FailDirectoriesParams,
     cx: &ControllerContext<'_>,
 ) -> ControllerResult<Result<bool, ControllerError>> {
-    if let Err(why) = check_broker_epoch(image, ask.broker, ask.broker_epoch) {
-        return ControllerResult::without_records(Err(why.into()));
+    if let Err(error) = check_broker_epoch(image, request.broker, request.broker_epoch) {
+        return ControllerResult::without_records(Err(error.into()));
     }
-    let registered = image.broker(ask.broker).map_or(&[] as &[Uuid], |broker| &broker.log_dirs);
-    let left: Vec<Uuid> =
-        registered.iter().filter(|dir| !ask.failed_dirs.contains(dir)).copied().collect();
+    let registered_dirs =
+        image.broker(request.broker).map_or(&[] as &[Uuid], |broker| &broker.log_dirs);
+    let remaining_dirs: Vec<Uuid> =
+        registered_dirs.iter().filter(|dir| !request.failed_dirs.contains(dir)).copied().collect();
     let mut records = Vec::new();
-    if left.is_empty() {
+    if remaining_dirs.is_empty() {
         return ControllerResult { records, response: Ok(true) };
     }
-    if left.len() < registered.len() {
+    if remaining_dirs.len() < registered_dirs.len() {
         let change = BrokerRegistrationChangeRecord {
-            broker_id: ask.broker.0,
-            broker_epoch: ask.broker_epoch,
-            log_dirs: left,
+            broker_id: request.broker.0,
+            broker_epoch: request.broker_epoch,
+            log_dirs: remaining_dirs,
             ..BrokerRegistrationChangeRecord::default()
         };
         records.push(MetadataRecord::from(change));
     }
     let election = LeaderElection { image, rules: &*cx.inputs.rules };
-    let mut changes =
-        election.on_directories_failed(ask.broker, &ask.failed_dirs).map(MetadataRecord::from);
+    let mut changes = election
+        .on_directories_failed(request.broker, &request.failed_dirs)
+        .map(MetadataRecord::from);
     records.extend(changes.by_ref().take(PARTITION_CHANGES_MAX));
     ControllerResult { records, response: Ok(changes.next().is_none()) }
 }

@@ -1,5 +1,5 @@
-//! The in-process client of the controller: an answer is given when this broker's image shows
-//! what it tells of, so that what was just created can be used.
+//! The controller's in-process client. It returns a response only after this broker's image
+//! includes the change, so that a topic can be used as soon as it is created.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::env::Env;
 use crate::machine::{Journal, Runtime, SubmitError};
 use crate::metadata::{Image, Publisher};
 
-/// Cloning shares it.
+/// Submits requests to the local controller. Clones share the same controller.
 #[derive(Clone)]
 pub struct ControllerHandle {
     runtime: Arc<Runtime<Controller>>,
@@ -63,21 +63,21 @@ asks! {
     UpdateFeaturesParams      => UpdateFeatures(Result<(), super::ControllerError>);
 }
 
-/// The controller's runtime over the metadata log; each time this node comes to lead, it starts
-/// from the committed image. To be run ([`Runtime::run`]) on the control runtime.
+/// Creates the controller's runtime over the metadata log. Whenever this node becomes leader, the
+/// machine starts from the committed image. Spawn [`Runtime::run`] on the control runtime.
 pub fn new_runtime(
     journal: Arc<dyn Journal>,
     publisher: Arc<Publisher>,
     env: Env,
-    world: Arc<ArcSwap<ControllerConfig>>,
+    config: Arc<ArcSwap<ControllerConfig>>,
 ) -> Runtime<Controller> {
-    let origin = move || {
+    let snapshot_source = move || {
         let image = publisher.image();
         let end_offset = image.end_offset;
         (Controller::new(Image::clone(&image)), end_offset)
     };
     let no_effects = Box::new(|effect: Infallible, _| match effect {});
-    Runtime::with_snapshot_source(Box::new(origin), journal, env, world, no_effects)
+    Runtime::with_snapshot_source(Box::new(snapshot_source), journal, env, config, no_effects)
 }
 
 impl ControllerHandle {
@@ -85,12 +85,13 @@ impl ControllerHandle {
         Self { runtime, publisher }
     }
 
-    /// Decides at once; resolves when the answer is committed and this broker has applied it.
-    /// Dropping the future gives up the answer, not the change.
+    /// Submits `request` and returns its response once the change is committed and applied on this
+    /// broker. Dropping the future after its first poll discards the response but does not undo the
+    /// change.
     ///
     /// # Errors
-    /// [`AskError`]: all can be tried again; after [`AskError::Lost`] the change may have
-    /// happened.
+    /// [`SubmitError`], which is always retriable here. After [`SubmitError::Interrupted`] the
+    /// change may have taken effect.
     pub async fn submit<Q: ControllerRequest>(&self, request: Q) -> Result<Q::Answer, SubmitError> {
         let (answer, end_offset) = self.runtime.submit(request.into()).await?;
         let mut applied = self.publisher.applied_offset();
@@ -106,7 +107,7 @@ impl ControllerHandle {
         }
     }
 
-    /// What this broker sees now.
+    /// This broker's current image.
     pub fn image(&self) -> Arc<Image> {
         self.publisher.image()
     }

@@ -1,11 +1,31 @@
-//! The controller: one `Machine` over the metadata log, which decides every change of topics,
-//! configs, brokers, producer ids and feature levels.
-//! Lives here: Kafka's rules for those changes with Kafka's messages, replica placement, the
-//! records that carry a change, what a fresh cluster starts with, the in-process [`Handle`].
-//! May not live here: request and response types of the wire, Kafka error codes (`broker::border`
-//! maps [`Refusal`]), which config values are right (`config`, through [`ConfigRules`]), sockets,
-//! the clock.
-//! Invariant: each item of a request is judged alone; a refused item leaves no record behind.
+//! The controller: the `Machine` over the metadata log. It decides every change to topics, configs,
+//! brokers, producer ids and feature levels, with Kafka's rules and error messages.
+//!
+//! A handler submits a typed request to the [`ControllerHandle`]. The request's
+//! [`ControllerRequest::plan`] turns it into metadata records and a response. The runtime appends
+//! the records to the quorum, and the handle returns the response once this broker has applied
+//! them.
+//!
+//! # Files
+//! - `machine.rs`: the [`Controller`] and the [`ControllerRequest`] trait. `handle.rs`: its
+//!   in-process client.
+//! - `request.rs`, `error.rs`: the parameters, results and errors of all requests.
+//! - Topics: `create_topics.rs`, `create_partitions.rs`, `delete_topics.rs`, `auto_create.rs`,
+//!   `topic_name.rs`, `placement.rs`.
+//! - Configs: `alter_configs.rs`, `config_rules.rs`; `config.rs` has the controller's own settings.
+//! - Brokers: `brokers.rs`, `election.rs`, `producer_ids.rs`.
+//! - Log directories: `assign_directories.rs`, `fail_directories.rs`, `cordon.rs`.
+//! - Features and new clusters: `update_features.rs`, `bootstrap.rs`.
+//!
+//! To add a request, define its parameters in `request.rs` and implement [`ControllerRequest`].
+//!
+//! # Invariants
+//! Each topic or resource in a request is validated independently, and a rejected one produces no
+//! records.
+//!
+//! Wire types, Kafka error codes (`broker` maps [`ControllerError`] to them), the definition of
+//! valid config values (`config`, reached through [`ConfigRules`]), sockets and the clock do not
+//! belong here.
 
 mod alter_configs;
 mod assign_directories;

@@ -1,4 +1,4 @@
-//! Which brokers hold the replicas of new partitions, and whether a client's own choice is good.
+//! Replica placement for new partitions, and validation of manual assignments.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,10 +11,11 @@ use crate::env::Random;
 use crate::metadata::{BrokerRegistration, Image, PartitionRegistration};
 use crate::protocol::records::metadata::MetadataRecord;
 
-/// Spreads replicas over racks first, then over the brokers of each rack. Leaders (the first
-/// replica) go round; a fenced broker is used only where its rack has no other, and never leads.
-/// - `start`: the number of the first partition placed.
-/// - Returns `count` lists of `replication_factor` brokers.
+/// Returns `count` lists of `replication_factor` brokers, for the partitions numbered from `start`.
+///
+/// Replicas are spread over racks first, then over the brokers of each rack. The leader (the first
+/// replica) rotates. A fenced broker is used only when its rack has no other left, and never as the
+/// leader.
 pub(super) fn place_replicas(
     image: &Image,
     start: i32,
@@ -22,27 +23,27 @@ pub(super) fn place_replicas(
     replication_factor: i32,
     random: &Random,
 ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
-    let asked = replication_factor;
+    let requested = replication_factor;
     let usable: Vec<_> = image.brokers().filter(|broker| !is_cordoned(broker)).collect();
-    let copies = match usize::try_from(asked) {
-        Ok(copies) if copies > 0 => copies,
+    let replica_count = match usize::try_from(requested) {
+        Ok(replica_count) if replica_count > 0 => replica_count,
         _ => return Err(PlacementError::NotPositive),
     };
-    if copies > usable.len() {
-        return Err(PlacementError::TooFewBrokers { requested: asked, brokers: usable.len() });
+    if replica_count > usable.len() {
+        return Err(PlacementError::TooFewBrokers { requested, brokers: usable.len() });
     }
     if usable.iter().all(|broker| broker.is_fenced) {
-        return Err(PlacementError::AllFenced(asked));
+        return Err(PlacementError::AllFenced(requested));
     }
     let racks = RackList::from_brokers(&usable, random);
     Ok((start..start + count)
-        .map(|partition| racks.place_partition(partition as usize, copies))
+        .map(|partition| racks.place_partition(partition as usize, replica_count))
         .collect())
 }
 
 struct RackList {
     racks: Vec<Rack>,
-    /// Where the first partition starts; random, so that topics of one partition spread.
+    /// The rotation of partition 0. It is random so that single-partition topics are spread too.
     start_index: usize,
 }
 
@@ -58,57 +59,57 @@ impl RackList {
         for broker in brokers {
             let rack = by_name.entry(broker.rack.as_deref()).or_default();
             let list = if broker.is_fenced { &mut rack.fenced } else { &mut rack.unfenced };
-            let at = random.below(list.len() as u64 + 1) as usize;
-            list.insert(at, broker.id);
+            let index = random.below(list.len() as u64 + 1) as usize;
+            list.insert(index, broker.id);
         }
         let racks: Vec<_> = by_name.into_values().collect();
         Self { racks, start_index: random.below(brokers.len() as u64 * 16) as usize }
     }
 
-    fn place_partition(&self, partition: usize, copies: usize) -> Vec<BrokerId> {
-        let turn = self.start_index + partition;
+    fn place_partition(&self, partition: usize, replica_count: usize) -> Vec<BrokerId> {
+        let rotation = self.start_index + partition;
         let count = self.racks.len();
-        let leads = |step: &usize| !self.racks[(turn + step) % count].unfenced.is_empty();
-        // `place` saw an unfenced broker, so some rack can lead.
-        let start = turn + (0..count).find(leads).unwrap_or(0);
+        let can_lead = |step: &usize| !self.racks[(rotation + step) % count].unfenced.is_empty();
+        // `place_replicas` checked that there is an unfenced broker, so some rack has one.
+        let start = rotation + (0..count).find(can_lead).unwrap_or(0);
         let mut lists: Vec<_> = (0..count)
             .map(|step| {
-                self.racks[(start + step) % count].rotated_brokers(turn / count).into_iter()
+                self.racks[(start + step) % count].rotated_brokers(rotation / count).into_iter()
             })
             .collect();
-        let mut replicas = Vec::with_capacity(copies);
-        while replicas.len() < copies {
+        let mut replicas = Vec::with_capacity(replica_count);
+        while replicas.len() < replica_count {
             let round = lists.iter_mut().filter_map(Iterator::next);
-            replicas.extend(round.take(copies - replicas.len()));
+            replicas.extend(round.take(replica_count - replicas.len()));
         }
         replicas
     }
 }
 
 impl Rack {
-    /// Its brokers, each once: unfenced ones first. Every turn another one is first, and every
-    /// round of turns the others follow in another order, so that the partitions of a lost
-    /// broker do not all go to the same one.
-    fn rotated_brokers(&self, turn: usize) -> Vec<BrokerId> {
+    /// The rack's brokers, unfenced ones first. Each rotation puts a different broker first, and
+    /// each full cycle reorders the followers, so that a failed broker's partitions do not all move
+    /// to the same broker.
+    fn rotated_brokers(&self, rotation: usize) -> Vec<BrokerId> {
         let rotated = |list: &[BrokerId]| {
             let mut list = list.to_vec();
             if !list.is_empty() {
-                let (count, round) = (list.len(), turn / list.len());
-                list.rotate_left(turn % count);
+                let (count, round) = (list.len(), rotation / list.len());
+                list.rotate_left(rotation % count);
                 if count > 1 {
                     list[1..].rotate_left(round % (count - 1));
                 }
             }
             list
         };
-        let mut all = rotated(&self.unfenced);
-        all.extend(rotated(&self.fenced));
-        all
+        let mut brokers = rotated(&self.unfenced);
+        brokers.extend(rotated(&self.fenced));
+        brokers
     }
 }
 
-/// Judges the brokers that a client chose for one partition.
-/// - `expected`: the replicas that the topic's other partitions have.
+/// Validates the replicas that a client chose for one partition. `expected` is the replication
+/// factor of the topic's other partitions.
 pub(super) fn validate_manual_assignment(
     image: &Image,
     replicas: &[BrokerId],
@@ -119,13 +120,13 @@ pub(super) fn validate_manual_assignment(
     }
     let mut sorted = replicas.to_vec();
     sorted.sort_unstable();
-    for (at, id) in sorted.iter().enumerate() {
+    for (index, id) in sorted.iter().enumerate() {
         match image.broker(*id) {
             None => return Err(ReplicaAssignmentError::UnknownBroker(*id)),
             Some(broker) if is_cordoned(broker) => {
                 return Err(ReplicaAssignmentError::Cordoned(*id));
             }
-            Some(_) if at > 0 && sorted[at - 1] == *id => {
+            Some(_) if index > 0 && sorted[index - 1] == *id => {
                 return Err(ReplicaAssignmentError::DuplicateBroker(*id));
             }
             Some(_) => {}
@@ -139,7 +140,7 @@ pub(super) fn validate_manual_assignment(
     }
 }
 
-/// The record of a new partition; its ISR are the replicas that are up. `None` when none is.
+/// The record for a new partition whose ISR is its active replicas, or `None` if none is active.
 pub(super) fn new_partition_record(
     image: &Image,
     topic: TopicId,
@@ -159,7 +160,8 @@ pub(super) fn new_partition_record(
     Some(MetadataRecord::Partition(partition.to_record(topic.0, index)))
 }
 
-/// Registered, not fenced and not on its way out: may join an ISR and lead.
+/// Whether the broker may join an ISR and lead: it is registered, unfenced and not in controlled
+/// shutdown.
 pub(super) fn is_active(image: &Image, id: BrokerId) -> bool {
     image.broker(id).is_some_and(|broker| !broker.is_fenced && !broker.in_controlled_shutdown)
 }
@@ -169,7 +171,8 @@ fn is_cordoned(broker: &BrokerRegistration) -> bool {
     !broker.log_dirs.is_empty() && broker.log_dirs.iter().all(|dir| cordoned.contains(dir))
 }
 
-/// Where a broker puts a replica: known here only when it has one directory.
+/// The directory for a new replica if the broker has exactly one, otherwise the nil id
+/// (unassigned).
 fn default_directory(image: &Image, id: BrokerId) -> Uuid {
     match image.broker(id).map(|broker| broker.log_dirs.as_slice()) {
         Some([only]) => *only,

@@ -1,4 +1,5 @@
-//! Producer ids: blocks handed out by the controller, single ids taken from a block by a broker.
+//! Producer id allocation. The controller assigns blocks of ids, and each broker hands out single
+//! ids from its block.
 
 use std::ops::Range;
 
@@ -12,15 +13,15 @@ use crate::machine::SubmitError;
 use crate::metadata::Image;
 use crate::protocol::records::metadata::ProducerIdsRecord;
 
-/// Ids per block, as in Kafka.
+/// The number of ids per block, as in Kafka.
 const PRODUCER_ID_BLOCK_SIZE: i32 = 1_000;
 
 pub(super) fn allocate(
     image: &Image,
-    ask: &AllocateProducerIdsParams,
+    request: &AllocateProducerIdsParams,
 ) -> ControllerResult<Result<ProducerIdBlock, ControllerError>> {
-    if let Err(why) = check_broker_epoch(image, ask.broker, ask.broker_epoch) {
-        return ControllerResult::without_records(Err(why.into()));
+    if let Err(error) = check_broker_epoch(image, request.broker, request.broker_epoch) {
+        return ControllerResult::without_records(Err(error.into()));
     }
     let first = image.next_producer_id();
     let Some(next) = first.checked_add(PRODUCER_ID_BLOCK_SIZE.into()) else {
@@ -29,27 +30,27 @@ pub(super) fn allocate(
         ));
     };
     let record = ProducerIdsRecord {
-        broker_id: ask.broker.0,
-        broker_epoch: ask.broker_epoch,
+        broker_id: request.broker.0,
+        broker_epoch: request.broker_epoch,
         next_producer_id: next,
     };
     let block = ProducerIdBlock { first: ProducerId(first), count: PRODUCER_ID_BLOCK_SIZE };
     ControllerResult { records: vec![record.into()], response: Ok(block) }
 }
 
-/// Why a broker has no producer id to give.
+/// Why a producer id could not be allocated.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProducerIdError {
-    /// The controller cannot be asked now; the client may try again.
+    /// The controller is temporarily unavailable; the client may retry.
     #[error("a block of producer ids: {0}")]
     Retriable(#[from] SubmitError),
-    /// The controller said no: this broker must register (again) first, or no ids are left.
+    /// The broker must register (again) first, or all ids are used up.
     #[error(transparent)]
     Rejected(#[from] ControllerError),
 }
 
-/// Gives out this broker's producer ids, each once; asks the controller for a block when none is
-/// left. What is left of a block at the end of the process is never given out.
+/// Hands out unique producer ids, and requests a new block from the controller when the current one
+/// is used up. Ids that remain when the process exits are never used.
 pub struct ProducerIdAllocator {
     controller: ControllerHandle,
     broker: BrokerId,
@@ -57,23 +58,26 @@ pub struct ProducerIdAllocator {
 }
 
 impl ProducerIdAllocator {
-    pub fn new(handle: ControllerHandle, broker: BrokerId) -> Self {
-        Self { controller: handle, broker, block: tokio::sync::Mutex::new(0..0) }
+    pub fn new(controller: ControllerHandle, broker: BrokerId) -> Self {
+        Self { controller, broker, block: tokio::sync::Mutex::new(0..0) }
     }
 
+    /// Returns an unused producer id.
+    ///
     /// # Errors
-    /// [`ProducerIdsError`]; nothing was given out.
+    /// [`ProducerIdError`] if a new block is needed and cannot be obtained.
     pub async fn allocate(&self) -> Result<ProducerId, ProducerIdError> {
         let mut block = self.block.lock().await;
         if block.is_empty() {
-            let registered = self.controller.image().broker(self.broker).map(|broker| broker.epoch);
-            let ask = AllocateProducerIdsParams {
+            let broker_epoch =
+                self.controller.image().broker(self.broker).map(|broker| broker.epoch);
+            let request = AllocateProducerIdsParams {
                 broker: self.broker,
-                broker_epoch: registered
+                broker_epoch: broker_epoch
                     .ok_or(ControllerError::from(BrokerRequestError::NotRegistered(self.broker)))?,
             };
-            let fresh = self.controller.submit(ask).await??;
-            *block = fresh.first.0..fresh.first.0 + i64::from(fresh.count);
+            let new_block = self.controller.submit(request).await??;
+            *block = new_block.first.0..new_block.first.0 + i64::from(new_block.count);
         }
         let id = block.start;
         block.start += 1;

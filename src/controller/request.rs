@@ -1,4 +1,4 @@
-//! What the controller is asked, and what it answers.
+//! The parameters and results of the controller's requests, independent of the wire format.
 
 use uuid::Uuid;
 
@@ -46,22 +46,22 @@ pub enum Answer {
     Fenced,
 }
 
-/// Topics to be made, each judged alone. Source: CreateTopics (key 19).
+/// Creates topics, each independently of the others. Source: CreateTopics (key 19).
 #[derive(Debug, Clone, Default)]
 pub struct CreateTopicsParams {
     pub topics: Vec<NewTopic>,
-    /// Every check runs and the answers are the same, but nothing is made.
+    /// Runs all checks and returns the same results, but creates nothing.
     pub validate_only: bool,
 }
 
 #[derive(Debug, Clone, Default)]
 pub struct NewTopic {
     pub name: TopicName,
-    /// -1: `num.partitions`, or as many as are assigned.
+    /// The partition count, or -1 to take it from `assignments` or `num.partitions`.
     pub partitions: i32,
-    /// -1: `default.replication.factor`, or as assigned.
+    /// The replica count, or -1 to take it from `assignments` or `default.replication.factor`.
     pub replication_factor: i16,
-    /// (partition, brokers); empty: the controller places.
+    /// The replicas for each partition index. If empty, the controller places them.
     pub assignments: Vec<(i32, Vec<BrokerId>)>,
     pub configs: Vec<(String, Option<String>)>,
 }
@@ -73,7 +73,7 @@ impl NewTopic {
     }
 }
 
-/// One per distinct name, in the order of the request.
+/// The result for one topic. There is one per distinct name, in request order.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreateTopicResult {
     pub name: TopicName,
@@ -82,21 +82,21 @@ pub struct CreateTopicResult {
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreatedTopic {
-    /// Random, with `validate_only` too.
+    /// A random id, which is generated even with `validate_only`.
     pub id: TopicId,
     pub partitions: i32,
     pub replication_factor: i16,
-    /// All configs that hold for it, ordered by name.
+    /// The topic's effective configs, ordered by name.
     pub configs: Vec<ConfigEntry>,
 }
 
-/// Topics to be removed. Source: DeleteTopics (key 20).
+/// Deletes topics. Source: DeleteTopics (key 20).
 #[derive(Debug, Clone, Default)]
 pub struct DeleteTopicsParams {
     pub topics: Vec<TopicReference>,
 }
 
-/// Either must be given, not both; the nil id counts as none.
+/// Identifies a topic by either its name or its id, but not both. The nil id counts as absent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct TopicReference {
     pub name: Option<TopicName>,
@@ -109,7 +109,7 @@ impl TopicReference {
     }
 }
 
-/// One per distinct name or id. With success both are filled.
+/// The result for one distinct name or id. On success, both the name and the id are set.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DeleteTopicResult {
     pub name: Option<TopicName>,
@@ -117,7 +117,7 @@ pub struct DeleteTopicResult {
     pub result: Result<(), ControllerError>,
 }
 
-/// Topics that shall have more partitions. Source: CreatePartitions (key 37).
+/// Adds partitions to topics. Source: CreatePartitions (key 37).
 #[derive(Debug, Clone, Default)]
 pub struct CreatePartitionsParams {
     pub topics: Vec<NewPartitions>,
@@ -127,24 +127,23 @@ pub struct CreatePartitionsParams {
 #[derive(Debug, Clone, Default)]
 pub struct NewPartitions {
     pub name: TopicName,
-    /// The new total.
+    /// The new total number of partitions.
     pub count: i32,
-    /// Brokers per added partition; `None`: the controller places.
+    /// The replicas of each added partition. If `None`, the controller places them.
     pub assignments: Option<Vec<Vec<BrokerId>>>,
 }
 
-/// One per distinct name, in the order of the request.
+/// The result for one topic. There is one per distinct name, in request order.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreatePartitionsResult {
     pub name: TopicName,
     pub result: Result<(), ControllerError>,
 }
 
-/// Edits of named config keys; each resource is changed whole or not at all.
-/// Source: IncrementalAlterConfigs (key 44).
+/// Edits individual config keys, atomically per resource. Source: IncrementalAlterConfigs (key 44).
 #[derive(Debug, Clone)]
 pub struct AlterConfigsParams {
-    /// The broker that took the request: configs of one broker are altered at that broker.
+    /// The node that received the request. Per-broker configs can be altered only via that broker.
     pub recipient: Recipient,
     pub resources: Vec<ConfigEdits>,
     pub validate_only: bool,
@@ -152,7 +151,7 @@ pub struct AlterConfigsParams {
 
 #[derive(Debug, Clone)]
 pub struct ConfigEdits {
-    /// The wire's number: an unknown one is refused like any other mistake.
+    /// The resource type as sent on the wire. An unknown type fails only this resource.
     pub kind: i8,
     pub name: String,
     pub edits: Vec<ConfigEdit>,
@@ -161,16 +160,16 @@ pub struct ConfigEdits {
 #[derive(Debug, Clone)]
 pub struct ConfigEdit {
     pub key: String,
-    /// The wire's number: 0 set, 1 delete, 2 append, 3 subtract.
+    /// The operation as sent on the wire: 0 set, 1 delete, 2 append, 3 subtract.
     pub operation: i8,
     pub value: Option<String>,
 }
 
-/// Complete settings of resources: keys not named fall back to their defaults.
-/// Source: AlterConfigs (key 33), kept for old clients.
+/// Replaces all overrides of each resource; omitted keys revert to their defaults. Source:
+/// AlterConfigs (key 33), which older clients use.
 #[derive(Debug, Clone)]
 pub struct ReplaceConfigsParams {
-    /// See [`AlterConfigs::at`].
+    /// See [`AlterConfigsParams::recipient`].
     pub recipient: Recipient,
     pub resources: Vec<NewConfigs>,
     pub validate_only: bool,
@@ -191,7 +190,7 @@ pub struct NewConfigs {
     pub configs: Vec<(String, Option<String>)>,
 }
 
-/// One per entry of the request, in its order.
+/// The result for one resource. There is one per request entry, in request order.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AlterConfigResult {
     pub kind: i8,
@@ -199,20 +198,21 @@ pub struct AlterConfigResult {
     pub result: Result<(), ControllerError>,
 }
 
-/// A broker's process says that it is there. Source: BrokerRegistration (key 62).
+/// Registers a broker process. Source: BrokerRegistration (key 62).
 #[derive(Debug, Clone)]
 pub struct RegisterBrokerParams {
     pub id: BrokerId,
-    /// Fresh at each start of the process.
+    /// Generated anew each time the process starts.
     pub incarnation_id: Uuid,
     pub endpoints: Vec<Endpoint>,
     pub features: Vec<FeatureRange>,
     pub rack: Option<String>,
     pub log_dirs: Vec<Uuid>,
-    /// From `.kafka_cleanshutdown`; -1 when the last stop was not clean or there was none.
+    /// The epoch in `.kafka_cleanshutdown`, or -1 after an unclean shutdown or on the first
+    /// startup.
     pub previous_broker_epoch: i64,
-    /// Serve at once: the broker lives in this process and has applied all metadata. Otherwise
-    /// it stays fenced until a heartbeat says that it has caught up.
+    /// Unfences the broker immediately, because it runs in this process and has applied all
+    /// metadata. Otherwise it stays fenced until a heartbeat shows that it has caught up.
     pub is_caught_up: bool,
 }
 
@@ -221,7 +221,7 @@ pub struct RegisterBrokerResult {
     pub broker_epoch: i64,
 }
 
-/// A broker is still there. Source: BrokerHeartbeat (key 63).
+/// Renews a broker's session. Source: BrokerHeartbeat (key 63).
 #[derive(Debug, Clone, Copy)]
 pub struct BrokerHeartbeatParams {
     pub id: BrokerId,
@@ -232,33 +232,34 @@ pub struct BrokerHeartbeatParams {
     pub wants_shutdown: bool,
 }
 
-/// What a broker learns from its heartbeat.
+/// The broker's state after a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BrokerHeartbeatResult {
     pub is_caught_up: bool,
     pub is_fenced: bool,
-    /// Its leaderships are gone; it may stop.
+    /// The broker has no leaderships left and may shut down.
     pub should_shut_down: bool,
 }
 
-/// An operator takes a broker out for good. Source: UnregisterBroker (key 64).
+/// Removes a broker permanently, on an operator's request. Source: UnregisterBroker (key 64).
 #[derive(Debug, Clone, Copy)]
 pub struct UnregisterBrokerParams {
     pub id: BrokerId,
 }
 
-/// A broker says which of its log directories its replicas are in. The answer counts those that
-/// are known there now. Source: AssignReplicasToDirs (key 73).
+/// Reports which log directory holds each of a broker's replicas. The response is the number of
+/// accepted assignments. Source: AssignReplicasToDirs (key 73).
 #[derive(Debug, Clone)]
 pub struct AssignDirectoriesParams {
     pub broker: BrokerId,
     pub broker_epoch: i64,
-    /// (topic, partition, directory id); at most as many as one decision may change.
+    /// (topic id, partition, directory id). There must be no more than fit in one decision.
     pub replicas: Vec<(TopicId, i32, Uuid)>,
 }
 
-/// Log directories of a broker have failed. The answer says whether no partition names them any
-/// more; else it is to be asked again. Source: `OfflineLogDirs` of BrokerHeartbeat (key 63).
+/// Reports a broker's failed log directories. The response is `true` once all affected partitions
+/// are updated; until then the caller must repeat the request. Source: `OfflineLogDirs` of
+/// BrokerHeartbeat (key 63).
 #[derive(Debug, Clone)]
 pub struct FailDirectoriesParams {
     pub broker: BrokerId,
@@ -266,7 +267,7 @@ pub struct FailDirectoriesParams {
     pub failed_dirs: Vec<Uuid>,
 }
 
-/// All log directories of a broker that take no new replicas. Source: `CordonedLogDirs` of
+/// Reports the complete set of a broker's cordoned log directories. Source: `CordonedLogDirs` of
 /// BrokerHeartbeat (key 63).
 #[derive(Debug, Clone)]
 pub struct CordonDirectoriesParams {
@@ -275,7 +276,7 @@ pub struct CordonDirectoriesParams {
     pub cordoned_dirs: Vec<Uuid>,
 }
 
-/// Finalized levels of features that shall change, all or none. Source: UpdateFeatures (key 57).
+/// Changes finalized feature levels atomically. Source: UpdateFeatures (key 57).
 #[derive(Debug, Clone, Default)]
 pub struct UpdateFeaturesParams {
     pub updates: Vec<FeatureUpdate>,
@@ -285,20 +286,20 @@ pub struct UpdateFeaturesParams {
 #[derive(Debug, Clone)]
 pub struct FeatureUpdate {
     pub feature: String,
-    /// The new level; 0 takes the feature out.
+    /// The new level; 0 disables the feature.
     pub level: i16,
-    /// The wire's number: 1 upgrade, 2 safe downgrade, 3 unsafe downgrade.
+    /// The type as sent on the wire: 1 upgrade, 2 safe downgrade, 3 unsafe downgrade.
     pub upgrade_type: i8,
 }
 
-/// A broker needs a block of producer ids. Source: AllocateProducerIds (key 67).
+/// Allocates a block of producer ids to a broker. Source: AllocateProducerIds (key 67).
 #[derive(Debug, Clone, Copy)]
 pub struct AllocateProducerIdsParams {
     pub broker: BrokerId,
     pub broker_epoch: i64,
 }
 
-/// Ids `first..first + count` belong to the asking broker.
+/// The ids `first..first + count`, which now belong to the requesting broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerIdBlock {
     pub first: ProducerId,

@@ -1,4 +1,4 @@
-//! The config room's tables as the controller's [`ConfigRules`].
+//! Implements [`ConfigRules`] with the key tables of the `config` module.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -11,16 +11,16 @@ use crate::config::{
 };
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
 
-/// Judges by the configuration of this node, as Kafka's controller does by its own.
+/// Validates configs against this node's configuration, as Kafka's controller does.
 pub struct KafkaConfigRules {
     node_id: BrokerId,
-    /// Static values only: dynamic ones come from the image.
+    /// Dynamic values are not included; they come from the image.
     static_config: BrokerConfig,
-    /// What [`KafkaRules::now`] made last, since dynamic values seldom change.
+    /// The last result of [`Self::effective_config`], cached because dynamic values rarely change.
     cache: Mutex<Option<CachedConfig>>,
 }
 
-/// A configuration with the dynamic values it was made of.
+/// An effective configuration and the dynamic values that it was built from.
 struct CachedConfig {
     cluster_overrides: Option<Arc<Configs>>,
     broker_overrides: Option<Arc<Configs>>,
@@ -39,7 +39,7 @@ fn config_level(broker: &ConfigResource) -> DynamicScope {
     if broker.name.is_empty() { DynamicScope::Cluster } else { DynamicScope::Broker }
 }
 
-/// Whether a stored setting is right by itself.
+/// Whether a stored setting is valid in isolation.
 fn is_valid_setting(resource: &ConfigResource, name: &str, value: &str) -> bool {
     match resource.kind {
         ConfigResourceType::Topic => TopicConfig::default().with_overrides([(name, value)]).is_ok(),
@@ -52,7 +52,7 @@ fn is_valid_setting(resource: &ConfigResource, name: &str, value: &str) -> bool 
 }
 
 impl KafkaConfigRules {
-    /// `config`: as read at the start, without dynamic values.
+    /// `config` is the static configuration, without dynamic values.
     pub fn new(config: BrokerConfig) -> Self {
         Self {
             node_id: BrokerId(config.node.node_id),
@@ -62,23 +62,27 @@ impl KafkaConfigRules {
     }
 
     fn effective_config(&self, image: &Image) -> Arc<BrokerConfig> {
-        let (all, one) = (ConfigResource::all_brokers(), ConfigResource::broker(self.node_id));
-        let (cluster, own) = (image.configs(&all), image.configs(&one));
-        let mut last = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(last) = &*last
-            && is_same_arc(&last.cluster_overrides, cluster)
-            && is_same_arc(&last.broker_overrides, own)
+        let (all_brokers, this_broker) =
+            (ConfigResource::all_brokers(), ConfigResource::broker(self.node_id));
+        let (cluster, overrides) = (image.configs(&all_brokers), image.configs(&this_broker));
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(cache) = &*cache
+            && is_same_arc(&cache.cluster_overrides, cluster)
+            && is_same_arc(&cache.broker_overrides, overrides)
         {
-            return last.config.clone();
+            return cache.config.clone();
         }
-        let none = ConfigMap::new();
-        let values = |of: Option<&Arc<Configs>>| of.map_or(none.clone(), |of| (**of).clone());
-        // What is refused here was told when it came into the image.
-        let config = Arc::new(self.static_config.with_dynamic(&values(cluster), &values(own)).0);
-        let (cluster, own) = (cluster.cloned(), own.cloned());
-        *last = Some(CachedConfig {
+        let empty = ConfigMap::new();
+        let values = |configs: Option<&Arc<Configs>>| {
+            configs.map_or(empty.clone(), |configs| (**configs).clone())
+        };
+        // Invalid values are ignored here; they were reported when they entered the image.
+        let config =
+            Arc::new(self.static_config.with_dynamic(&values(cluster), &values(overrides)).0);
+        let (cluster, overrides) = (cluster.cloned(), overrides.cloned());
+        *cache = Some(CachedConfig {
             cluster_overrides: cluster,
-            broker_overrides: own,
+            broker_overrides: overrides,
             config: config.clone(),
         });
         config
@@ -91,17 +95,19 @@ impl KafkaConfigRules {
         TopicConfig::resolve(&self.effective_config(image).topic_defaults, settings).map(|_| ())
     }
 
-    /// The value of a key that brokers and topics share a name for, the topic's own first.
+    /// Looks up a key that has the same name for topics and brokers: first in the topic's
+    /// overrides, then in this broker's, then in the cluster's.
     fn dynamic_value<'a>(
         &self,
         image: &'a Image,
-        own: Option<&'a Configs>,
+        overrides: Option<&'a Configs>,
         key: &str,
     ) -> Option<&'a str> {
-        let of = |resource| image.configs(&resource)?.get(key);
-        own.and_then(|own| own.get(key))
-            .or_else(|| of(ConfigResource::broker(self.node_id)))
-            .or_else(|| of(ConfigResource::all_brokers()))
+        let lookup = |resource| image.configs(&resource)?.get(key);
+        overrides
+            .and_then(|overrides| overrides.get(key))
+            .or_else(|| lookup(ConfigResource::broker(self.node_id)))
+            .or_else(|| lookup(ConfigResource::all_brokers()))
             .map(String::as_str)
     }
 }
@@ -131,15 +137,15 @@ impl ConfigRules for KafkaConfigRules {
         resource: &ConfigResource,
         proposed: &ProposedConfigs<'_>,
     ) -> Result<(), ControllerError> {
-        let first = proposed.set_keys.first();
-        // A row that another version wrote must not stand in the way of every change.
+        let first_key = proposed.set_keys.first();
+        // An invalid setting written by another version must not block unrelated changes.
         let is_checked = |(name, value): &(&String, &String)| {
             proposed.set_keys.contains(name) || is_valid_setting(resource, name, value)
         };
         let settings = proposed.settings.iter().filter(is_checked);
         let settings: ConfigMap =
             settings.map(|(name, value)| (name.clone(), value.clone())).collect();
-        let broker = |level| {
+        let validate_broker = |level| {
             let checked = self.effective_config(proposed.image).check_dynamic(level, &settings);
             checked.map_err(|error| InvalidRequestError::BrokerConfig(error.to_string()).into())
         };
@@ -147,9 +153,9 @@ impl ConfigRules for KafkaConfigRules {
             ConfigResourceType::Topic => self
                 .validate_topic(proposed.image, &settings)
                 .map_err(|error| InvalidConfigError::Value(error.to_string()).into()),
-            ConfigResourceType::Broker => broker(config_level(resource)),
-            // Nothing here reads them yet, so that no key is known.
-            ConfigResourceType::ClientMetrics => first.map_or(Ok(()), |key| {
+            ConfigResourceType::Broker => validate_broker(config_level(resource)),
+            // Client metrics are not implemented, so every key is unknown.
+            ConfigResourceType::ClientMetrics => first_key.map_or(Ok(()), |key| {
                 let text = format!("Unknown client metrics configuration: {key}");
                 Err(InvalidRequestError::BrokerConfig(text).into())
             }),
@@ -157,25 +163,27 @@ impl ConfigRules for KafkaConfigRules {
                 .effective_config(proposed.image)
                 .check_group(&settings)
                 .map_err(|error| InvalidConfigError::Value(error.to_string()).into()),
-            // Refused before: there are no loggers of Kafka's names.
+            // Logger resources are rejected before validation.
             ConfigResourceType::BrokerLogger => Ok(()),
         }
     }
 
-    fn describe_topic(&self, image: &Image, own: &Configs) -> Vec<ConfigEntry> {
-        self.effective_config(image).describe_topic(own, &[])
+    fn describe_topic(&self, image: &Image, overrides: &Configs) -> Vec<ConfigEntry> {
+        self.effective_config(image).describe_topic(overrides, &[])
     }
 
-    fn min_insync_replicas(&self, image: &Image, own: Option<&Configs>) -> usize {
-        let set = self
-            .dynamic_value(image, own, "min.insync.replicas")
+    fn min_insync_replicas(&self, image: &Image, overrides: Option<&Configs>) -> usize {
+        let value = self
+            .dynamic_value(image, overrides, "min.insync.replicas")
             .and_then(|text| text.trim().parse().ok());
-        set.unwrap_or_else(|| self.static_config.topic_defaults.min_insync_replicas.max(1) as usize)
+        value.unwrap_or_else(|| {
+            self.static_config.topic_defaults.min_insync_replicas.max(1) as usize
+        })
     }
 
-    fn is_unclean_election_enabled(&self, image: &Image, own: Option<&Configs>) -> bool {
-        let set = self.dynamic_value(image, own, "unclean.leader.election.enable");
-        set.map_or(self.static_config.topic_defaults.unclean_leader_election_enable, |text| {
+    fn is_unclean_election_enabled(&self, image: &Image, overrides: Option<&Configs>) -> bool {
+        let value = self.dynamic_value(image, overrides, "unclean.leader.election.enable");
+        value.map_or(self.static_config.topic_defaults.unclean_leader_election_enable, |text| {
             text.trim().eq_ignore_ascii_case("true")
         })
     }

@@ -1,4 +1,4 @@
-//! What decisions depend on beside the metadata: this controller's own configuration.
+//! The controller's own configuration, and the interface through which it validates configs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,9 +9,9 @@ use crate::common::BrokerId;
 use crate::config::{BrokerConfig, ConfigEntry};
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
 
-/// The controller's configuration as its decisions see it.
+/// The static settings that the controller's decisions depend on.
 pub struct ControllerConfig {
-    /// Of this node.
+    /// `node.id`.
     pub node_id: BrokerId,
     /// `num.partitions`.
     pub num_partitions: i32,
@@ -19,64 +19,64 @@ pub struct ControllerConfig {
     pub default_replication_factor: i32,
     /// `delete.topic.enable`.
     pub is_deletion_enabled: bool,
-    /// `broker.session.timeout.ms`; `None`: the only broker lives in this process, so that
-    /// its silence means nothing and it sends no heartbeats.
+    /// `broker.session.timeout.ms`, or `None` if the only broker runs in this process. Such a
+    /// broker sends no heartbeats, and its session never expires.
     pub session_timeout: Option<Duration>,
     pub rules: Arc<dyn ConfigRules>,
 }
 
 impl ControllerConfig {
-    /// - `config`: as read at the start, without dynamic values, which come from the image.
-    /// - `is_alone`: this node is the whole cluster, so that nobody sends heartbeats.
-    pub fn new(config: &BrokerConfig, is_alone: bool) -> Self {
+    /// - `config`: the static configuration; dynamic values come from the image.
+    /// - `is_single_node`: this node is the whole cluster, so there are no heartbeats.
+    pub fn new(config: &BrokerConfig, is_single_node: bool) -> Self {
         let timeout = Duration::from_millis(config.node.broker_session_timeout_ms.max(0) as u64);
         Self {
             node_id: BrokerId(config.node.node_id),
             num_partitions: config.topics.num_partitions,
             default_replication_factor: config.topics.default_replication_factor,
             is_deletion_enabled: config.topics.delete_topic_enable,
-            session_timeout: (!is_alone).then_some(timeout),
+            session_timeout: (!is_single_node).then_some(timeout),
             rules: Arc::new(KafkaConfigRules::new(config.clone())),
         }
     }
 }
 
-/// Which config keys and values are right, and what holds where nothing is set.
+/// Validates config keys and values, and resolves their defaults.
 pub trait ConfigRules: Send + Sync + 'static {
-    /// For a key of type LIST: the static value that holds where the resource sets none; `None`
-    /// when the key has another type or is unknown. Kafka takes its built-in default instead, by
-    /// which an APPEND can turn deletion on for a topic that was only compacted.
+    /// The static default of a key of type LIST, or `None` if the key is unknown or has another
+    /// type. Kafka uses its built-in default instead, so that there an APPEND can enable deletion
+    /// for a topic that was only compacted.
     fn list_default(&self, kind: ConfigResourceType, key: &str) -> Option<String>;
 
-    /// Judges the settings that `resource` would have.
+    /// Validates the settings that `resource` would have after a change.
     ///
     /// # Errors
-    /// The first rule broken, with Kafka's message and under Kafka's code: for a topic or a group
-    /// [`ConfigFault::Value`](super::ConfigFault::Value), for a broker
-    /// [`RequestFault::BrokerConfig`](super::RequestFault::BrokerConfig).
+    /// The first violation, with Kafka's message and error class:
+    /// [`Value`](super::InvalidConfigError::Value) for a topic or group,
+    /// [`BrokerConfig`](super::InvalidRequestError::BrokerConfig) for a broker.
     fn validate(
         &self,
         resource: &ConfigResource,
         proposed: &ProposedConfigs<'_>,
     ) -> Result<(), ControllerError>;
 
-    /// All configs of a topic with the settings `own`, ordered by name.
-    fn describe_topic(&self, image: &Image, own: &Configs) -> Vec<ConfigEntry>;
+    /// The effective configs of a topic with `overrides`, ordered by name.
+    fn describe_topic(&self, image: &Image, overrides: &Configs) -> Vec<ConfigEntry>;
 
-    /// What `min.insync.replicas` is for a topic with the settings `own`.
-    fn min_insync_replicas(&self, image: &Image, own: Option<&Configs>) -> usize;
+    /// The effective `min.insync.replicas` of a topic with `overrides`.
+    fn min_insync_replicas(&self, image: &Image, overrides: Option<&Configs>) -> usize;
 
-    /// What `unclean.leader.election.enable` is for a topic with the settings `own`.
-    fn is_unclean_election_enabled(&self, image: &Image, own: Option<&Configs>) -> bool;
+    /// The effective `unclean.leader.election.enable` of a topic with `overrides`.
+    fn is_unclean_election_enabled(&self, image: &Image, overrides: Option<&Configs>) -> bool;
 }
 
 /// The settings that a resource would have after a change.
 #[derive(Debug, Clone, Copy)]
 pub struct ProposedConfigs<'a> {
     pub settings: &'a Configs,
-    /// Keys that the request sets, in its order, deletions not counted.
+    /// The keys that the request sets, in request order.
     pub set_keys: &'a [String],
-    /// Keys that the request deletes, in its order.
+    /// The keys that the request deletes, in request order.
     pub deleted_keys: &'a [String],
     pub image: &'a Image,
 }

@@ -1,18 +1,18 @@
-//! Java's string hash: which partition of a coordinator's topic keeps an id, and the order in which
-//! Kafka counts equal votes.
+//! Java's string hash. Kafka uses it to map an id to a coordinator partition, and it determines how
+//! Kafka breaks ties when a group votes on its protocol.
 
-/// `String.hashCode()`: over UTF-16 units, wrapping.
+/// Java's `String.hashCode()`, computed over UTF-16 units with wrapping arithmetic.
 pub fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
-/// The partition of a coordinator's topic that keeps the group or transactional id; `partitions` ≥ 1.
-/// The absolute value of the hash is taken, 0 where there is none (C054).
+/// The partition of a coordinator's topic that stores the group id or transactional id.
+/// `partitions` must be at least 1. As in Kafka, the absolute value of `i32::MIN` counts as 0.
 pub fn partition_for(id: &str, partitions: i32) -> i32 {
     java_hash(id).checked_abs().unwrap_or(0) % partitions.max(1)
 }
 
-/// Where a small `HashMap` of Java (16 buckets) keeps `key`: its iteration order.
+/// The bucket of `key` in a Java `HashMap` with 16 buckets, which determines the iteration order.
 pub fn java_bucket(key: &str) -> i32 {
     let hash = java_hash(key);
     (hash ^ (hash as u32 >> 16) as i32) & 15

@@ -1,5 +1,5 @@
-//! The machines of one coordinator: one for each partition of its topic that this broker has a
-//! replica of; it decides while the broker leads the partition.
+//! A coordinator's shards: one machine for each partition of its topic that has a replica on this
+//! broker. A shard serves requests while this broker leads the partition.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,10 +10,10 @@ use crate::common::BrokerId;
 use crate::machine::{Journal, Machine, Runtime};
 use crate::metadata::MetadataDelta;
 
-/// Gives the journal of a partition of the coordinator's topic that this broker has a replica of.
+/// Returns the journal for a partition of the coordinator's topic, if this broker has a replica.
 pub type JournalProvider = Box<dyn Fn(i32) -> Option<Arc<dyn Journal>> + Send + Sync>;
 
-/// The machines by partition.
+/// Shards by partition index.
 pub(super) type ShardMap<M> = BTreeMap<i32, Arc<Runtime<M>>>;
 
 pub(super) struct Shards<M: Machine> {
@@ -21,14 +21,14 @@ pub(super) struct Shards<M: Machine> {
     broker_id: BrokerId,
     journals: JournalProvider,
     by_partition: ArcSwap<ShardMap<M>>,
-    /// Held while `by_partition` is replaced.
+    /// Serializes updates of `by_partition`; readers do not take it.
     update_lock: Mutex<()>,
 }
 
 impl<M: Machine> Shards<M> {
     pub fn new(topic: &'static str, broker_id: BrokerId, journals: JournalProvider) -> Self {
-        let (by_partition, changing) = (ArcSwap::default(), Mutex::default());
-        Self { topic, broker_id, journals, by_partition, update_lock: changing }
+        let (by_partition, update_lock) = (ArcSwap::default(), Mutex::default());
+        Self { topic, broker_id, journals, by_partition, update_lock }
     }
 
     pub fn get(&self, partition: i32) -> Option<Arc<Runtime<M>>> {
@@ -39,13 +39,14 @@ impl<M: Machine> Shards<M> {
         self.by_partition.load_full()
     }
 
-    /// Starts a machine for each partition that came to this broker, stops those that left.
+    /// Starts a shard for each replica added to this broker and stops the shards of removed
+    /// replicas.
     pub fn apply_delta(
         &self,
         delta: &MetadataDelta,
         start: impl Fn(Arc<dyn Journal>) -> Runtime<M>,
     ) {
-        let _changing = self.lock();
+        let _guard = self.lock();
         let mut shards = ShardMap::clone(&self.by_partition.load());
         let mut is_changed = false;
         if delta.deleted_topics().any(|topic| *topic.name == *self.topic) {
@@ -55,13 +56,13 @@ impl<M: Machine> Shards<M> {
         }
         for change in delta.changed_partitions().filter(|change| *change.topic.name == *self.topic)
         {
-            let is_here = change.after.replicas.contains(&self.broker_id);
+            let is_local = change.after.replicas.contains(&self.broker_id);
             match shards.get(&change.index) {
-                None if is_here => {
+                None if is_local => {
                     let Some(journal) = (self.journals)(change.index) else { continue };
                     shards.insert(change.index, Arc::new(start(journal)));
                 }
-                Some(shard) if !is_here => {
+                Some(shard) if !is_local => {
                     shard.stop();
                     shards.remove(&change.index);
                 }
@@ -74,9 +75,9 @@ impl<M: Machine> Shards<M> {
         }
     }
 
-    /// No decision after this.
+    /// Stops and removes all shards.
     pub fn stop(&self) {
-        let _changing = self.lock();
+        let _guard = self.lock();
         for shard in self.by_partition.swap(Arc::default()).values() {
             shard.stop();
         }

@@ -1,5 +1,5 @@
-//! The runtime's task: follows the leadership, loads the machine, runs timers, releases what
-//! commits, delivers effects.
+//! The runtime's background task. It follows leadership changes, loads the machine, fires timers,
+//! and releases responses and effects as the journal commits.
 
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
@@ -14,30 +14,30 @@ use super::{
 use crate::common::Offset;
 use crate::env::Instant;
 
-/// One read of the load; between two of them others run.
+/// How much of the journal a load reads before it yields to other tasks.
 const LOAD_CHUNK_BYTES: usize = 1 << 20;
-/// How long to wait before looking again at a journal that said no.
+/// The delay before retrying a journal that failed or was not ready.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// What the task does after a look.
+/// What the driver does next.
 enum DriverAction {
     Continue,
     Load,
     Stop,
     Sleep {
         deadline: Option<Instant>,
-        /// Something is held until a commit.
+        /// Whether a response, read or effect is waiting for a commit.
         wake_on_commit: bool,
     },
 }
 
-/// Why a load did not end in a machine that decides.
+/// Why loading the machine failed.
 enum JournalLoadError {
-    /// The leadership changed, or the journal grew: the loop starts over.
+    /// The leadership changed or the runtime was stopped during the load.
     Superseded,
-    /// The same load can succeed later.
+    /// The journal failed or was not ready; a later attempt may succeed.
     Retriable(String),
-    /// A record that this version must know and does not.
+    /// A record can be neither decoded nor skipped.
     Undecodable { offset: Offset, reason: String },
 }
 
@@ -60,28 +60,28 @@ pub(super) async fn run<M: Machine>(core: Arc<RuntimeCore<M>>) {
         if leadership.has_changed().unwrap_or(false) {
             core.apply_leadership(*leadership.borrow_and_update());
         }
-        // Marked seen before the look, so that a commit during it wakes us again.
+        // Mark the offset as seen before polling, so that a commit during the poll wakes us again.
         committed.mark_unchanged();
-        let next = match core.poll() {
+        let action = match core.poll() {
             DriverAction::Load => core.load(&leadership).await,
-            next => next,
+            action => action,
         };
-        let (deadline, commit) = match next {
+        let (deadline, wake_on_commit) = match action {
             DriverAction::Stop => return,
             DriverAction::Continue | DriverAction::Load => continue,
-            DriverAction::Sleep { deadline, wake_on_commit: commit } => (deadline, commit),
+            DriverAction::Sleep { deadline, wake_on_commit } => (deadline, wake_on_commit),
         };
-        let journal_is_there = tokio::select! {
+        let is_journal_open = tokio::select! {
             biased;
             changed = leadership.changed() => {
                 leadership.mark_changed();
                 changed.is_ok()
             }
-            changed = committed.changed(), if commit => changed.is_ok(),
+            changed = committed.changed(), if wake_on_commit => changed.is_ok(),
             () = core.wake_driver.notified() => true,
             () = core.sleep_until(deadline) => true,
         };
-        if !journal_is_there {
+        if !is_journal_open {
             return core.unload(MachinePhase::Stopped, RuntimeState::Stopped);
         }
     }
@@ -95,16 +95,17 @@ impl<M: Machine> RuntimeCore<M> {
         }
     }
 
-    /// Takes a new leadership over, or the same one again: the machine of before is dropped.
-    fn apply_leadership(&self, now: Leadership) {
-        if now.is_leader {
-            self.unload(MachinePhase::Loading, RuntimeState::Loading { epoch: now.epoch });
+    /// Drops the current machine, even if the epoch is unchanged, and schedules a load if this node
+    /// is the leader.
+    fn apply_leadership(&self, leadership: Leadership) {
+        if leadership.is_leader {
+            self.unload(MachinePhase::Loading, RuntimeState::Loading { epoch: leadership.epoch });
         } else {
             self.unload(MachinePhase::Idle, RuntimeState::Idle);
         }
     }
 
-    /// Runs what is due, releases what is committed, and says what comes next.
+    /// Fires expired timers, releases committed responses and effects, and returns the next action.
     fn poll(&self) -> DriverAction {
         let inner = self.lock();
         match inner.phase {
@@ -130,70 +131,70 @@ impl<M: Machine> RuntimeCore<M> {
         let MachinePhase::Leading(leading) = &inner.phase else { return DriverAction::Continue };
         let epoch = leading.epoch;
         let committed = *self.committed.borrow();
-        let released = inner.complete_up_to(committed);
+        let completions = inner.complete_up_to(committed);
         let effects = inner.take_committed_effects(committed);
         let soonest = if is_ready { now } else { now + RETRY_BACKOFF };
         let deadline = inner.next_deadline().map(|due| due.max(soonest));
-        let commit = inner.is_awaiting_commit();
+        let wake_on_commit = inner.is_awaiting_commit();
         inner.driver_deadline = deadline;
         drop(inner);
-        released.send();
+        completions.send();
         for effect in effects {
             (self.on_effect)(effect, epoch);
         }
-        DriverAction::Sleep { deadline, wake_on_commit: commit }
+        DriverAction::Sleep { deadline, wake_on_commit }
     }
 
-    /// Decides one bounded round of due requests; nobody waits for their answers.
+    /// Runs one decision for each of a bounded number of expired timers.
     fn fire_timers(&self, inner: &mut RuntimeInner<M>) {
-        let world = self.inputs.load();
+        let inputs = self.inputs.load();
         let (ticket, seed) = (inner.next_ticket(), inner.next_seed());
         let MachinePhase::Leading(leading) = &mut inner.phase else { return };
-        let cx = self.context(&world, leading.epoch, leading.end_offset, ticket, seed);
+        let cx = self.context(&inputs, leading.epoch, leading.end_offset, ticket, seed);
         let due = leading.machine.expired_timers(&mut leading.soft, &cx);
         for request in due {
             let ticket = inner.next_ticket();
-            // What time brings writes for no producer.
-            let _ = self.run_decision(inner, &world, ticket, |machine, soft, cx| {
+            // Timers never write on behalf of a producer, so the journal cannot reject one.
+            let _ = self.run_decision(inner, &inputs, ticket, |machine, soft, cx| {
                 machine.decide(soft, request, cx)
             });
         }
     }
 
-    /// Rebuilds the machine from its journal and lets it decide.
+    /// Rebuilds the machine from its journal and starts accepting requests.
     async fn load(&self, leadership: &watch::Receiver<Leadership>) -> DriverAction {
-        let now = *self.leadership.borrow();
+        let current = *self.leadership.borrow();
         let loaded = match self.replay_journal(leadership).await {
-            Ok((machine, end)) => self.become_leader(machine, end, now),
+            Ok((machine, end_offset)) => self.become_leader(machine, end_offset, current),
             Err(error) => Err(error),
         };
         match loaded {
             Ok(()) | Err(JournalLoadError::Superseded) => DriverAction::Continue,
             Err(JournalLoadError::Retriable(error)) => {
-                tracing::warn!(error, epoch = now.epoch, "journal not loaded, trying again");
+                tracing::warn!(error, epoch = current.epoch, "journal not loaded, trying again");
                 let deadline = self.env.clock.deadline_in(RETRY_BACKOFF);
                 DriverAction::Sleep { deadline: Some(deadline), wake_on_commit: false }
             }
-            Err(JournalLoadError::Undecodable { offset: at, reason }) => {
-                tracing::error!(offset = at, error = reason, "journal cannot be loaded");
+            Err(JournalLoadError::Undecodable { offset, reason }) => {
+                tracing::error!(offset = offset, error = reason, "journal cannot be loaded");
                 self.unload(MachinePhase::Broken, RuntimeState::Broken);
                 DriverAction::Continue
             }
         }
     }
 
-    /// Returns the machine with all of the journal replayed, and the journal's end.
+    /// Returns the machine with the whole journal replayed, and the journal's end offset.
     async fn replay_journal(
         &self,
         leadership: &watch::Receiver<Leadership>,
     ) -> Result<(M, Offset), JournalLoadError> {
-        let (mut machine, mut next) = (self.snapshot_source)();
+        let (mut machine, mut next_offset) = (self.snapshot_source)();
         let mut skipped = 0_u64;
         loop {
-            let entries = self.journal.read(next, LOAD_CHUNK_BYTES)?;
+            let entries = self.journal.read(next_offset, LOAD_CHUNK_BYTES)?;
             let Some(last) = entries.last() else { break };
-            next = last.position.0 + 1;
-            // By value, so that machines which load side by side hold no entries while they wait.
+            next_offset = last.position.0 + 1;
+            // Consume the entries, so that concurrent loads do not hold them across the yield.
             for entry in entries {
                 skipped += u64::from(!replay_entry(&mut machine, &entry)?);
             }
@@ -205,8 +206,8 @@ impl<M: Machine> RuntimeCore<M> {
         if skipped > 0 {
             tracing::warn!(skipped, "records of types unknown to this version were skipped");
         }
-        // Compaction may have taken the last records away, then the end lies further on.
-        Ok((machine, next.max(self.journal.end_offset())))
+        // The end offset lies beyond the last record if compaction removed the records before it.
+        Ok((machine, next_offset.max(self.journal.end_offset())))
     }
 
     fn is_stopped(&self) -> bool {
@@ -216,45 +217,49 @@ impl<M: Machine> RuntimeCore<M> {
     fn become_leader(
         &self,
         machine: M,
-        end: Offset,
-        now: Leadership,
+        end_offset: Offset,
+        leadership: Leadership,
     ) -> Result<(), JournalLoadError> {
-        let world = self.inputs.load();
+        let inputs = self.inputs.load();
         let mut inner = self.lock();
-        if !matches!(inner.phase, MachinePhase::Loading) || *self.leadership.borrow() != now {
+        if !matches!(inner.phase, MachinePhase::Loading) || *self.leadership.borrow() != leadership
+        {
             return Err(JournalLoadError::Superseded);
         }
         self.journal.check_ready()?;
         let (ticket, seed) = (inner.next_ticket(), inner.next_seed());
-        let cx = self.context(&world, now.epoch, end, ticket, seed);
+        let cx = self.context(&inputs, leadership.epoch, end_offset, ticket, seed);
         let (soft, decision) = machine.on_elected(&cx);
-        let leading = ActiveMachine { machine, soft, epoch: now.epoch, end_offset: end };
+        let leading = ActiveMachine { machine, soft, epoch: leadership.epoch, end_offset };
         inner.phase = MachinePhase::Leading(Box::new(leading));
-        let decided = self.run_decision(&mut inner, &world, ticket, |_, _, _| decision);
-        if decided.is_err() || !inner.is_leading() {
+        let appended = self.run_decision(&mut inner, &inputs, ticket, |_, _, _| decision);
+        if appended.is_err() || !inner.is_leading() {
             return Err(JournalLoadError::Retriable(
                 "the records of the election were not appended".into(),
             ));
         }
-        self.state.send_replace(RuntimeState::Leading { epoch: now.epoch });
+        self.state.send_replace(RuntimeState::Leading { epoch: leadership.epoch });
         Ok(())
     }
 }
 
-/// Whether the entry was of a known type.
+/// Replays one entry. Returns `false` if it was skipped because its record type is unknown.
 fn replay_entry<M: Machine>(
     machine: &mut M,
     entry: &JournalEntry,
 ) -> Result<bool, JournalLoadError> {
-    let at = entry.position;
+    let position = entry.position;
     let Some(record) = &entry.record else {
-        machine.replay(ReplayEntry { kind: entry.kind, record: None }, at);
+        machine.replay(ReplayEntry { kind: entry.kind, record: None }, position);
         return Ok(true);
     };
     let decoded = M::Record::decode(record);
-    match decoded.map_err(|reason| JournalLoadError::Undecodable { offset: at.0, reason })? {
+    match decoded.map_err(|reason| JournalLoadError::Undecodable { offset: position.0, reason })? {
         Some(record) => {
-            machine.replay(ReplayEntry { kind: entry.kind, record: Some(&record) }, Position(at.0));
+            machine.replay(
+                ReplayEntry { kind: entry.kind, record: Some(&record) },
+                Position(position.0),
+            );
             Ok(true)
         }
         None => Ok(false),

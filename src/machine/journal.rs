@@ -1,5 +1,5 @@
-//! The seam between a machine and where its records are kept: the metadata quorum, or a
-//! partition that this broker leads.
+//! The interface between a machine and the log that stores its records, which is either the
+//! metadata quorum or a partition that this broker leads.
 
 use bytes::Bytes;
 use tokio::sync::watch;
@@ -10,7 +10,7 @@ use crate::common::{Offset, ProducerEpoch, ProducerId, TxnEnd, VerificationGuard
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Position(pub Offset);
 
-/// One record as the journal keeps it; a null value deletes its key.
+/// An encoded record. A null value is a tombstone for its key.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct JournalRecord {
     pub key: Option<Bytes>,
@@ -18,14 +18,14 @@ pub struct JournalRecord {
 }
 
 impl JournalRecord {
-    /// Key and value, without what the batch adds around them (at most 30 bytes).
+    /// The size of the key and value, excluding the batch's per-record overhead (at most 30 bytes).
     pub fn size_bytes(&self) -> usize {
         self.key.as_ref().map_or(0, Bytes::len) + self.value.as_ref().map_or(0, Bytes::len)
     }
 }
 
-/// Which kind of batch a record stands in (TxnOffsetCommit and end markers reach
-/// `__consumer_offsets` as the second and third kind).
+/// The kind of batch that an entry belongs to. In `__consumer_offsets`, TxnOffsetCommit writes
+/// transactional batches and the end of a transaction writes a marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EntryKind {
     Plain,
@@ -33,7 +33,7 @@ pub enum EntryKind {
     Marker { producer_id: ProducerId, producer_epoch: ProducerEpoch, commit: bool },
 }
 
-/// The kind of a batch that is to be written, with what the journal judges it by.
+/// The kind of batch to append, with the producer details that the journal validates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum AppendMode {
     #[default]
@@ -43,7 +43,7 @@ pub enum AppendMode {
         producer_epoch: ProducerEpoch,
         verification_guard: VerificationGuard,
     },
-    /// Ends the producer's transaction; such a batch has no records of its machine.
+    /// A marker that ends the producer's transaction. The batch holds no machine records.
     Marker(TxnEnd),
 }
 
@@ -61,7 +61,7 @@ impl AppendMode {
     }
 }
 
-/// Why a log takes no batch of a producer; nothing was written.
+/// Why the journal rejected a producer's batch. Nothing was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum JournalProducerError {
     #[error("the producer epoch is below the current one")]
@@ -72,7 +72,7 @@ pub enum JournalProducerError {
     NoTransaction,
 }
 
-/// A record on its way into a machine, with the kind of its batch; a marker has no record.
+/// A decoded entry for a machine to replay. `record` is `None` for a marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplayEntry<R> {
     pub kind: EntryKind,
@@ -84,7 +84,8 @@ impl<R> ReplayEntry<R> {
         Self { kind: EntryKind::Plain, record: Some(record) }
     }
 
-    /// The record of a journal that holds plain batches only.
+    /// Returns the record, for journals that hold only plain batches. Any other kind of entry is a
+    /// broken invariant.
     pub fn expect_plain(self) -> R {
         match (self.kind, self.record) {
             (EntryKind::Plain, Some(record)) => record,
@@ -97,7 +98,7 @@ impl<R> ReplayEntry<R> {
     }
 }
 
-/// One atomic append.
+/// Records that are appended atomically.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JournalBatch {
     pub mode: AppendMode,
@@ -107,17 +108,17 @@ pub struct JournalBatch {
 }
 
 impl JournalBatch {
-    /// What a batch takes beside its records.
+    /// The size of a record batch's header.
     pub const HEADER_BYTES: usize = 61;
 
-    /// An upper bound of the batch on disk: its header, at most 30 bytes around each record.
+    /// An upper bound for the size on disk: the header, plus each record with 30 bytes of overhead.
     pub fn size_bytes(&self) -> usize {
         let records = self.records.iter();
         Self::HEADER_BYTES + records.map(|record| record.size_bytes() + 30).sum::<usize>()
     }
 }
 
-/// A record read back, with its place.
+/// An entry read from the journal. `record` is `None` for a marker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JournalEntry {
     pub position: Position,
@@ -132,7 +133,7 @@ pub struct Leadership {
     pub is_leader: bool,
 }
 
-/// Why nothing may be decided now. Nothing has changed; the asker may try again.
+/// Why the journal cannot accept writes right now. Nothing has changed, and the caller may retry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotReadyError {
     #[error("this node does not lead the journal")]
@@ -143,8 +144,8 @@ pub enum NotReadyError {
     Storage,
 }
 
-/// Why an append failed after the decision; the machine is dropped and rebuilt, unless its log
-/// [refused](JournalError::Refused) a producer.
+/// Why an append or a read failed. After a failed append the machine is rebuilt, except for
+/// [`JournalError::ProducerRejected`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JournalError {
     #[error("epoch {epoch} is not the current leadership")]
@@ -157,7 +158,7 @@ pub enum JournalError {
     TooLarge { size_bytes: usize, bytes_max: usize },
     #[error("storage: {0}")]
     Storage(String),
-    /// The machine stays: the decision is undone, who asked is told.
+    /// The decision is discarded and its request fails, but the machine stays loaded.
     #[error(transparent)]
     ProducerRejected(#[from] JournalProducerError),
 }
@@ -166,15 +167,17 @@ pub enum JournalError {
 pub trait Journal: Send + Sync + 'static {
     fn leadership(&self) -> watch::Receiver<Leadership>;
 
-    /// # Errors
-    /// [`NotReady`]: a retriable refusal.
-    fn check_ready(&self) -> Result<(), NotReadyError>;
-
-    /// Appends one batch whose first record gets offset `expected_base`; returns the new end.
-    /// Appended is not committed: wait for [`Journal::committed`] to reach the end.
+    /// Checks that the journal can accept an append now.
     ///
     /// # Errors
-    /// [`JournalError`]; whether the batch is in the log is then unknown.
+    /// [`NotReadyError`], which is retriable.
+    fn check_ready(&self) -> Result<(), NotReadyError>;
+
+    /// Appends one batch at offset `expected_base` and returns the new end offset. The batch is
+    /// committed only when [`Journal::committed`] reaches that offset.
+    ///
+    /// # Errors
+    /// [`JournalError`]. In general, the batch may or may not be in the log afterwards.
     fn append(
         &self,
         epoch: i32,
@@ -188,31 +191,30 @@ pub trait Journal: Send + Sync + 'static {
     /// The next offset to be written.
     fn end_offset(&self) -> Offset;
 
-    /// Where reading starts.
+    /// The first offset that can be read.
     fn start_offset(&self) -> Offset;
 
-    /// Largest batch that [`Journal::append`] takes, in bytes.
+    /// The size of the largest batch that [`Journal::append`] accepts.
     fn batch_bytes_max(&self) -> usize;
 
-    /// Entries from `from` on, in order, about `bytes_max` of them, at least one where there is
-    /// one; empty at the end.
+    /// Reads roughly `bytes_max` bytes of entries in order, starting at `from`. Returns at least
+    /// one entry unless the end has been reached.
     ///
     /// # Errors
     /// [`JournalError::Storage`].
     fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError>;
 }
 
-/// Receives what the metadata quorum commits, on every node that is a member of it. Called by one
-/// task, in order, and never beside itself; must not block.
+/// Receives the records that the metadata quorum commits, on every member. One task makes all
+/// calls, in order and never concurrently. Implementations must not block.
 pub trait CommitSink: Send + Sync + 'static {
-    /// The next committed entries; told before [`Journal::committed`] passes them.
+    /// Receives the next committed entries, before [`Journal::committed`] advances past them.
     fn on_commit(&self, entries: &[JournalEntry]);
 
-    /// The whole state after the last entry told, as records that make it from nothing.
+    /// Returns records that rebuild the current state from an empty one.
     fn snapshot(&self) -> Vec<JournalRecord>;
 
-    /// Replaces the state by what these records make from nothing: that of the journal up to
-    /// `end` (exclusive). Told at the start when there is a snapshot, and when this node was too
-    /// far behind.
-    fn install_snapshot(&self, records: &[JournalRecord], end: Offset);
+    /// Replaces the state with a snapshot of the journal up to `end_offset` (exclusive). Called at
+    /// startup if a snapshot exists, and when this node has fallen too far behind.
+    fn install_snapshot(&self, records: &[JournalRecord], end_offset: Offset);
 }

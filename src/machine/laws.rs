@@ -1,5 +1,5 @@
-//! The laws of the runtime and of every journal, as tests. A journal of another room runs
-//! [`journal_keeps_its_laws`] on itself.
+//! Tests of the runtime, and the contract that every journal must satisfy. Journals in other
+//! modules are tested with [`assert_journal_contract`].
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,7 +15,8 @@ use super::{
 };
 use crate::env::Instant;
 
-/// Holds a journal that leads, and on which nobody else writes, to what the runtime relies on.
+/// Checks the behaviour that the runtime relies on. `journal` must be the leader and have no other
+/// writer.
 pub(crate) async fn assert_journal_contract(journal: Arc<dyn Journal>) {
     let epoch = journal.leadership().borrow().epoch;
     assert_eq!(journal.check_ready(), Ok(()), "a leader is ready");
@@ -29,14 +30,14 @@ pub(crate) async fn assert_journal_contract(journal: Arc<dyn Journal>) {
     let mut committed = journal.committed();
     committed.wait_for(|committed| *committed == end).await.expect("committed in time");
 
-    let found = read_values(&*journal, base, usize::MAX);
-    assert_eq!(found, [(base, "a"), (base + 1, "bb"), (base + 2, "ccc")].map(owned));
-    let found = read_values(&*journal, base + 1, 0);
-    assert_eq!(found.first(), Some(&owned((base + 1, "bb"))), "at least one entry is read");
+    let values = read_values(&*journal, base, usize::MAX);
+    assert_eq!(values, [(base, "a"), (base + 1, "bb"), (base + 2, "ccc")].map(owned));
+    let values = read_values(&*journal, base + 1, 0);
+    assert_eq!(values.first(), Some(&owned((base + 1, "bb"))), "at least one entry is read");
     assert_eq!(read_values(&*journal, end, usize::MAX), [], "nothing at the end");
 
-    let moved = journal.append(epoch, base, batch(&["late"]));
-    assert_eq!(moved, Err(JournalError::OffsetMismatch { expected: base, actual: end }));
+    let misplaced = journal.append(epoch, base, batch(&["late"]));
+    assert_eq!(misplaced, Err(JournalError::OffsetMismatch { expected: base, actual: end }));
     let stale = journal.append(epoch - 1, end, batch(&["old"]));
     assert_eq!(stale, Err(JournalError::NotLeader { epoch: epoch - 1 }));
     let large = "x".repeat(journal.batch_bytes_max());
@@ -73,7 +74,7 @@ fn read_values(journal: &dyn Journal, from: i64, bytes_max: usize) -> Vec<(i64, 
     entries.into_iter().map(value).collect()
 }
 
-/// A sum, and people who wait for it to reach something.
+/// A minimal machine whose state is a sum. Its input is a factor for the added numbers.
 #[derive(Clone, Default)]
 pub(crate) struct Adder {
     pub sum: i64,
@@ -176,8 +177,8 @@ impl Machine for Adder {
         soft: &mut AdderSoftState,
         cx: &Context<'_, i64>,
     ) -> Vec<AdderRequest> {
-        let due = soft.deadlines.iter().filter(|alarm| **alarm <= cx.now).count();
-        soft.deadlines.retain(|alarm| *alarm > cx.now);
+        let due = soft.deadlines.iter().filter(|deadline| **deadline <= cx.now).count();
+        soft.deadlines.retain(|deadline| *deadline > cx.now);
         vec![AdderRequest::Tick; due]
     }
 
@@ -186,7 +187,7 @@ impl Machine for Adder {
     }
 }
 
-/// A runtime whose task runs, once it leads.
+/// A runtime over an in-memory journal, with its driver running.
 struct RuntimeFixture {
     journal: Arc<MemoryJournal>,
     runtime: Runtime<Adder>,
@@ -195,18 +196,18 @@ struct RuntimeFixture {
 
 impl RuntimeFixture {
     async fn new() -> Self {
-        let stand = Self::with_journal(MemoryJournal::new());
-        stand.runtime.wait_until_leading().await.expect("leads");
-        stand
+        let fixture = Self::with_journal(MemoryJournal::new());
+        fixture.runtime.wait_until_leading().await.expect("leads");
+        fixture
     }
 
     fn with_journal(journal: Arc<MemoryJournal>) -> Self {
         let (env, effects) = (simulated_env(1), Arc::new(Mutex::new(Vec::new())));
-        let (told, world) = (effects.clone(), Arc::new(ArcSwap::from_pointee(1)));
-        let on_effect = move |effect, epoch| told.lock().expect("effects").push((effect, epoch));
+        let (sink, inputs) = (effects.clone(), Arc::new(ArcSwap::from_pointee(1)));
+        let on_effect = move |effect, epoch| sink.lock().expect("effects").push((effect, epoch));
         let tasks = env.tasks.clone();
         let runtime =
-            Runtime::new(Adder::default(), journal.clone(), env, world, Box::new(on_effect));
+            Runtime::new(Adder::default(), journal.clone(), env, inputs, Box::new(on_effect));
         tasks.spawn_control(runtime.run());
         Self { journal, runtime, effects }
     }
@@ -216,14 +217,14 @@ impl RuntimeFixture {
     }
 }
 
-/// Lets every task run until all of them wait.
+/// Yields until all other tasks are blocked.
 async fn run_until_idle() {
     for _ in 0..20 {
         tokio::task::yield_now().await;
     }
 }
 
-/// The answer if it is there without another task having run.
+/// Returns the future's output if it is ready without any other task running.
 fn poll_once<M: Machine>(
     asked: super::ResponseFuture<M>,
 ) -> Option<Result<(M::Response, i64), SubmitError>> {
@@ -231,7 +232,7 @@ fn poll_once<M: Machine>(
     let mut asked = std::pin::pin!(asked);
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
     match asked.as_mut().poll(&mut cx) {
-        std::task::Poll::Ready(outcome) => Some(outcome),
+        std::task::Poll::Ready(result) => Some(result),
         std::task::Poll::Pending => None,
     }
 }
@@ -244,29 +245,33 @@ fn memory_journal_satisfies_the_journal_contract() {
 #[test]
 fn an_immediately_committed_response_is_ready_at_the_first_poll() {
     on_virtual_time(async {
-        let stand = RuntimeFixture::new().await;
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Add(2))), Some(Ok((2, 1))));
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Add(3))), Some(Ok((5, 2))));
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((5, 2))));
+        let fixture = RuntimeFixture::new().await;
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Add(2))), Some(Ok((2, 1))));
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Add(3))), Some(Ok((5, 2))));
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((5, 2))));
     });
 }
 
 #[test]
 fn a_read_only_response_waits_for_earlier_writes_to_commit() {
     on_virtual_time(async {
-        let stand = RuntimeFixture::new().await;
-        stand.journal.hold_commits();
-        let added = stand.runtime.submit(AdderRequest::Add(2));
-        let mut looked = Box::pin(stand.runtime.submit(AdderRequest::Get));
-        let mut read = Box::pin(stand.runtime.read(|tally| tally.sum));
+        let fixture = RuntimeFixture::new().await;
+        fixture.journal.hold_commits();
+        let added = fixture.runtime.submit(AdderRequest::Add(2));
+        let mut response = Box::pin(fixture.runtime.submit(AdderRequest::Get));
+        let mut read = Box::pin(fixture.runtime.read(|adder| adder.sum));
         run_until_idle().await;
-        let pending = Duration::from_secs(1);
+        let timeout = Duration::from_secs(1);
         let clock = simulated_env(1).clock;
-        let deadline = clock.deadline_in(pending);
-        assert_eq!(clock.timeout_at(deadline, &mut looked).await, None, "told of what may be lost");
+        let deadline = clock.deadline_in(timeout);
+        assert_eq!(
+            clock.timeout_at(deadline, &mut response).await,
+            None,
+            "told of what may be lost"
+        );
         assert_eq!(clock.timeout_at(clock.now(), &mut read).await, None, "read what may be lost");
-        stand.journal.commit_to(1);
-        assert_eq!(looked.await, Ok((2, 1)));
+        fixture.journal.commit_to(1);
+        assert_eq!(response.await, Ok((2, 1)));
         assert_eq!(read.await, Ok(2));
         assert_eq!(added.await, Ok((2, 1)));
     });
@@ -275,11 +280,13 @@ fn a_read_only_response_waits_for_earlier_writes_to_commit() {
 #[test]
 fn a_later_decision_responds_to_parked_requests() {
     on_virtual_time(async {
-        let stand = RuntimeFixture::new().await;
-        let (first, second) =
-            (stand.runtime.submit(AdderRequest::Park), stand.runtime.submit(AdderRequest::Park));
+        let fixture = RuntimeFixture::new().await;
+        let (first, second) = (
+            fixture.runtime.submit(AdderRequest::Park),
+            fixture.runtime.submit(AdderRequest::Park),
+        );
         run_until_idle().await;
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Unpark)), Some(Ok((0, 1))));
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Unpark)), Some(Ok((0, 1))));
         assert_eq!((first.await, second.await), (Ok((1, 1)), Ok((1, 1))));
     });
 }
@@ -287,146 +294,150 @@ fn a_later_decision_responds_to_parked_requests() {
 #[test]
 fn dropping_the_future_removes_the_waiter_but_keeps_the_decision() {
     on_virtual_time(async {
-        let stand = RuntimeFixture::new().await;
-        let (gone, stays) =
-            (stand.runtime.submit(AdderRequest::Park), stand.runtime.submit(AdderRequest::Park));
-        drop(gone);
-        assert_eq!(stand.runtime.core.lock().waiters.len(), 1);
-        stand.journal.hold_commits();
-        drop(stand.runtime.submit(AdderRequest::Add(4)));
-        drop(stand.runtime.submit(AdderRequest::Unpark));
-        stand.journal.commit_to(2);
-        assert_eq!(stays.await, Ok((5, 2)));
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((5, 2))));
-        assert!(stand.runtime.core.lock().waiters.is_empty());
+        let fixture = RuntimeFixture::new().await;
+        let (dropped, waiting) = (
+            fixture.runtime.submit(AdderRequest::Park),
+            fixture.runtime.submit(AdderRequest::Park),
+        );
+        drop(dropped);
+        assert_eq!(fixture.runtime.core.lock().waiters.len(), 1);
+        fixture.journal.hold_commits();
+        drop(fixture.runtime.submit(AdderRequest::Add(4)));
+        drop(fixture.runtime.submit(AdderRequest::Unpark));
+        fixture.journal.commit_to(2);
+        assert_eq!(waiting.await, Ok((5, 2)));
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((5, 2))));
+        assert!(fixture.runtime.core.lock().waiters.is_empty());
     });
 }
 
 #[test]
 fn requests_are_rejected_while_the_journal_is_not_ready() {
     on_virtual_time(async {
-        let stand = RuntimeFixture::new().await;
-        for refusal in [NotReadyError::NotEnoughReplicas, NotReadyError::Storage] {
-            stand.journal.set_not_ready(Some(refusal.clone()));
-            let outcome = poll_once(stand.runtime.submit(AdderRequest::Add(1)));
-            assert_eq!(outcome, Some(Err(SubmitError::NotReady(refusal))));
+        let fixture = RuntimeFixture::new().await;
+        for error in [NotReadyError::NotEnoughReplicas, NotReadyError::Storage] {
+            fixture.journal.set_not_ready(Some(error.clone()));
+            let result = poll_once(fixture.runtime.submit(AdderRequest::Add(1)));
+            assert_eq!(result, Some(Err(SubmitError::NotReady(error))));
         }
-        stand.journal.set_not_ready(None);
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((0, 0))));
+        fixture.journal.set_not_ready(None);
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((0, 0))));
     });
 }
 
 #[test]
 fn losing_leadership_interrupts_requests_and_regaining_it_reloads() {
     on_virtual_time(async {
-        let stand = RuntimeFixture::new().await;
-        let done = stand.runtime.submit(AdderRequest::Add(1));
-        stand.journal.hold_commits();
-        let (unknown, parked) =
-            (stand.runtime.submit(AdderRequest::Add(2)), stand.runtime.submit(AdderRequest::Park));
-        stand.journal.resign(2);
-        let refused = poll_once(stand.runtime.submit(AdderRequest::Get));
-        assert_eq!(refused, Some(Err(SubmitError::NotReady(NotReadyError::NotLeader))));
+        let fixture = RuntimeFixture::new().await;
+        let done = fixture.runtime.submit(AdderRequest::Add(1));
+        fixture.journal.hold_commits();
+        let (uncommitted, parked) = (
+            fixture.runtime.submit(AdderRequest::Add(2)),
+            fixture.runtime.submit(AdderRequest::Park),
+        );
+        fixture.journal.resign(2);
+        let rejected = poll_once(fixture.runtime.submit(AdderRequest::Get));
+        assert_eq!(rejected, Some(Err(SubmitError::NotReady(NotReadyError::NotLeader))));
         assert_eq!(done.await, Ok((1, 1)));
         assert_eq!(
-            (unknown.await, parked.await),
+            (uncommitted.await, parked.await),
             (Err(SubmitError::Interrupted), Err(SubmitError::Interrupted))
         );
-        assert_eq!(*stand.runtime.state().borrow(), RuntimeState::Idle);
+        assert_eq!(*fixture.runtime.state().borrow(), RuntimeState::Idle);
 
-        stand.journal.truncate_to(1);
-        stand.journal.become_leader(3);
+        fixture.journal.truncate_to(1);
+        fixture.journal.become_leader(3);
         assert_eq!(
-            poll_once(stand.runtime.submit(AdderRequest::Get)),
+            poll_once(fixture.runtime.submit(AdderRequest::Get)),
             Some(Err(SubmitError::Loading))
         );
-        assert_eq!(stand.runtime.wait_until_leading().await, Ok(3));
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((1, 1))));
+        assert_eq!(fixture.runtime.wait_until_leading().await, Ok(3));
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((1, 1))));
         run_until_idle().await;
-        assert_eq!(stand.effects(), [(0, 1), (-1, 3)], "the effect owed is issued again");
+        assert_eq!(fixture.effects(), [(0, 1), (-1, 3)], "the effect owed is issued again");
     });
 }
 
 #[test]
 fn a_leadership_change_between_two_polls_triggers_a_reload() {
     on_virtual_time(async {
-        let stand = RuntimeFixture::new().await;
-        stand.journal.hold_commits();
-        let unknown = stand.runtime.submit(AdderRequest::Add(2));
+        let fixture = RuntimeFixture::new().await;
+        fixture.journal.hold_commits();
+        let uncommitted = fixture.runtime.submit(AdderRequest::Add(2));
         run_until_idle().await;
-        stand.journal.truncate_to(0);
-        stand.journal.resign(1);
-        stand.journal.become_leader(1);
-        assert_eq!(unknown.await, Err(SubmitError::Interrupted));
-        stand.runtime.wait_until_leading().await.expect("leads again");
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((0, 0))));
+        fixture.journal.truncate_to(0);
+        fixture.journal.resign(1);
+        fixture.journal.become_leader(1);
+        assert_eq!(uncommitted.await, Err(SubmitError::Interrupted));
+        fixture.runtime.wait_until_leading().await.expect("leads again");
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((0, 0))));
     });
 }
 
 #[test]
 fn a_failure_after_the_decision_rebuilds_the_machine() {
     on_virtual_time(async {
-        let stand = RuntimeFixture::new().await;
-        let parked = stand.runtime.submit(AdderRequest::Park);
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Add(7))), Some(Ok((7, 1))));
-        stand.journal.fail_next_append(JournalError::Storage("no space".into()));
+        let fixture = RuntimeFixture::new().await;
+        let parked = fixture.runtime.submit(AdderRequest::Park);
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Add(7))), Some(Ok((7, 1))));
+        fixture.journal.fail_next_append(JournalError::Storage("no space".into()));
         assert_eq!(
-            poll_once(stand.runtime.submit(AdderRequest::Add(1))),
+            poll_once(fixture.runtime.submit(AdderRequest::Add(1))),
             Some(Err(SubmitError::Interrupted))
         );
         assert_eq!(
-            poll_once(stand.runtime.submit(AdderRequest::Get)),
+            poll_once(fixture.runtime.submit(AdderRequest::Get)),
             Some(Err(SubmitError::Loading))
         );
         assert_eq!(parked.await, Err(SubmitError::Interrupted));
-        stand.runtime.wait_until_leading().await.expect("leads again");
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((7, 1))));
+        fixture.runtime.wait_until_leading().await.expect("leads again");
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((7, 1))));
     });
 }
 
 #[test]
 fn a_panic_in_a_decision_rebuilds_the_machine() {
     on_virtual_time(async {
-        let stand = RuntimeFixture::new().await;
-        let parked = stand.runtime.submit(AdderRequest::Park);
-        let asking =
-            std::panic::AssertUnwindSafe(|| drop(stand.runtime.submit(AdderRequest::Panic)));
-        std::panic::catch_unwind(asking).expect_err("the panic is the asker's");
+        let fixture = RuntimeFixture::new().await;
+        let parked = fixture.runtime.submit(AdderRequest::Park);
+        let submit =
+            std::panic::AssertUnwindSafe(|| drop(fixture.runtime.submit(AdderRequest::Panic)));
+        std::panic::catch_unwind(submit).expect_err("the panic is the asker's");
         assert_eq!(
-            poll_once(stand.runtime.submit(AdderRequest::Get)),
+            poll_once(fixture.runtime.submit(AdderRequest::Get)),
             Some(Err(SubmitError::Loading))
         );
         assert_eq!(parked.await, Err(SubmitError::Interrupted));
-        stand.runtime.wait_until_leading().await.expect("leads again");
+        fixture.runtime.wait_until_leading().await.expect("leads again");
     });
 }
 
 #[test]
 fn timers_fire_and_their_effects_follow_the_commit() {
     on_virtual_time(async {
-        let stand = RuntimeFixture::new().await;
+        let fixture = RuntimeFixture::new().await;
         let clock = simulated_env(1).clock;
         assert_eq!(
-            poll_once(stand.runtime.submit(AdderRequest::IncrementAfterMs(500))),
+            poll_once(fixture.runtime.submit(AdderRequest::IncrementAfterMs(500))),
             Some(Ok((0, 0)))
         );
         assert_eq!(
-            poll_once(stand.runtime.submit(AdderRequest::IncrementAfterMs(300))),
+            poll_once(fixture.runtime.submit(AdderRequest::IncrementAfterMs(300))),
             Some(Ok((0, 0)))
         );
         clock.sleep(Duration::from_millis(299)).await;
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((0, 0))));
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((0, 0))));
         clock.sleep(Duration::from_millis(2)).await;
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((1, 1))));
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((1, 1))));
         run_until_idle().await;
-        assert_eq!(stand.effects(), [(0, 1), (1, 1)]);
-        stand.journal.hold_commits();
+        assert_eq!(fixture.effects(), [(0, 1), (1, 1)]);
+        fixture.journal.hold_commits();
         clock.sleep(Duration::from_millis(300)).await;
-        assert_eq!(stand.journal.entries().len(), 2);
-        assert_eq!(stand.effects().len(), 2, "an effect of what may be lost");
-        stand.journal.commit_to(2);
+        assert_eq!(fixture.journal.entries().len(), 2);
+        assert_eq!(fixture.effects().len(), 2, "an effect of what may be lost");
+        fixture.journal.commit_to(2);
         run_until_idle().await;
-        assert_eq!(stand.effects(), [(0, 1), (1, 1), (2, 1)]);
+        assert_eq!(fixture.effects(), [(0, 1), (1, 1), (2, 1)]);
     });
 }
 
@@ -434,18 +445,18 @@ fn timers_fire_and_their_effects_follow_the_commit() {
 fn markers_are_replayed_and_unknown_record_types_skipped() {
     on_virtual_time(async {
         let journal = MemoryJournal::new();
-        let of = |text: &str| {
+        let record = |text: &str| {
             let value = Some(Bytes::copy_from_slice(text.as_bytes()));
             Some(JournalRecord { key: None, value })
         };
         let (producer_id, producer_epoch) = Default::default();
-        journal.preload(EntryKind::Transactional { producer_id, producer_epoch }, of("5"));
-        journal.preload(EntryKind::Plain, of("of a later version"));
+        journal.preload(EntryKind::Transactional { producer_id, producer_epoch }, record("5"));
+        journal.preload(EntryKind::Plain, record("of a later version"));
         journal.preload(EntryKind::Marker { producer_id, producer_epoch, commit: true }, None);
-        let stand = RuntimeFixture::with_journal(journal);
-        stand.runtime.wait_until_leading().await.expect("leads");
-        assert_eq!(stand.runtime.read(|tally| (tally.sum, tally.markers)).await, Ok((5, 1)));
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((5, 3))));
+        let fixture = RuntimeFixture::with_journal(journal);
+        fixture.runtime.wait_until_leading().await.expect("leads");
+        assert_eq!(fixture.runtime.read(|adder| (adder.sum, adder.markers)).await, Ok((5, 1)));
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((5, 3))));
     });
 }
 
@@ -457,10 +468,15 @@ fn a_load_starts_from_the_snapshot() {
             let value = Some(Bytes::from(number));
             journal.preload(EntryKind::Plain, Some(JournalRecord { key: None, value }));
         }
-        let (env, world) = (simulated_env(1), Arc::new(ArcSwap::from_pointee(1)));
-        let origin = Box::new(|| (Adder { sum: 100, markers: 0 }, 2));
-        let runtime =
-            Runtime::with_snapshot_source(origin, journal, env.clone(), world, Box::new(|_, _| {}));
+        let (env, inputs) = (simulated_env(1), Arc::new(ArcSwap::from_pointee(1)));
+        let snapshot_source = Box::new(|| (Adder { sum: 100, markers: 0 }, 2));
+        let runtime = Runtime::with_snapshot_source(
+            snapshot_source,
+            journal,
+            env.clone(),
+            inputs,
+            Box::new(|_, _| {}),
+        );
         env.tasks.spawn_control(runtime.run());
         runtime.wait_until_leading().await.expect("leads");
         assert_eq!(runtime.submit(AdderRequest::Get).await, Ok((103, 3)));
@@ -472,23 +488,26 @@ fn an_undecodable_record_breaks_the_runtime() {
     on_virtual_time(async {
         let journal = MemoryJournal::new();
         journal.preload(EntryKind::Plain, Some(JournalRecord::default()));
-        let stand = RuntimeFixture::with_journal(journal);
-        let refused = SubmitError::NotReady(NotReadyError::Storage);
-        assert_eq!(stand.runtime.wait_until_leading().await, Err(refused.clone()));
-        assert_eq!(stand.runtime.submit(AdderRequest::Get).await, Err(refused));
+        let fixture = RuntimeFixture::with_journal(journal);
+        let rejected = SubmitError::NotReady(NotReadyError::Storage);
+        assert_eq!(fixture.runtime.wait_until_leading().await, Err(rejected.clone()));
+        assert_eq!(fixture.runtime.submit(AdderRequest::Get).await, Err(rejected));
     });
 }
 
 #[test]
 fn a_stopped_runtime_decides_nothing_and_its_task_ends() {
     on_virtual_time(async {
-        let stand = RuntimeFixture::new().await;
-        let parked = stand.runtime.submit(AdderRequest::Park);
-        stand.runtime.stop();
+        let fixture = RuntimeFixture::new().await;
+        let parked = fixture.runtime.submit(AdderRequest::Park);
+        fixture.runtime.stop();
         assert_eq!(parked.await, Err(SubmitError::Interrupted));
-        assert_eq!(stand.runtime.submit(AdderRequest::Add(1)).await, Err(SubmitError::Interrupted));
+        assert_eq!(
+            fixture.runtime.submit(AdderRequest::Add(1)).await,
+            Err(SubmitError::Interrupted)
+        );
         run_until_idle().await;
-        assert_eq!(stand.runtime.core.env.tasks.running_count(), 0);
-        assert!(stand.journal.entries().is_empty());
+        assert_eq!(fixture.runtime.core.env.tasks.running_count(), 0);
+        assert!(fixture.journal.entries().is_empty());
     });
 }

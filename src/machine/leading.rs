@@ -1,4 +1,4 @@
-//! What the runtime's lock guards: the loaded machine, who waits, and what waits for a commit.
+//! The state behind the runtime's lock, and the step that appends and replays a decision.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,25 +16,25 @@ pub(super) type SubmitResult<M> = Result<(<M as Machine>::Response, Offset), Sub
 
 pub(super) enum MachinePhase<M: Machine> {
     Idle,
-    /// The task reads the journal into a machine of its own.
+    /// The driver is replaying the journal into a new machine, outside the lock.
     Loading,
     Leading(Box<ActiveMachine<M>>),
-    /// Something failed after a decision; the task rebuilds the machine.
+    /// An append failed or a decision panicked; the driver will rebuild the machine.
     Failed,
     Broken,
     Stopped,
 }
 
-/// A machine that decides.
+/// A loaded machine that accepts requests.
 pub(super) struct ActiveMachine<M: Machine> {
     pub machine: M,
     pub soft: M::SoftState,
     pub epoch: i32,
-    /// Where the next record goes: all below is replayed.
+    /// The offset of the next record. All earlier records have been replayed.
     pub end_offset: Offset,
 }
 
-/// What is released when the journal is committed up to an offset.
+/// A response or a read that waits until the journal is committed up to some offset.
 enum DeferredEvent<M: Machine> {
     Response(Ticket, M::Response),
     Read(oneshot::Sender<()>),
@@ -42,23 +42,24 @@ enum DeferredEvent<M: Machine> {
 
 pub(super) struct RuntimeInner<M: Machine> {
     pub phase: MachinePhase<M>,
-    /// Who asked and has no answer yet. Ordered, so that a loss is told in the order of asking.
+    /// Callers waiting for a response. The map is ordered so that an unload interrupts them in
+    /// submission order.
     pub waiters: BTreeMap<Ticket, oneshot::Sender<SubmitResult<M>>>,
-    /// With ascending offsets.
+    /// Events with the offset that must be committed first, in ascending order.
     deferred: VecDeque<(Offset, DeferredEvent<M>)>,
-    /// With ascending offsets; the task alone takes them.
+    /// Effects, ordered like `deferred`. Only the driver takes them.
     effects: VecDeque<(Offset, M::Effect)>,
     last_ticket: u64,
     seeds: Random,
-    /// When the task will look at the timers again; `None`: not by itself.
+    /// When the driver will next wake up for a timer, if at all.
     pub driver_deadline: Option<Instant>,
 }
 
-/// Answers on their way to their askers, collected under the lock and sent without it.
+/// Results for waiting callers, collected under the lock and sent after it is released.
 pub(super) struct Completions<M: Machine> {
     pub responses: Vec<(oneshot::Sender<SubmitResult<M>>, SubmitResult<M>)>,
     pub readers: Vec<oneshot::Sender<()>>,
-    /// Answers to tickets that nobody waits for: the one being asked now, or one given up.
+    /// Responses without a waiter: the request is still being submitted, or its future was dropped.
     unclaimed: Vec<(Ticket, SubmitResult<M>)>,
 }
 
@@ -68,8 +69,8 @@ impl<M: Machine> Completions<M> {
     }
 
     pub fn take_unclaimed(&mut self, ticket: Ticket) -> Option<SubmitResult<M>> {
-        let at = self.unclaimed.iter().position(|(of, _)| *of == ticket)?;
-        Some(self.unclaimed.swap_remove(at).1)
+        let index = self.unclaimed.iter().position(|(other, _)| *other == ticket)?;
+        Some(self.unclaimed.swap_remove(index).1)
     }
 }
 
@@ -103,7 +104,7 @@ impl<M: Machine> RuntimeInner<M> {
         !self.deferred.is_empty() || !self.effects.is_empty()
     }
 
-    /// When the machine wants to be asked for what is due.
+    /// When the machine's next timer expires.
     pub fn next_deadline(&self) -> Option<Instant> {
         match &self.phase {
             MachinePhase::Leading(leading) => leading.machine.next_deadline(&leading.soft),
@@ -111,63 +112,68 @@ impl<M: Machine> RuntimeInner<M> {
         }
     }
 
-    /// Whether the task sleeps over something: a held answer or effect, an earlier deadline, or
-    /// a machine to rebuild.
+    /// Whether the driver would otherwise miss a commit, an earlier deadline or a needed rebuild.
     pub fn should_wake_driver(&self) -> bool {
-        let earlier = match (self.next_deadline(), self.driver_deadline) {
+        let is_earlier = match (self.next_deadline(), self.driver_deadline) {
             (Some(due), Some(armed)) => due < armed,
             (Some(_), None) => true,
             (None, _) => false,
         };
-        earlier || self.is_awaiting_commit() || matches!(self.phase, MachinePhase::Failed)
+        is_earlier || self.is_awaiting_commit() || matches!(self.phase, MachinePhase::Failed)
     }
 
-    pub fn defer_read(&mut self, end: Offset) -> oneshot::Receiver<()> {
+    pub fn defer_read(&mut self, end_offset: Offset) -> oneshot::Receiver<()> {
         let (sender, receiver) = oneshot::channel();
-        self.deferred.push_back((end, DeferredEvent::Read(sender)));
+        self.deferred.push_back((end_offset, DeferredEvent::Read(sender)));
         receiver
     }
 
-    /// Takes out what `committed` (the first offset not committed) sets free.
+    /// Removes the deferred events that are now committed. `committed` is the first uncommitted
+    /// offset.
     pub fn complete_up_to(&mut self, committed: Offset) -> Completions<M> {
-        let mut released = Completions::new();
-        while self.deferred.front().is_some_and(|(until, _)| *until <= committed) {
+        let mut completions = Completions::new();
+        while self
+            .deferred
+            .front()
+            .is_some_and(|(required_offset, _)| *required_offset <= committed)
+        {
             match self.deferred.pop_front() {
-                Some((end, DeferredEvent::Response(ticket, answer))) => {
-                    let outcome = Ok((answer, end));
+                Some((end_offset, DeferredEvent::Response(ticket, response))) => {
+                    let result = Ok((response, end_offset));
                     match self.waiters.remove(&ticket) {
-                        Some(sender) => released.responses.push((sender, outcome)),
-                        None => released.unclaimed.push((ticket, outcome)),
+                        Some(sender) => completions.responses.push((sender, result)),
+                        None => completions.unclaimed.push((ticket, result)),
                     }
                 }
-                Some((_, DeferredEvent::Read(sender))) => released.readers.push(sender),
+                Some((_, DeferredEvent::Read(sender))) => completions.readers.push(sender),
                 None => {}
             }
         }
-        released
+        completions
     }
 
     pub fn take_committed_effects(&mut self, committed: Offset) -> Vec<M::Effect> {
-        let free = self.effects.partition_point(|(until, _)| *until <= committed);
-        self.effects.drain(..free).map(|(_, effect)| effect).collect()
+        let count =
+            self.effects.partition_point(|(required_offset, _)| *required_offset <= committed);
+        self.effects.drain(..count).map(|(_, effect)| effect).collect()
     }
 
-    /// Drops the machine and all that depends on it; everybody who waits has lost.
+    /// Drops the machine with its deferred events and effects, and interrupts all waiters.
     pub fn unload(&mut self, phase: MachinePhase<M>) -> Completions<M> {
         self.phase = phase;
         self.deferred.clear();
         self.effects.clear();
         self.driver_deadline = None;
-        let mut released = Completions::new();
+        let mut completions = Completions::new();
         let waiters = std::mem::take(&mut self.waiters).into_values();
-        released.responses.extend(waiters.map(|sender| (sender, Err(SubmitError::Interrupted))));
-        released
+        completions.responses.extend(waiters.map(|sender| (sender, Err(SubmitError::Interrupted))));
+        completions
     }
 }
 
 impl<M: Machine> RuntimeCore<M> {
-    /// A failure after a decision: the task rebuilds the machine. Rare, so that the askers are
-    /// woken under the lock.
+    /// Drops the machine after a failure so that the driver rebuilds it. Failures are rare, so the
+    /// waiters are woken under the lock.
     pub fn fail(&self, inner: &mut RuntimeInner<M>) {
         if let MachinePhase::Leading(leading) = &inner.phase {
             self.state.send_replace(RuntimeState::Loading { epoch: leading.epoch });
@@ -176,25 +182,26 @@ impl<M: Machine> RuntimeCore<M> {
         }
     }
 
-    /// One decision: decides, appends, replays, and holds answers and effects for the commit of
-    /// the newest state, whether or not this decision wrote anything. A failure drops the machine.
+    /// Runs `decide`, then appends and replays its records. Responses and effects are deferred
+    /// until the latest state is committed, even if this decision wrote nothing. If the append
+    /// fails, the machine is dropped.
     ///
     /// # Errors
-    /// The journal refuses the producer that the decision writes for; nothing has changed.
+    /// The journal rejected the decision's producer. The replicated state is unchanged.
     pub fn run_decision(
         &self,
         inner: &mut RuntimeInner<M>,
-        world: &M::Inputs,
+        inputs: &M::Inputs,
         ticket: Ticket,
         decide: impl FnOnce(&M, &mut M::SoftState, &Context<'_, M::Inputs>) -> Decision<M>,
     ) -> Result<(), JournalProducerError> {
         let seed = inner.next_seed();
         let MachinePhase::Leading(leading) = &mut inner.phase else { return Ok(()) };
-        let cx = self.context(world, leading.epoch, leading.end_offset, ticket, seed);
+        let cx = self.context(inputs, leading.epoch, leading.end_offset, ticket, seed);
         let decision = decide(&leading.machine, &mut leading.soft, &cx);
         match self.append_and_replay(leading, decision.mode, &decision.records, cx.now_ms) {
             Ok(()) => {}
-            Err(JournalError::ProducerRejected(fault)) => return Err(fault),
+            Err(JournalError::ProducerRejected(rejection)) => return Err(rejection),
             Err(error) => {
                 let epoch = leading.epoch;
                 tracing::warn!(%error, epoch, "append failed, rebuilding the machine");
@@ -202,20 +209,20 @@ impl<M: Machine> RuntimeCore<M> {
                 return Ok(());
             }
         }
-        let end = leading.end_offset;
+        let end_offset = leading.end_offset;
         let answers = decision.responses.into_iter();
-        inner
-            .deferred
-            .extend(answers.map(|(to, answer)| (end, DeferredEvent::Response(to, answer))));
-        inner.effects.extend(decision.effects.into_iter().map(|effect| (end, effect)));
+        inner.deferred.extend(
+            answers.map(|(to, response)| (end_offset, DeferredEvent::Response(to, response))),
+        );
+        inner.effects.extend(decision.effects.into_iter().map(|effect| (end_offset, effect)));
         Ok(())
     }
 
     pub fn context<'a>(
         &self,
-        world: &'a M::Inputs,
+        inputs: &'a M::Inputs,
         epoch: i32,
-        end: Offset,
+        end_offset: Offset,
         ticket: Ticket,
         seed: u64,
     ) -> Context<'a, M::Inputs> {
@@ -223,41 +230,44 @@ impl<M: Machine> RuntimeCore<M> {
             now_ms: self.env.clock.wall_ms(),
             now: self.env.clock.now(),
             epoch,
-            position: Position(end),
+            position: Position(end_offset),
             ticket,
             seed,
             batch_bytes_max: self.journal.batch_bytes_max(),
-            inputs: world,
+            inputs,
         }
     }
 
     fn append_and_replay(
         &self,
         leading: &mut ActiveMachine<M>,
-        write: AppendMode,
+        mode: AppendMode,
         records: &[M::Record],
         timestamp_ms: i64,
     ) -> Result<(), JournalError> {
-        let is_marker = matches!(write, AppendMode::Marker(_));
+        let is_marker = matches!(mode, AppendMode::Marker(_));
         if records.is_empty() && !is_marker {
             return Ok(());
         }
         if records.len() > Decision::<M>::RECORDS_MAX {
-            let (found, most) = (records.len(), Decision::<M>::RECORDS_MAX);
-            return Err(JournalError::TooManyRecords { count: found, count_max: most });
+            let (count, count_max) = (records.len(), Decision::<M>::RECORDS_MAX);
+            return Err(JournalError::TooManyRecords { count, count_max });
         }
         let encoded = records.iter().map(Record::encode).collect();
-        let batch = JournalBatch { mode: write, records: encoded, timestamp_ms };
-        let end = self.journal.append(leading.epoch, leading.end_offset, batch)?;
-        let mut at = leading.end_offset;
-        let kind = write.entry_kind();
+        let batch = JournalBatch { mode, records: encoded, timestamp_ms };
+        let end_offset = self.journal.append(leading.epoch, leading.end_offset, batch)?;
+        let mut offset = leading.end_offset;
+        let kind = mode.entry_kind();
         let marker = is_marker.then_some(None);
         for record in records.iter().map(Some).chain(marker) {
-            leading.machine.replay(ReplayEntry { kind, record }, Position(at));
-            at += 1;
+            leading.machine.replay(ReplayEntry { kind, record }, Position(offset));
+            offset += 1;
         }
-        crate::invariant!(at == end, "the journal ends at {end} after an append up to {at}");
-        leading.end_offset = end;
+        crate::invariant!(
+            offset == end_offset,
+            "the journal ends at {end_offset} after an append up to {offset}"
+        );
+        leading.end_offset = end_offset;
         Ok(())
     }
 }

@@ -1,7 +1,31 @@
-//! One shape for every replicated state: decide, log, replay, answer at the commit.
-//! Lives here: the [`Machine`] trait, the [`Journal`] seam below it, and the [`Runtime`] that
-//! joins the two. May not live here: what a machine decides, where a journal keeps its bytes.
-//! Invariant: the replicated state changes in [`Machine::replay`] only, in journal order.
+//! Replicated state machines: the framework under the controller and the coordinators.
+//!
+//! A [`Runtime`] runs one [`Machine`] over one [`Journal`]. The controller's journal is the
+//! metadata quorum; a coordinator's is a partition of its internal topic. Every request takes the
+//! same path:
+//!
+//! 1. [`Request::decide`] reads the state and returns a [`Decision`]: records, responses, effects.
+//! 2. The runtime appends the records as one batch. The [`AppendMode`] says whether it is a plain
+//!    batch, part of a producer's transaction, or a transaction marker.
+//! 3. [`Machine::replay`] applies the records, so the next decision sees them.
+//! 4. Once the journal has committed them, the runtime releases the responses and effects.
+//!
+//! If the journal rejects the producer of a batch ([`JournalProducerError`]), nothing has changed
+//! and only that request fails. Any other append failure rebuilds the machine from the journal.
+//!
+//! # Files
+//! - `request.rs`, `decision.rs`: the input and the output of a decision.
+//! - `journal.rs`: the [`Journal`] trait with its records and errors.
+//! - `runtime.rs`: the runtime's API. `inner.rs`: the state behind its lock, and steps 2 to 4.
+//! - `driver.rs`: the runtime's background task.
+//! - `testing.rs`: test doubles for other modules. `tests.rs`: the runtime's and journals'
+//!   contracts.
+//!
+//! # Invariants
+//! - Replicated state changes only in [`Machine::replay`], in journal order.
+//! - No response, not even an error, is released before the state it was based on is committed.
+//!
+//! The rules of a particular machine and the storage of a journal do not belong here.
 
 mod decision;
 mod driver;
@@ -26,20 +50,24 @@ pub use runtime::{
 
 use crate::env::Instant;
 
-/// A deterministic replicated state (`self`). No I/O, no clock, no randomness: all are arguments.
-/// `Clone` must be cheap (persistent maps): a [`Draft`] works on a clone.
+/// A deterministic replicated state machine; `self` is the replicated state.
+///
+/// A machine performs no I/O. Time and randomness come from the [`Context`]. Its requests are the
+/// types that implement [`Request`] for it.
 pub trait Machine: Clone + Send + Sync + 'static {
-    /// What the decision may look at beside the state: configs, the metadata image.
+    /// Read-only inputs of a decision other than the state, such as configs or the metadata image.
     type Inputs: Send + Sync + 'static;
     type Request: Send + 'static;
     type Response: Send + 'static;
     type Record: Record;
+    /// Work to start after a decision commits; see [`EffectHandler`].
     type Effect: Debug + Send + 'static;
-    /// What failover may lose by design: sessions, parked joins, timers, effects in flight.
+    /// Unreplicated state that a failover may lose: sessions, parked requests, timers and effects
+    /// in flight.
     type SoftState: Send + 'static;
 
-    /// This node now leads the journal and has replayed it: arm timers, and issue again every
-    /// effect still owed.
+    /// Called when this node has become leader and replayed the journal. Arms the timers and
+    /// reissues every effect that the previous leader may not have completed.
     fn on_elected(&self, cx: &Context<'_, Self::Inputs>) -> (Self::SoftState, Decision<Self>);
 
     /// Decides. The replicated state is only read; soft state may change, but what a decision that
@@ -51,48 +79,49 @@ pub trait Machine: Clone + Send + Sync + 'static {
         cx: &Context<'_, Self::Inputs>,
     ) -> Decision<Self>;
 
-    /// Applies one appended entry: the only place where the replicated state changes.
-    fn replay(&mut self, entry: ReplayEntry<&Self::Record>, at: Position);
+    /// Applies one appended entry. This is the only place where the replicated state changes.
+    fn replay(&mut self, entry: ReplayEntry<&Self::Record>, position: Position);
 
-    /// A bounded number of requests that fall due; the runtime decides each in turn.
+    /// Returns a bounded number of expired timers. The runtime passes each to
+    /// [`Machine::on_timer`].
     fn expired_timers(
         &self,
         soft: &mut Self::SoftState,
         cx: &Context<'_, Self::Inputs>,
     ) -> Vec<Self::Request>;
 
-    /// When to ask [`Machine::due`] again; `None`: not before the next request.
+    /// When the next timer expires, or `None` if no timer is armed.
     fn next_deadline(&self, soft: &Self::SoftState) -> Option<Instant>;
 }
 
-/// A record as its machine sees it, and as the journal keeps it.
+/// Conversion between a machine's record type and the bytes in its journal.
 pub trait Record: Clone + Debug + Send + Sync + 'static {
-    /// Key and value as on disk.
+    /// Encodes the key and value in their on-disk format.
     fn encode(&self) -> JournalRecord;
 
-    /// `Ok(None)` for a record type this version does not know and may skip.
+    /// Decodes a record. Returns `Ok(None)` for an unknown record type that is safe to skip.
     ///
     /// # Errors
-    /// A sentence saying what is wrong with the bytes, or which record type must be known.
+    /// Describes the malformed bytes, or the unknown record type that must not be skipped.
     fn decode(record: &JournalRecord) -> Result<Option<Self>, String>;
 }
 
-/// What a decision may depend on beside the state.
+/// Everything other than the machine's state that a decision may depend on.
 #[derive(Debug)]
 pub struct Context<'a, W> {
-    /// Wall time in milliseconds since the Unix epoch: for records.
+    /// Wall-clock time in milliseconds since the Unix epoch, for timestamps in records.
     pub now_ms: i64,
-    /// Monotonic time: for deadlines.
+    /// Monotonic time, for deadlines.
     pub now: Instant,
-    /// Epoch of the leadership that this decision is made under.
+    /// The journal's current leader epoch.
     pub epoch: i32,
-    /// Offset that this decision's first record will get.
+    /// The offset that this decision's first record will get.
     pub position: Position,
     /// Names the asker; an answer may be given to it now or by a later decision.
     pub ticket: Ticket,
-    /// Fresh for each decision.
+    /// A random seed, drawn anew for each decision.
     pub seed: u64,
-    /// Largest batch the journal takes, in bytes.
+    /// The size of the largest batch that the journal accepts.
     pub batch_bytes_max: usize,
     pub inputs: &'a W,
 }

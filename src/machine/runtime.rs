@@ -1,5 +1,5 @@
-//! The runtime: a mutex called inline, which decides, appends, replays and holds each answer
-//! until the state it was decided on is committed.
+//! The [`Runtime`]'s API. A request is decided, appended and replayed on the caller's task, under a
+//! mutex. Only the wait for the commit is asynchronous.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -14,27 +14,27 @@ use super::{Journal, JournalProducerError, Machine, NotReadyError, Ticket};
 use crate::common::Offset;
 use crate::env::{Env, Random};
 
-/// Why a request got no answer from its machine. All but [`AskError::Refused`] can be tried again.
+/// Why a request got no response. All but [`SubmitError::ProducerRejected`] are retriable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
-    /// Nothing was decided.
+    /// The journal cannot accept writes. The request had no effect.
     #[error(transparent)]
     NotReady(#[from] NotReadyError),
-    /// Nothing was decided: the machine is being rebuilt from its journal.
+    /// The machine is being rebuilt from its journal. The request had no effect.
     #[error("the journal is being loaded")]
     Loading,
-    /// The machine was dropped while the request waited; whether it had an effect is unknown.
+    /// The machine was unloaded or stopped. The request may or may not have taken effect.
     #[error("the machine was dropped while the request waited")]
     Interrupted,
-    /// The journal takes nothing of this producer; nothing has changed.
+    /// The journal rejected the request's producer. The request had no effect.
     #[error(transparent)]
     ProducerRejected(#[from] JournalProducerError),
 }
 
-/// What a runtime does now.
+/// The lifecycle state of a runtime, as seen from outside.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RuntimeState {
-    /// Another node leads the journal, or none.
+    /// This node is not the journal's leader.
     Idle,
     Loading {
         epoch: i32,
@@ -42,25 +42,25 @@ pub enum RuntimeState {
     Leading {
         epoch: i32,
     },
-    /// The journal holds what this version cannot read; logged with the reason.
+    /// The journal contains a record that this version cannot decode. The reason has been logged.
     Broken,
     Stopped,
 }
 
-/// Receives effects in the order of their decisions, each after its commit, with the epoch it was
-/// decided under. Called by the runtime's task without a lock; must not block.
+/// Receives each effect once its decision is committed, in decision order, with the decision's
+/// leader epoch. The driver calls it without holding the lock; it must not block.
 pub type EffectHandler<E> = Box<dyn Fn(E, i32) + Send + Sync>;
 
-/// The state that a load starts from, and the first offset that is not in it yet.
+/// Returns the state that a load starts from, and the first offset not included in that state.
 pub type SnapshotSource<M> = Box<dyn Fn() -> (M, Offset) + Send + Sync>;
 
-/// One machine over one journal. Dropping it stops it.
+/// Runs one machine over one journal. Dropping the runtime stops it.
 pub struct Runtime<M: Machine> {
     pub(super) core: Arc<RuntimeCore<M>>,
 }
 
+/// The part of a runtime that is shared with its driver and with pending response futures.
 pub(super) struct RuntimeCore<M: Machine> {
-    /// What every load starts from.
     pub snapshot_source: SnapshotSource<M>,
     pub journal: Arc<dyn Journal>,
     pub env: Env,
@@ -69,45 +69,46 @@ pub(super) struct RuntimeCore<M: Machine> {
     pub leadership: watch::Receiver<super::Leadership>,
     pub committed: watch::Receiver<Offset>,
     pub inner: Mutex<RuntimeInner<M>>,
-    /// Tells the task to look again: something is held, due earlier, failed or stopped.
+    /// Signalled when the driver has new work: a commit to wait for, an earlier deadline, a failure
+    /// or a stop.
     pub wake_driver: Notify,
     pub state: watch::Sender<RuntimeState>,
 }
 
 impl<M: Machine> Runtime<M> {
-    /// A machine loaded from the first record of its journal on. Nothing happens before
-    /// [`Runtime::run`] is spawned.
+    /// Creates a runtime that loads its machine from the start of the journal. It does nothing
+    /// until [`Runtime::run`] is spawned.
     /// - `machine`: the empty state; every load starts from a clone of it.
-    /// - `world`: looked at afresh by each decision.
+    /// - `inputs`: read anew for each decision.
     pub fn new(
         machine: M,
         journal: Arc<dyn Journal>,
         env: Env,
-        world: Arc<ArcSwap<M::Inputs>>,
+        inputs: Arc<ArcSwap<M::Inputs>>,
         on_effect: EffectHandler<M::Effect>,
     ) -> Self {
-        let from = journal.clone();
-        let origin = Box::new(move || (machine.clone(), from.start_offset()));
-        Self::with_snapshot_source(origin, journal, env, world, on_effect)
+        let source_journal = journal.clone();
+        let snapshot_source = Box::new(move || (machine.clone(), source_journal.start_offset()));
+        Self::with_snapshot_source(snapshot_source, journal, env, inputs, on_effect)
     }
 
-    /// A machine whose older records are not in the journal any more: each load starts from what
-    /// `origin` has then (the controller's: the committed image).
+    /// Like [`Runtime::new`], for a journal that discards old records. Each load starts from the
+    /// state that `snapshot_source` returns at that time.
     pub fn with_snapshot_source(
-        origin: SnapshotSource<M>,
+        snapshot_source: SnapshotSource<M>,
         journal: Arc<dyn Journal>,
         env: Env,
-        world: Arc<ArcSwap<M::Inputs>>,
+        inputs: Arc<ArcSwap<M::Inputs>>,
         on_effect: EffectHandler<M::Effect>,
     ) -> Self {
         let seeds = Random::seeded(env.random.next_u64());
         let core = RuntimeCore {
-            snapshot_source: origin,
+            snapshot_source,
             leadership: journal.leadership(),
             committed: journal.committed(),
             journal,
             env,
-            inputs: world,
+            inputs,
             on_effect,
             inner: Mutex::new(RuntimeInner::new(seeds)),
             wake_driver: Notify::new(),
@@ -116,106 +117,108 @@ impl<M: Machine> Runtime<M> {
         Self { core: Arc::new(core) }
     }
 
-    /// The runtime's one task: follows the leadership, loads, runs timers, releases what commits,
-    /// delivers effects. Ends after [`Runtime::stop`].
+    /// Returns the driver task, which follows leadership changes, loads the machine, fires timers
+    /// and releases committed responses and effects. It ends after [`Runtime::stop`].
     pub fn run(&self) -> impl Future<Output = ()> + Send + 'static {
         super::driver::run(self.core.clone())
     }
 
-    /// Decides `request` before this returns; the result is its answer, to be awaited. An answer
-    /// that is committed by then is ready at the first poll. Dropping the result gives the ticket
-    /// up: what was decided stands, the answer goes nowhere.
+    /// Decides `request` synchronously and returns a future for its response.
     ///
-    /// Resolves to the answer and the journal's end when it was decided: the answer tells of all
-    /// records below that offset and of no other.
+    /// The future resolves to the response and the journal's end offset after the decision: the
+    /// response reflects exactly the records below that offset. If those are already committed, the
+    /// future is ready at its first poll. Dropping it discards the response but does not undo the
+    /// decision.
     pub fn submit(&self, request: M::Request) -> ResponseFuture<M> {
         let core = &self.core;
-        let world = core.inputs.load();
+        let inputs = core.inputs.load();
         let mut inner = core.lock();
         if let Err(error) = core.check_writable(&inner) {
             return ResponseFuture::ready(Err(error));
         }
         let ticket = inner.next_ticket();
-        let decided = core.run_decision(&mut inner, &world, ticket, |machine, soft, cx| {
+        let decided = core.run_decision(&mut inner, &inputs, ticket, |machine, soft, cx| {
             machine.decide(soft, request, cx)
         });
-        if let Err(fault) = decided {
-            return ResponseFuture::ready(Err(fault.into()));
+        if let Err(rejection) = decided {
+            return ResponseFuture::ready(Err(rejection.into()));
         }
-        let mut released = inner.complete_up_to(*core.committed.borrow());
-        let own = released.take_unclaimed(ticket);
-        let asked = match own {
-            Some(outcome) => ResponseFuture::ready(outcome),
+        let mut completions = inner.complete_up_to(*core.committed.borrow());
+        let own_result = completions.take_unclaimed(ticket);
+        let future = match own_result {
+            Some(result) => ResponseFuture::ready(result),
             None if inner.is_leading() => {
-                let (sender, answer) = oneshot::channel();
+                let (sender, receiver) = oneshot::channel();
                 inner.waiters.insert(ticket, sender);
                 ResponseFuture {
-                    state: ResponseState::Pending { ticket, receiver: answer, core: core.clone() },
+                    state: ResponseState::Pending { ticket, receiver, core: core.clone() },
                 }
             }
             None => ResponseFuture::ready(Err(SubmitError::Interrupted)),
         };
-        let wake = inner.should_wake_driver();
+        let should_wake = inner.should_wake_driver();
         drop(inner);
-        released.send();
-        if wake {
+        completions.send();
+        if should_wake {
             core.wake_driver.notify_one();
         }
-        asked
+        future
     }
 
-    /// Looks at the state, and resolves once all that was appended by then is committed.
+    /// Runs `query` on the current state and returns its result once that state is committed.
     ///
     /// # Errors
-    /// As for [`Runtime::ask`].
-    pub async fn read<R>(&self, look: impl FnOnce(&M) -> R) -> Result<R, SubmitError> {
-        let (found, committed) = self.read_uncommitted(look)?;
+    /// [`SubmitError`] if the machine is not loaded, or is unloaded before the commit.
+    pub async fn read<R>(&self, query: impl FnOnce(&M) -> R) -> Result<R, SubmitError> {
+        let (value, committed) = self.read_uncommitted(query)?;
         match committed {
-            None => Ok(found),
+            None => Ok(value),
             Some(committed) => {
-                committed.await.map(|()| found).map_err(|_| SubmitError::Interrupted)
+                committed.await.map(|()| value).map_err(|_| SubmitError::Interrupted)
             }
         }
     }
 
-    /// Looks at the state as it is now, committed or not: for metrics, never for an answer.
+    /// Runs `query` on the current state, which may be uncommitted. Suitable for metrics and
+    /// heuristics, but never for the contents of a response.
     ///
     /// # Errors
-    /// As for [`Runtime::ask`].
-    pub fn peek<R>(&self, look: impl FnOnce(&M, &M::SoftState) -> R) -> Result<R, SubmitError> {
+    /// [`SubmitError`] if the machine is not loaded.
+    pub fn peek<R>(&self, query: impl FnOnce(&M, &M::SoftState) -> R) -> Result<R, SubmitError> {
         let inner = self.core.lock();
         self.core.check_loaded(&inner)?;
         let MachinePhase::Leading(leading) = &inner.phase else { return Err(SubmitError::Loading) };
-        Ok(look(&leading.machine, &leading.soft))
+        Ok(query(&leading.machine, &leading.soft))
     }
 
-    /// What [`Runtime::read`] found, and what to wait for if its state is not committed yet.
+    /// Runs `query`. If the state is not committed yet, also returns a receiver that completes at
+    /// the commit.
     fn read_uncommitted<R>(
         &self,
-        look: impl FnOnce(&M) -> R,
+        query: impl FnOnce(&M) -> R,
     ) -> Result<(R, Option<oneshot::Receiver<()>>), SubmitError> {
         let core = &self.core;
         let mut inner = core.lock();
         core.check_loaded(&inner)?;
         let MachinePhase::Leading(leading) = &inner.phase else { return Err(SubmitError::Loading) };
-        let (found, end) = (look(&leading.machine), leading.end_offset);
-        if end <= *core.committed.borrow() {
-            return Ok((found, None));
+        let (value, end_offset) = (query(&leading.machine), leading.end_offset);
+        if end_offset <= *core.committed.borrow() {
+            return Ok((value, None));
         }
-        let committed = inner.defer_read(end);
+        let committed = inner.defer_read(end_offset);
         drop(inner);
         core.wake_driver.notify_one();
-        Ok((found, Some(committed)))
+        Ok((value, Some(committed)))
     }
 
     pub fn state(&self) -> watch::Receiver<RuntimeState> {
         self.core.state.subscribe()
     }
 
-    /// Waits until requests are decided here, or never will be.
+    /// Waits until the machine is loaded and accepts requests. Returns the leader epoch.
     ///
     /// # Errors
-    /// [`AskError`] when the runtime broke or was stopped.
+    /// [`SubmitError`] if the runtime is broken or stopped.
     pub async fn wait_until_leading(&self) -> Result<i32, SubmitError> {
         let mut state = self.state();
         loop {
@@ -229,7 +232,7 @@ impl<M: Machine> Runtime<M> {
         }
     }
 
-    /// No decision after this; whoever waits gets [`AskError::Lost`].
+    /// Stops the runtime for good. Pending requests fail with [`SubmitError::Interrupted`].
     pub fn stop(&self) {
         self.core.unload(MachinePhase::Stopped, RuntimeState::Stopped);
         self.core.wake_driver.notify_one();
@@ -243,8 +246,8 @@ impl<M: Machine> Drop for Runtime<M> {
 }
 
 impl<M: Machine> RuntimeCore<M> {
-    /// A panic under the lock may have left half a change behind, so that counts as a failure
-    /// after the decision: the machine is dropped.
+    /// Takes the lock. A panic under the lock may have left a change half applied, so a poisoned
+    /// lock causes the machine to be rebuilt.
     pub fn lock(&self) -> MutexGuard<'_, RuntimeInner<M>> {
         match self.inner.lock() {
             Ok(inner) => inner,
@@ -258,7 +261,7 @@ impl<M: Machine> RuntimeCore<M> {
         }
     }
 
-    /// Whether the loaded state is that of the current leadership.
+    /// Checks that the machine is loaded and belongs to the current leader epoch.
     fn check_loaded(&self, inner: &RuntimeInner<M>) -> Result<(), SubmitError> {
         let leadership = *self.leadership.borrow();
         match &inner.phase {
@@ -278,22 +281,23 @@ impl<M: Machine> RuntimeCore<M> {
         Ok(self.journal.check_ready()?)
     }
 
-    /// Drops the machine for `phase`; what is committed is still answered, the rest is lost.
+    /// Drops the machine and enters `phase`. Committed responses are still delivered; all other
+    /// pending requests are interrupted.
     pub fn unload(&self, phase: MachinePhase<M>, state: RuntimeState) {
         let mut inner = self.lock();
         if matches!(inner.phase, MachinePhase::Stopped) {
             return;
         }
-        let released = inner.complete_up_to(*self.committed.borrow());
-        let lost = inner.unload(phase);
-        self.state.send_if_modified(|now| std::mem::replace(now, state) != state);
+        let completions = inner.complete_up_to(*self.committed.borrow());
+        let interrupted = inner.unload(phase);
+        self.state.send_if_modified(|current| std::mem::replace(current, state) != state);
         drop(inner);
-        released.send();
-        lost.send();
+        completions.send();
+        interrupted.send();
     }
 }
 
-/// The answer to come; see [`Runtime::ask`].
+/// The future returned by [`Runtime::submit`].
 #[must_use = "the answer goes nowhere when this is dropped"]
 pub struct ResponseFuture<M: Machine> {
     state: ResponseState<M>,
@@ -309,8 +313,8 @@ enum ResponseState<M: Machine> {
 }
 
 impl<M: Machine> ResponseFuture<M> {
-    fn ready(outcome: SubmitResult<M>) -> Self {
-        Self { state: ResponseState::Ready(Some(outcome)) }
+    fn ready(result: SubmitResult<M>) -> Self {
+        Self { state: ResponseState::Ready(Some(result)) }
     }
 }
 
@@ -321,12 +325,12 @@ impl<M: Machine> Future for ResponseFuture<M> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut PollContext<'_>) -> Poll<Self::Output> {
         match &mut self.state {
-            ResponseState::Ready(outcome) => {
-                Poll::Ready(outcome.take().unwrap_or(Err(SubmitError::Interrupted)))
+            ResponseState::Ready(result) => {
+                Poll::Ready(result.take().unwrap_or(Err(SubmitError::Interrupted)))
             }
-            ResponseState::Pending { receiver: answer, .. } => {
-                Pin::new(answer).poll(cx).map(|got| got.unwrap_or(Err(SubmitError::Interrupted)))
-            }
+            ResponseState::Pending { receiver, .. } => Pin::new(receiver)
+                .poll(cx)
+                .map(|received| received.unwrap_or(Err(SubmitError::Interrupted))),
         }
     }
 }
@@ -340,11 +344,11 @@ impl<M: Machine> Drop for ResponseFuture<M> {
 }
 
 impl<M: Machine> Completions<M> {
-    /// Wakes the askers; to be called without the lock.
+    /// Wakes the waiting callers. Call this after releasing the lock where possible.
     pub fn send(self) {
-        for (sender, outcome) in self.responses {
-            // An asker that went away needs no answer.
-            let _ = sender.send(outcome);
+        for (sender, result) in self.responses {
+            // The caller may have dropped its future.
+            let _ = sender.send(result);
         }
         for reader in self.readers {
             let _ = reader.send(());

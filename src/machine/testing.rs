@@ -1,5 +1,5 @@
-//! For tests of any room: a journal in memory whose commits, leadership and failures the test
-//! moves by hand.
+//! Helpers for testing machines, including an in-memory journal whose commits, leadership and
+//! failures are controlled by the test.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,17 +12,20 @@ use super::{
 use crate::common::Offset;
 use crate::env::{Clock, Env, Files, Net, Random, Tasks};
 
-/// Holds a record to what its machine foretold of its size, and to its way through the log's format;
-/// the bytes that it takes in a batch.
-pub(crate) fn assert_round_trip<R: Record + PartialEq>(record: &R, foretold: usize) -> usize {
+/// Asserts that `record` survives encoding and decoding and that it fits the machine's size
+/// estimate. Returns its size in a batch.
+pub(crate) fn assert_round_trip<R: Record + PartialEq>(
+    record: &R,
+    estimated_bytes: usize,
+) -> usize {
     let stored = record.encode();
     let size = stored.size_bytes() + 30;
-    assert!(size <= foretold, "{size} > {foretold}: {record:?}");
+    assert!(size <= estimated_bytes, "{size} > {estimated_bytes}: {record:?}");
     assert_eq!(R::decode(&stored).as_ref().map(Option::as_ref), Ok(Some(record)), "round trip");
     size
 }
 
-/// Starts empty, leading epoch 1, and commits each batch as it is appended.
+/// A journal that starts empty, is the leader in epoch 1, and commits every batch immediately.
 pub(crate) struct MemoryJournal {
     inner: Mutex<MemoryLog>,
     leadership: watch::Sender<Leadership>,
@@ -59,45 +62,44 @@ impl MemoryJournal {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// From now on only [`MemoryJournal::commit_to`] commits.
+    /// Turns automatic commits off, so that only [`MemoryJournal::commit_to`] commits.
     pub fn hold_commits(&self) {
         self.lock().auto_commit = false;
     }
 
-    /// Commits all below `end`.
+    /// Commits all entries below `end`.
     pub fn commit_to(&self, end: Offset) {
         self.committed.send_replace(end);
     }
 
-    /// This node leads `epoch`; what was not committed stays in the log.
+    /// Makes this node the leader of `epoch`. Uncommitted entries stay in the log.
     pub fn become_leader(&self, epoch: i32) {
         self.leadership.send_replace(Leadership { epoch, is_leader: true });
     }
 
-    /// Another node leads `epoch`.
+    /// Makes another node the leader of `epoch`.
     pub fn resign(&self, epoch: i32) {
         self.leadership.send_replace(Leadership { epoch, is_leader: false });
     }
 
-    /// What [`Journal::ready`] says from now on.
-    pub fn set_not_ready(&self, refusal: Option<NotReadyError>) {
-        self.lock().not_ready = refusal;
+    /// Sets or clears the error that [`Journal::check_ready`] returns.
+    pub fn set_not_ready(&self, error: Option<NotReadyError>) {
+        self.lock().not_ready = error;
     }
 
-    /// The next append fails and writes nothing.
+    /// Makes the next append fail without writing anything.
     pub fn fail_next_append(&self, error: JournalError) {
         self.lock().next_append_error = Some(error);
     }
 
-    /// Loses what stands at `end` and above, as a new leader's log does.
+    /// Drops the entries at `end` and above, as a leader change can.
     pub fn truncate_to(&self, end: Offset) {
         let mut inner = self.lock();
         inner.entries.retain(|entry| entry.position.0 < end);
         inner.end_offset = end;
     }
 
-    /// Writes and commits one entry beside the runtime, as end markers and TxnOffsetCommit do; to
-    /// be called before the journal is loaded.
+    /// Appends and commits one entry, bypassing the runtime. Call it before the journal is loaded.
     pub fn preload(&self, kind: EntryKind, record: Option<JournalRecord>) {
         let mut inner = self.lock();
         let position = Position(inner.end_offset);
@@ -177,19 +179,19 @@ impl Journal for MemoryJournal {
 
     fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError> {
         let inner = self.lock();
-        let (mut taken, mut bytes) = (Vec::new(), 0);
+        let (mut entries, mut bytes) = (Vec::new(), 0);
         for entry in inner.entries.iter().filter(|entry| entry.position.0 >= from) {
             bytes += entry.record.as_ref().map_or(0, JournalRecord::size_bytes);
-            if bytes > bytes_max && !taken.is_empty() {
+            if bytes > bytes_max && !entries.is_empty() {
                 break;
             }
-            taken.push(entry.clone());
+            entries.push(entry.clone());
         }
-        Ok(taken)
+        Ok(entries)
     }
 }
 
-/// Doors on virtual time with seeded random; to be called within a tokio runtime.
+/// An `Env` with virtual time and seeded randomness. Must be called inside a tokio runtime.
 pub(crate) fn simulated_env(seed: u64) -> Env {
     Env {
         clock: Clock::simulated(1_700_000_000_000),

@@ -1,5 +1,5 @@
-//! How each record changes the image. Records are committed and were decided on the same image,
-//! so one that does not fit is a broken log, never a client's mistake.
+//! Applies metadata records to an image. The controller validated each record against the same
+//! image, so a record that does not apply indicates a corrupt log, never a client error.
 
 use std::sync::Arc;
 
@@ -14,20 +14,25 @@ use crate::machine::Position;
 use crate::protocol::records::metadata as records;
 use records::MetadataRecord;
 
-/// `PartitionChangeRecord.Leader` when the leader stays.
+/// The value of `PartitionChangeRecord.Leader` that keeps the current leader.
 const LEADER_UNCHANGED: i32 = -2;
-/// Leader of a partition that has none.
+/// The leader id of a partition that has no leader.
 pub(super) const NO_LEADER: i32 = -1;
 
 impl Image {
-    /// Applies the record that stands at `at` of the metadata log. Cost: O(log n).
-    pub fn apply(&mut self, record: &MetadataRecord, at: Position) {
-        crate::invariant!(at.0 >= self.end_offset, "{at:?} is before {}", self.end_offset);
+    /// Applies the record at `position` of the metadata log and advances `end_offset`. Takes O(log
+    /// n).
+    pub fn apply(&mut self, record: &MetadataRecord, position: Position) {
+        crate::invariant!(
+            position.0 >= self.end_offset,
+            "{position:?} is before {}",
+            self.end_offset
+        );
         self.apply_record(record);
-        self.end_offset = at.0 + 1;
+        self.end_offset = position.0 + 1;
     }
 
-    /// Applies a record of a snapshot, which has no offset of its own.
+    /// Applies a record without advancing `end_offset`. Snapshot records have no offsets.
     pub fn apply_record(&mut self, record: &MetadataRecord) {
         match record {
             MetadataRecord::RegisterBroker(record) => self.register_broker(record),
@@ -134,7 +139,7 @@ impl Image {
         self.topics.by_id.insert(id, Arc::new(topic));
     }
 
-    /// Its partitions go with it, and its configs.
+    /// Removes a topic together with its partitions and configs.
     fn remove_topic(&mut self, id: TopicId) {
         let topic = self.topics.by_id.remove(&id);
         crate::invariant!(topic.is_some(), "unknown topic {id} is removed");
@@ -162,16 +167,16 @@ impl Image {
         }
     }
 
-    /// - `topic`: empty for all.
+    /// Clears the ELR and the last known ELR of `topic`, or of all topics if the name is empty.
     fn clear_elr(&mut self, topic: &str) {
-        let named: Vec<TopicId> = match topic {
+        let topic_ids: Vec<TopicId> = match topic {
             "" => self.topics.ids_by_name.values().copied().collect(),
             name => self.topics.ids_by_name.get(name).copied().into_iter().collect(),
         };
         let has_elr = |(index, it): (&i32, &Arc<PartitionRegistration>)| {
             (!it.elr.is_empty() || !it.last_known_elr.is_empty()).then_some(*index)
         };
-        for id in named {
+        for id in topic_ids {
             let Some(topic) = self.topics.by_id.get(&id) else { continue };
             let indexes: Vec<i32> = topic.partitions.iter().filter_map(has_elr).collect();
             for index in indexes {
@@ -187,10 +192,10 @@ impl Image {
     fn broker_mut(&mut self, id: i32, epoch: i64) -> &mut BrokerRegistration {
         match self.brokers.get_mut(&BrokerId(id)) {
             Some(broker) if broker.epoch == epoch => Arc::make_mut(broker),
-            found => crate::common::broken_invariant(
+            registration => crate::common::broken_invariant(
                 concat!(file!(), ":", line!()),
                 "a record names a registered broker",
-                &format!("broker {id} with epoch {epoch}, found {found:?}"),
+                &format!("broker {id} with epoch {epoch}, found {registration:?}"),
             ),
         }
     }
@@ -221,13 +226,13 @@ fn partition_from_record(record: &records::PartitionRecord) -> PartitionRegistra
         elr: to_broker_ids(record.eligible_leader_replicas.as_deref().unwrap_or_default()),
         last_known_elr: to_broker_ids(record.last_known_elr.as_deref().unwrap_or_default()),
     };
-    // Records before version 1 name no directories.
+    // Version 0 records have no directories.
     partition.directories.resize(partition.replicas.len(), Uuid::nil());
     partition
 }
 
-/// Every change counts the partition epoch; one that names a leader, the same one included,
-/// counts the leader epoch too.
+/// Every change bumps the partition epoch. A change that names a leader, even the current one, also
+/// bumps the leader epoch.
 fn apply_partition_change(
     partition: &mut PartitionRegistration,
     record: &records::PartitionChangeRecord,

@@ -1,6 +1,6 @@
-//! What differs between two images. Images share what did not change, so finding it costs about
-//! as much as the change is large, whatever the size of the cluster; records and snapshots
-//! take the same way.
+//! The difference between two images. Images share unchanged data, so the cost of a diff depends on
+//! the size of the change rather than of the cluster. New records and installed snapshots are both
+//! published as deltas.
 
 use std::sync::Arc;
 
@@ -9,20 +9,20 @@ use imbl::ordmap::DiffItem;
 use super::image::{BrokerRegistration, ConfigResource, Image, PartitionRegistration, TopicImage};
 use crate::common::BrokerId;
 
-/// A step from one image to a later one.
+/// The change from one image to a later one.
 #[derive(Debug, Clone)]
 pub struct MetadataDelta {
     pub before: Arc<Image>,
     pub after: Arc<Image>,
 }
 
-/// A partition that is new or differs.
+/// A partition that was created or changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionChange<'a> {
-    /// As it is after the step.
+    /// The partition's topic in the new image.
     pub topic: &'a Arc<TopicImage>,
     pub index: i32,
-    /// `None`: it is new.
+    /// `None` if the partition is new.
     pub before: Option<&'a Arc<PartitionRegistration>>,
     pub after: &'a Arc<PartitionRegistration>,
 }
@@ -32,8 +32,8 @@ impl MetadataDelta {
         Self { before, after }
     }
 
-    /// Topics that are there only after the step, by id. A topic deleted and created again under
-    /// its old name is both created and deleted, under two ids.
+    /// The topics that exist only in the new image, ordered by id. A topic that was deleted and
+    /// recreated with the same name counts as both deleted and created, with different ids.
     pub fn created_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topic_diffs().filter_map(|item| match item {
             DiffItem::Add(_, topic) => Some(topic),
@@ -41,7 +41,7 @@ impl MetadataDelta {
         })
     }
 
-    /// Topics that were there only before the step, as they were.
+    /// The topics that exist only in the old image.
     pub fn deleted_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topic_diffs().filter_map(|item| match item {
             DiffItem::Remove(_, topic) => Some(topic),
@@ -49,8 +49,8 @@ impl MetadataDelta {
         })
     }
 
-    /// Partitions that are new or differ, those of created topics included; by topic id, then
-    /// index. Partitions of deleted topics are not here.
+    /// The new and changed partitions, ordered by topic id and index. Includes the partitions of
+    /// created topics but not those of deleted ones.
     pub fn changed_partitions(&self) -> impl Iterator<Item = PartitionChange<'_>> {
         self.topic_diffs().flat_map(|item| match item {
             DiffItem::Add(_, topic) => diff_partitions(None, topic),
@@ -61,7 +61,7 @@ impl MetadataDelta {
         })
     }
 
-    /// Resources whose own settings differ, those that lost their last one included.
+    /// The resources whose overrides changed, including those that no longer have any.
     pub fn changed_configs(&self) -> impl Iterator<Item = &ConfigResource> {
         self.before.configs.diff(&self.after.configs).map(|item| match item {
             DiffItem::Add(resource, _)
@@ -70,7 +70,7 @@ impl MetadataDelta {
         })
     }
 
-    /// Brokers that registered, left or differ: (id, before, after).
+    /// The brokers that registered, unregistered or changed, as (id, before, after).
     pub fn changed_brokers(
         &self,
     ) -> impl Iterator<
@@ -85,7 +85,7 @@ impl MetadataDelta {
         })
     }
 
-    /// Whether a finalized feature level differs.
+    /// Whether any finalized feature level changed.
     pub fn features_changed(&self) -> bool {
         self.before.features != self.after.features
     }
@@ -101,14 +101,14 @@ fn diff_partitions<'a>(
     before: Option<&'a Arc<TopicImage>>,
     topic: &'a Arc<TopicImage>,
 ) -> Vec<PartitionChange<'a>> {
-    let all = |(index, after): (&i32, &'a Arc<PartitionRegistration>)| PartitionChange {
+    let as_new = |(index, after): (&i32, &'a Arc<PartitionRegistration>)| PartitionChange {
         topic,
         index: *index,
         before: None,
         after,
     };
-    let Some(before) = before else { return topic.partitions.iter().map(all).collect() };
-    let differs = |item| match item {
+    let Some(before) = before else { return topic.partitions.iter().map(as_new).collect() };
+    let to_change = |item| match item {
         DiffItem::Add(index, after) => {
             Some(PartitionChange { topic, index: *index, before: None, after })
         }
@@ -117,5 +117,5 @@ fn diff_partitions<'a>(
         }
         DiffItem::Remove(..) => None,
     };
-    before.partitions.diff(&topic.partitions).filter_map(differs).collect()
+    before.partitions.diff(&topic.partitions).filter_map(to_change).collect()
 }

@@ -1,5 +1,5 @@
-//! The image's types and its look-ups. Everything is a persistent map of shared values: a clone
-//! costs a few pointers, and two images share what did not change.
+//! The image's types and lookups. All collections are persistent maps of shared values, so a clone
+//! copies a few pointers and successive images share everything that did not change.
 
 use std::sync::Arc;
 
@@ -8,13 +8,13 @@ use uuid::Uuid;
 
 use crate::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName};
 
-/// A resource's own settings, by key; never holds what is only a default.
+/// A resource's config overrides by key. Defaults are never stored here.
 pub type Configs = crate::config::ConfigMap;
 
-/// All that the metadata log says up to `end_offset`.
+/// The state of the cluster after applying the metadata log up to `end_offset`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Image {
-    /// The first offset of the metadata log that is not in here.
+    /// The first offset of the metadata log that this image does not include.
     pub end_offset: Offset,
     pub(super) brokers: OrdMap<BrokerId, Arc<BrokerRegistration>>,
     pub(super) topics: TopicsImage,
@@ -23,7 +23,7 @@ pub struct Image {
     pub(super) producer_ids: Option<ProducerIdsImage>,
 }
 
-/// The last block of producer ids handed out.
+/// The most recent allocation of a producer id block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ProducerIdsImage {
     pub broker: BrokerId,
@@ -38,37 +38,37 @@ pub struct TopicsImage {
     pub(super) ids_by_name: OrdMap<TopicName, TopicId>,
 }
 
-/// A registered broker (`RegisterBrokerRecord` and what changed it since).
+/// A registered broker: its `RegisterBrokerRecord` with all later changes applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerRegistration {
     pub id: BrokerId,
-    /// Offset of its registration record.
+    /// The broker epoch, which is the offset of the registration record.
     pub epoch: i64,
-    /// Fresh at each start of the broker's process.
+    /// Generated anew each time the broker's process starts.
     pub incarnation_id: Uuid,
     pub endpoints: Vec<Endpoint>,
     pub features: Vec<FeatureRange>,
     pub rack: Option<Arc<str>>,
     pub is_fenced: bool,
     pub in_controlled_shutdown: bool,
-    /// Ids of its log directories that are online.
+    /// The ids of the broker's online log directories.
     pub log_dirs: Vec<Uuid>,
-    /// Directories that take no new replicas; `None` until the broker has told.
+    /// The directories that accept no new replicas, or `None` until the broker has reported them.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
-/// Where one listener of a broker can be reached.
+/// The advertised address of one of a broker's listeners.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     /// The listener's name.
     pub name: Arc<str>,
     pub host: Arc<str>,
     pub port: u16,
-    /// Kafka's number of the security protocol: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
+    /// Kafka's id of the security protocol: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
     pub security_protocol: i16,
 }
 
-/// The levels of a feature that a broker can run.
+/// The inclusive range of levels that a broker supports for a feature.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeatureRange {
     pub name: Arc<str>,
@@ -84,21 +84,21 @@ pub struct TopicImage {
     pub partitions: OrdMap<i32, Arc<PartitionRegistration>>,
 }
 
-/// Who holds a partition (`PartitionRecord` and the changes since).
+/// A partition's replicas and leader: its `PartitionRecord` with all later changes applied.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PartitionRegistration {
-    /// In order of preference.
+    /// The replicas, in order of leader preference.
     pub replicas: Vec<BrokerId>,
     pub isr: Vec<BrokerId>,
     pub removing_replicas: Vec<BrokerId>,
     pub adding_replicas: Vec<BrokerId>,
-    /// `None`: no replica may lead now.
+    /// `None` while no replica can be elected.
     pub leader: Option<BrokerId>,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
     /// The leader was elected from outside the ISR and has not recovered yet.
     pub is_recovering: bool,
-    /// One per replica, in the same order; nil where not assigned yet.
+    /// The log directory of each entry in `replicas`; nil if it is not assigned yet.
     pub directories: Vec<Uuid>,
     /// Eligible leader replicas (KIP-966).
     pub elr: Vec<BrokerId>,
@@ -106,20 +106,22 @@ pub struct PartitionRegistration {
 }
 
 impl PartitionRegistration {
-    /// The log directory of `broker`'s replica; nil: not assigned yet, or there is none.
+    /// The log directory of `broker`'s replica; nil if it is unassigned or the broker has no
+    /// replica.
     pub fn replica_directory(&self, broker: BrokerId) -> Uuid {
-        let at = self.replicas.iter().position(|id| *id == broker);
-        at.and_then(|at| self.directories.get(at)).copied().unwrap_or_default()
+        let index = self.replicas.iter().position(|id| *id == broker);
+        index.and_then(|index| self.directories.get(index)).copied().unwrap_or_default()
     }
 
-    /// Whether `broker`'s replica is in one of the directories `online`, as far as is known.
-    pub fn is_in_online_directory(&self, broker: BrokerId, online: &[Uuid]) -> bool {
+    /// Whether `broker`'s replica is in one of `online_dirs`. An unassigned directory or an empty
+    /// list counts as online.
+    pub fn is_in_online_directory(&self, broker: BrokerId, online_dirs: &[Uuid]) -> bool {
         let directory = self.replica_directory(broker);
-        directory.is_nil() || online.is_empty() || online.contains(&directory)
+        directory.is_nil() || online_dirs.is_empty() || online_dirs.contains(&directory)
     }
 }
 
-/// What kind of thing a config belongs to. The numbers are Kafka's `ConfigResource.Type`.
+/// The type of a config resource. The numbers are those of Kafka's `ConfigResource.Type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConfigResourceType {
     Topic = 2,
@@ -130,7 +132,7 @@ pub enum ConfigResourceType {
 }
 
 impl ConfigResourceType {
-    /// `None` for a number that stands for no kind.
+    /// Returns `None` for an unknown type.
     pub fn from_number(number: i8) -> Option<Self> {
         Some(match number {
             2 => Self::Topic,
@@ -143,8 +145,8 @@ impl ConfigResourceType {
     }
 }
 
-/// One thing that has configs; a broker's name is its id in decimal, empty for the default that
-/// holds for all brokers.
+/// An entity that has configs. A broker's name is its id in decimal, and the empty name stands for
+/// the cluster-wide default.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
     pub kind: ConfigResourceType,
@@ -160,7 +162,7 @@ impl ConfigResource {
         Self { kind: ConfigResourceType::Broker, name: id.to_string().into() }
     }
 
-    /// The dynamic default of all brokers.
+    /// The resource that holds the cluster-wide dynamic defaults.
     pub fn all_brokers() -> Self {
         Self { kind: ConfigResourceType::Broker, name: "".into() }
     }
@@ -180,13 +182,15 @@ impl Image {
         self.brokers.get(&id)
     }
 
-    /// Whether `broker` serves and the directory of its replica of `partition` is online.
+    /// Whether `broker` is unfenced and its replica of `partition` is in an online directory.
     pub fn has_online_replica(&self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
-        let node = self.broker(broker).filter(|node| !node.is_fenced);
-        node.is_some_and(|node| partition.is_in_online_directory(broker, &node.log_dirs))
+        let registration = self.broker(broker).filter(|registration| !registration.is_fenced);
+        registration.is_some_and(|registration| {
+            partition.is_in_online_directory(broker, &registration.log_dirs)
+        })
     }
 
-    /// Brokers that clients are told of: registered, not fenced; by ascending id.
+    /// The unfenced brokers, by ascending id. Only these are advertised to clients.
     pub fn alive_brokers(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> {
         self.brokers.values().filter(|broker| !broker.is_fenced)
     }
@@ -195,22 +199,22 @@ impl Image {
         &self.topics
     }
 
-    /// Shorthand for [`Topics::named`].
+    /// Shorthand for [`TopicsImage::by_name`].
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.topics.by_name(name)
     }
 
-    /// A resource's own settings; `None` when it has none.
+    /// A resource's overrides, or `None` if it has none.
     pub fn configs(&self, resource: &ConfigResource) -> Option<&Arc<Configs>> {
         self.configs.get(resource)
     }
 
-    /// A topic's own settings; `None` when it has none.
+    /// A topic's overrides, or `None` if it has none.
     pub fn topic_configs(&self, name: &str) -> Option<&Arc<Configs>> {
         self.configs.get(&ConfigResource::topic(name))
     }
 
-    /// All resources with settings of their own, in order of kind and name.
+    /// All resources that have overrides, ordered by type and name.
     pub fn all_configs(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<Configs>)> {
         self.configs.iter()
     }
@@ -225,7 +229,7 @@ impl Image {
         self.features.get(name).copied().unwrap_or(0)
     }
 
-    /// The first producer id that was never handed out.
+    /// The first producer id that has not been allocated.
     pub fn next_producer_id(&self) -> i64 {
         self.producer_ids.map_or(0, |block| block.next_producer_id)
     }
@@ -244,12 +248,12 @@ impl TopicsImage {
         self.by_id.get(&id)
     }
 
-    /// By name, ascending.
+    /// All topics, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.ids_by_name.values().filter_map(|id| self.by_id.get(id))
     }
 
-    /// Names, ascending.
+    /// All topic names, in ascending order.
     pub fn names(&self) -> impl Iterator<Item = &TopicName> {
         self.ids_by_name.keys()
     }
@@ -268,33 +272,32 @@ impl TopicImage {
         self.partitions.get(&index)
     }
 
-    /// Number of partitions.
     pub fn partition_count(&self) -> i32 {
         self.partitions.len() as i32
     }
 
-    /// Replicas of the first partition, as Kafka reports a topic's replication factor.
+    /// The replica count of partition 0, which Kafka reports as the topic's replication factor.
     pub fn replication_factor(&self) -> usize {
         self.partitions.get(&0).map_or(0, |partition| partition.replicas.len())
     }
 
-    /// One of Kafka's own topics, which clients may read but not produce to.
+    /// Whether this is an internal topic, which clients may read but not produce to.
     pub fn is_internal(&self) -> bool {
         is_internal_topic(&self.name)
     }
 }
 
-/// The feature whose level says how transactions run (KIP-890).
+/// The feature whose level selects the transaction protocol (KIP-890).
 pub const TXN_FEATURE: &str = "transaction.version";
 
-/// The metadata log, which is no topic that clients can make.
+/// The name of the metadata log. Clients cannot create a topic with this name.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
-/// Where all groups and their offsets are kept.
+/// The topic that stores groups and their committed offsets.
 pub const GROUP_TOPIC: &str = "__consumer_offsets";
-/// Where all transactions are kept.
+/// The topic that stores the state of transactions.
 pub const TXN_TOPIC: &str = "__transaction_state";
 
-/// Whether `name` is one of the topics that Kafka keeps its own state in.
+/// Whether `name` is one of the topics in which Kafka stores coordinator state.
 pub fn is_internal_topic(name: &str) -> bool {
     matches!(name, GROUP_TOPIC | TXN_TOPIC | "__share_group_state")
 }

@@ -1,10 +1,18 @@
-//! The cluster's metadata as one immutable value, and its way to whoever lives by it.
-//! Lives here: [`Image`] (brokers, topics, configs, features), how each record changes it,
-//! [`Delta`] (what differs between two images), and [`Publisher`], which applies committed
-//! records and tells its subscribers in one fixed order.
-//! May not live here: who may change what (`controller` decides), where the records are kept
-//! (`quorum`), what a broker does when they change (the subscribers).
-//! Invariant: `apply` of an image's own records to an empty image gives that image again.
+//! The cluster's metadata as an immutable [`Image`], and its publication to the rest of the broker.
+//!
+//! # Files
+//! - `image.rs`: the [`Image`] of brokers, topics, configs and features, and its lookups.
+//! - `apply.rs`: how each metadata record changes an image.
+//! - `record.rs`: the reverse conversion, from an image to snapshot records, and record encoding.
+//! - `delta.rs`: [`MetadataDelta`], the difference between two images.
+//! - `publisher.rs`: the [`Publisher`], which applies committed records and notifies its
+//!   subscribers in a fixed order.
+//!
+//! # Invariants
+//! Applying an image's own records to an empty image reproduces that image.
+//!
+//! Deciding on changes (`controller`), storing the records (`quorum`) and reacting to changes (the
+//! subscribers) do not belong here.
 
 mod apply;
 mod delta;

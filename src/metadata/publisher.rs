@@ -1,5 +1,5 @@
-//! The way of committed records into this broker: applied to the image, told to the
-//! subscribers in order, then shown to readers.
+//! Publishes committed metadata on this broker. Records are applied to the image, then subscribers
+//! are notified in order, and only then do readers see the new image.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,10 +12,11 @@ use crate::common::Offset;
 use crate::machine::{CommitSink, JournalEntry, JournalRecord, Record};
 use crate::protocol::records::metadata::MetadataRecord;
 
-/// Lives by the metadata; called under the publisher's lock, so it must not wait for long and
-/// must not publish. What needs time it starts and leaves to a task of its own.
+/// Reacts to metadata changes. A subscriber is called under the publisher's lock, so it must not
+/// publish or block for long; slow work belongs in a separate task.
 pub trait MetadataSubscriber: Send + Sync + 'static {
-    /// One step. Readers of [`Publisher::image`] see `delta.after` when all subscribers have.
+    /// Handles one change. [`Publisher::image`] returns `delta.after` only after all subscribers
+    /// have returned.
     fn on_metadata_update(&self, delta: &MetadataDelta);
 }
 
@@ -25,8 +26,8 @@ impl<F: Fn(&MetadataDelta) + Send + Sync + 'static> MetadataSubscriber for F {
     }
 }
 
-/// A record of the metadata log that this version cannot read. The node must stop: what it does
-/// not understand it cannot serve.
+/// A metadata record that this version cannot decode. The node must stop, because it cannot serve
+/// metadata that it does not understand.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("metadata record at offset {offset}: {reason}")]
 pub struct PublishError {
@@ -34,7 +35,7 @@ pub struct PublishError {
     pub reason: String,
 }
 
-/// Holds this broker's image.
+/// Holds this broker's current image and notifies subscribers when it changes.
 pub struct Publisher {
     image: ArcSwap<Image>,
     applied_offset: watch::Sender<Offset>,
@@ -49,7 +50,7 @@ impl Default for Publisher {
 }
 
 impl Publisher {
-    /// Empty, at offset 0, without subscribers.
+    /// Creates a publisher with an empty image at offset 0 and no subscribers.
     pub fn new() -> Self {
         Self {
             image: ArcSwap::default(),
@@ -59,22 +60,23 @@ impl Publisher {
         }
     }
 
-    /// Adds `subscriber` behind the ones already there. It is called at once with the way from
-    /// an empty image to the present one, so that nobody depends on when it came.
+    /// Adds `subscriber` after the existing ones. If anything has been published, it immediately
+    /// receives the delta from an empty image to the current one, so a late subscriber misses
+    /// nothing.
     pub fn subscribe(&self, subscriber: impl MetadataSubscriber) {
         let mut subscribers = self.subscribers.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = self.image.load_full();
-        if now.end_offset > 0 {
-            subscriber.on_metadata_update(&MetadataDelta::between(Arc::default(), now));
+        let current = self.image.load_full();
+        if current.end_offset > 0 {
+            subscriber.on_metadata_update(&MetadataDelta::between(Arc::default(), current));
         }
         subscribers.push(Box::new(subscriber));
     }
 
-    /// Applies committed entries, in order and without gaps; those already applied are skipped,
-    /// so that a log read again after a snapshot does no harm.
+    /// Applies committed entries, which must be in order and without gaps. Entries that are already
+    /// applied are skipped, so the log may be reread after a snapshot.
     ///
     /// # Errors
-    /// [`PublishError`]; nothing is published then.
+    /// [`PublishError`], in which case nothing is published.
     pub fn publish(&self, entries: &[JournalEntry]) -> Result<(), PublishError> {
         let subscribers = self.subscribers.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.image.load_full();
@@ -99,11 +101,11 @@ impl Publisher {
         Ok(())
     }
 
-    /// Replaces the image by the snapshot's, whose records stand for everything before
-    /// `end_offset`; subscribers see the difference to what they had.
+    /// Replaces the image with a snapshot of the log below `end_offset`. Subscribers receive the
+    /// difference from the previous image.
     ///
     /// # Errors
-    /// [`PublishError`]; nothing is published then.
+    /// [`PublishError`], in which case nothing is published.
     pub fn publish_snapshot(
         &self,
         end_offset: Offset,
@@ -121,30 +123,31 @@ impl Publisher {
         Ok(())
     }
 
-    /// The image now, kept alive by the caller.
+    /// The current image.
     pub fn image(&self) -> Arc<Image> {
         self.image.load_full()
     }
 
-    /// The image now, for a short look without counting a reference.
+    /// Borrows the current image briefly, without updating its reference count.
     pub fn borrow_image(&self) -> Guard<Arc<Image>> {
         self.image.load()
     }
 
-    /// The first offset not applied; it moves after image and subscribers did.
+    /// The first offset not yet applied. It advances after the subscribers and the image are
+    /// updated.
     pub fn applied_offset(&self) -> watch::Receiver<Offset> {
         self.applied_offset.subscribe()
     }
 
-    /// Set once the metadata log held what this version cannot read. The image stays as it was
-    /// before; the node must not begin, or go on, to serve.
+    /// Holds an error once a record could not be decoded. The image no longer changes after that,
+    /// and the node must not start or continue serving.
     pub fn failure(&self) -> watch::Receiver<Option<PublishError>> {
         self.failure.subscribe()
     }
 
-    fn run_unless_failed(&self, step: impl FnOnce() -> Result<(), PublishError>) {
+    fn run_unless_failed(&self, update: impl FnOnce() -> Result<(), PublishError>) {
         if self.failure.borrow().is_none()
-            && let Err(error) = step()
+            && let Err(error) = update()
         {
             tracing::error!(%error, "metadata cannot be read");
             self.failure.send_replace(Some(error));
@@ -177,8 +180,8 @@ impl CommitSink for Publisher {
         self.borrow_image().to_records().map(|record| Record::encode(&record)).collect()
     }
 
-    fn install_snapshot(&self, records: &[JournalRecord], end: Offset) {
-        self.run_unless_failed(|| self.publish_snapshot(end, records));
+    fn install_snapshot(&self, records: &[JournalRecord], end_offset: Offset) {
+        self.run_unless_failed(|| self.publish_snapshot(end_offset, records));
     }
 }
 
@@ -190,12 +193,12 @@ fn decode_record(
     decoded.map_err(|reason| PublishError { offset, reason })
 }
 
-/// For tests of what follows: an image of `records` at offsets from 0.
+/// Builds an image from `records`, starting at offset 0.
 #[cfg(test)]
 pub(crate) fn image_from_records(records: &[MetadataRecord]) -> Image {
     let mut image = Image::default();
-    for (at, record) in records.iter().enumerate() {
-        image.apply(record, crate::machine::Position(at as Offset));
+    for (offset, record) in records.iter().enumerate() {
+        image.apply(record, crate::machine::Position(offset as Offset));
     }
     image
 }

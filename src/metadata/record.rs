@@ -1,4 +1,4 @@
-//! The image as records (a snapshot), and metadata records as a journal keeps them.
+//! Converts an image to snapshot records, and metadata records to and from journal records.
 
 use bytes::Bytes;
 
@@ -11,12 +11,13 @@ use crate::machine::{JournalRecord, Record};
 use crate::protocol::records::metadata as records;
 use records::MetadataRecord;
 
-/// The feature whose record stands first, since it says which versions the others have.
+/// This feature's record comes first because it determines the versions of the other records.
 const METADATA_VERSION: &str = "metadata.version";
 
 impl Image {
-    /// Records that make this image from an empty one, `end_offset` aside: features (the
-    /// metadata version first), brokers, topics with their partitions, configs, producer ids.
+    /// Returns records that rebuild this image, except for `end_offset`, from an empty one. The
+    /// order is features (`metadata.version` first), brokers, topics with their partitions,
+    /// configs, producer ids.
     pub fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
         let level = |(name, level): (&std::sync::Arc<str>, i16)| {
             MetadataRecord::FeatureLevel(records::FeatureLevelRecord {
@@ -50,7 +51,7 @@ impl Image {
 }
 
 impl BrokerRegistration {
-    /// Its registration with all changes since.
+    /// A registration record that includes all later changes.
     pub fn to_record(&self) -> records::RegisterBrokerRecord {
         let endpoint = |it: &Endpoint| records::BrokerEndpoint {
             name: it.name.clone(),
@@ -80,7 +81,7 @@ impl BrokerRegistration {
 }
 
 impl TopicImage {
-    /// The topic, then its partitions by index.
+    /// The topic's record, followed by its partitions' records in index order.
     pub fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
         let topic = records::TopicRecord { name: self.name.clone(), topic_id: self.id.0 };
         let partition = |(index, it): (&i32, &std::sync::Arc<PartitionRegistration>)| {
@@ -91,9 +92,9 @@ impl TopicImage {
 }
 
 impl PartitionRegistration {
-    /// Its record as partition `index` of the topic with `topic_id`.
+    /// The record that creates this partition as number `index` of the topic `topic_id`.
     pub fn to_record(&self, topic_id: uuid::Uuid, index: i32) -> records::PartitionRecord {
-        let some = |ids: &[BrokerId]| (!ids.is_empty()).then(|| to_raw_ids(ids));
+        let non_empty = |ids: &[BrokerId]| (!ids.is_empty()).then(|| to_raw_ids(ids));
         records::PartitionRecord {
             partition_id: index,
             topic_id,
@@ -106,8 +107,8 @@ impl PartitionRegistration {
             leader_epoch: self.leader_epoch.0,
             partition_epoch: self.partition_epoch,
             directories: self.directories.clone(),
-            eligible_leader_replicas: some(&self.elr),
-            last_known_elr: some(&self.last_known_elr),
+            eligible_leader_replicas: non_empty(&self.elr),
+            last_known_elr: non_empty(&self.last_known_elr),
         }
     }
 }

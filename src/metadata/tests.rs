@@ -1,4 +1,4 @@
-//! The image against its own records, deltas against a plain comparison, the publisher.
+//! Tests of the image, of deltas (against a naive comparison) and of the publisher.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -73,7 +73,7 @@ pub(crate) fn config(
     })
 }
 
-/// One step of a random history; numbers pick among what there is.
+/// One step of a random history. The numbers select brokers, topics, keys and features.
 #[derive(Debug, Clone)]
 enum HistoryStep {
     Register(i32),
@@ -89,7 +89,7 @@ enum HistoryStep {
 fn any_step() -> impl Strategy<Value = HistoryStep> {
     prop_oneof![
         (0..4).prop_map(HistoryStep::Register),
-        (0..4, any::<bool>()).prop_map(|(id, on)| HistoryStep::Fence(id, on)),
+        (0..4, any::<bool>()).prop_map(|(id, is_fenced)| HistoryStep::Fence(id, is_fenced)),
         (0..20usize, 1..70).prop_map(|(name, partitions)| HistoryStep::Topic(name, partitions)),
         (0..20usize).prop_map(HistoryStep::Remove),
         (0..20usize, 0..70).prop_map(|(name, index)| HistoryStep::Shrink(name, index)),
@@ -99,34 +99,37 @@ fn any_step() -> impl Strategy<Value = HistoryStep> {
     ]
 }
 
-/// The records of `step` on `image`; none where it makes no sense.
+/// The records that perform `step` on `image`, or none if the step does not apply.
 fn step_records(image: &Image, step: &HistoryStep) -> Vec<MetadataRecord> {
-    let at = image.end_offset;
-    let known = |name: &usize| image.topic(&format!("topic-{name}"));
+    let offset = image.end_offset;
+    let find_topic = |name: &usize| image.topic(&format!("topic-{name}"));
     match step {
-        HistoryStep::Register(id) => vec![broker(*id, at)],
-        HistoryStep::Fence(id, on) => match image.broker(BrokerId(*id)) {
-            Some(broker) if *on => vec![MetadataRecord::FenceBroker(records::FenceBrokerRecord {
-                id: *id,
-                epoch: broker.epoch,
-            })],
+        HistoryStep::Register(id) => vec![broker(*id, offset)],
+        HistoryStep::Fence(id, is_fenced) => match image.broker(BrokerId(*id)) {
+            Some(broker) if *is_fenced => {
+                vec![MetadataRecord::FenceBroker(records::FenceBrokerRecord {
+                    id: *id,
+                    epoch: broker.epoch,
+                })]
+            }
             Some(broker) => vec![MetadataRecord::UnfenceBroker(records::UnfenceBrokerRecord {
                 id: *id,
                 epoch: broker.epoch,
             })],
             None => Vec::new(),
         },
-        HistoryStep::Topic(name, partitions) if known(name).is_none() => {
-            let id = (at as u128 + 1) << 32;
+        HistoryStep::Topic(name, partitions) if find_topic(name).is_none() => {
+            let id = (offset as u128 + 1) << 32;
             let partitions = (0..*partitions).map(|index| partition(id, index, &[1, 2, 3]));
             std::iter::once(topic(&format!("topic-{name}"), id)).chain(partitions).collect()
         }
         HistoryStep::Topic(..) => Vec::new(),
-        HistoryStep::Remove(name) => known(name).map_or(Vec::new(), |topic| {
+        HistoryStep::Remove(name) => find_topic(name).map_or(Vec::new(), |topic| {
             vec![MetadataRecord::RemoveTopic(records::RemoveTopicRecord { topic_id: topic.id.0 })]
         }),
         HistoryStep::Shrink(name, index) => {
-            let Some(topic) = known(name).filter(|it| it.partition(*index).is_some()) else {
+            let Some(topic) = find_topic(name).filter(|item| item.partition(*index).is_some())
+            else {
                 return Vec::new();
             };
             let change = change(topic.id.0.as_u128(), *index);
@@ -171,7 +174,7 @@ type FlatPartitions = BTreeSet<(TopicId, i32, String)>;
 fn flatten_partitions(image: &Image) -> FlatPartitions {
     let partitions = |topic: &Arc<TopicImage>| {
         let (id, partitions) = (topic.id, topic.partitions.clone());
-        partitions.into_iter().map(move |(index, it)| (id, index, format!("{it:?}")))
+        partitions.into_iter().map(move |(index, item)| (id, index, format!("{item:?}")))
     };
     image.topics().iter().flat_map(partitions).collect()
 }
@@ -184,42 +187,42 @@ proptest! {
     fn an_image_round_trips_through_its_records(steps in prop::collection::vec(any_step(), 0..80)) {
         let mut image = Image::default();
         apply_steps(&mut image, &steps);
-        let mut again = Image::default();
+        let mut rebuilt = Image::default();
         for record in image.to_records() {
             let decoded = <MetadataRecord as Record>::decode(&Record::encode(&record));
             prop_assert_eq!(decoded.as_ref(), Ok(&Some(record)));
-            again.apply_record(&decoded.unwrap().unwrap());
+            rebuilt.apply_record(&decoded.unwrap().unwrap());
         }
-        again.end_offset = image.end_offset;
-        prop_assert_eq!(again, image);
+        rebuilt.end_offset = image.end_offset;
+        prop_assert_eq!(rebuilt, image);
     }
 
-    /// What a delta names, applied to the old partitions, gives the new ones, and names no
-    /// partition that stayed as it was.
+    /// Applying a delta to the old partitions yields the new ones, and the delta lists no unchanged
+    /// partition.
     #[test]
     fn a_delta_lists_exactly_the_changes(
         first in prop::collection::vec(any_step(), 0..60),
-        then in prop::collection::vec(any_step(), 0..20),
+        second in prop::collection::vec(any_step(), 0..20),
     ) {
         let mut before = Image::default();
         apply_steps(&mut before, &first);
         let mut after = before.clone();
-        apply_steps(&mut after, &then);
+        apply_steps(&mut after, &second);
         let (old, new) = (flatten_partitions(&before), flatten_partitions(&after));
         let delta = MetadataDelta::between(Arc::new(before), Arc::new(after));
-        let gone: BTreeSet<_> = delta.deleted_topics().map(|topic| topic.id).collect();
-        let named: FlatPartitions = delta.changed_partitions()
+        let deleted: BTreeSet<_> = delta.deleted_topics().map(|topic| topic.id).collect();
+        let changed: FlatPartitions = delta.changed_partitions()
             .map(|change| (change.topic.id, change.index, format!("{:?}", change.after)))
             .collect();
-        prop_assert_eq!(&named, &new.difference(&old).cloned().collect());
-        let keys: BTreeSet<_> = named.iter().map(|(id, index, _)| (*id, *index)).collect();
-        let stay = |it: &&(TopicId, i32, String)| !gone.contains(&it.0) && !keys.contains(&(it.0, it.1));
-        prop_assert_eq!(old.iter().filter(stay).cloned().chain(named).collect::<FlatPartitions>(), new);
+        prop_assert_eq!(&changed, &new.difference(&old).cloned().collect());
+        let keys: BTreeSet<_> = changed.iter().map(|(id, index, _)| (*id, *index)).collect();
+        let is_unchanged = |item: &&(TopicId, i32, String)| !deleted.contains(&item.0) && !keys.contains(&(item.0, item.1));
+        prop_assert_eq!(old.iter().filter(is_unchanged).cloned().chain(changed).collect::<FlatPartitions>(), new);
         let created: Vec<_> = delta.created_topics().map(|topic| topic.id).collect();
         prop_assert!(created.iter().all(|id| delta.before.topics().by_id(*id).is_none()));
         for (resource, _) in delta.after.all_configs() {
             let same = delta.before.configs(resource) == delta.after.configs(resource);
-            prop_assert_eq!(same, !delta.changed_configs().any(|it| it == resource));
+            prop_assert_eq!(same, !delta.changed_configs().any(|item| item == resource));
         }
     }
 }
@@ -235,17 +238,17 @@ fn a_partition_change_bumps_the_leader_epoch_only_if_it_names_a_leader() {
         ("same leader",records::PartitionChangeRecord { leader: 1, ..unset.clone() },               Some(1), 1, 1, 2),
         ("no leader",  records::PartitionChangeRecord { leader: -1, ..unset.clone() },              None,    1, 1, 2),
     ];
-    for (what, change, leader, leader_epoch, partition_epoch, isr) in table {
+    for (case, change, leader, leader_epoch, partition_epoch, isr) in table {
         let image = image_from_records(&[
             topic("t", 1),
             partition(1, 0, &[1, 2]),
             MetadataRecord::PartitionChange(change),
         ]);
         let partition = image.topic("t").unwrap().partition(0).unwrap().clone();
-        assert_eq!(partition.leader, leader.map(BrokerId), "{what}");
-        assert_eq!(partition.leader_epoch, LeaderEpoch(leader_epoch), "{what}");
-        assert_eq!(partition.partition_epoch, partition_epoch, "{what}");
-        assert_eq!(partition.isr.len(), isr, "{what}");
+        assert_eq!(partition.leader, leader.map(BrokerId), "{case}");
+        assert_eq!(partition.leader_epoch, LeaderEpoch(leader_epoch), "{case}");
+        assert_eq!(partition.partition_epoch, partition_epoch, "{case}");
+        assert_eq!(partition.isr.len(), isr, "{case}");
     }
 }
 
@@ -269,9 +272,9 @@ fn a_record_for_an_unknown_topic_breaks_an_invariant() {
     image_from_records(&[partition(1, 0, &[1])]);
 }
 
-fn entries(from: i64, records: &[MetadataRecord]) -> Vec<JournalEntry> {
-    let entry = |(at, record): (usize, &MetadataRecord)| JournalEntry {
-        position: Position(from + at as i64),
+fn entries(base_offset: i64, records: &[MetadataRecord]) -> Vec<JournalEntry> {
+    let entry = |(index, record): (usize, &MetadataRecord)| JournalEntry {
+        position: Position(base_offset + index as i64),
         kind: EntryKind::Plain,
         record: Some(Record::encode(record)),
     };
@@ -281,14 +284,19 @@ fn entries(from: i64, records: &[MetadataRecord]) -> Vec<JournalEntry> {
 #[test]
 fn subscribers_are_notified_in_order_before_readers_see_the_image() {
     let publisher = Arc::new(Publisher::new());
-    let told = Arc::new(Mutex::new(Vec::new()));
+    let notifications = Arc::new(Mutex::new(Vec::new()));
     for name in ["first", "second"] {
-        let (told, publisher) = (told.clone(), Arc::downgrade(&publisher));
+        let (notifications, publisher) = (notifications.clone(), Arc::downgrade(&publisher));
         publisher.upgrade().unwrap().subscribe(move |delta: &MetadataDelta| {
-            let shown = publisher.upgrade().unwrap().image().end_offset;
+            let visible_offset = publisher.upgrade().unwrap().image().end_offset;
             let created =
                 delta.created_topics().map(|topic| topic.name.to_string()).collect::<Vec<_>>();
-            told.lock().unwrap().push((name, created, delta.after.end_offset, shown));
+            notifications.lock().unwrap().push((
+                name,
+                created,
+                delta.after.end_offset,
+                visible_offset,
+            ));
         });
     }
     let log = entries(0, &[topic("a", 1), topic("b", 2)]);
@@ -301,7 +309,7 @@ fn subscribers_are_notified_in_order_before_readers_see_the_image() {
         ("first", vec!["b".to_owned()], 2, 1),
         ("second", vec!["b".to_owned()], 2, 1),
     ];
-    assert_eq!(*told.lock().unwrap(), expected);
+    assert_eq!(*notifications.lock().unwrap(), expected);
     assert_eq!(*publisher.applied_offset().borrow(), 2);
 }
 
@@ -309,11 +317,12 @@ fn subscribers_are_notified_in_order_before_readers_see_the_image() {
 fn a_snapshot_is_published_as_a_delta_and_a_late_subscriber_catches_up() {
     let publisher = Publisher::new();
     publisher.publish(&entries(0, &[topic("a", 1), topic("b", 2)])).unwrap();
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let sink = told.clone();
+    let notifications = Arc::new(Mutex::new(Vec::new()));
+    let sink = notifications.clone();
     publisher.subscribe(move |delta: &MetadataDelta| {
-        let names =
-            |topics: Vec<&Arc<TopicImage>>| topics.iter().map(|it| it.name.to_string()).collect();
+        let names = |topics: Vec<&Arc<TopicImage>>| {
+            topics.iter().map(|item| item.name.to_string()).collect()
+        };
         let names: (Vec<_>, Vec<String>) =
             (names(delta.created_topics().collect()), names(delta.deleted_topics().collect()));
         sink.lock().unwrap().push(names);
@@ -325,7 +334,7 @@ fn a_snapshot_is_published_as_a_delta_and_a_late_subscriber_catches_up() {
         (vec!["a".to_owned(), "b".to_owned()], vec![]),
         (vec!["c".to_owned()], vec!["a".to_owned()]),
     ];
-    assert_eq!(*told.lock().unwrap(), expected);
+    assert_eq!(*notifications.lock().unwrap(), expected);
     assert_eq!(publisher.snapshot(), records);
     assert_eq!(publisher.image().end_offset, 10);
 }
@@ -356,15 +365,15 @@ fn clear_elr_applies_to_one_topic_or_to_all() {
     for (cleared, expected) in [("t", [0, 2]), ("", [0, 0]), ("gone", [2, 2])] {
         let mut image = Image::default();
         for (name, id) in [("t", 1), ("u", 2)] {
-            let made = [topic(name, id), partition(id, 0, &[1, 2]), with_elr(id)];
-            made.iter().for_each(|record| image.apply_record(record));
+            let setup = [topic(name, id), partition(id, 0, &[1, 2]), with_elr(id)];
+            setup.iter().for_each(|record| image.apply_record(record));
         }
         let record = records::ClearElrRecord { topic_name: cleared.into() };
         image.apply_record(&record.into());
-        let left = ["t", "u"].map(|name| {
+        let remaining = ["t", "u"].map(|name| {
             let partition = image.topic(name).unwrap().partition(0).unwrap();
             partition.elr.len() + partition.last_known_elr.len()
         });
-        assert_eq!(left, expected, "{cleared}");
+        assert_eq!(remaining, expected, "{cleared}");
     }
 }

@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs and AlterConfigs against the answers of a Kafka 4.4.0.
+//! IncrementalAlterConfigs and AlterConfigs, compared with the responses of Kafka 4.4.0.
 
 use super::*;
 
@@ -21,11 +21,11 @@ fn edits(kind: i8, name: &str, edits: &[EditRow]) -> ConfigEdits {
 }
 
 fn alter(
-    lab: &mut ControllerFixture,
+    fixture: &mut ControllerFixture,
     resources: Vec<ConfigEdits>,
     validate_only: bool,
 ) -> Vec<(i16, String)> {
-    let results = lab.submit(AlterConfigsParams {
+    let results = fixture.submit(AlterConfigsParams {
         recipient: Recipient::Broker(BrokerId(1)),
         resources,
         validate_only,
@@ -33,14 +33,15 @@ fn alter(
     results.iter().map(|result| code_and_message(&result.result)).collect()
 }
 
-fn settings(lab: &ControllerFixture, resource: &ConfigResource) -> String {
+fn settings(fixture: &ControllerFixture, resource: &ConfigResource) -> String {
     let pair = |(key, value): (&String, &String)| format!("{key}={value}");
-    let own = lab.image().configs(resource);
-    own.map_or(String::new(), |own| own.iter().map(pair).collect::<Vec<_>>().join(" "))
+    let overrides = fixture.image().configs(resource);
+    overrides
+        .map_or(String::new(), |overrides| overrides.iter().map(pair).collect::<Vec<_>>().join(" "))
 }
 
-fn status(code: i16, text: &str) -> (i16, String) {
-    (code, text.to_owned())
+fn status(code: i16, message: &str) -> (i16, String) {
+    (code, message.to_owned())
 }
 
 #[test]
@@ -77,37 +78,37 @@ fn incremental_alter_validates_each_resource_as_kafka_does() {
         (edits(BROKER, "", &[("min.insync.replicas", DELETE, None)]), 40, "Cluster-level min.insync.replicas cannot be removed while ELR is enabled."),
         (edits(BROKER, "", &[("min.insync.replicas", SET, Some("2"))]), 0, ""),
     ];
-    let mut lab = ControllerFixture::with_elr(1);
-    lab.create_topic("t", 1, 1);
-    for (resource, code, text) in table {
-        let what = format!("{resource:?}");
-        let what = &what[..what.len().min(200)];
-        let before = lab.end_offset();
-        assert_eq!(alter(&mut lab, vec![resource], false), [status(code, text)], "{what}");
-        assert!(code == 0 || lab.end_offset() == before, "{what} wrote a record");
+    let mut fixture = ControllerFixture::with_elr(1);
+    fixture.create_topic("t", 1, 1);
+    for (resource, code, message) in table {
+        let case = format!("{resource:?}");
+        let case = &case[..case.len().min(200)];
+        let before = fixture.end_offset();
+        assert_eq!(alter(&mut fixture, vec![resource], false), [status(code, message)], "{case}");
+        assert!(code == 0 || fixture.end_offset() == before, "{case} wrote a record");
     }
-    assert_eq!(settings(&lab, &ConfigResource::topic("t")), "");
+    assert_eq!(settings(&fixture, &ConfigResource::topic("t")), "");
 }
 
 #[test]
 fn resources_are_independent_and_duplicates_are_rejected() {
-    let mut lab = ControllerFixture::new(1);
-    lab.create_topic("a", 1, 1);
-    lab.create_topic("b", 1, 1);
+    let mut fixture = ControllerFixture::new(1);
+    fixture.create_topic("a", 1, 1);
+    fixture.create_topic("b", 1, 1);
     let set = |name: &str, value| edits(TOPIC, name, &[("retention.ms", SET, Some(value))]);
-    let asked = vec![set("a", "1"), set("b", "x"), set("c", "1"), set("c", "2")];
-    let told = alter(&mut lab, asked, false);
-    let twice = status(42, "Each resource must appear at most once.");
+    let requested = vec![set("a", "1"), set("b", "x"), set("c", "1"), set("c", "2")];
+    let actual = alter(&mut fixture, requested, false);
+    let duplicate = status(42, "Each resource must appear at most once.");
     let bad = status(40, "Invalid value x for configuration retention.ms");
-    assert_eq!(told, [status(0, ""), bad, twice.clone(), twice]);
-    assert_eq!(settings(&lab, &ConfigResource::topic("a")), "retention.ms=1");
+    assert_eq!(actual, [status(0, ""), bad, duplicate.clone(), duplicate]);
+    assert_eq!(settings(&fixture, &ConfigResource::topic("a")), "retention.ms=1");
 }
 
 #[test]
 fn append_and_subtract_compare_list_entries_verbatim() {
     let key = "cleanup.policy";
-    let mut lab = ControllerFixture::new(1);
-    lab.create_topic("t", 1, 1);
+    let mut fixture = ControllerFixture::new(1);
+    fixture.create_topic("t", 1, 1);
     #[rustfmt::skip] // columns
     let table = [
         (APPEND,   "compact",          "cleanup.policy=delete,compact"), // the default first
@@ -126,56 +127,64 @@ fn append_and_subtract_compare_list_entries_verbatim() {
         (SUBTRACT, "delete,delete",    "cleanup.policy=compact"),
         (DELETE,   "whatever",         ""),
     ];
-    for (operation, value, now) in table {
+    for (operation, value, expected) in table {
         let edit = edits(TOPIC, "t", &[(key, operation, Some(value))]);
-        assert_eq!(alter(&mut lab, vec![edit], false), [status(0, "")], "{value:?}");
-        assert_eq!(settings(&lab, &ConfigResource::topic("t")), now, "{operation} {value:?}");
+        assert_eq!(alter(&mut fixture, vec![edit], false), [status(0, "")], "{value:?}");
+        assert_eq!(
+            settings(&fixture, &ConfigResource::topic("t")),
+            expected,
+            "{operation} {value:?}"
+        );
     }
 }
 
 #[test]
 fn validate_only_and_unchanged_values_write_no_records() {
-    let mut lab = ControllerFixture::new(1);
-    lab.create_topic("t", 1, 1);
+    let mut fixture = ControllerFixture::new(1);
+    fixture.create_topic("t", 1, 1);
     let set = || vec![edits(TOPIC, "t", &[("retention.ms", SET, Some("1"))])];
-    let end = lab.end_offset();
-    assert_eq!(alter(&mut lab, set(), true), [status(0, "")]);
-    assert_eq!(lab.end_offset(), end);
-    alter(&mut lab, set(), false);
-    assert_eq!(lab.end_offset(), end + 1);
-    alter(&mut lab, set(), false);
-    assert_eq!(lab.end_offset(), end + 1);
+    let end = fixture.end_offset();
+    assert_eq!(alter(&mut fixture, set(), true), [status(0, "")]);
+    assert_eq!(fixture.end_offset(), end);
+    alter(&mut fixture, set(), false);
+    assert_eq!(fixture.end_offset(), end + 1);
+    alter(&mut fixture, set(), false);
+    assert_eq!(fixture.end_offset(), end + 1);
 }
 
 #[test]
 fn per_broker_and_cluster_wide_configs_are_separate() {
-    let mut lab = ControllerFixture::new(1);
+    let mut fixture = ControllerFixture::new(1);
     let set = |name: &str, value| edits(BROKER, name, &[("log.retention.ms", SET, Some(value))]);
-    alter(&mut lab, vec![set("", "2"), set("1", "1")], false);
-    assert_eq!(settings(&lab, &ConfigResource::all_brokers()), "log.retention.ms=2");
-    assert_eq!(settings(&lab, &ConfigResource::broker(BrokerId(1))), "log.retention.ms=1");
+    alter(&mut fixture, vec![set("", "2"), set("1", "1")], false);
+    assert_eq!(settings(&fixture, &ConfigResource::all_brokers()), "log.retention.ms=2");
+    assert_eq!(settings(&fixture, &ConfigResource::broker(BrokerId(1))), "log.retention.ms=1");
 }
 
 #[test]
 fn legacy_alter_replaces_all_settings() {
     type New = (i8, &'static str, Vec<(&'static str, Option<&'static str>)>);
-    let replace = |lab: &mut ControllerFixture, asked: Vec<New>, validate_only| {
-        let resources = asked.into_iter().map(|(kind, name, configs)| NewConfigs {
+    let replace = |fixture: &mut ControllerFixture, requested: Vec<New>, validate_only| {
+        let resources = requested.into_iter().map(|(kind, name, configs)| NewConfigs {
             kind,
             name: name.to_owned(),
             configs: configs.iter().map(|(k, v)| ((*k).to_owned(), v.map(str::to_owned))).collect(),
         });
-        let ask = ReplaceConfigsParams {
+        let request = ReplaceConfigsParams {
             recipient: Recipient::Broker(BrokerId(1)),
             resources: resources.collect(),
             validate_only,
         };
-        lab.submit(ask).iter().map(|it| code_and_message(&it.result)).collect::<Vec<_>>()
+        fixture
+            .submit(request)
+            .iter()
+            .map(|entry| code_and_message(&entry.result))
+            .collect::<Vec<_>>()
     };
-    let mut lab = ControllerFixture::with_elr(1);
-    lab.create_topic("t", 1, 1);
+    let mut fixture = ControllerFixture::with_elr(1);
+    fixture.create_topic("t", 1, 1);
     let both = [("retention.ms", SET, Some("1")), ("cleanup.policy", SET, Some("compact"))];
-    alter(&mut lab, vec![edits(TOPIC, "t", &both)], false);
+    alter(&mut fixture, vec![edits(TOPIC, "t", &both)], false);
     #[rustfmt::skip] // columns
     let table: Vec<(New, bool, i16, &str, &str)> = vec![
         ((TOPIC, "t", vec![]), true,  0,  "", "cleanup.policy=compact retention.ms=1"),
@@ -192,12 +201,16 @@ fn legacy_alter_replaces_all_settings() {
         ((BROKER, "", vec![]), false, 40, "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.", "retention.ms=2"),
         ((TOPIC, "t", vec![]), false, 0, "", ""),
     ];
-    for (asked, validate_only, code, text, now) in table {
-        let what = format!("{asked:?}");
-        assert_eq!(replace(&mut lab, vec![asked], validate_only), [status(code, text)], "{what}");
-        assert_eq!(settings(&lab, &ConfigResource::topic("t")), now, "{what}");
+    for (requested, validate_only, code, message, expected) in table {
+        let case = format!("{requested:?}");
+        assert_eq!(
+            replace(&mut fixture, vec![requested], validate_only),
+            [status(code, message)],
+            "{case}"
+        );
+        assert_eq!(settings(&fixture, &ConfigResource::topic("t")), expected, "{case}");
     }
-    let twice = vec![(TOPIC, "t", vec![]), (TOPIC, "t", vec![])];
-    let told = replace(&mut lab, twice, false);
-    assert_eq!(told, vec![status(42, "Each resource must appear at most once."); 2]);
+    let duplicate = vec![(TOPIC, "t", vec![]), (TOPIC, "t", vec![])];
+    let actual = replace(&mut fixture, duplicate, false);
+    assert_eq!(actual, vec![status(42, "Each resource must appear at most once."); 2]);
 }

@@ -1,4 +1,4 @@
-//! UpdateFeatures against the answers of a Kafka 4.4.0.
+//! UpdateFeatures, compared with the responses of Kafka 4.4.0.
 
 use super::*;
 use crate::metadata::FeatureRange;
@@ -13,15 +13,15 @@ const ELR: &str = "eligible.leader.replicas.version";
 type UpdateRow = (&'static str, i16, i8);
 
 fn fixture_at_levels(metadata: i16, elr: i16) -> ControllerFixture {
-    let mut lab = ControllerFixture::new(1);
+    let mut fixture = ControllerFixture::new(1);
     for (name, level) in [(MV, metadata), (ELR, elr)] {
         let record = crate::protocol::records::metadata::FeatureLevelRecord {
             name: name.into(),
             feature_level: level,
         };
-        lab.replay(&[record.into()]);
+        fixture.replay(&[record.into()]);
     }
-    lab
+    fixture
 }
 
 fn update_request(updates: &[UpdateRow], validate_only: bool) -> UpdateFeaturesParams {
@@ -37,13 +37,13 @@ fn update_request(updates: &[UpdateRow], validate_only: bool) -> UpdateFeaturesP
 fn upgrades_and_downgrades_match_kafka() {
     let lossy = "Refusing to perform the requested downgrade because it might delete metadata \
                  information.";
-    let accepted = "Unsafe metadata downgrade is not supported in this version.";
+    let unsafe_downgrade = "Unsafe metadata downgrade is not supported in this version.";
     let type_needed = "Can't downgrade the version of this feature without setting the upgrade \
                        type to either safe or unsafe downgrade.";
     let newer = "Can't downgrade to a newer version.";
     #[rustfmt::skip] // columns
     let table: Vec<(i16, i16, Vec<UpdateRow>, String)> = vec![
-        // metadata, elr, asked          text
+        // metadata.version, ELR level, updates, expected message
         (33, 1, vec![],                  String::new()),
         (33, 1, vec![(MV, 33, UP)],      String::new()),
         (33, 1, vec![(MV, 33, DOWN)],    String::new()),
@@ -55,7 +55,7 @@ fn upgrades_and_downgrades_match_kafka() {
         (29, 1, vec![(MV, 23, UP)],      format!("Invalid update version 23 for feature {MV}. {type_needed}")),
         (29, 1, vec![(MV, 22, DOWN)],    format!("Unsupported {MV} downgrade from 29 to 22. {lossy}")),
         (33, 1, vec![(MV, 32, DOWN)],    format!("Unsupported {MV} downgrade from 33 to 32. {lossy}")),
-        (33, 1, vec![(MV, 7, LOSSY)],    format!("Unsupported {MV} downgrade from 33 to 7. {accepted}")),
+        (33, 1, vec![(MV, 7, LOSSY)],    format!("Unsupported {MV} downgrade from 33 to 7. {unsafe_downgrade}")),
         (33, 1, vec![(MV, 34, UP)],      format!("Invalid update version 34 for feature {MV}. Local controller 1 only supports versions 7-33")),
         (33, 1, vec![(MV, 0, DOWN)],     format!("Invalid update version 0 for feature {MV}. Local controller 1 only supports versions 7-33")),
         (33, 1, vec![(MV, -1, UP)],      format!("Invalid update version -1 for feature {MV}. A feature version cannot be less than 0.")),
@@ -75,55 +75,59 @@ fn upgrades_and_downgrades_match_kafka() {
         (33, 1, vec![(ELR, 0, DOWN), ("foo", 1, UP)], "Invalid update version 1 for feature foo. Local controller 1 does not support this feature.".to_owned()),
         (33, 1, vec![("foo", 1, UP), ("foo", 0, DOWN), (ELR, 0, DOWN)], "Invalid update version 0 for feature foo. Feature foo not found.".to_owned()),
     ];
-    for (metadata, elr, updates, text) in table {
-        let mut lab = fixture_at_levels(metadata, elr);
-        let code = if text.is_empty() { 0 } else { 95 };
-        let levels = |lab: &ControllerFixture| {
-            [lab.image().feature_level(MV), lab.image().feature_level(ELR)]
+    for (metadata, elr, updates, message) in table {
+        let mut fixture = fixture_at_levels(metadata, elr);
+        let code = if message.is_empty() { 0 } else { 95 };
+        let levels = |fixture: &ControllerFixture| {
+            [fixture.image().feature_level(MV), fixture.image().feature_level(ELR)]
         };
-        let (before, end) = (levels(&lab), lab.end_offset());
-        let validated = lab.submit(update_request(&updates, true));
-        assert_eq!(code_and_message(&validated), (code, text.clone()), "{updates:?} validated");
-        assert_eq!(lab.end_offset(), end, "{updates:?} validated wrote a record");
-        let done = lab.submit(update_request(&updates, false));
-        assert_eq!(code_and_message(&done), (code, text), "{updates:?} from {metadata}, {elr}");
+        let (before, end) = (levels(&fixture), fixture.end_offset());
+        let validated = fixture.submit(update_request(&updates, true));
+        assert_eq!(code_and_message(&validated), (code, message.clone()), "{updates:?} validated");
+        assert_eq!(fixture.end_offset(), end, "{updates:?} validated wrote a record");
+        let result = fixture.submit(update_request(&updates, false));
+        assert_eq!(
+            code_and_message(&result),
+            (code, message),
+            "{updates:?} from {metadata}, {elr}"
+        );
         let mut expected = before;
         for (feature, level, _) in updates.iter().filter(|_| code == 0) {
             expected[usize::from(*feature != MV)] = *level;
         }
         if !updates.iter().any(|(feature, ..)| *feature == "share.version") {
-            assert_eq!(levels(&lab), expected, "{updates:?} from {metadata}, {elr}");
+            assert_eq!(levels(&fixture), expected, "{updates:?} from {metadata}, {elr}");
         }
     }
 }
 
 #[test]
 fn every_registered_broker_must_support_the_level() {
-    let mut lab = fixture_at_levels(29, 0);
+    let mut fixture = fixture_at_levels(29, 0);
     let mut older = registration(2, 5);
     older.features = vec![
         FeatureRange { name: MV.into(), min: 7, max: 30 },
         FeatureRange { name: ELR.into(), min: 0, max: 0 },
     ];
-    assert!(lab.submit(older).is_ok());
-    let mut told_of =
-        |updates: &[UpdateRow]| code_and_message(&lab.submit(update_request(updates, false))).1;
+    assert!(fixture.submit(older).is_ok());
+    let mut error_message =
+        |updates: &[UpdateRow]| code_and_message(&fixture.submit(update_request(updates, false))).1;
     assert_eq!(
-        told_of(&[(MV, 31, UP)]),
+        error_message(&[(MV, 31, UP)]),
         "Invalid update version 31 for feature metadata.version. Broker 2 only supports versions \
          7-30"
     );
     assert_eq!(
-        told_of(&[(ELR, 1, UP)]),
+        error_message(&[(ELR, 1, UP)]),
         "Invalid update version 1 for feature eligible.leader.replicas.version. Broker 2 does not \
          support this feature."
     );
-    assert_eq!(told_of(&[(MV, 30, UP)]), "");
+    assert_eq!(error_message(&[(MV, 30, UP)]), "");
 }
 
 #[test]
 fn enabling_elr_makes_min_isr_cluster_wide() {
-    let mut lab = fixture_at_levels(33, 0);
+    let mut fixture = fixture_at_levels(33, 0);
     let set = |name: &str| ConfigEdits {
         kind: 4,
         name: name.to_owned(),
@@ -134,26 +138,29 @@ fn enabling_elr_makes_min_isr_cluster_wide() {
         }],
     };
     let resources = vec![set("1")];
-    lab.submit(AlterConfigsParams {
+    fixture.submit(AlterConfigsParams {
         recipient: Recipient::Broker(BrokerId(1)),
         resources,
         validate_only: false,
     });
-    let (_, written) = lab.submit_with_records(update_request(&[(ELR, 1, UP)], false));
+    let (_, written) = fixture.submit_with_records(update_request(&[(ELR, 1, UP)], false));
     assert_eq!(written.len(), 3, "{written:?}");
-    let value = |lab: &ControllerFixture, resource: &ConfigResource| {
-        lab.image().configs(resource).and_then(|own| own.get("min.insync.replicas").cloned())
+    let value = |fixture: &ControllerFixture, resource: &ConfigResource| {
+        fixture
+            .image()
+            .configs(resource)
+            .and_then(|overrides| overrides.get("min.insync.replicas").cloned())
     };
-    assert_eq!(value(&lab, &ConfigResource::all_brokers()).as_deref(), Some("1"));
-    assert_eq!(value(&lab, &ConfigResource::broker(BrokerId(1))), None);
-    // What the cluster has set stays.
+    assert_eq!(value(&fixture, &ConfigResource::all_brokers()).as_deref(), Some("1"));
+    assert_eq!(value(&fixture, &ConfigResource::broker(BrokerId(1))), None);
+    // An existing cluster-wide value is preserved.
     let resources = vec![set("")];
-    lab.submit(AlterConfigsParams {
+    fixture.submit(AlterConfigsParams {
         recipient: Recipient::Broker(BrokerId(1)),
         resources,
         validate_only: false,
     });
-    let (_, written) = lab.submit_with_records(update_request(&[(ELR, 1, UP)], false));
+    let (_, written) = fixture.submit_with_records(update_request(&[(ELR, 1, UP)], false));
     assert_eq!(written.len(), 1, "{written:?}");
-    assert_eq!(value(&lab, &ConfigResource::all_brokers()).as_deref(), Some("2"));
+    assert_eq!(value(&fixture, &ConfigResource::all_brokers()).as_deref(), Some("2"));
 }

@@ -1,4 +1,4 @@
-//! The handle over a real runtime, with a journal in memory.
+//! The handle over a real runtime and an in-memory journal.
 
 use arc_swap::ArcSwap;
 
@@ -17,9 +17,9 @@ struct HandleFixture {
 async fn start_controller() -> HandleFixture {
     let env = simulated_env(1);
     let (journal, publisher) = (MemoryJournal::new(), Arc::new(Publisher::new()));
-    let world = ControllerConfig { session_timeout: None, ..controller_config() };
-    let world = Arc::new(ArcSwap::from_pointee(world));
-    let runtime = Arc::new(new_runtime(journal.clone(), publisher.clone(), env.clone(), world));
+    let config = ControllerConfig { session_timeout: None, ..controller_config() };
+    let config = Arc::new(ArcSwap::from_pointee(config));
+    let runtime = Arc::new(new_runtime(journal.clone(), publisher.clone(), env.clone(), config));
     env.tasks.spawn_control(runtime.run());
     runtime.wait_until_leading().await.unwrap();
     let handle = ControllerHandle::new(runtime.clone(), publisher.clone());
@@ -27,11 +27,12 @@ async fn start_controller() -> HandleFixture {
 }
 
 impl HandleFixture {
-    /// What the quorum does with the committed entries.
+    /// Publishes the committed entries, as the quorum would.
     fn publish(&self) {
         let end = *self.journal.committed().borrow();
         let entries = self.journal.read(self.publisher.image().end_offset, usize::MAX).unwrap();
-        let committed: Vec<_> = entries.into_iter().filter(|it| it.position.0 < end).collect();
+        let committed: Vec<_> =
+            entries.into_iter().filter(|entry| entry.position.0 < end).collect();
         self.publisher.on_commit(&committed);
     }
 
@@ -49,21 +50,21 @@ impl HandleFixture {
 #[test]
 fn a_response_waits_until_the_local_image_has_the_change() {
     on_virtual_time(async {
-        let node = start_controller().await;
-        node.register().await;
-        let mut asked = Box::pin(node.handle.submit(node.create_request("t")));
+        let fixture = start_controller().await;
+        fixture.register().await;
+        let mut response = Box::pin(fixture.handle.submit(fixture.create_request("t")));
         tokio::select! {
             biased;
-            _ = &mut asked => panic!("answered before it was applied"),
+            _ = &mut response => panic!("answered before it was applied"),
             () = tokio::task::yield_now() => {}
         }
-        assert!(node.handle.image().topic("t").is_none(), "committed, but not applied here");
-        node.publish();
-        let made = asked.await.unwrap();
-        assert!(made[0].result.is_ok());
-        assert!(node.handle.image().topic("t").is_some());
-        // A refusal tells of the same state, and a check writes nothing.
-        let again = node.handle.submit(node.create_request("t")).await.unwrap();
+        assert!(fixture.handle.image().topic("t").is_none(), "committed, but not applied here");
+        fixture.publish();
+        let results = response.await.unwrap();
+        assert!(results[0].result.is_ok());
+        assert!(fixture.handle.image().topic("t").is_some());
+        // A rejection writes nothing, so it needs no further publication.
+        let again = fixture.handle.submit(fixture.create_request("t")).await.unwrap();
         assert_eq!(code_and_message(&again[0].result).0, 36);
     });
 }
@@ -71,48 +72,48 @@ fn a_response_waits_until_the_local_image_has_the_change() {
 #[test]
 fn a_new_leadership_starts_from_the_committed_image() {
     on_virtual_time(async {
-        let node = start_controller().await;
-        node.register().await;
-        node.journal.hold_commits();
-        let mut lost = Box::pin(node.handle.submit(node.create_request("lost")));
+        let fixture = start_controller().await;
+        fixture.register().await;
+        fixture.journal.hold_commits();
+        let mut lost = Box::pin(fixture.handle.submit(fixture.create_request("lost")));
         tokio::select! {
             biased;
             _ = &mut lost => panic!("answered before it was committed"),
             () = tokio::task::yield_now() => {}
         }
-        node.journal.truncate_to(1);
-        node.journal.become_leader(2);
+        fixture.journal.truncate_to(1);
+        fixture.journal.become_leader(2);
         assert_eq!(lost.await, Err(SubmitError::Interrupted));
-        let mut state = node.runtime.state();
-        let leads = |state: &crate::machine::RuntimeState| {
+        let mut state = fixture.runtime.state();
+        let is_leading = |state: &crate::machine::RuntimeState| {
             *state == crate::machine::RuntimeState::Leading { epoch: 2 }
         };
-        state.wait_for(leads).await.unwrap();
-        let check = CreateTopicsParams { validate_only: true, ..node.create_request("lost") };
-        let made = node.handle.submit(check).await.unwrap();
-        assert!(made[0].result.is_ok(), "{made:?}");
+        state.wait_for(is_leading).await.unwrap();
+        let check = CreateTopicsParams { validate_only: true, ..fixture.create_request("lost") };
+        let results = fixture.handle.submit(check).await.unwrap();
+        assert!(results[0].result.is_ok(), "{results:?}");
     });
 }
 
 #[test]
 fn producer_ids_are_never_reused() {
     on_virtual_time(async {
-        let node = start_controller().await;
-        let ids = ProducerIdAllocator::new(node.handle.clone(), BrokerId(1));
+        let fixture = start_controller().await;
+        let allocator = ProducerIdAllocator::new(fixture.handle.clone(), BrokerId(1));
         assert!(
-            matches!(ids.allocate().await, Err(ProducerIdError::Rejected(_))),
+            matches!(allocator.allocate().await, Err(ProducerIdError::Rejected(_))),
             "not registered"
         );
-        node.register().await;
-        let mut given = Vec::new();
+        fixture.register().await;
+        let mut allocated = Vec::new();
         for _ in 0..1_001 {
-            let (id, ()) = tokio::join!(ids.allocate(), async { node.publish() });
-            given.push(id.unwrap().0);
+            let (id, ()) = tokio::join!(allocator.allocate(), async { fixture.publish() });
+            allocated.push(id.unwrap().0);
         }
-        assert_eq!(given, (0..1_001).collect::<Vec<_>>());
-        assert_eq!(node.handle.image().next_producer_id(), 2_000);
-        let other = ProducerIdAllocator::new(node.handle.clone(), BrokerId(1));
-        let (id, ()) = tokio::join!(other.allocate(), async { node.publish() });
+        assert_eq!(allocated, (0..1_001).collect::<Vec<_>>());
+        assert_eq!(fixture.handle.image().next_producer_id(), 2_000);
+        let other = ProducerIdAllocator::new(fixture.handle.clone(), BrokerId(1));
+        let (id, ()) = tokio::join!(other.allocate(), async { fixture.publish() });
         assert_eq!(id.unwrap().0, 2_000, "the rest of a block is lost with its process");
     });
 }

@@ -1,4 +1,5 @@
-//! Requests → records and answers, as a Kafka 4.4.0 gave them; no sockets, no sleeps.
+//! Controller tests and their fixture. Expected results are those of Kafka 4.4.0. The tests use no
+//! sockets and never sleep.
 
 mod brokers;
 mod configs;
@@ -20,7 +21,7 @@ use crate::machine::{Context, Machine, Position, ReplayEntry, Ticket};
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Endpoint, Image};
 use crate::protocol::records::metadata::MetadataRecord;
 
-/// A controller, what it forgets at failover, and hands to move its time.
+/// Drives a controller directly, with a clock that the test sets.
 pub(super) struct ControllerFixture {
     pub controller: Controller,
     pub soft: ControllerSoftState,
@@ -31,9 +32,10 @@ pub(super) struct ControllerFixture {
 }
 
 impl ControllerFixture {
-    /// `brokers` serving brokers, numbered from 1, in one rack each; ELR off.
+    /// Registers `brokers` unfenced brokers, numbered from 1 and each in its own rack. ELR is
+    /// disabled.
     pub fn new(brokers: i32) -> Self {
-        let mut lab = Self {
+        let mut fixture = Self {
             controller: Controller::default(),
             soft: ControllerSoftState::default(),
             config: controller_config(),
@@ -43,28 +45,28 @@ impl ControllerFixture {
         };
         for id in 1..=brokers {
             let rack = Some(format!("rack{id}"));
-            let registered = lab.submit(RegisterBrokerParams { rack, ..registration(id, 1) });
+            let registered = fixture.submit(RegisterBrokerParams { rack, ..registration(id, 1) });
             assert!(registered.is_ok(), "{registered:?}");
         }
-        lab
+        fixture
     }
 
-    /// As [`Lab::new`], with eligible leader replicas.
+    /// Like [`Self::new`], with eligible leader replicas enabled.
     pub fn with_elr(brokers: i32) -> Self {
-        let mut lab = Self::new(brokers);
+        let mut fixture = Self::new(brokers);
         let feature = crate::protocol::records::metadata::FeatureLevelRecord {
             name: "eligible.leader.replicas.version".into(),
             feature_level: 1,
         };
-        lab.replay(&[feature.into()]);
-        lab
+        fixture.replay(&[feature.into()]);
+        fixture
     }
 
     pub fn image(&self) -> &Image {
         self.controller.image()
     }
 
-    /// Decides, replays, and gives the answer.
+    /// Decides `request`, replays its records and returns its response.
     pub fn submit<Q: ControllerRequest>(&mut self, request: Q) -> Q::Answer {
         self.submit_with_records(request).0
     }
@@ -97,7 +99,7 @@ impl ControllerFixture {
         (answer, decision.records)
     }
 
-    /// Decides what falls due until nothing does; the records written.
+    /// Fires timers until none is expired. Returns the records written.
     pub fn fire_timers(&mut self) -> Vec<MetadataRecord> {
         let mut written = Vec::new();
         while self.controller.next_deadline(&self.soft).is_some_and(|due| due <= self.now) {
@@ -121,18 +123,18 @@ impl ControllerFixture {
 
     pub fn replay(&mut self, records: &[MetadataRecord]) {
         for record in records {
-            let at = Position(self.image().end_offset);
-            self.controller.replay(ReplayEntry::from_record(record), at);
+            let position = Position(self.image().end_offset);
+            self.controller.replay(ReplayEntry::from_record(record), position);
         }
     }
 
     pub fn create_topic(&mut self, name: &str, partitions: i32, replication_factor: i16) {
         let topic = NewTopic { partitions, replication_factor, ..NewTopic::with_defaults(name) };
-        let made = self.submit(CreateTopicsParams { topics: vec![topic], validate_only: false });
-        assert!(made[0].result.is_ok(), "{made:?}");
+        let results = self.submit(CreateTopicsParams { topics: vec![topic], validate_only: false });
+        assert!(results[0].result.is_ok(), "{results:?}");
     }
 
-    /// Replicas, ISR, ELR, leader and leader epoch of a partition, as one line.
+    /// Formats a partition's ISR, ELR, leader and leader epoch as one line.
     pub fn partition_summary(&self, topic: &str, partition: i32) -> String {
         let partition = self.image().topic(topic).unwrap().partition(partition).unwrap();
         let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.0.to_string()).collect::<String>();
@@ -180,10 +182,11 @@ pub(super) fn registration(id: i32, incarnation: u128) -> RegisterBrokerParams {
     }
 }
 
-/// Kafka's code and text of a refusal; the codes are written down a second time here on purpose.
-pub(super) fn code_and_message<T>(outcome: &Result<T, ControllerError>) -> (i16, String) {
-    let Err(refusal) = outcome else { return (0, String::new()) };
-    let code = match refusal {
+/// Kafka's error code and message for `result`. The broker's code mapping is duplicated here on
+/// purpose.
+pub(super) fn code_and_message<T>(result: &Result<T, ControllerError>) -> (i16, String) {
+    let Err(error) = result else { return (0, String::new()) };
+    let code = match error {
         ControllerError::TopicExists(_) => 36,
         ControllerError::TopicName(_) => 17,
         ControllerError::UnknownTopic | ControllerError::NoTopicToConfigure(_) => 3,
@@ -203,11 +206,11 @@ pub(super) fn code_and_message<T>(outcome: &Result<T, ControllerError>) -> (i16,
         ) => 77,
         ControllerError::Broker(BrokerRequestError::ProducerIdsExhausted) => -1,
     };
-    (code, refusal.to_string())
+    (code, error.to_string())
 }
 
-/// A config room of three keys: `retention.ms`, `cleanup.policy` (a list), and
-/// `min.insync.replicas`. What is no number is refused.
+/// Rules that know only `retention.ms`, `log.retention.ms` and `min.insync.replicas`, which must be
+/// numbers, and the list `cleanup.policy`.
 struct StubConfigRules;
 
 impl ConfigRules for StubConfigRules {
@@ -222,7 +225,7 @@ impl ConfigRules for StubConfigRules {
     ) -> Result<(), ControllerError> {
         for key in proposed.set_keys {
             let value = &proposed.settings[key];
-            let fault = match key.as_str() {
+            let message = match key.as_str() {
                 "retention.ms" | "log.retention.ms" | "min.insync.replicas"
                     if value.parse::<i64>().is_err() =>
                 {
@@ -234,15 +237,15 @@ impl ConfigRules for StubConfigRules {
                 _ => format!("Unknown topic config name: {key}"),
             };
             return Err(match resource.kind {
-                ConfigResourceType::Broker => InvalidRequestError::BrokerConfig(fault).into(),
-                _ => InvalidConfigError::Value(fault).into(),
+                ConfigResourceType::Broker => InvalidRequestError::BrokerConfig(message).into(),
+                _ => InvalidConfigError::Value(message).into(),
             });
         }
         Ok(())
     }
 
-    fn describe_topic(&self, _: &Image, own: &Configs) -> Vec<ConfigEntry> {
-        let own = own.iter().map(|(name, value)| ConfigEntry {
+    fn describe_topic(&self, _: &Image, overrides: &Configs) -> Vec<ConfigEntry> {
+        let overrides = overrides.iter().map(|(name, value)| ConfigEntry {
             name: name.clone(),
             value: Some(value.clone()),
             source: ConfigSource::DynamicTopic,
@@ -252,11 +255,13 @@ impl ConfigRules for StubConfigRules {
             synonyms: Vec::new(),
             doc: None,
         });
-        own.collect()
+        overrides.collect()
     }
 
-    fn min_insync_replicas(&self, _: &Image, own: Option<&Configs>) -> usize {
-        own.and_then(|own| own.get("min.insync.replicas")?.parse().ok()).unwrap_or(1)
+    fn min_insync_replicas(&self, _: &Image, overrides: Option<&Configs>) -> usize {
+        overrides
+            .and_then(|overrides| overrides.get("min.insync.replicas")?.parse().ok())
+            .unwrap_or(1)
     }
 
     fn is_unclean_election_enabled(&self, _: &Image, _: Option<&Configs>) -> bool {

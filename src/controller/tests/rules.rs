@@ -1,4 +1,4 @@
-//! The real config room behind the controller.
+//! The controller with the real rules of the `config` module.
 
 use super::*;
 use crate::config::BrokerConfig;
@@ -7,10 +7,10 @@ use crate::protocol::records::metadata::ConfigRecord;
 const TAGS: &str = "streams.rack.aware.assignment.tags";
 
 fn bootstrapped_fixture() -> ControllerFixture {
-    let mut lab = ControllerFixture::new(0);
-    lab.config = ControllerConfig::new(&BrokerConfig::default(), true);
-    lab.replay(&bootstrap(&registration(lab.node_id(), 1), 1, &default_feature_levels()));
-    lab
+    let mut fixture = ControllerFixture::new(0);
+    fixture.config = ControllerConfig::new(&BrokerConfig::default(), true);
+    fixture.replay(&bootstrap(&registration(fixture.node_id(), 1), 1, &default_feature_levels()));
+    fixture
 }
 
 impl ControllerFixture {
@@ -28,9 +28,9 @@ impl ControllerFixture {
     ) -> (i16, String) {
         let edit = ConfigEdit { key: key.into(), operation, value: Some(value.into()) };
         let resources = vec![ConfigEdits { kind, name: name.into(), edits: vec![edit] }];
-        let at = BrokerId(self.node_id());
+        let broker_id = BrokerId(self.node_id());
         let results = self.submit(AlterConfigsParams {
-            recipient: Recipient::Broker(at),
+            recipient: Recipient::Broker(broker_id),
             resources,
             validate_only: false,
         });
@@ -40,9 +40,9 @@ impl ControllerFixture {
 
 #[test]
 fn topic_and_broker_configs_are_validated_and_described() {
-    let mut lab = bootstrapped_fixture();
-    let node = lab.node_id().to_string();
-    lab.create_topic("t", 1, 1);
+    let mut fixture = bootstrapped_fixture();
+    let node = fixture.node_id().to_string();
+    fixture.create_topic("t", 1, 1);
     #[rustfmt::skip] // columns
     let table = [
         (2, "t",   "retention.ms",      0, "100",  0,  ""),
@@ -61,18 +61,18 @@ fn topic_and_broker_configs_are_validated_and_described() {
         (4, "",    "listeners",         0, "PLAINTEXT://:1", 42, "Cannot update these configs at default cluster level, broker id must be specified: [listeners]"),
         (4, "",    "message.max.bytes", 0, "2000000", 0, ""),
     ];
-    for (kind, name, key, operation, value, code, text) in table {
-        let got = lab.alter_config(kind, name, key, operation, value);
-        assert_eq!(got, (code, text.to_owned()), "{key} {operation} {value}");
+    for (kind, name, key, operation, value, code, message) in table {
+        let actual = fixture.alter_config(kind, name, key, operation, value);
+        assert_eq!(actual, (code, message.to_owned()), "{key} {operation} {value}");
     }
-    let own = lab.image().topic_configs("t").unwrap();
-    assert_eq!(own.get("cleanup.policy").map(String::as_str), Some("delete,compact"));
+    let overrides = fixture.image().topic_configs("t").unwrap();
+    assert_eq!(overrides.get("cleanup.policy").map(String::as_str), Some("delete,compact"));
     let topic = NewTopic {
         configs: vec![("segment.ms".into(), Some("7".into()))],
         ..NewTopic::with_defaults("u")
     };
-    let made = lab.submit(CreateTopicsParams { topics: vec![topic], validate_only: true });
-    let configs = &made[0].result.as_ref().unwrap().configs;
+    let created = fixture.submit(CreateTopicsParams { topics: vec![topic], validate_only: true });
+    let configs = &created[0].result.as_ref().unwrap().configs;
     let row = |name: &str| {
         let row = configs.iter().find(|row| row.name == name).unwrap();
         (row.value.as_deref().unwrap(), row.source)
@@ -87,7 +87,7 @@ fn topic_and_broker_configs_are_validated_and_described() {
 
 #[test]
 fn group_configs_are_validated() {
-    let mut lab = bootstrapped_fixture();
+    let mut fixture = bootstrapped_fixture();
     #[rustfmt::skip] // columns
     let table = [
         ("consumer.session.timeout.ms", 0, "50000", 0, ""),
@@ -96,23 +96,23 @@ fn group_configs_are_validated() {
         (TAGS,                          2, "a",     40, "Can't APPEND to key streams.rack.aware.assignment.tags because its type is not LIST."),
         (TAGS,                          0, "a,b",   0, ""),
     ];
-    for (key, operation, value, code, text) in table {
-        let got = lab.alter_config(32, "g", key, operation, value);
-        assert_eq!(got, (code, text.to_owned()), "{key} {operation} {value}");
+    for (key, operation, value, code, message) in table {
+        let actual = fixture.alter_config(32, "g", key, operation, value);
+        assert_eq!(actual, (code, message.to_owned()), "{key} {operation} {value}");
     }
-    let own = lab.image().configs(&ConfigResource::group("g")).unwrap();
-    let own: Vec<_> = own.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    assert_eq!(own, ["consumer.session.timeout.ms=50000", &format!("{TAGS}=a,b")]);
+    let overrides = fixture.image().configs(&ConfigResource::group("g")).unwrap();
+    let overrides: Vec<_> = overrides.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    assert_eq!(overrides, ["consumer.session.timeout.ms=50000", &format!("{TAGS}=a,b")]);
 }
 
-/// Resource, its stored settings, and the one that is set.
+/// Resource type and name, the stored settings, and the key and value to set.
 type StoredConfigCase<'a> = (i8, &'a str, &'a [(&'a str, &'a str)], &'a str, &'a str);
 
-/// As a cluster of another version left them.
+/// Another version may have stored settings that this one rejects.
 #[test]
 fn invalid_stored_settings_do_not_block_other_changes() {
-    let mut lab = bootstrapped_fixture();
-    lab.create_topic("t", 1, 1);
+    let mut fixture = bootstrapped_fixture();
+    fixture.create_topic("t", 1, 1);
     #[rustfmt::skip] // columns
     let table: [StoredConfigCase<'_>; 4] = [
         (2,  "t", &[("message.format.version", "3.0"), ("segment.bytes", "14"), ("remote.storage.enable", "true")], "retention.ms", "5"),
@@ -120,7 +120,7 @@ fn invalid_stored_settings_do_not_block_other_changes() {
         (4,  "1", &[("num.partitions", "3"), ("log.retention.ms", "soon")],   "message.max.bytes", "5000"),
         (32, "g", &[("consumer.colour", "red"), ("share.isolation.level", "x")], "consumer.session.timeout.ms", "50000"),
     ];
-    for (kind, name, old, key, value) in table {
+    for (kind, name, stored, key, value) in table {
         let record = |(key, value): &(&str, &str)| {
             MetadataRecord::Config(ConfigRecord {
                 resource_type: kind,
@@ -129,32 +129,37 @@ fn invalid_stored_settings_do_not_block_other_changes() {
                 value: Some((*value).into()),
             })
         };
-        lab.replay(&old.iter().map(record).collect::<Vec<_>>());
-        assert_eq!(lab.alter_config(kind, name, key, 0, value), (0, String::new()), "{name} {key}");
-        // Set anew they are judged.
-        let (key, value) = old[1];
-        assert_ne!(lab.alter_config(kind, name, key, 0, value).0, 0, "{name} {key}");
+        fixture.replay(&stored.iter().map(record).collect::<Vec<_>>());
+        assert_eq!(
+            fixture.alter_config(kind, name, key, 0, value),
+            (0, String::new()),
+            "{name} {key}"
+        );
+        // Setting such a value again does validate it.
+        let (key, value) = stored[1];
+        assert_ne!(fixture.alter_config(kind, name, key, 0, value).0, 0, "{name} {key}");
     }
 }
 
 #[test]
 fn the_offsets_topic_is_created_with_its_own_settings() {
-    let mut lab = bootstrapped_fixture();
+    let mut fixture = bootstrapped_fixture();
     let config = BrokerConfig::default();
     let topics = [CONSUMER_OFFSETS, "t"].map(|name| NewTopic {
         replication_factor: 1,
         ..NewTopic::for_auto_creation(name, &config)
     });
-    let made = lab.submit(CreateTopicsParams { topics: topics.to_vec(), validate_only: false });
-    assert!(made.iter().all(|made| made.result.is_ok()), "{made:?}");
-    let topic = lab.image().topic(CONSUMER_OFFSETS).unwrap();
+    let created =
+        fixture.submit(CreateTopicsParams { topics: topics.to_vec(), validate_only: false });
+    assert!(created.iter().all(|created| created.result.is_ok()), "{created:?}");
+    let topic = fixture.image().topic(CONSUMER_OFFSETS).unwrap();
     assert_eq!((topic.partition_count(), topic.is_internal()), (50, true));
-    let own = lab.image().topic_configs(CONSUMER_OFFSETS).unwrap();
-    let own: Vec<_> = own.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let overrides = fixture.image().topic_configs(CONSUMER_OFFSETS).unwrap();
+    let overrides: Vec<_> = overrides.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let expected =
         ["cleanup.policy=compact", "compression.type=producer", "segment.bytes=104857600"];
-    assert_eq!(own, expected);
-    assert_eq!(lab.image().topic("t").unwrap().partition_count(), 1);
+    assert_eq!(overrides, expected);
+    assert_eq!(fixture.image().topic("t").unwrap().partition_count(), 1);
 }
 
 const CONSUMER_OFFSETS: &str = "__consumer_offsets";

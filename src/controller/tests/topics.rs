@@ -1,4 +1,4 @@
-//! CreateTopics, CreatePartitions, DeleteTopics against the answers of a Kafka 4.4.0.
+//! CreateTopics, CreatePartitions and DeleteTopics, compared with the responses of Kafka 4.4.0.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +16,18 @@ fn topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
 }
 
 fn with_configs(name: &str, configs: &[(&str, Option<&str>)]) -> NewTopic {
-    let own = |(key, value): &(&str, Option<&str>)| ((*key).to_owned(), value.map(str::to_owned));
-    NewTopic { configs: configs.iter().map(own).collect(), ..topic(name, 1, 1) }
+    let to_owned =
+        |(key, value): &(&str, Option<&str>)| ((*key).to_owned(), value.map(str::to_owned));
+    NewTopic { configs: configs.iter().map(to_owned).collect(), ..topic(name, 1, 1) }
 }
 
 fn with_assignments(name: &str, assignments: &[(i32, &[i32])]) -> NewTopic {
-    let one = |(index, ids): &(i32, &[i32])| (*index, ids.iter().copied().map(BrokerId).collect());
-    NewTopic { assignments: assignments.iter().map(one).collect(), ..NewTopic::with_defaults(name) }
+    let assignment =
+        |(index, ids): &(i32, &[i32])| (*index, ids.iter().copied().map(BrokerId).collect());
+    NewTopic {
+        assignments: assignments.iter().map(assignment).collect(),
+        ..NewTopic::with_defaults(name)
+    }
 }
 
 const INVALID: &str = "Topic name is invalid: ";
@@ -75,58 +80,67 @@ fn create_topics_validates_each_topic_as_kafka_does() {
         (NewTopic { partitions: 0, ..with_configs("order", &[("foo", Some("1"))]) }, 40, "Unknown topic config name: foo".into()),
     ];
     let topics: Vec<_> = table.iter().map(|row| row.0.clone()).collect();
-    let mut lab = ControllerFixture::new(1);
-    lab.create_topic("old_topic", 1, 1);
-    let before = lab.image().clone();
-    let checked = lab.submit(CreateTopicsParams { topics: topics.clone(), validate_only: true });
-    assert_eq!(*lab.image(), before, "validate_only writes nothing");
-    let made = lab.submit(CreateTopicsParams { topics, validate_only: false });
-    for (((asked, code, text), made), checked) in table.iter().zip(&made).zip(&checked) {
-        assert_eq!(made.name, asked.name);
-        assert_eq!(code_and_message(&made.result), (*code, text.clone()), "{asked:?}");
+    let mut fixture = ControllerFixture::new(1);
+    fixture.create_topic("old_topic", 1, 1);
+    let before = fixture.image().clone();
+    let validated =
+        fixture.submit(CreateTopicsParams { topics: topics.clone(), validate_only: true });
+    assert_eq!(*fixture.image(), before, "validate_only writes nothing");
+    let created = fixture.submit(CreateTopicsParams { topics, validate_only: false });
+    for (((requested, code, message), created), validated) in
+        table.iter().zip(&created).zip(&validated)
+    {
+        assert_eq!(created.name, requested.name);
+        assert_eq!(code_and_message(&created.result), (*code, message.clone()), "{requested:?}");
         assert_eq!(
-            code_and_message(&checked.result),
-            (*code, text.clone()),
-            "validate_only: {asked:?}"
+            code_and_message(&validated.result),
+            (*code, message.clone()),
+            "validate_only: {requested:?}"
         );
-        let made = made.result.as_ref().ok().map(|made| (made.partitions, made.configs.clone()));
-        let checked = checked.result.as_ref().ok().map(|it| (it.partitions, it.configs.clone()));
-        assert_eq!(made, checked, "{asked:?}");
-        let is_there = lab.image().topic(&asked.name).is_some();
-        assert_eq!(is_there, *code == 0 || *code == 36, "{asked:?}");
+        let created = created
+            .result
+            .as_ref()
+            .ok()
+            .map(|created| (created.partitions, created.configs.clone()));
+        let validated =
+            validated.result.as_ref().ok().map(|entry| (entry.partitions, entry.configs.clone()));
+        assert_eq!(created, validated, "{requested:?}");
+        let exists = fixture.image().topic(&requested.name).is_some();
+        assert_eq!(exists, *code == 0 || *code == 36, "{requested:?}");
     }
-    let names = lab.image().topics().names().map(|name| name.to_string()).collect::<Vec<_>>();
+    let names = fixture.image().topics().names().map(|name| name.to_string()).collect::<Vec<_>>();
     assert_eq!(names.len(), 9, "{names:?}");
 }
 
 #[test]
 fn a_duplicate_topic_is_rejected_once_and_not_created() {
-    let mut lab = ControllerFixture::new(1);
+    let mut fixture = ControllerFixture::new(1);
     let topics = ["twice", "once", "twice"].map(|name| topic(name, 1, 1)).to_vec();
-    let made = lab.submit(CreateTopicsParams { topics, validate_only: false });
-    let told: Vec<_> = made.iter().map(|it| (&*it.name, code_and_message(&it.result))).collect();
+    let created = fixture.submit(CreateTopicsParams { topics, validate_only: false });
+    let actual: Vec<_> =
+        created.iter().map(|entry| (&*entry.name, code_and_message(&entry.result))).collect();
     let duplicate = (42, "Duplicate topic name.".to_owned());
-    assert_eq!(told, [("twice", duplicate), ("once", (0, String::new()))]);
-    assert!(lab.image().topic("twice").is_none());
+    assert_eq!(actual, [("twice", duplicate), ("once", (0, String::new()))]);
+    assert!(fixture.image().topic("twice").is_none());
 }
 
 #[test]
 fn the_result_describes_the_created_topic() {
-    let mut lab = ControllerFixture::new(3);
+    let mut fixture = ControllerFixture::new(3);
     let topics = vec![
         NewTopic::with_defaults("default"),
         with_configs("own", &[("retention.ms", Some("7"))]),
     ];
-    let (made, records) =
-        lab.submit_with_records(CreateTopicsParams { topics, validate_only: false });
-    let first = made[0].result.as_ref().unwrap();
+    let (created, records) =
+        fixture.submit_with_records(CreateTopicsParams { topics, validate_only: false });
+    let first = created[0].result.as_ref().unwrap();
     assert_eq!((first.partitions, first.replication_factor), (4, 1));
-    let second = made[1].result.as_ref().unwrap();
+    let second = created[1].result.as_ref().unwrap();
     assert_eq!(
         (second.configs[0].name.as_str(), second.configs[0].value.as_deref()),
         ("retention.ms", Some("7"))
     );
-    assert_eq!(lab.image().topics().id("own"), Some(second.id));
+    assert_eq!(fixture.image().topics().id("own"), Some(second.id));
     assert_eq!(second.id.0.get_version_num(), 4);
     let kinds: Vec<_> = records.iter().map(record_kind).collect();
     let expected = [
@@ -140,7 +154,7 @@ fn the_result_describes_the_created_topic() {
         "partition",
     ];
     assert_eq!(kinds, expected);
-    let partition = lab.image().topic("own").unwrap().partition(0).unwrap();
+    let partition = fixture.image().topic("own").unwrap().partition(0).unwrap();
     let leader = partition.replicas[0];
     assert_eq!((partition.leader, &partition.isr), (Some(leader), &partition.replicas));
     assert_eq!(partition.directories, [Uuid::from_u128(1_000 + leader.0 as u128)]);
@@ -164,22 +178,22 @@ fn a_request_that_exceeds_one_batch_is_rejected_entirely() {
         (vec![9_998, 1],  "Unable to perform excessively large batch operation."),
         (vec![9_997, 1],  ""),
     ];
-    for (counts, text) in table {
-        let mut lab = ControllerFixture::new(1);
+    for (counts, message) in table {
+        let mut fixture = ControllerFixture::new(1);
         let topics = counts.iter().map(|count| topic(&format!("t{count}"), *count, 1)).collect();
-        let (made, records) =
-            lab.submit_with_records(CreateTopicsParams { topics, validate_only: false });
-        let code = if text.is_empty() { 0 } else { 44 };
-        for made in &made {
-            assert_eq!(code_and_message(&made.result), (code, text.to_owned()), "{counts:?}");
+        let (created, records) =
+            fixture.submit_with_records(CreateTopicsParams { topics, validate_only: false });
+        let code = if message.is_empty() { 0 } else { 44 };
+        for created in &created {
+            assert_eq!(code_and_message(&created.result), (code, message.to_owned()), "{counts:?}");
         }
         assert_eq!(records.is_empty(), code != 0, "{counts:?}");
     }
-    let mut lab = ControllerFixture::new(1);
-    lab.batch_bytes_max = 1_000;
-    let made =
-        lab.submit(CreateTopicsParams { topics: vec![topic("t", 100, 1)], validate_only: false });
-    assert_eq!(code_and_message(&made[0].result).0, 44, "by bytes");
+    let mut fixture = ControllerFixture::new(1);
+    fixture.batch_bytes_max = 1_000;
+    let created = fixture
+        .submit(CreateTopicsParams { topics: vec![topic("t", 100, 1)], validate_only: false });
+    assert_eq!(code_and_message(&created[0].result).0, 44, "by bytes");
 }
 
 #[test]
@@ -190,23 +204,23 @@ fn create_partitions_returns_a_result_per_topic() {
         assignments: assignments
             .map(|all| all.iter().map(|ids| ids.iter().copied().map(BrokerId).collect()).collect()),
     };
-    let grow = |name: &str, now, asked| {
+    let no_increase = |name: &str, current, requested| {
         format!(
-            "The topic {name} currently has {now} partition(s); {asked} would not be an increase."
+            "The topic {name} currently has {current} partition(s); {requested} would not be an increase."
         )
     };
-    let count = |asked, given| {
+    let count = |requested, given| {
         format!(
-            "Attempted to add {asked} additional partition(s), but only {given} assignment(s) were specified."
+            "Attempted to add {requested} additional partition(s), but only {given} assignment(s) were specified."
         )
     };
     #[rustfmt::skip] // columns
     let table = [
         (more("a", 5, None),                  0,  String::new(), 5),
         (more("b", 3, None),                  37, "Topic already has 3 partition(s).".into(), 3),
-        (more("c", 2, None),                  37, grow("c", 3, 2), 3),
-        (more("d", 0, None),                  37, grow("d", 3, 0), 3),
-        (more("e", -1, None),                 37, grow("e", 3, -1), 3),
+        (more("c", 2, None),                  37, no_increase("c", 3, 2), 3),
+        (more("d", 0, None),                  37, no_increase("d", 3, 0), 3),
+        (more("e", -1, None),                 37, no_increase("e", 3, -1), 3),
         (more("f", 5, Some(&[&[1]])),         39, count(2, 1), 3),
         (more("g", 4, Some(&[&[1], &[1]])),   39, count(1, 2), 3),
         (more("h", 4, Some(&[])),             39, count(1, 0), 3),
@@ -217,47 +231,49 @@ fn create_partitions_returns_a_result_per_topic() {
         (more("m", 3, Some(&[&[1]])),         37, "Topic already has 3 partition(s).".into(), 3),
         (more("ghost", 3, None),              3,  "This server does not host this topic-partition.".into(), 0),
     ];
-    let mut lab = ControllerFixture::new(1);
+    let mut fixture = ControllerFixture::new(1);
     for name in "abcdefghijklm".chars() {
-        lab.create_topic(&name.to_string(), 3, 1);
+        fixture.create_topic(&name.to_string(), 3, 1);
     }
     let mut topics: Vec<_> = table.iter().map(|row| row.0.clone()).collect();
     topics.extend([more("twice", 1, None), more("twice", 2, None)]);
     for validate_only in [true, false] {
-        let before = lab.image().clone();
-        let results = lab.submit(CreatePartitionsParams { topics: topics.clone(), validate_only });
+        let before = fixture.image().clone();
+        let results =
+            fixture.submit(CreatePartitionsParams { topics: topics.clone(), validate_only });
         assert_eq!(results.len(), table.len() + 1, "one per distinct name");
-        for ((asked, code, text, now), result) in table.iter().zip(&results) {
-            assert_eq!(code_and_message(&result.result), (*code, text.clone()), "{asked:?}");
-            let found = lab.image().topic(&asked.name).map_or(0, |topic| topic.partition_count());
-            let now = if validate_only && *now > 0 { 3 } else { *now };
-            assert_eq!(found, now, "{asked:?}");
+        for ((requested, code, message, current), result) in table.iter().zip(&results) {
+            assert_eq!(code_and_message(&result.result), (*code, message.clone()), "{requested:?}");
+            let found =
+                fixture.image().topic(&requested.name).map_or(0, |topic| topic.partition_count());
+            let current = if validate_only && *current > 0 { 3 } else { *current };
+            assert_eq!(found, current, "{requested:?}");
         }
         assert_eq!(
             code_and_message(&results[table.len()].result),
             (42, "Duplicate topic name.".into())
         );
-        assert_eq!(*lab.image() == before, validate_only);
+        assert_eq!(*fixture.image() == before, validate_only);
     }
     let topics = vec![more("a", 9_000, None), more("b", 9_000, None)];
-    let results = lab.submit(CreatePartitionsParams { topics, validate_only: true });
-    let text = "Excessively large number of additional partitions per request.";
-    assert_eq!(code_and_message(&results[1].result), (44, text.into()));
+    let results = fixture.submit(CreatePartitionsParams { topics, validate_only: true });
+    let message = "Excessively large number of additional partitions per request.";
+    assert_eq!(code_and_message(&results[1].result), (44, message.into()));
 }
 
 #[test]
 fn delete_topics_by_name_and_id() {
-    let mut lab = ControllerFixture::new(1);
+    let mut fixture = ControllerFixture::new(1);
     for name in ["one", "two", "three", "four", "five"] {
-        lab.create_topic(name, 2, 1);
+        fixture.create_topic(name, 2, 1);
     }
-    let id = |name: &str| lab.image().topics().id(name).unwrap();
+    let id = |name: &str| fixture.image().topics().id(name).unwrap();
     let (ghost, none) = (TopicId(Uuid::from_u128(77)), TopicId::NONE);
     let (two, three, four) = (id("two"), id("three"), id("four"));
     let one = id("one");
     let by = |name: Option<&str>, id| TopicReference { name: name.map(Into::into), id };
     #[rustfmt::skip] // columns
-    let asked = [
+    let requested = [
         by(Some("one"), none),
         by(None, two),
         by(Some("three"), none), by(None, three),                    // a name and its id
@@ -285,93 +301,94 @@ fn delete_topics_by_name_and_id() {
         (Some("a b"),   none,  3,   "This server does not host this topic-partition."),
         (Some("__cluster_metadata"), none, 3, "This server does not host this topic-partition."),
     ];
-    let results = lab.submit(DeleteTopicsParams { topics: asked.to_vec() });
-    let told: Vec<_> = results
+    let results = fixture.submit(DeleteTopicsParams { topics: requested.to_vec() });
+    let actual: Vec<_> = results
         .iter()
-        .map(|it| (it.name.as_deref(), it.id, code_and_message(&it.result)))
+        .map(|entry| (entry.name.as_deref(), entry.id, code_and_message(&entry.result)))
         .collect();
     let expected: Vec<_> =
-        expected.map(|(name, id, code, text)| (name, id, (code, text.to_owned()))).into();
-    assert_eq!(told, expected);
-    let left: Vec<_> = lab.image().topics().names().map(|name| &**name).collect();
-    assert_eq!(left, ["five", "four", "three"]);
+        expected.map(|(name, id, code, message)| (name, id, (code, message.to_owned()))).into();
+    assert_eq!(actual, expected);
+    let remaining: Vec<_> = fixture.image().topics().names().map(|name| &**name).collect();
+    assert_eq!(remaining, ["five", "four", "three"]);
 }
 
 #[test]
 fn a_recreated_topic_has_a_new_id_and_no_old_configs() {
-    let mut lab = ControllerFixture::new(1);
-    lab.submit(CreateTopicsParams {
+    let mut fixture = ControllerFixture::new(1);
+    fixture.submit(CreateTopicsParams {
         topics: vec![with_configs("t", &[("retention.ms", Some("1"))])],
         validate_only: false,
     });
-    let old = lab.image().topics().id("t");
+    let old = fixture.image().topics().id("t");
     let name = TopicReference { name: Some("t".into()), id: TopicId::NONE };
-    lab.submit(DeleteTopicsParams { topics: vec![name.clone()] });
-    lab.create_topic("t", 5, 1);
-    let topic = lab.image().topic("t").unwrap();
+    fixture.submit(DeleteTopicsParams { topics: vec![name.clone()] });
+    fixture.create_topic("t", 5, 1);
+    let topic = fixture.image().topic("t").unwrap();
     assert_ne!(Some(topic.id), old);
-    assert_eq!((topic.partition_count(), lab.image().topic_configs("t")), (5, None));
-    lab.config.is_deletion_enabled = false;
-    let results = lab.submit(DeleteTopicsParams { topics: vec![name] });
+    assert_eq!((topic.partition_count(), fixture.image().topic_configs("t")), (5, None));
+    fixture.config.is_deletion_enabled = false;
+    let results = fixture.submit(DeleteTopicsParams { topics: vec![name] });
     assert_eq!(code_and_message(&results[0].result), (73, "Topic deletion is disabled.".into()));
 }
 
 #[test]
 fn topic_ids_never_start_with_a_dash() {
-    let mut lab = ControllerFixture::new(1);
-    for at in 0..300 {
-        lab.create_topic(&format!("t{at}"), 1, 1);
+    let mut fixture = ControllerFixture::new(1);
+    for number in 0..300 {
+        fixture.create_topic(&format!("t{number}"), 1, 1);
     }
     let ids: BTreeSet<_> =
-        lab.image().topics().iter().map(|topic| format_uuid(topic.id.0)).collect();
+        fixture.image().topics().iter().map(|topic| format_uuid(topic.id.0)).collect();
     assert_eq!(ids.len(), 300);
     assert!(ids.iter().all(|id| !id.starts_with('-')), "{ids:?}");
 }
 
 #[test]
 fn fenced_brokers_hold_replicas_but_do_not_lead() {
-    let mut lab = ControllerFixture::new(3);
-    lab.submit(RegisterBrokerParams { is_caught_up: false, ..registration(4, 1) }).unwrap();
+    let mut fixture = ControllerFixture::new(3);
+    fixture.submit(RegisterBrokerParams { is_caught_up: false, ..registration(4, 1) }).unwrap();
     let all = with_assignments("all", &[(0, &[4, 2, 1])]);
     let only = with_assignments("only", &[(0, &[4])]);
     let uneven = with_assignments("uneven", &[(0, &[1]), (1, &[1, 2])]);
-    let made =
-        lab.submit(CreateTopicsParams { topics: vec![all, only, uneven], validate_only: false });
-    assert_eq!(lab.partition_summary("all", 0), "isr 21 elr  leader 2 epoch 0");
-    let text = "All brokers specified in the manual partition assignment for partition 0 are \
+    let created = fixture
+        .submit(CreateTopicsParams { topics: vec![all, only, uneven], validate_only: false });
+    assert_eq!(fixture.partition_summary("all", 0), "isr 21 elr  leader 2 epoch 0");
+    let message = "All brokers specified in the manual partition assignment for partition 0 are \
                 fenced or in controlled shutdown.";
-    assert_eq!(code_and_message(&made[1].result), (39, text.into()));
-    let text = format!(
+    assert_eq!(code_and_message(&created[1].result), (39, message.into()));
+    let message = format!(
         "{MANUAL}a partition with 2 replica(s), but this is not consistent with \
                         previous partitions, which have 1 replica(s)."
     );
-    assert_eq!(code_and_message(&made[2].result), (39, text));
+    assert_eq!(code_and_message(&created[2].result), (39, message));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(128) })]
 
-    /// Replicas of a partition are distinct and as far apart as the racks allow; leaders never
-    /// fenced; with one broker per rack, or all in one, leaders differ by at most one.
+    /// A partition's replicas are distinct and span as many racks as possible, and its leader is
+    /// never fenced. With one broker per rack, or a single rack, leader counts differ by at most
+    /// one.
     #[test]
     fn replicas_are_spread(
         racks in prop::collection::vec((0..4u8, prop::bool::weighted(0.2)), 1..8),
         partitions in 1..40i32,
-        copies in 1..5usize,
+        replication_factor in 1..5usize,
         seed in any::<u64>(),
     ) {
-        let mut lab = ControllerFixture::new(0);
+        let mut fixture = ControllerFixture::new(0);
         for ((rack, is_fenced), id) in racks.iter().zip(1..) {
-            let ask = RegisterBrokerParams {
+            let request = RegisterBrokerParams {
                 rack: Some(rack.to_string()),
                 is_caught_up: !is_fenced,
                 ..registration(id, 1)
             };
-            lab.submit(ask).unwrap();
+            fixture.submit(request).unwrap();
         }
-        let copies = copies.min(racks.len());
+        let replication_factor = replication_factor.min(racks.len());
         let random = Random::seeded(seed);
-        let placed = placement::place_replicas(lab.image(), 0, partitions, copies as i32, &random);
+        let placed = placement::place_replicas(fixture.image(), 0, partitions, replication_factor as i32, &random);
         if racks.iter().all(|(_, is_fenced)| *is_fenced) {
             prop_assert!(placed.is_err());
             return Ok(());
@@ -382,18 +399,18 @@ proptest! {
         let all_racks: BTreeSet<_> = racks.iter().map(|(rack, _)| *rack).collect();
         let mut leaders: BTreeMap<BrokerId, i32> = BTreeMap::new();
         for replicas in &placed {
-            prop_assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), copies);
+            prop_assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), replication_factor);
             prop_assert!(!racks[replicas[0].0 as usize - 1].1, "a fenced broker leads");
             let used: BTreeSet<_> = replicas.iter().map(rack_of).collect();
-            prop_assert_eq!(used.len(), copies.min(all_racks.len()));
+            prop_assert_eq!(used.len(), replication_factor.min(all_racks.len()));
             *leaders.entry(replicas[0]).or_default() += 1;
         }
         let even = all_racks.len() == racks.len() || all_racks.len() == 1;
         if even && racks.iter().all(|(_, is_fenced)| !is_fenced) {
-            let least = racks.len() as i32 <= partitions;
+            let has_enough_partitions = racks.len() as i32 <= partitions;
             let (low, high) = (leaders.values().min().unwrap(), leaders.values().max().unwrap());
             prop_assert!(high - low <= 1, "{leaders:?}");
-            prop_assert!(!least || leaders.len() == racks.len());
+            prop_assert!(!has_enough_partitions || leaders.len() == racks.len());
         }
     }
 }

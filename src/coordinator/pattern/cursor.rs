@@ -1,12 +1,12 @@
-//! The part of an expression that is still to be read, and the ways to spell one character.
+//! A cursor over a pattern, and the parsing of single-character escapes.
 
 use super::PatternError;
 
-/// A copy of it looks ahead.
+/// The unread part of a pattern. Copy the cursor to look ahead.
 #[derive(Clone, Copy)]
 pub(super) struct PatternCursor<'a> {
     pub rest: &'a str,
-    /// About how many code points the ranges and properties that were read stand for.
+    /// The approximate number of code points in the ranges and properties read so far.
     pub fold_cost: u64,
 }
 
@@ -18,19 +18,20 @@ impl<'a> PatternCursor<'a> {
         first
     }
 
-    /// Steps over `prefix` if that is what follows.
+    /// Consumes `prefix` if it comes next, and returns whether it did.
     pub fn skip(&mut self, prefix: &str) -> bool {
         self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
     }
 
-    /// The text before the next `end`, which is stepped over too. Without one nothing is read.
+    /// Consumes through the next `end` and returns the text before it. Consumes nothing if there is
+    /// no `end`.
     pub fn take_until(&mut self, end: &str) -> Option<&'a str> {
         let (before, after) = self.rest.split_once(end)?;
         self.rest = after;
         Some(before)
     }
 
-    /// The digits that follow, `count_max` at most.
+    /// Consumes up to `count_max` digits.
     pub fn take_digits(&mut self, radix: u32, count_max: usize) -> &'a str {
         let count = self.rest.chars().take(count_max).take_while(|c| c.is_digit(radix)).count();
         let (digits, rest) = self.rest.split_at(count);
@@ -38,7 +39,8 @@ impl<'a> PatternCursor<'a> {
         digits
     }
 
-    /// The code point that is spelled after a backslash. It may be a surrogate, hence no `char`.
+    /// Parses the escape after a backslash. The code point may be a surrogate, so it is not a
+    /// `char`.
     pub fn parse_escape(&mut self) -> Result<u32, PatternError> {
         let octal = self.take_digits(8, 3);
         if !octal.is_empty() {
@@ -60,11 +62,11 @@ impl<'a> PatternCursor<'a> {
         Ok(character.into())
     }
 
-    /// Exactly two digits, or any number of them in braces.
+    /// Parses exactly two hex digits, or any number of them in braces.
     fn parse_hex(&mut self) -> Option<u32> {
         let has_braces = self.skip("{");
         let digits = self.take_digits(16, if has_braces { usize::MAX } else { 2 });
-        let is_whole = if has_braces { self.skip("}") } else { digits.len() == 2 };
-        u32::from_str_radix(digits, 16).ok().filter(|code| is_whole && *code <= char::MAX.into())
+        let is_complete = if has_braces { self.skip("}") } else { digits.len() == 2 };
+        u32::from_str_radix(digits, 16).ok().filter(|code| is_complete && *code <= char::MAX.into())
     }
 }

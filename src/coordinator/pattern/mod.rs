@@ -1,7 +1,12 @@
-//! Regular expressions that clients send: subscriptions (KIP-848) and filters of transactional ids
-//! (KIP-1152). Kafka reads them with RE2/J, whose dialect is not that of the `regex` crate: each
-//! takes what the other refuses, and `[a&&b]`, `\<` or `\w` mean different things. So an expression
-//! is read by RE2/J's rules and written out in the crate's syntax; the crate does the matching.
+//! Regular expressions sent by clients: topic subscriptions (KIP-848) and transactional id filters
+//! (KIP-1152).
+//!
+//! Kafka uses RE2/J, whose dialect differs from the `regex` crate's: each accepts patterns that the
+//! other rejects, and `[a&&b]`, `\<` and `\w` have different meanings. A pattern is therefore
+//! parsed by RE2/J's rules and translated to the crate's syntax, and the crate does the matching.
+//!
+//! `translation.rs` translates a whole pattern, `class.rs` its character classes, and `cursor.rs`
+//! reads characters and escapes.
 
 mod class;
 mod cursor;
@@ -11,23 +16,24 @@ mod translation;
 
 use regex::{Regex, RegexBuilder};
 
-/// How deep groups, alternatives and repetitions may stand in each other. The crate compiles by
-/// recursion, so this is what protects the stack.
+/// The maximum nesting of groups, alternations and repetitions. The crate compiles recursively, so
+/// this limit protects the stack.
 const DEPTH_MAX: u32 = 1000;
-/// Levels that the translation adds: the anchors around the whole, the flags and brackets around a
+/// The nesting levels that translation adds: the outer anchors, and the flags and brackets around a
 /// class.
 const TRANSLATION_DEPTH: u32 = 12;
 
-/// The characters of the names that an expression will be tried on.
+/// The characters that can occur in the names a pattern is matched against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Alphabet {
-    /// Names of topics. Classes are cut down to it, which makes `\pL{1,249}` as cheap as `[a-z]`.
+    /// For topic names. Classes are restricted to ASCII, which makes `\pL{1,249}` as cheap as
+    /// `[a-z]`.
     Ascii,
     Unicode,
 }
 
-/// What is wrong with an expression. Kafka passes RE2/J's words on to the client, so these are
-/// they, but for the last two, which are limits of our own.
+/// Why a pattern is invalid. Kafka passes RE2/J's messages on to clients, so these messages match
+/// them. The last two variants are Ottla's own limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
     #[error("invalid character class range")]
@@ -60,32 +66,32 @@ pub enum PatternError {
     TooLarge,
 }
 
-/// An expression stands for the names that it matches as a whole.
+/// Compiles `pattern` into a regex that matches whole names only.
 ///
 /// # Errors
-/// The first [`PatternFault`] from the left.
+/// The leftmost [`PatternError`].
 pub(super) fn compile(pattern: &str, alphabet: Alphabet) -> Result<Regex, PatternError> {
-    let whole = format!(r"\A(?:{})\z", translation::translate(pattern, alphabet)?);
-    let compiled = RegexBuilder::new(&whole).nest_limit(DEPTH_MAX + TRANSLATION_DEPTH).build();
+    let anchored = format!(r"\A(?:{})\z", translation::translate(pattern, alphabet)?);
+    let compiled = RegexBuilder::new(&anchored).nest_limit(DEPTH_MAX + TRANSLATION_DEPTH).build();
     compiled.map_err(|error| match error {
-        // A translation is well-formed, so its depth is all that the crate's parser can object to.
+        // The translated pattern is well-formed, so a syntax error can only be the nesting limit.
         regex::Error::Syntax(_) => PatternError::TooDeep,
         _ => PatternError::TooLarge,
     })
 }
 
-/// Whether a consumer may subscribe with this expression.
+/// Checks that a consumer could subscribe with `pattern`.
 ///
 /// # Errors
-/// What the coordinator would refuse it for.
+/// The error with which the coordinator would reject it.
 pub fn check_subscription_pattern(pattern: &str) -> Result<(), PatternError> {
     compile(pattern, Alphabet::Ascii).map(drop)
 }
 
-/// The fuzz target: what RE2/J's rules accept must come out as something that the crate reads.
+/// Fuzz target: every pattern that RE2/J's rules accept must translate to valid `regex` syntax.
 #[cfg(any(test, feature = "internals"))]
 pub fn fuzz(data: &[u8]) {
-    // Too short to be too deep in earnest.
+    // A pattern this short cannot reach the nesting limit, so `TooDeep` would mean a syntax error.
     let pattern = String::from_utf8_lossy(&data[..data.len().min(200)]);
     assert_ne!(compile(&pattern, Alphabet::Ascii).err(), Some(PatternError::TooDeep), "{pattern}");
 }

@@ -1,4 +1,4 @@
-//! The expectations of the tables are what RE2/J 1.8 answers, the version in Kafka 4.4.
+//! Pattern tests. The expected results are those of RE2/J 1.8, the version in Kafka 4.4.
 
 use super::PatternError::*;
 use super::{Alphabet, PatternError, compile};
@@ -52,8 +52,8 @@ fn an_expression_matches_the_names_that_it_matches_in_re2j() {
         for (name, expected) in [(matched, true), (other, false)] {
             let ascii = name.is_ascii().then_some(Alphabet::Ascii);
             for alphabet in ascii.into_iter().chain([Alphabet::Unicode]) {
-                let got = compile(pattern, alphabet).map(|regex| regex.is_match(name));
-                assert_eq!(got, Ok(expected), "{pattern} on {name:?}, {alphabet:?}");
+                let actual = compile(pattern, alphabet).map(|regex| regex.is_match(name));
+                assert_eq!(actual, Ok(expected), "{pattern} on {name:?}, {alphabet:?}");
             }
         }
     }
@@ -76,9 +76,9 @@ fn invalid_patterns_fail_with_the_same_error_as_in_re2j() {
         (UnopenedGroup,      &[r")", r"a)|(b"]),
         (TrailingBackslash,  &[r"a\", r"[a\"]),
     ];
-    for (fault, patterns) in table {
+    for (error, patterns) in table {
         for pattern in patterns {
-            assert_eq!(compile(pattern, Alphabet::Unicode).err(), Some(fault), "{pattern}");
+            assert_eq!(compile(pattern, Alphabet::Unicode).err(), Some(error), "{pattern}");
         }
     }
 }
@@ -105,8 +105,8 @@ fn the_size_limit_allows_matching_the_longest_topic_name() {
 #[test]
 fn case_folding_of_wide_classes_is_limited() {
     for class in [r"\p{Any}", r"\pL", r"[B-\x{10ffff}]"] {
-        let fault = |count| compile(&format!("(?i){}", class.repeat(count)), Alphabet::Ascii).err();
-        assert_eq!((fault(2), fault(1000)), (None, Some(TooLarge)), "{class}");
+        let error = |count| compile(&format!("(?i){}", class.repeat(count)), Alphabet::Ascii).err();
+        assert_eq!((error(2), error(1000)), (None, Some(TooLarge)), "{class}");
     }
 }
 

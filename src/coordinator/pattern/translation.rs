@@ -1,5 +1,5 @@
-//! From RE2/J's syntax to the `regex` crate's, in one pass without recursion. Only whether a whole
-//! name matches is of interest, so captures and greediness are checked and then left out.
+//! Translates RE2/J syntax to the `regex` crate's in a single, non-recursive pass. Only whole-name
+//! matches matter, so captures and greediness are validated and then dropped.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +8,13 @@ use super::{Alphabet, DEPTH_MAX, PatternError, class};
 
 /// RE2/J's limit for the numbers in `{n,m}`.
 const REPETITIONS_MAX: u32 = 1000;
-/// To ignore case the crate visits each code point of a class, some 200 000 in a millisecond. Without
-/// a limit, one expression full of wide ranges would hold a coordinator up for half a minute.
+/// The most code points to case-fold. The crate visits every code point of a class, about 200 000
+/// per millisecond, so without a limit one pattern of wide ranges could block a coordinator for
+/// half a minute.
 const FOLD_COST_MAX: u64 = 10_000_000;
 
-/// They are written around each item that they bear on, since RE2/J lets flags stand between an
-/// item and its repetition and the crate does not.
+/// The flags in effect. They are emitted around each affected item, because RE2/J allows flags
+/// between an item and its repetition and the crate does not.
 #[derive(Clone, Copy, Default)]
 struct PatternFlags {
     ignores_case: bool,
@@ -26,15 +27,15 @@ struct PatternTranslator<'a> {
     alphabet: Alphabet,
     output: String,
     flags: PatternFlags,
-    /// For each group that is open, the flags that hold again after it.
+    /// For each open group, the flags to restore when it closes.
     open_groups: Vec<PatternFlags>,
     group_names: BTreeSet<&'a str>,
-    /// Whether `out` ends in something that can be repeated.
+    /// Whether `output` ends with an item that can be repeated.
     has_item: bool,
 }
 
 pub(super) fn translate(pattern: &str, alphabet: Alphabet) -> Result<String, PatternError> {
-    let mut translation = PatternTranslator {
+    let mut translator = PatternTranslator {
         cursor: PatternCursor { rest: pattern, fold_cost: 0 },
         alphabet,
         output: String::new(),
@@ -44,27 +45,27 @@ pub(super) fn translate(pattern: &str, alphabet: Alphabet) -> Result<String, Pat
         has_item: false,
     };
     let mut follows_repetition = false;
-    while let Some(first) = translation.cursor.rest.chars().next() {
-        match parse_repetition(&mut translation.cursor)? {
+    while let Some(first) = translator.cursor.rest.chars().next() {
+        match parse_repetition(&mut translator.cursor)? {
             Some(_) if follows_repetition => return Err(PatternError::NestedRepetition),
-            Some(_) if !translation.has_item => return Err(PatternError::NothingToRepeat),
-            Some(counts) => translation.output.push_str(&counts),
-            None => translation.translate_token()?,
+            Some(_) if !translator.has_item => return Err(PatternError::NothingToRepeat),
+            Some(counts) => translator.output.push_str(&counts),
+            None => translator.translate_token()?,
         }
-        if translation.flags.ignores_case && translation.cursor.fold_cost > FOLD_COST_MAX {
+        if translator.flags.ignores_case && translator.cursor.fold_cost > FOLD_COST_MAX {
             return Err(PatternError::TooLarge);
         }
-        // RE2/J counts a brace here even where it stands for itself, and so refuses `{*`.
+        // RE2/J counts even a literal brace as a repetition here, and so rejects `{*`.
         follows_repetition = matches!(first, '*' | '+' | '?' | '{');
     }
-    match translation.open_groups.is_empty() {
-        true => Ok(translation.output),
+    match translator.open_groups.is_empty() {
+        true => Ok(translator.output),
         false => Err(PatternError::UnclosedGroup),
     }
 }
 
 impl PatternTranslator<'_> {
-    /// Translates whatever comes next that is not a repetition.
+    /// Translates the next token, which is not a repetition.
     fn translate_token(&mut self) -> Result<(), PatternError> {
         if let Some(class) = class::parse_named(&mut self.cursor)? {
             self.push_class(&class);
@@ -93,15 +94,15 @@ impl PatternTranslator<'_> {
         Ok(())
     }
 
-    /// What follows `\Q` stands for itself, up to `\E` or the end.
+    /// Translates the literal text after `\Q`, up to `\E` or the end of the pattern.
     fn translate_quotation(&mut self) {
         let quoted =
             self.cursor.take_until(r"\E").unwrap_or_else(|| std::mem::take(&mut self.cursor.rest));
         quoted.chars().for_each(|character| self.push_literal(character.into()));
     }
 
-    /// What follows a `(`: a group, perhaps with a name or flags, or flags alone, which hold to the
-    /// end of the group that they stand in.
+    /// Translates the text after `(`: either a group with an optional name or flags, or bare flags,
+    /// which apply to the rest of the enclosing group.
     fn translate_group(&mut self) -> Result<(), PatternError> {
         let outer = self.flags;
         if self.cursor.skip("?P<") || self.cursor.skip("?<") {
@@ -133,14 +134,14 @@ impl PatternTranslator<'_> {
         if self.group_names.insert(name) { Ok(()) } else { Err(PatternError::DuplicateGroupName) }
     }
 
-    /// Switches the flags whose letters follow, and returns whether there were any.
-    fn parse_flags(&mut self, on: bool) -> bool {
+    /// Sets or clears the flags whose letters follow. Returns whether there were any.
+    fn parse_flags(&mut self, is_enabled: bool) -> bool {
         let before = self.cursor.rest.len();
         loop {
             match self.cursor.rest.chars().next() {
-                Some('i') => self.flags.ignores_case = on,
-                Some('m') => self.flags.is_multi_line = on,
-                Some('s') => self.flags.dot_matches_newline = on,
+                Some('i') => self.flags.ignores_case = is_enabled,
+                Some('m') => self.flags.is_multi_line = is_enabled,
+                Some('s') => self.flags.dot_matches_newline = is_enabled,
                 Some('U') => {}
                 _ => return self.cursor.rest.len() < before,
             }
@@ -178,40 +179,41 @@ impl PatternTranslator<'_> {
     }
 }
 
-/// Reads a repetition if one follows. It is always written with braces, so that the crate cannot
-/// take it for the `?` that makes the one before it lazy.
-fn parse_repetition(text: &mut PatternCursor<'_>) -> Result<Option<String>, PatternError> {
-    let mut ahead = *text;
-    let Some((least, most)) = parse_bounds(&mut ahead) else { return Ok(None) };
-    if !(least..=REPETITIONS_MAX).contains(&most.unwrap_or(least)) {
+/// Parses a repetition operator if one follows. It is always emitted with braces, so that the crate
+/// cannot mistake a `?` for the lazy modifier of a preceding repetition.
+fn parse_repetition(cursor: &mut PatternCursor<'_>) -> Result<Option<String>, PatternError> {
+    let mut lookahead = *cursor;
+    let Some((min, max)) = parse_bounds(&mut lookahead) else { return Ok(None) };
+    if !(min..=REPETITIONS_MAX).contains(&max.unwrap_or(min)) {
         return Err(PatternError::RepetitionCount);
     }
-    ahead.skip("?");
-    *text = ahead;
-    Ok(Some(format!("{{{least},{}}}", most.map(|most| most.to_string()).unwrap_or_default())))
+    lookahead.skip("?");
+    *cursor = lookahead;
+    Ok(Some(format!("{{{min},{}}}", max.map(|max| max.to_string()).unwrap_or_default())))
 }
 
-/// How often at least, and at most. Braces around anything but counts are ordinary characters.
-fn parse_bounds(text: &mut PatternCursor<'_>) -> Option<(u32, Option<u32>)> {
-    match text.pop()? {
+/// Parses the minimum and maximum of a repetition. Braces that do not enclose counts are literals.
+fn parse_bounds(cursor: &mut PatternCursor<'_>) -> Option<(u32, Option<u32>)> {
+    match cursor.pop()? {
         '*' => Some((0, None)),
         '+' => Some((1, None)),
         '?' => Some((0, Some(1))),
         '{' => {
-            let least = parse_count(text)?;
-            if text.skip(",}") {
-                return Some((least, None));
+            let min = parse_count(cursor)?;
+            if cursor.skip(",}") {
+                return Some((min, None));
             }
-            let most = if text.skip(",") { parse_count(text)? } else { least };
-            text.skip("}").then_some((least, Some(most)))
+            let max = if cursor.skip(",") { parse_count(cursor)? } else { min };
+            cursor.skip("}").then_some((min, Some(max)))
         }
         _ => None,
     }
 }
 
-/// A number with a leading zero is none; one that overflows is merely too large.
-fn parse_count(text: &mut PatternCursor<'_>) -> Option<u32> {
-    let digits = text.take_digits(10, usize::MAX);
+/// Parses a count. Digits with a leading zero are not a count; an overflow saturates and is
+/// rejected later as too large.
+fn parse_count(cursor: &mut PatternCursor<'_>) -> Option<u32> {
+    let digits = cursor.take_digits(10, usize::MAX);
     let is_number = !matches!(digits.as_bytes(), [] | [b'0', _, ..]);
     is_number.then(|| digits.parse().unwrap_or(u32::MAX))
 }

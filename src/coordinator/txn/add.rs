@@ -1,4 +1,5 @@
-//! AddPartitionsToTxn and AddOffsetsToTxn: a transaction begins, or grows; brokers ask whether it has.
+//! AddPartitionsToTxn and AddOffsetsToTxn, which start or extend a transaction, and the
+//! verification that brokers request before an append.
 
 use super::error::TxnError;
 use super::machine::TxnDecider;
@@ -7,33 +8,33 @@ use super::types::{AddPartitionsParams, TxnState, VerifyPartitionsParams};
 use crate::common::TopicPartition;
 
 impl TxnDecider<'_> {
-    pub fn add(&mut self, ask: AddPartitionsParams) -> Result<(), TxnError> {
-        self.check_not_completing(&ask.transactional_id)?;
-        let txn = self.txn_for_producer(&ask.transactional_id, ask.producer)?;
+    pub fn add(&mut self, request: AddPartitionsParams) -> Result<(), TxnError> {
+        self.check_not_completing(&request.transactional_id)?;
+        let txn = self.txn_for_producer(&request.transactional_id, request.producer)?;
         let is_ongoing = txn.state == TxnState::Ongoing;
-        if is_ongoing && ask.partitions.is_subset(&txn.partitions) {
+        if is_ongoing && request.partitions.is_subset(&txn.partitions) {
             return Ok(());
         }
         let now_ms = self.cx.now_ms;
         let record = TxnMetadata {
-            partitions: txn.partitions.clone().union(ask.partitions),
+            partitions: txn.partitions.clone().union(request.partitions),
             start_ms: if is_ongoing { txn.start_ms } else { now_ms },
-            client_version: ask.client_version,
+            client_version: request.client_version,
             ..txn.transition_to(TxnState::Ongoing, now_ms)
         };
-        self.write(&ask.transactional_id, Some(record)).map(drop)
+        self.write(&request.transactional_id, Some(record)).map(drop)
     }
 
-    /// Whether each partition is part of the producer's open transaction.
+    /// Reports for each partition whether it is part of the producer's ongoing transaction.
     pub fn verify(
         &self,
-        ask: VerifyPartitionsParams,
+        request: VerifyPartitionsParams,
     ) -> Result<Vec<(TopicPartition, bool)>, TxnError> {
-        let txn = self.txn_for_producer(&ask.transactional_id, ask.producer)?;
+        let txn = self.txn_for_producer(&request.transactional_id, request.producer)?;
         if txn.state.prepared_result().is_some() {
             return Err(TxnError::ConcurrentTransactions);
         }
         let is_in = |one: TopicPartition| (txn.partitions.contains(&one), one);
-        Ok(ask.partitions.into_iter().map(is_in).map(|(is_in, one)| (one, is_in)).collect())
+        Ok(request.partitions.into_iter().map(is_in).map(|(is_in, one)| (one, is_in)).collect())
     }
 }

@@ -1,6 +1,5 @@
-//! All transactions of this broker: finds the partition of `__transaction_state` that keeps a
-//! transactional id and asks its machine. Follows the metadata, and sees to the markers that are
-//! owed.
+//! The transaction coordinator's API. It routes each request to the shard for its transactional id,
+//! follows metadata changes, and starts the marker sender.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -25,11 +24,11 @@ use crate::env::Env;
 use crate::machine::{Journal, NotReadyError, Runtime, SubmitError};
 use crate::metadata::{Image, MetadataDelta, MetadataSubscriber, TXN_FEATURE, TXN_TOPIC};
 
-/// Gives a producer id that nobody has; `None`: none can be had now.
+/// Allocates an unused producer id, or returns `None` if none is available right now.
 pub type ProducerIdSource =
     Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Option<ProducerId>> + Send>> + Send + Sync>;
 
-/// The transaction coordinator of one broker. Cloning shares it.
+/// The transaction coordinator of one broker. Clones share the same coordinator.
 #[derive(Clone)]
 pub struct TxnCoordinator {
     pub(super) inner: Arc<TxnCoordinatorInner>,
@@ -45,43 +44,44 @@ pub(super) struct TxnCoordinatorInner {
 }
 
 impl TxnCoordinator {
-    /// - `config`: looked at afresh by each decision, so that it can be swapped.
+    /// Creates the coordinator and spawns its marker sender. Every decision rereads `config`, so it
+    /// can be updated at runtime.
     pub fn new(
         env: Env,
         broker_id: BrokerId,
         config: Arc<ArcSwap<TxnConfig>>,
         journals: JournalProvider,
-        fresh: ProducerIdSource,
+        producer_ids: ProducerIdSource,
         writer: Arc<dyn MarkerWriter>,
     ) -> Self {
-        let world = TxnInputs { config, transaction_version: AtomicI16::new(0) };
-        let world = Arc::new(ArcSwap::from_pointee(world));
+        let inputs = TxnInputs { config, transaction_version: AtomicI16::new(0) };
+        let inputs = Arc::new(ArcSwap::from_pointee(inputs));
         let shards = Shards::new(TXN_TOPIC, broker_id, journals);
-        let (image, owed) = (ArcSwap::default(), Arc::new(MarkerQueue::default()));
-        let shared = TxnCoordinatorInner {
+        let (image, marker_queue) = (ArcSwap::default(), Arc::new(MarkerQueue::default()));
+        let inner = TxnCoordinatorInner {
             env: env.clone(),
-            inputs: world,
+            inputs,
             image,
-            producer_ids: fresh,
-            marker_queue: owed.clone(),
+            producer_ids,
+            marker_queue: marker_queue.clone(),
             shards,
         };
-        let coordinator = Self { inner: Arc::new(shared) };
-        let sending = owed.run_sender(Arc::downgrade(&coordinator.inner), writer);
-        env.tasks.spawn_data(sending);
+        let coordinator = Self { inner: Arc::new(inner) };
+        let sender = marker_queue.run_sender(Arc::downgrade(&coordinator.inner), writer);
+        env.tasks.spawn_data(sender);
         coordinator
     }
 
-    /// The partition of `__transaction_state` that keeps the id, whether or not the topic is there
-    /// yet.
+    /// The partition of `__transaction_state` that stores `id`. If the topic does not exist yet,
+    /// the configured partition count is used.
     pub fn coordinator_partition(&self, id: &str) -> i32 {
         let image = self.inner.image.load();
         let partitions = image.topic(TXN_TOPIC).map(|topic| topic.partition_count());
-        let planned = self.inner.inputs.load().config.load().state_log_num_partitions;
-        partition_for(id, partitions.unwrap_or(planned))
+        let configured = self.inner.inputs.load().config.load().state_log_num_partitions;
+        partition_for(id, partitions.unwrap_or(configured))
     }
 
-    /// The machine that keeps the id, if this broker has it.
+    /// The shard for `id`, if this broker has a replica of its partition.
     pub(super) fn shard(&self, id: &str) -> Option<Arc<Runtime<Transactions>>> {
         self.inner.shards.get(self.coordinator_partition(id))
     }
@@ -100,77 +100,81 @@ impl TxnCoordinator {
             .map_err(|error| map_submit_error(&error))
     }
 
-    /// InitProducerId of a transactional id: who the client is from now on.
+    /// Handles InitProducerId for a transactional id. Returns the client's new producer id and
+    /// epoch.
     ///
     /// # Errors
-    /// [`TxnRefusal`]; nothing has changed, but that a transaction before may now be aborted.
+    /// [`TxnCoordinatorError`]. Nothing has changed, except that an ongoing transaction may have
+    /// been aborted.
     pub async fn init_producer_id(
         &self,
-        mut ask: InitProducerIdParams,
+        mut request: InitProducerIdParams,
     ) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
         loop {
-            match self.submit(&ask.transactional_id, TxnRequest::Init(ask.clone())).await? {
+            match self.submit(&request.transactional_id, TxnRequest::Init(request.clone())).await? {
                 TxnAnswer::Init(outcome) => return Ok(outcome?),
                 TxnAnswer::NeedsProducerId => {
-                    ask.new_producer_id = Some(self.allocate_producer_id().await?)
+                    request.new_producer_id = Some(self.allocate_producer_id().await?)
                 }
                 other => mismatched(&other),
             }
         }
     }
 
-    /// AddPartitionsToTxn, AddOffsetsToTxn: all of the partitions or none.
+    /// Handles AddPartitionsToTxn and AddOffsetsToTxn. Either all partitions are added or none.
     ///
     /// # Errors
-    /// [`TxnRefusal`]; nothing has changed.
+    /// [`TxnCoordinatorError`]; no partition was added.
     pub async fn add_partitions(
         &self,
-        ask: AddPartitionsParams,
+        request: AddPartitionsParams,
     ) -> Result<(), TxnCoordinatorError> {
-        match self.submit(&ask.transactional_id.clone(), TxnRequest::Add(ask)).await? {
+        match self.submit(&request.transactional_id.clone(), TxnRequest::Add(request)).await? {
             TxnAnswer::Add(outcome) => Ok(outcome?),
             other => mismatched(&other),
         }
     }
 
-    /// AddPartitionsToTxn of a broker that asks whether partitions are in the open transaction.
+    /// Handles a verify-only AddPartitionsToTxn: reports for each partition whether it is part of
+    /// the ongoing transaction.
     ///
     /// # Errors
-    /// [`TxnRefusal`].
+    /// [`TxnCoordinatorError`].
     pub async fn verify_partitions(
         &self,
-        ask: VerifyPartitionsParams,
+        request: VerifyPartitionsParams,
     ) -> Result<Vec<(TopicPartition, bool)>, TxnCoordinatorError> {
-        match self.submit(&ask.transactional_id.clone(), TxnRequest::Verify(ask)).await? {
+        match self.submit(&request.transactional_id.clone(), TxnRequest::Verify(request)).await? {
             TxnAnswer::Verify(outcome) => Ok(outcome?),
             other => mismatched(&other),
         }
     }
 
-    /// EndTxn: answered once the end is decided, its markers follow. `None`: the client stays who it
-    /// is.
+    /// Handles EndTxn. Returns once the transaction is prepared; its markers are written
+    /// afterwards. The result is the client's new producer id and epoch, or `None` if they are
+    /// unchanged.
     ///
     /// # Errors
-    /// [`TxnRefusal`]; nothing has changed.
+    /// [`TxnCoordinatorError`].
     pub async fn end_txn(
         &self,
-        mut ask: EndTxnParams,
+        mut request: EndTxnParams,
     ) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
         loop {
-            match self.submit(&ask.transactional_id, TxnRequest::End(ask.clone())).await? {
+            match self.submit(&request.transactional_id, TxnRequest::End(request.clone())).await? {
                 TxnAnswer::End(outcome) => return Ok(outcome?),
                 TxnAnswer::NeedsProducerId => {
-                    ask.new_producer_id = Some(self.allocate_producer_id().await?)
+                    request.new_producer_id = Some(self.allocate_producer_id().await?)
                 }
                 other => mismatched(&other),
             }
         }
     }
 
-    /// DescribeTransactions, one of them.
+    /// Handles DescribeTransactions for one transactional id.
     ///
     /// # Errors
-    /// [`TxnRefusal`].
+    /// [`TxnCoordinatorError`].
     pub async fn describe(
         &self,
         id: &TransactionalId,
@@ -181,15 +185,15 @@ impl TxnCoordinator {
         }
     }
 
-    /// ListTransactions: those that this broker coordinates.
+    /// Handles ListTransactions for the partitions that this broker leads.
     ///
     /// # Errors
-    /// [`NotNow`]: a partition is still being loaded.
+    /// [`RetriableTxnError`] if a partition is loading or unavailable.
     pub async fn list(&self, filter: TxnFilter) -> Result<Vec<TxnListing>, TxnCoordinatorError> {
-        let (filter, mut listed) = (Arc::new(filter), Vec::new());
+        let (filter, mut listings) = (Arc::new(filter), Vec::new());
         for shard in self.inner.shards.all().values() {
             match shard.submit(TxnRequest::List(filter.clone())).await {
-                Ok((TxnAnswer::List(found), _)) => listed.extend(found),
+                Ok((TxnAnswer::List(found), _)) => listings.extend(found),
                 Ok((other, _)) => mismatched(&other),
                 Err(error) => match map_submit_error(&error) {
                     TxnCoordinatorError::Retriable(RetriableTxnError::NotCoordinator) => {}
@@ -197,14 +201,14 @@ impl TxnCoordinator {
                 },
             }
         }
-        Ok(listed)
+        Ok(listings)
     }
 
     async fn allocate_producer_id(&self) -> Result<ProducerId, TxnCoordinatorError> {
         Ok((self.inner.producer_ids)().await.ok_or(RetriableTxnError::Loading)?)
     }
 
-    /// No decision after this.
+    /// Stops all shards.
     pub fn stop(&self) {
         self.inner.shards.stop();
     }
@@ -221,24 +225,25 @@ impl MetadataSubscriber for TxnCoordinator {
 
 impl TxnCoordinatorInner {
     fn start_shard(&self, journal: Arc<dyn Journal>) -> Runtime<Transactions> {
-        let (env, world, owed) = (self.env.clone(), self.inputs.clone(), self.marker_queue.clone());
+        let (env, inputs, marker_queue) =
+            (self.env.clone(), self.inputs.clone(), self.marker_queue.clone());
         let on_effect =
-            Box::new(move |TxnEffect::WriteMarkers(markers), _epoch| owed.push(markers));
-        let runtime = Runtime::new(Transactions::default(), journal, env, world, on_effect);
+            Box::new(move |TxnEffect::WriteMarkers(markers), _epoch| marker_queue.push(markers));
+        let runtime = Runtime::new(Transactions::default(), journal, env, inputs, on_effect);
         self.env.tasks.spawn_data(runtime.run());
         runtime
     }
 }
 
-/// What it means that a machine gave no answer; as for groups.
+/// Maps a runtime error to the error for the client, in the same way as the group coordinator.
 fn map_submit_error(error: &SubmitError) -> TxnCoordinatorError {
-    let not_now = match error {
+    let retriable = match error {
         SubmitError::NotReady(NotReadyError::NotEnoughReplicas) => RetriableTxnError::NotAvailable,
         SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage)
         | SubmitError::Interrupted
-        // Nothing is written for a producer here.
+        // This cannot occur: the machine writes only plain batches.
         | SubmitError::ProducerRejected(_) => RetriableTxnError::NotCoordinator,
         SubmitError::Loading => RetriableTxnError::Loading,
     };
-    not_now.into()
+    retriable.into()
 }

@@ -1,4 +1,4 @@
-//! EndTxn, fencing, and the end of a transaction whose markers are written.
+//! EndTxn, producer fencing, and the completion of a transaction once its markers are written.
 
 use imbl::OrdSet;
 
@@ -9,9 +9,9 @@ use super::types::{EndTxnParams, ProducerIdAndEpoch, TransactionVersion, TxnStat
 use crate::common::{ProducerEpoch, ProducerId, TransactionalId};
 use crate::machine::Position;
 
-/// What an EndTxn comes to.
+/// How to handle a valid EndTxn of transaction version 2.
 enum EndTxnAction {
-    /// It has been done already.
+    /// The request is a retry for a transaction that has completed.
     AlreadyComplete,
     Prepare,
     /// There is nothing to abort, but the client gets a new epoch (KIP-890).
@@ -19,119 +19,123 @@ enum EndTxnAction {
 }
 
 impl TxnDecider<'_> {
-    pub fn decide_end(&mut self, ask: &EndTxnParams) -> TxnAnswer {
-        let outcome = match ask.client_version.supports_epoch_bump() {
-            true => self.end_with_epoch_bump(ask).map(|owner| owner.map(Some)),
-            false => self.end_without_epoch_bump(ask).map(|()| Some(None)),
+    pub fn decide_end(&mut self, request: &EndTxnParams) -> TxnAnswer {
+        let outcome = match request.client_version.supports_epoch_bump() {
+            true => self.end_with_epoch_bump(request).map(|producer| producer.map(Some)),
+            false => self.end_without_epoch_bump(request).map(|()| Some(None)),
         };
         match outcome {
             Ok(None) => TxnAnswer::NeedsProducerId,
-            Ok(Some(owner)) => TxnAnswer::End(Ok(owner)),
+            Ok(Some(producer)) => TxnAnswer::End(Ok(producer)),
             Err(error) => TxnAnswer::End(Err(error)),
         }
     }
 
-    /// Of clients that keep their epoch.
-    fn end_without_epoch_bump(&mut self, ask: &EndTxnParams) -> Result<(), TxnError> {
-        let txn = self.txn_for_producer(&ask.transactional_id, ask.producer)?.clone();
+    /// Ends the transaction of a client that keeps its epoch (transaction versions 0 and 1).
+    fn end_without_epoch_bump(&mut self, request: &EndTxnParams) -> Result<(), TxnError> {
+        let txn = self.txn_for_producer(&request.transactional_id, request.producer)?.clone();
         match txn.state {
             TxnState::Ongoing => {
                 let none = ProducerId::NONE;
-                self.prepare(ask, &txn, TransactionVersion::default(), none, txn.start_ms).map(drop)
+                self.prepare(request, &txn, TransactionVersion::default(), none, txn.start_ms)
+                    .map(drop)
             }
-            state if state == TxnState::for_complete(ask.commit) => Ok(()),
-            _ => {
-                self.check_not_completing(&ask.transactional_id).and(Err(TxnError::InvalidTxnState))
-            }
+            state if state == TxnState::for_complete(request.commit) => Ok(()),
+            _ => self
+                .check_not_completing(&request.transactional_id)
+                .and(Err(TxnError::InvalidTxnState)),
         }
     }
 
-    /// Of clients that get a new epoch with each end; `None`: a fresh producer id is needed.
+    /// Ends the transaction of a client that gets a new epoch each time (transaction version 2).
     fn end_with_epoch_bump(
         &mut self,
-        ask: &EndTxnParams,
+        request: &EndTxnParams,
     ) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
-        self.check_not_completing(&ask.transactional_id)?;
-        let txn = self.state.get(&ask.transactional_id);
+        self.check_not_completing(&request.transactional_id)?;
+        let txn = self.state.get(&request.transactional_id);
         let txn = txn.ok_or(TxnError::InvalidProducerIdMapping)?.clone();
-        let start_ms = match classify_end(&txn, ask)? {
+        let start_ms = match classify_end(&txn, request)? {
             EndTxnAction::AlreadyComplete if !txn.producer.is_past_last_epoch() => {
                 return Ok(Some(txn.producer));
             }
             EndTxnAction::Prepare => txn.start_ms,
-            // What is done already has no epoch left that the client could be told.
+            // A retry gets here if the current epoch is reserved for fencing and so cannot be given
+            // to the client.
             EndTxnAction::AlreadyComplete | EndTxnAction::AbortEmpty => self.cx.now_ms,
         };
-        let next = match (txn.producer.is_epoch_exhausted(), ask.new_producer_id) {
+        let next_producer_id = match (txn.producer.is_epoch_exhausted(), request.new_producer_id) {
             (true, None) => return Ok(None),
-            (true, Some(fresh)) => fresh,
+            (true, Some(new_producer_id)) => new_producer_id,
             (false, _) => ProducerId::NONE,
         };
-        let prepared = self.prepare(ask, &txn, ask.client_version, next, start_ms)?;
+        let prepared =
+            self.prepare(request, &txn, request.client_version, next_producer_id, start_ms)?;
         Ok(Some(producer_after_completion(&prepared)))
     }
 
     fn prepare(
         &mut self,
-        ask: &EndTxnParams,
+        request: &EndTxnParams,
         txn: &TxnMetadata,
-        client: TransactionVersion,
+        client_version: TransactionVersion,
         next_producer_id: ProducerId,
         start_ms: i64,
     ) -> Result<TxnMetadata, TxnError> {
-        let (id, now_ms) = (&ask.transactional_id, self.cx.now_ms);
-        let owner = if client.supports_epoch_bump() {
+        let (id, now_ms) = (&request.transactional_id, self.cx.now_ms);
+        let producer = if client_version.supports_epoch_bump() {
             txn.producer.with_bumped_epoch()
         } else {
             txn.producer
         };
-        let state = TxnState::for_prepare(ask.commit);
+        let state = TxnState::for_prepare(request.commit);
         let record = TxnMetadata {
-            producer: owner,
+            producer,
             next_producer_id,
             start_ms,
-            client_version: client,
+            client_version,
             ..txn.transition_to(state, now_ms)
         };
-        let at = self.write(id, Some(record.clone()))?;
-        self.schedule_markers(id, &record, at);
-        if client.supports_epoch_bump() {
-            self.soft.last_epochs.insert(id.clone(), ask.producer.epoch);
+        let position = self.write(id, Some(record.clone()))?;
+        self.schedule_markers(id, &record, position);
+        if client_version.supports_epoch_bump() {
+            self.soft.last_epochs.insert(id.clone(), request.producer.epoch);
         }
         Ok(record)
     }
 
-    /// Aborts an open transaction against its producer's will: it has an older epoch from now on,
-    /// by the end itself where every end gives a new one.
+    /// Aborts an ongoing transaction and fences its producer by bumping the epoch. With transaction
+    /// version 2, the abort itself bumps it.
     pub fn fence_and_abort(
         &mut self,
         id: &TransactionalId,
         txn: &TxnMetadata,
     ) -> Result<(), TxnError> {
-        let client =
+        let client_version =
             Some(self.transaction_version()).filter(|version| version.supports_epoch_bump());
-        let client = client.unwrap_or_default();
-        let (owner, commit, fresh) = (txn.producer, false, None);
-        let ask = EndTxnParams {
+        let client_version = client_version.unwrap_or_default();
+        let (producer, commit, new_producer_id) = (txn.producer, false, None);
+        let request = EndTxnParams {
             transactional_id: id.clone(),
-            producer: owner,
+            producer,
             commit,
-            client_version: client,
-            new_producer_id: fresh,
+            client_version,
+            new_producer_id,
         };
         let (none, start_ms) = (ProducerId::NONE, txn.start_ms);
-        if client.supports_epoch_bump() {
-            return self.prepare(&ask, txn, client, none, start_ms).map(drop);
+        if client_version.supports_epoch_bump() {
+            return self.prepare(&request, txn, client_version, none, start_ms).map(drop);
         }
-        let fenced = TxnMetadata { producer: owner.with_bumped_epoch(), ..txn.clone() };
-        self.prepare(&ask, &fenced, client, none, start_ms)?;
+        let fenced = TxnMetadata { producer: producer.with_bumped_epoch(), ..txn.clone() };
+        self.prepare(&request, &fenced, client_version, none, start_ms)?;
         self.soft.last_epochs.remove(id);
         Ok(())
     }
 
-    /// All markers are written: the next transaction may begin. Said twice, or late, it does nothing.
-    pub fn complete(&mut self, id: &TransactionalId, prepared: Position) {
-        let Some(txn) = self.state.get_at_position(id, prepared) else { return };
+    /// Completes the transaction prepared at `prepare_position`, so that the next one can start. A
+    /// duplicate or late call does nothing.
+    pub fn complete(&mut self, id: &TransactionalId, prepare_position: Position) {
+        let Some(txn) = self.state.get_at_position(id, prepare_position) else { return };
         let Some(commit) = txn.state.prepared_result() else { return };
         let record = TxnMetadata {
             producer: producer_after_completion(txn),
@@ -139,12 +143,12 @@ impl TxnDecider<'_> {
             partitions: OrdSet::new(),
             ..txn.transition_to(TxnState::for_complete(commit), self.cx.now_ms)
         };
-        // It has no partitions, so that it fits.
+        // The record has no partitions, so it always fits.
         let _ = self.write(id, Some(record));
     }
 }
 
-/// Who the producer of a prepared transaction is once it is complete.
+/// The producer id and epoch that take effect when the prepared `txn` completes.
 fn producer_after_completion(txn: &TxnMetadata) -> ProducerIdAndEpoch {
     if txn.next_producer_id == ProducerId::NONE {
         return txn.producer;
@@ -152,26 +156,26 @@ fn producer_after_completion(txn: &TxnMetadata) -> ProducerIdAndEpoch {
     ProducerIdAndEpoch { id: txn.next_producer_id, epoch: ProducerEpoch(0) }
 }
 
-/// An epoch alone does not tell a retry from the next end, so the state decides as well. To be asked
-/// once the transaction before is complete.
-fn classify_end(txn: &TxnMetadata, ask: &EndTxnParams) -> Result<EndTxnAction, TxnError> {
-    let is_after_exchange = ask.producer.id == txn.previous_producer_id
-        && ask.producer.is_last_epoch()
+/// Distinguishes a retry from a new request. The epoch alone is ambiguous, so the state is
+/// considered too. `txn` must not be in a prepared state.
+fn classify_end(txn: &TxnMetadata, request: &EndTxnParams) -> Result<EndTxnAction, TxnError> {
+    let is_retry_after_rotation = request.producer.id == txn.previous_producer_id
+        && request.producer.is_last_epoch()
         && txn.producer.epoch == ProducerEpoch(0);
-    if ask.producer.id != txn.producer.id && !is_after_exchange {
+    if request.producer.id != txn.producer.id && !is_retry_after_rotation {
         return Err(TxnError::InvalidProducerIdMapping);
     }
-    let is_retry = ask.producer.is_one_epoch_before(txn.producer) || is_after_exchange;
+    let is_retry = request.producer.is_one_epoch_before(txn.producer) || is_retry_after_rotation;
     let has_ended = matches!(txn.state, TxnState::CompleteCommit | TxnState::CompleteAbort);
-    if ask.producer.epoch != txn.producer.epoch && !(is_retry && has_ended) {
+    if request.producer.epoch != txn.producer.epoch && !(is_retry && has_ended) {
         return Err(TxnError::ProducerFenced);
     }
     match (txn.state, is_retry) {
         (TxnState::Ongoing, _) => Ok(EndTxnAction::Prepare),
-        (state, true) if state == TxnState::for_complete(ask.commit) => {
+        (state, true) if state == TxnState::for_complete(request.commit) => {
             Ok(EndTxnAction::AlreadyComplete)
         }
-        (_, false) if !ask.commit => Ok(EndTxnAction::AbortEmpty),
+        (_, false) if !request.commit => Ok(EndTxnAction::AbortEmpty),
         _ => Err(TxnError::InvalidTxnState),
     }
 }

@@ -1,16 +1,16 @@
-//! Why the transaction coordinator said no, by who has to act.
+//! The transaction coordinator's errors.
 
-/// The answer to a request that was refused.
+/// Why a request to the transaction coordinator failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TxnCoordinatorError {
     #[error(transparent)]
     Txn(#[from] TxnError),
-    /// Nobody did wrong; the same request can succeed later, or elsewhere.
+    /// The same request may succeed later or on another broker.
     #[error(transparent)]
     Retriable(#[from] RetriableTxnError),
 }
 
-/// What to wait for, or where to go.
+/// Why the coordinator cannot serve a request right now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RetriableTxnError {
     #[error("the coordinator is reading its partition, or waits for producer ids")]
@@ -21,7 +21,7 @@ pub enum RetriableTxnError {
     NotAvailable,
 }
 
-/// Named after Kafka's error codes, which tell the client what to do.
+/// Why a request was rejected. The variants are named after the Kafka error codes that they map to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TxnError {
     #[error("the transactional id must not be empty")]
@@ -30,7 +30,7 @@ pub enum TxnError {
     InvalidTransactionTimeout,
     #[error("the producer id does not belong to the transactional id")]
     InvalidProducerIdMapping,
-    /// Another incarnation of the producer has the transactional id now.
+    /// A newer incarnation of the producer has taken over the transactional id.
     #[error("the producer epoch is not the current one")]
     ProducerFenced,
     #[error("the transaction before is not complete yet")]
@@ -41,7 +41,7 @@ pub enum TxnError {
     TransactionAbortable,
     #[error("no such transactional id")]
     TransactionalIdNotFound,
-    /// The partitions of the transaction fit no record.
+    /// The transaction has too many partitions to fit in one record.
     #[error("{bytes} bytes of a record do not fit a batch of __transaction_state ({bytes_max})")]
     TooLarge { bytes: usize, bytes_max: usize },
 }

@@ -19,24 +19,25 @@ impl TxnDecider<'_> {
     }
 
     pub fn list(&self, filter: &TxnFilter) -> Vec<TxnListing> {
-        let wanted =
+        let matching =
             self.state.iter().filter(|(id, (txn, _))| self.matches_filter(id, txn, filter));
-        let listed = wanted.map(|(id, (txn, _))| TxnListing {
+        let listings = matching.map(|(id, (txn, _))| TxnListing {
             transactional_id: id.clone(),
             producer_id: txn.producer.id,
             state: txn.state,
         });
-        listed.collect()
+        listings.collect()
     }
 
     fn matches_filter(&self, id: &str, txn: &TxnMetadata, filter: &TxnFilter) -> bool {
         let TxnFilter { states, producer_ids, longer_than_ms, pattern } = filter;
-        let is_long = *longer_than_ms < 0 || self.cx.now_ms - txn.start_ms > *longer_than_ms;
-        let has_state = states.as_ref().is_none_or(|states| states.contains(&txn.state));
-        let has_name = pattern.as_ref().is_none_or(|pattern| pattern.is_match(id));
-        is_long
-            && has_name
-            && has_state
+        let matches_duration =
+            *longer_than_ms < 0 || self.cx.now_ms - txn.start_ms > *longer_than_ms;
+        let matches_state = states.as_ref().is_none_or(|states| states.contains(&txn.state));
+        let matches_id = pattern.as_ref().is_none_or(|pattern| pattern.is_match(id));
+        matches_duration
+            && matches_id
+            && matches_state
             && (producer_ids.is_empty() || producer_ids.contains(&txn.producer.id))
     }
 }

@@ -1,4 +1,5 @@
-//! The machine: which request goes where, and what a decision works with.
+//! The transaction state as a [`Machine`], the [`TxnRequest`] trait, and the [`TxnDecider`] with
+//! which requests build their decisions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,11 +22,11 @@ use crate::machine::{Context, Decision, JournalBatch, Machine, Position, ReplayE
 /// The broker's settings for transactions.
 pub use crate::config::TxnKeys as TxnConfig;
 
-/// What decisions look at beside the transactions.
+/// The inputs of a decision other than the transaction state.
 #[derive(Debug)]
 pub struct TxnInputs {
     pub config: Arc<ArcSwap<TxnConfig>>,
-    /// Level of `transaction.version`: what the coordinator itself goes by.
+    /// The finalized `transaction.version`, used when the coordinator itself aborts a transaction.
     pub transaction_version: AtomicI16,
 }
 
@@ -83,17 +84,18 @@ pub enum TxnAnswer {
     List(Vec<TxnListing>),
 }
 
-/// What is to be done once a decision is committed.
+/// Work that starts once a decision is committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TxnEffect {
-    /// To be answered with [`TxnRequest::Written`].
+    /// Write the markers, then submit [`MarkersWritten`](super::end_txn::MarkersWritten).
     WriteMarkers(TxnMarkers),
 }
 
-/// What a failover loses.
+/// The unreplicated state, which a failover loses.
 #[derive(Debug)]
 pub struct TxnSoftState {
-    /// The epoch that a producer had before its current one, if it asked for that one itself.
+    /// Each producer's previous epoch, if the producer itself requested the bump. It identifies
+    /// retries (KIP-360).
     pub(super) last_epochs: BTreeMap<TransactionalId, ProducerEpoch>,
     pub(super) sweeps: [Sweep; 2],
 }
@@ -108,16 +110,16 @@ impl Machine for Transactions {
     type Effect = TxnEffect;
     type SoftState = TxnSoftState;
 
-    /// Whatever is prepared still owes its markers.
+    /// Schedules the sweeps and resends the markers of every prepared transaction.
     fn on_elected(&self, cx: &TxnContext<'_>) -> (TxnSoftState, Decision<Self>) {
         let config = cx.inputs.config.load();
         let sweeps = SweepKind::ALL.map(|kind| Sweep::new(kind, &config, cx.now));
         let mut soft = TxnSoftState { last_epochs: BTreeMap::new(), sweeps };
-        let mut turn = TxnDecider::new(self, &mut soft, cx);
-        for (id, (txn, at)) in self.iter() {
-            turn.schedule_markers(id, txn, *at);
+        let mut decider = TxnDecider::new(self, &mut soft, cx);
+        for (id, (txn, position)) in self.iter() {
+            decider.schedule_markers(id, txn, *position);
         }
-        let decision = turn.decision;
+        let decision = decider.decision;
         (soft, decision)
     }
 
@@ -127,31 +129,31 @@ impl Machine for Transactions {
         request: TxnRequest,
         cx: &TxnContext<'_>,
     ) -> Decision<Self> {
-        let mut turn = TxnDecider::new(self, soft, cx);
+        let mut decider = TxnDecider::new(self, soft, cx);
         let answer = match request {
-            TxnRequest::Init(ask) => Some(turn.decide_init(&ask)),
-            TxnRequest::Add(ask) => Some(TxnAnswer::Add(turn.add(ask))),
-            TxnRequest::Verify(ask) => Some(TxnAnswer::Verify(turn.verify(ask))),
-            TxnRequest::End(ask) => Some(turn.decide_end(&ask)),
-            TxnRequest::Written(id, at) => {
-                turn.complete(&id, at);
+            TxnRequest::Init(ask) => Some(decider.decide_init(&ask)),
+            TxnRequest::Add(ask) => Some(TxnAnswer::Add(decider.add(ask))),
+            TxnRequest::Verify(ask) => Some(TxnAnswer::Verify(decider.verify(ask))),
+            TxnRequest::End(ask) => Some(decider.decide_end(&ask)),
+            TxnRequest::Written(id, position) => {
+                decider.complete(&id, position);
                 Some(TxnAnswer::Written)
             }
-            TxnRequest::Describe(id) => Some(TxnAnswer::Describe(turn.describe(&id))),
-            TxnRequest::List(filter) => Some(TxnAnswer::List(turn.list(&filter))),
+            TxnRequest::Describe(id) => Some(TxnAnswer::Describe(decider.describe(&id))),
+            TxnRequest::List(filter) => Some(TxnAnswer::List(decider.list(&filter))),
             TxnRequest::Sweep(kind) => {
-                turn.sweep(kind);
+                decider.sweep(kind);
                 None
             }
         };
         if let Some(answer) = answer {
-            turn.decision.responses.push((cx.ticket, answer));
+            decider.decision.responses.push((cx.ticket, answer));
         }
-        turn.decision
+        decider.decision
     }
 
-    fn replay(&mut self, entry: ReplayEntry<&TxnRecord>, at: Position) {
-        self.apply(entry.expect_plain(), at);
+    fn replay(&mut self, entry: ReplayEntry<&TxnRecord>, position: Position) {
+        self.apply(entry.expect_plain(), position);
     }
 
     fn expired_timers(&self, soft: &mut TxnSoftState, cx: &TxnContext<'_>) -> Vec<TxnRequest> {
@@ -164,14 +166,14 @@ impl Machine for Transactions {
     }
 }
 
-/// One decision in the making.
+/// Builds one decision.
 pub(super) struct TxnDecider<'a> {
     pub state: &'a Transactions,
     pub soft: &'a mut TxnSoftState,
     pub config: Arc<TxnConfig>,
     pub cx: &'a TxnContext<'a>,
     pub decision: Decision<Transactions>,
-    /// Upper bound of the batch that the decision's records make.
+    /// An upper bound for the size of the decision's batch so far.
     batch_bytes: usize,
 }
 
@@ -182,33 +184,33 @@ impl<'a> TxnDecider<'a> {
         Self { state, soft, config, cx, decision: Decision::default(), batch_bytes }
     }
 
-    /// The level of `transaction.version` that the coordinator goes by itself.
+    /// The cluster's finalized `transaction.version`.
     pub fn transaction_version(&self) -> TransactionVersion {
         TransactionVersion(self.cx.inputs.transaction_version.load(Ordering::Relaxed))
     }
 
-    /// The transaction of an id and a producer that must be the current one.
+    /// Returns the metadata of `id` after checking that `producer` is its current producer.
     pub fn txn_for_producer(
         &self,
         id: &TransactionalId,
-        owner: ProducerIdAndEpoch,
+        producer: ProducerIdAndEpoch,
     ) -> Result<&'a Arc<TxnMetadata>, TxnError> {
-        let txn = self.state.get(id).filter(|txn| txn.producer.id == owner.id);
+        let txn = self.state.get(id).filter(|txn| txn.producer.id == producer.id);
         let txn = txn.ok_or(TxnError::InvalidProducerIdMapping)?;
-        if txn.producer == owner { Ok(txn) } else { Err(TxnError::ProducerFenced) }
+        if txn.producer == producer { Ok(txn) } else { Err(TxnError::ProducerFenced) }
     }
 
-    /// Until a transaction is complete nobody else is judged by it: its client may be another producer
-    /// from then on, and be told so already.
+    /// Fails while `id` has a prepared transaction. The producer cannot be validated in that state,
+    /// because the client may already use the producer id that takes effect on completion.
     pub fn check_not_completing(&self, id: &TransactionalId) -> Result<(), TxnError> {
         let txn = self.state.get(id).filter(|txn| txn.state.prepared_result().is_some());
         if txn.is_some() { Err(TxnError::ConcurrentTransactions) } else { Ok(()) }
     }
 
-    /// Adds a record if it still fits this decision's batch, and says where it will stand.
+    /// Adds a record for `id` (a tombstone if `txn` is `None`) and returns its future position.
     ///
     /// # Errors
-    /// [`TxnError::TooLarge`]: nothing was added.
+    /// [`TxnError::TooLarge`] if the record does not fit in this decision's batch.
     pub fn write(
         &mut self,
         id: &TransactionalId,
@@ -221,17 +223,22 @@ impl<'a> TxnDecider<'a> {
             return Err(TxnError::TooLarge { bytes, bytes_max });
         }
         self.batch_bytes = bytes;
-        let at = Position(self.cx.position.0 + self.decision.records.len() as i64);
+        let position = Position(self.cx.position.0 + self.decision.records.len() as i64);
         self.decision.records.push(record);
-        Ok(at)
+        Ok(position)
     }
 
-    /// Tells who writes markers what a prepared transaction owes; others owe nothing.
-    pub fn schedule_markers(&mut self, id: &TransactionalId, txn: &TxnMetadata, at: Position) {
+    /// Adds the effect that writes the markers of `txn`. Does nothing unless `txn` is prepared.
+    pub fn schedule_markers(
+        &mut self,
+        id: &TransactionalId,
+        txn: &TxnMetadata,
+        position: Position,
+    ) {
         let Some(commit) = txn.state.prepared_result() else { return };
         self.decision.effects.push(TxnEffect::WriteMarkers(TxnMarkers {
             transactional_id: id.clone(),
-            prepare_position: at,
+            prepare_position: position,
             producer: txn.producer,
             commit,
             partitions: txn.partitions.clone(),

@@ -1,5 +1,5 @@
-//! Markers on their way: what is owed at one time goes out together, what could not be written is
-//! tried again for as long as this broker leads the partition that owes it.
+//! Sends transaction markers. Markers that are queued at the same time are sent as one batch.
+//! Failed writes are retried for as long as this broker remains the transaction's coordinator.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -16,26 +16,26 @@ use super::types::TxnMarkers;
 use crate::common::{TopicPartition, TransactionalId};
 use crate::machine::{Position, RuntimeState};
 
-/// The pause before the second try; each one after it is twice as long, up to a limit: a partition may
-/// be away for long, with many transactions that wait for it.
+/// The delay before the first retry. It doubles up to [`RETRY_BACKOFF_MAX`], because a partition
+/// may be unavailable for a long time with many transactions waiting for it.
 const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// What is left of each of the markers that were to be written.
+/// For each [`TxnMarkers`] of a write, in the same order, the partitions that must be retried.
 pub type PartitionsToRetry = Vec<OrdSet<TopicPartition>>;
 
-/// Writes markers into partitions, wherever they are led.
+/// Writes markers to the leaders of their partitions.
 pub trait MarkerWriter: Send + Sync + 'static {
-    /// The partitions of each that are to be tried again, in order. A partition that is gone, or
-    /// whose producer has gone on, is done.
+    /// Writes `markers` and returns the partitions to retry. A partition counts as done if it no
+    /// longer exists or has a newer epoch of the producer.
     fn write(
         &self,
         markers: Arc<[TxnMarkers]>,
     ) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>>;
 }
 
-/// Markers on their way. A machine that is rebuilt owes again what is being sent already; sent twice,
-/// a marker could end the next transaction of a client that keeps its epoch.
+/// Queues markers and drops duplicates. A rebuilt machine reissues markers that may already be in
+/// flight, and a duplicate could end the next transaction of a client that keeps its epoch.
 #[derive(Default)]
 pub struct MarkerQueue {
     pending: Mutex<PendingMarkers>,
@@ -44,13 +44,13 @@ pub struct MarkerQueue {
 
 #[derive(Default)]
 struct PendingMarkers {
-    /// Nobody sends them yet.
+    /// Markers that no task has picked up yet.
     queued: Vec<TxnMarkers>,
-    /// These and those that a task sends.
+    /// The keys of all queued and in-flight markers.
     claimed: BTreeSet<MarkerKey>,
 }
 
-/// What one leader owes for one transaction.
+/// Identifies markers by transactional id, position of the prepare record and coordinator epoch.
 type MarkerKey = (TransactionalId, Position, i32);
 
 impl TxnMarkers {
@@ -61,9 +61,9 @@ impl TxnMarkers {
 
 impl MarkerQueue {
     pub fn push(&self, markers: TxnMarkers) {
-        let mut on_their_way = self.lock();
-        if on_their_way.claimed.insert(markers.key()) {
-            on_their_way.queued.push(markers);
+        let mut pending = self.lock();
+        if pending.claimed.insert(markers.key()) {
+            pending.queued.push(markers);
             self.wake.notify_one();
         }
     }
@@ -72,12 +72,12 @@ impl MarkerQueue {
         std::mem::take(&mut self.lock().queued)
     }
 
-    /// Whoever sends them does so no more.
+    /// Gives up the claim on `markers`, so that they can be queued again.
     fn release(&self, markers: &TxnMarkers) {
         self.lock().claimed.remove(&markers.key());
     }
 
-    /// `false`: another one sends them by now.
+    /// Claims `markers`. Returns `false` if they are already queued or in flight.
     fn try_claim(&self, markers: &TxnMarkers) -> bool {
         self.lock().claimed.insert(markers.key())
     }
@@ -86,21 +86,21 @@ impl MarkerQueue {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sends what is owed until the coordinator is gone. A slow partition delays only what it is
-    /// sent together with.
+    /// Spawns a task for each batch of queued markers until the coordinator is dropped. A slow
+    /// partition therefore delays only its own batch.
     pub(super) async fn run_sender(
         self: Arc<Self>,
-        to: Weak<TxnCoordinatorInner>,
+        coordinator: Weak<TxnCoordinatorInner>,
         writer: Arc<dyn MarkerWriter>,
     ) {
         loop {
             self.wake.notified().await;
-            let Some(shared) = to.upgrade() else { return };
+            let Some(inner) = coordinator.upgrade() else { return };
             let markers = self.take_queued();
             if !markers.is_empty() {
-                let tasks = shared.env.tasks.clone();
+                let tasks = inner.env.tasks.clone();
                 tasks.spawn_data(send_with_retries(
-                    TxnCoordinator { inner: shared },
+                    TxnCoordinator { inner },
                     markers,
                     writer.clone(),
                 ));
@@ -120,43 +120,45 @@ async fn send_with_retries(
     mut markers: Vec<TxnMarkers>,
     writer: Arc<dyn MarkerWriter>,
 ) {
-    let mut pause = RETRY_BACKOFF;
+    let mut backoff = RETRY_BACKOFF;
     loop {
         let batch: Arc<[TxnMarkers]> = markers.into();
-        let left = writer.write(batch.clone()).await;
+        let remaining = writer.write(batch.clone()).await;
         markers = Vec::new();
-        for (sent, left) in batch.iter().zip(left) {
-            if left.is_empty() && coordinator.try_complete(sent).await {
+        for (sent, remaining) in batch.iter().zip(remaining) {
+            if remaining.is_empty() && coordinator.try_complete(sent).await {
                 coordinator.inner.marker_queue.release(sent);
             } else {
-                markers.push(TxnMarkers { partitions: left, ..sent.clone() });
+                markers.push(TxnMarkers { partitions: remaining, ..sent.clone() });
             }
         }
         if markers.is_empty() {
             return;
         }
-        coordinator.inner.env.clock.sleep(pause).await;
-        pause = RETRY_BACKOFF_MAX.min(pause * 2);
+        coordinator.inner.env.clock.sleep(backoff).await;
+        backoff = RETRY_BACKOFF_MAX.min(backoff * 2);
         markers.retain(|markers| coordinator.renew_claim(markers));
     }
 }
 
 impl TxnCoordinator {
-    /// Completes the transaction; says whether that could be written.
+    /// Completes the transaction. Returns whether the completion was committed.
     async fn try_complete(&self, markers: &TxnMarkers) -> bool {
         let id = &markers.transactional_id;
         let Some(shard) = self.shard(id) else { return false };
         shard.submit(TxnRequest::Written(id.clone(), markers.prepare_position)).await.is_ok()
     }
 
-    /// Whether who has sent the markers is to send them again. In this order: a leader that begins in
-    /// between finds that nobody sends them, or is seen here.
+    /// Returns whether the calling task should retry `markers`. The claim is released before the
+    /// leadership check, so a machine that finishes loading concurrently either finds the markers
+    /// unclaimed and queues them, or is seen by the check.
     fn renew_claim(&self, markers: &TxnMarkers) -> bool {
         self.inner.marker_queue.release(markers);
         self.is_still_coordinator(markers) && self.inner.marker_queue.try_claim(markers)
     }
 
-    /// Whether the leader that owed the markers is still the leader: another one sends its own.
+    /// Whether the shard still leads in the markers' coordinator epoch. A later leader sends its
+    /// own.
     fn is_still_coordinator(&self, markers: &TxnMarkers) -> bool {
         let Some(shard) = self.shard(&markers.transactional_id) else { return false };
         *shard.state().borrow() == RuntimeState::Leading { epoch: markers.coordinator_epoch }

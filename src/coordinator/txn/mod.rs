@@ -1,9 +1,30 @@
-//! The transaction coordinator (KIP-98, KIP-360, KIP-890): a machine over each partition of
-//! `__transaction_state`, decided without I/O, and the [`TxnCoordinator`] that routes to those that
-//! this broker leads. Lives here: which state a transactional id is in, who may change it, when
-//! markers are owed and sent. May not live here: how partitions take markers ([`MarkerWriter`]),
-//! where producer ids come from ([`FreshIds`]), Kafka's error codes. Invariant: a transaction that is prepared completes the way it was prepared, and no
-//! other begins before; its markers are owed by each leader until [`TxnRequest::Written`].
+//! The transaction coordinator (KIP-98, KIP-360, KIP-890). Each partition of `__transaction_state`
+//! has a machine that stores its transactions in Kafka's record format (`protocol/records/txn.rs`).
+//!
+//! A transaction ends in two phases. EndTxn writes a PrepareCommit or PrepareAbort record and
+//! responds. Once that record is committed, markers are written to the transaction's partitions
+//! through the [`MarkerWriter`], and then the Complete record is written.
+//!
+//! A machine performs no I/O, so it cannot allocate a producer id. When it needs one, for a new
+//! transactional id or because the epochs are exhausted, it says so in its response, and the
+//! [`TxnCoordinator`] resubmits the request with an id.
+//!
+//! # Files
+//! - `coordinator.rs`: the API, which routes each request to the machine for its transactional id.
+//! - `types.rs`, `error.rs`: parameters, results and errors.
+//! - `machine.rs`: the `Machine` implementation, the request trait and helpers for decisions.
+//! - `state.rs`, `record.rs`: the replicated state and its records.
+//! - `init_producer_id.rs`, `add_partitions.rs`, `end_txn.rs`, `describe.rs`: the requests.
+//! - `sweep.rs`: transaction timeouts and the expiry of idle ids.
+//! - `markers.rs`: batches, sends and retries markers.
+//!
+//! # Invariants
+//! - A prepared transaction completes with the prepared result, and no other transaction with its
+//!   id starts before that.
+//! - Every new leader resends the markers of all prepared transactions.
+//!
+//! Appending markers to partitions ([`MarkerWriter`]), allocating producer ids
+//! ([`ProducerIdSource`]) and Kafka's error codes do not belong here.
 
 mod add;
 mod coordinator;

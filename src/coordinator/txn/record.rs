@@ -1,4 +1,4 @@
-//! Records of `__transaction_state`, between the state's types and those of the log.
+//! Converts between transaction metadata and the records of `__transaction_state`.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::coordinator::expect_encoded;
 use crate::machine::{JournalRecord, Record};
 use crate::protocol::records::txn as stored;
 
-/// One change of the state; `None` removes.
+/// An update of one transactional id. A `value` of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TxnRecord {
     pub transactional_id: TransactionalId,
@@ -19,16 +19,16 @@ pub struct TxnRecord {
 }
 
 impl TxnRecord {
-    /// An upper bound of its size in a batch, found without encoding it.
+    /// An upper bound for the record's size in a batch, computed without encoding it.
     pub fn size_bytes_max(&self) -> usize {
-        /// What the batch puts around a record, fields of fixed size, tags.
+        /// The batch's per-record overhead, the fixed-size fields and the tags.
         const RECORD_OVERHEAD_BYTES: usize = 128;
-        /// A topic's lengths and tags, and a partition's number.
+        /// The topic's length prefixes and tags, and the partition index.
         const PARTITION_OVERHEAD_BYTES: usize = 16;
         let partitions = self.value.as_ref().map(|txn| {
             txn.partitions
                 .iter()
-                .map(|one| one.topic.len() + PARTITION_OVERHEAD_BYTES)
+                .map(|partition| partition.topic.len() + PARTITION_OVERHEAD_BYTES)
                 .sum::<usize>()
         });
         RECORD_OVERHEAD_BYTES + self.transactional_id.len() + partitions.unwrap_or(0)
@@ -44,8 +44,8 @@ impl Record for TxnRecord {
 
     fn decode(record: &JournalRecord) -> Result<Option<Self>, String> {
         let Some(key) = &record.key else { return Err("a record without a key".to_owned()) };
-        let found = stored::TransactionRecord::decode(key, record.value.as_deref());
-        match found.map_err(|error| error.to_string())? {
+        let decoded = stored::TransactionRecord::decode(key, record.value.as_deref());
+        match decoded.map_err(|error| error.to_string())? {
             stored::TransactionRecord::Transaction(key, value) => {
                 let value = value.map(TxnMetadata::try_from).transpose()?.map(Arc::new);
                 Ok(Some(Self { transactional_id: key.transactional_id, value }))
@@ -61,7 +61,7 @@ impl From<&TxnMetadata> for stored::TransactionLogValue {
             partitions_by_topic(&txn.partitions).into_iter().map(|(topic, partition_ids)| {
                 stored::PartitionsSchema { topic: topic.clone(), partition_ids }
             });
-        // Kafka has no list where no transaction can have partitions.
+        // Kafka writes a null partition list in the Empty state.
         let has_list = txn.state != TxnState::Empty;
         Self {
             producer_id: txn.producer.id.0,
@@ -88,8 +88,8 @@ impl TryFrom<stored::TransactionLogValue> for TxnMetadata {
         let mut partitions = OrdSet::new();
         for topic in value.transaction_partitions.unwrap_or_default() {
             let name = &topic.topic;
-            let all = topic.partition_ids.into_iter();
-            partitions.extend(all.map(|index| TopicPartition::new(name.clone(), index)));
+            let indexes = topic.partition_ids.into_iter();
+            partitions.extend(indexes.map(|index| TopicPartition::new(name.clone(), index)));
         }
         Ok(Self {
             producer: ProducerIdAndEpoch::new(value.producer_id, value.producer_epoch),

@@ -9,32 +9,33 @@ use super::types::{ProducerIdAndEpoch, TransactionVersion, TxnState};
 use crate::common::{NO_TIMESTAMP, ProducerEpoch, ProducerId, TopicPartition, TransactionalId};
 use crate::machine::Position;
 
-/// The transactional ids of one partition, each with its newest transaction.
+/// The transactional ids of one partition, each with its latest transaction.
 #[derive(Debug, Clone, Default)]
 pub struct Transactions {
-    /// And where its record stands.
+    /// Each id's metadata, with the position of the record that stored it.
     by_id: OrdMap<TransactionalId, (Arc<TxnMetadata>, Position)>,
 }
 
-/// A transactional id's last record.
+/// The contents of a transactional id's latest record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TxnMetadata {
     pub producer: ProducerIdAndEpoch,
-    /// The producer id in the record before.
+    /// The producer id in the previous record.
     pub previous_producer_id: ProducerId,
-    /// What the client goes on with once a prepared transaction is complete, its epochs being used up.
+    /// The producer id to switch to when the prepared transaction completes. Set only if the
+    /// current id's epochs are exhausted.
     pub next_producer_id: ProducerId,
     pub timeout_ms: i32,
     pub state: TxnState,
     pub partitions: OrdSet<TopicPartition>,
-    /// -1: none has begun.
+    /// When the transaction started, or -1 if none has.
     pub start_ms: i64,
     pub last_update_ms: i64,
     pub client_version: TransactionVersion,
 }
 
 impl TxnMetadata {
-    /// Of an id that was never seen.
+    /// The metadata of a new transactional id.
     pub fn new(producer_id: ProducerId) -> Self {
         Self {
             producer: ProducerIdAndEpoch { id: producer_id, epoch: ProducerEpoch::NONE },
@@ -49,7 +50,7 @@ impl TxnMetadata {
         }
     }
 
-    /// The record that follows this one; what does not change is taken over.
+    /// Returns the metadata for the next record, in `state`. The other fields are carried over.
     pub fn transition_to(&self, state: TxnState, now_ms: i64) -> Self {
         let previous_producer_id = self.producer.id;
         Self { state, previous_producer_id, last_update_ms: now_ms, ..self.clone() }
@@ -61,9 +62,13 @@ impl Transactions {
         self.by_id.get(id).map(|(txn, _)| txn)
     }
 
-    /// The transaction whose record stands at `at`, if it is still the id's newest.
-    pub(super) fn get_at_position(&self, id: &str, at: Position) -> Option<&Arc<TxnMetadata>> {
-        self.by_id.get(id).filter(|(_, stands)| *stands == at).map(|(txn, _)| txn)
+    /// The metadata of `id`, if its latest record is still the one at `position`.
+    pub(super) fn get_at_position(
+        &self,
+        id: &str,
+        position: Position,
+    ) -> Option<&Arc<TxnMetadata>> {
+        self.by_id.get(id).filter(|(_, latest)| *latest == position).map(|(txn, _)| txn)
     }
 
     pub(super) fn iter(
@@ -72,7 +77,7 @@ impl Transactions {
         self.by_id.iter()
     }
 
-    /// From `first` on.
+    /// Iterates in id order, starting at `first` (inclusive).
     pub(super) fn iter_from(
         &self,
         first: TransactionalId,
@@ -84,10 +89,10 @@ impl Transactions {
         self.by_id.len()
     }
 
-    pub(super) fn apply(&mut self, record: &TxnRecord, at: Position) {
+    pub(super) fn apply(&mut self, record: &TxnRecord, position: Position) {
         match &record.value {
             Some(txn) => {
-                self.by_id.insert(record.transactional_id.clone(), (txn.clone(), at));
+                self.by_id.insert(record.transactional_id.clone(), (txn.clone(), position));
             }
             None => {
                 self.by_id.remove(&record.transactional_id);

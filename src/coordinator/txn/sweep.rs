@@ -1,4 +1,4 @@
-//! What time ends: transactions that are open for too long, transactional ids that nobody uses.
+//! Periodic sweeps that abort timed-out transactions and expire idle transactional ids.
 
 use std::time::Duration;
 
@@ -8,17 +8,17 @@ use super::types::TxnState;
 use crate::common::TransactionalId;
 use crate::env::Instant;
 
-/// Transactional ids looked at in one decision.
+/// The most transactional ids that one decision examines.
 const IDS_PER_STEP_MAX: usize = 1_000;
-/// A transaction with this time limit is never aborted by time.
+/// A transaction with this timeout never times out.
 const NO_TIMEOUT_MS: i32 = i32::MAX;
 
-/// What is looked for.
+/// The purpose of a sweep. The discriminant is its index in the soft state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SweepKind {
-    /// Transactions past their time limit, to be aborted.
+    /// Aborts transactions that have exceeded their timeout.
     Abort = 0,
-    /// Transactional ids past `transactional.id.expiration.ms`, to be forgotten.
+    /// Removes transactional ids that have been idle for `transactional.id.expiration.ms`.
     Expire = 1,
 }
 
@@ -34,12 +34,12 @@ impl SweepKind {
     }
 }
 
-/// A search that comes again and again.
+/// The schedule and progress of a periodic sweep.
 #[derive(Debug)]
 pub struct Sweep {
     pub kind: SweepKind,
     pub deadline: Instant,
-    /// Where the running one goes on.
+    /// The id at which a sweep in progress continues.
     resume_from: Option<TransactionalId>,
 }
 
@@ -50,26 +50,28 @@ impl Sweep {
 }
 
 impl TxnDecider<'_> {
-    /// One bounded step of a search.
+    /// Runs one bounded step of a sweep and schedules the next.
     pub fn sweep(&mut self, kind: SweepKind) {
         let first = self.soft.sweeps[kind as usize].resume_from.take().unwrap_or_default();
         let state = self.state;
-        let mut next = None;
-        for (seen, (id, txn)) in state.iter_from(first).enumerate() {
-            if seen == IDS_PER_STEP_MAX || !self.sweep_id(kind, id, txn) {
-                next = Some(id.clone());
+        let mut resume_from = None;
+        for (examined, (id, txn)) in state.iter_from(first).enumerate() {
+            if examined == IDS_PER_STEP_MAX || !self.sweep_id(kind, id, txn) {
+                resume_from = Some(id.clone());
                 break;
             }
         }
-        let wait = if next.is_some() { Duration::ZERO } else { kind.interval(&self.config) };
+        let delay =
+            if resume_from.is_some() { Duration::ZERO } else { kind.interval(&self.config) };
         self.soft.sweeps[kind as usize] =
-            Sweep { kind, deadline: self.cx.now + wait, resume_from: next };
+            Sweep { kind, deadline: self.cx.now + delay, resume_from };
     }
 
-    /// Whether this decision's batch had room for what time does to the id, if anything.
+    /// Aborts or expires `id` if that is due. Returns `false` if this decision's batch is full, so
+    /// that the next step must start with `id`.
     fn sweep_id(&mut self, kind: SweepKind, id: &TransactionalId, txn: &TxnMetadata) -> bool {
-        let is_first = self.decision.records.is_empty();
-        let outcome = match kind {
+        let is_batch_empty = self.decision.records.is_empty();
+        let result = match kind {
             SweepKind::Abort if self.is_timed_out(txn) => self.fence_and_abort(id, txn),
             SweepKind::Expire if self.is_expired(txn) => {
                 self.soft.last_epochs.remove(id);
@@ -77,8 +79,8 @@ impl TxnDecider<'_> {
             }
             _ => Ok(()),
         };
-        // What fits no batch is passed over, else the search would never end.
-        outcome.is_ok() || is_first
+        // Skip a record that does not even fit in an empty batch, or the sweep would never finish.
+        result.is_ok() || is_batch_empty
     }
 
     fn is_timed_out(&self, txn: &TxnMetadata) -> bool {
@@ -88,10 +90,10 @@ impl TxnDecider<'_> {
     }
 
     fn is_expired(&self, txn: &TxnMetadata) -> bool {
-        let may_go = matches!(
+        let is_idle = matches!(
             txn.state,
             TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort
         );
-        may_go && txn.last_update_ms <= self.cx.now_ms - i64::from(self.config.id_expiration_ms)
+        is_idle && txn.last_update_ms <= self.cx.now_ms - i64::from(self.config.id_expiration_ms)
     }
 }

@@ -1,4 +1,4 @@
-//! What the transaction coordinator is asked and what it answers, free of the protocol.
+//! The transaction coordinator's parameters and results, independent of the wire format.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::common::{ProducerEpoch, ProducerId, TopicName, TopicPartition, Transa
 use crate::coordinator::pattern::{Alphabet, PatternError, compile};
 use crate::machine::Position;
 
-/// A producer in one of its incarnations.
+/// Identifies one incarnation of a producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerIdAndEpoch {
     pub id: ProducerId,
@@ -21,7 +21,7 @@ impl ProducerIdAndEpoch {
         Self { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
     }
 
-    /// The last epoch that a client may have; the one above it is left for fencing.
+    /// The highest epoch that a client may use. The one above it is reserved for fencing.
     const LAST_EPOCH: i16 = i16::MAX - 1;
 
     pub fn is_epoch_exhausted(self) -> bool {
@@ -32,12 +32,12 @@ impl ProducerIdAndEpoch {
         self.epoch.0 == Self::LAST_EPOCH
     }
 
-    /// It was fenced in its last epoch; no client may go on as this one.
+    /// Whether the producer was fenced in its last epoch. No client may be given this epoch.
     pub fn is_past_last_epoch(self) -> bool {
         self.epoch.0 > Self::LAST_EPOCH
     }
 
-    /// The next incarnation; the highest epoch has none.
+    /// Returns the same id with the next epoch, saturating at the maximum.
     pub fn with_bumped_epoch(self) -> Self {
         Self { epoch: ProducerEpoch(self.epoch.0.saturating_add(1)), ..self }
     }
@@ -47,7 +47,7 @@ impl ProducerIdAndEpoch {
     }
 }
 
-/// The states that are written down, by their numbers in the records.
+/// The persistent states of a transaction. The discriminants are the values stored in records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TxnState {
     Empty = 0,
@@ -72,7 +72,7 @@ impl TxnState {
         Self::ALL.into_iter().find(|state| *state as i8 == number)
     }
 
-    /// As clients see and filter by it.
+    /// The name that clients see and filter by.
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -84,7 +84,7 @@ impl TxnState {
         }
     }
 
-    /// What its markers say, while they are owed.
+    /// `Some(true)` if prepared to commit, `Some(false)` if prepared to abort, otherwise `None`.
     pub fn prepared_result(self) -> Option<bool> {
         match self {
             Self::PrepareCommit => Some(true),
@@ -93,43 +93,44 @@ impl TxnState {
         }
     }
 
-    /// Of a transaction that is to end.
+    /// The state of a transaction whose markers are being written.
     pub fn for_prepare(commit: bool) -> Self {
         if commit { Self::PrepareCommit } else { Self::PrepareAbort }
     }
 
-    /// Of a transaction whose markers are all written.
+    /// The state of a transaction whose markers have all been written.
     pub fn for_complete(commit: bool) -> Self {
         if commit { Self::CompleteCommit } else { Self::CompleteAbort }
     }
 }
 
-/// The level of `transaction.version` that a client speaks.
+/// A level of `transaction.version`, as used by a client or finalized in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct TransactionVersion(pub i16);
 
 impl TransactionVersion {
-    /// Of those that end transactions with a new epoch.
+    /// The first version that bumps the epoch at the end of each transaction.
     pub const V2: Self = Self(2);
 
-    /// Each end of a transaction gives the client a new epoch (KIP-890).
+    /// Whether the producer gets a new epoch at the end of each transaction (KIP-890).
     pub fn supports_epoch_bump(self) -> bool {
         self.0 >= 2
     }
 }
 
-/// InitProducerId with a transactional id.
+/// The parameters of InitProducerId with a transactional id.
 #[derive(Debug, Clone)]
 pub struct InitProducerIdParams {
     pub transactional_id: TransactionalId,
     pub timeout_ms: i32,
-    /// Who the client has been so far (KIP-360).
+    /// The producer id and epoch that the client has used so far (KIP-360).
     pub expected_producer: Option<ProducerIdAndEpoch>,
-    /// A producer id that nobody has, if the last answer was [`super::TxnAnswer::NeedsProducerId`].
+    /// An unused producer id. Callers pass `None`; the coordinator sets it if the machine needs
+    /// one.
     pub new_producer_id: Option<ProducerId>,
 }
 
-/// AddPartitionsToTxn, AddOffsetsToTxn.
+/// The parameters of AddPartitionsToTxn and AddOffsetsToTxn.
 #[derive(Debug, Clone)]
 pub struct AddPartitionsParams {
     pub transactional_id: TransactionalId,
@@ -138,7 +139,8 @@ pub struct AddPartitionsParams {
     pub client_version: TransactionVersion,
 }
 
-/// AddPartitionsToTxn of a broker that is about to append (KIP-890).
+/// The parameters of a verify-only AddPartitionsToTxn, which a broker sends before it appends
+/// (KIP-890).
 #[derive(Debug, Clone)]
 pub struct VerifyPartitionsParams {
     pub transactional_id: TransactionalId,
@@ -146,57 +148,59 @@ pub struct VerifyPartitionsParams {
     pub partitions: Vec<TopicPartition>,
 }
 
-/// EndTxn.
+/// The parameters of EndTxn.
 #[derive(Debug, Clone)]
 pub struct EndTxnParams {
     pub transactional_id: TransactionalId,
     pub producer: ProducerIdAndEpoch,
     pub commit: bool,
     pub client_version: TransactionVersion,
-    /// As in [`InitProducer`].
+    /// See [`InitProducerIdParams::new_producer_id`].
     pub new_producer_id: Option<ProducerId>,
 }
 
-/// Markers that are owed to the partitions of a prepared transaction.
+/// The markers to write to the partitions of a prepared transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TxnMarkers {
     pub transactional_id: TransactionalId,
-    /// Where the record stands that prepared it: no other transaction has that one.
+    /// The position of the prepare record, which identifies the transaction.
     pub prepare_position: Position,
     pub producer: ProducerIdAndEpoch,
     pub commit: bool,
     pub partitions: OrdSet<TopicPartition>,
-    /// Epoch of the leader that owes them.
+    /// The leader epoch of the coordinator that issued the markers.
     pub coordinator_epoch: i32,
     pub client_version: TransactionVersion,
 }
 
-/// Which transactions ListTransactions wants.
+/// The filter of a ListTransactions request.
 #[derive(Debug, Clone, Default)]
 pub struct TxnFilter {
-    /// `None`: in any state.
+    /// The states to list, or `None` for all.
     pub states: Option<BTreeSet<TxnState>>,
-    /// None of them: of any producer.
+    /// The producers to list; an empty set matches all.
     pub producer_ids: BTreeSet<ProducerId>,
-    /// Ongoing for longer than this; negative: however long.
+    /// Lists only transactions that started more than this long ago. A negative value matches all.
     pub longer_than_ms: i64,
-    /// The transactional id as a whole matches it (KIP-1152).
+    /// A pattern that must match the whole transactional id (KIP-1152).
     pub pattern: Option<Regex>,
 }
 
 impl TxnFilter {
+    /// Compiles a transactional id pattern.
+    ///
     /// # Errors
-    /// What is wrong with the expression.
+    /// [`PatternError`] if the expression is invalid.
     pub fn compile_pattern(text: &str) -> Result<Regex, PatternError> {
         compile(text, Alphabet::Unicode)
     }
 }
 
-/// Partitions under the names of their topics.
+/// Groups partition indexes by topic name.
 pub fn partitions_by_topic(partitions: &OrdSet<TopicPartition>) -> BTreeMap<&TopicName, Vec<i32>> {
     let mut topics: BTreeMap<&TopicName, Vec<i32>> = BTreeMap::new();
-    for one in partitions {
-        topics.entry(&one.topic).or_default().push(one.partition);
+    for partition in partitions {
+        topics.entry(&partition.topic).or_default().push(partition.partition);
     }
     topics
 }
@@ -213,7 +217,7 @@ pub struct TxnDescription {
     pub producer: ProducerIdAndEpoch,
     pub state: TxnState,
     pub timeout_ms: i32,
-    /// -1: none has begun.
+    /// When the transaction started, or -1 if none has.
     pub start_ms: i64,
     pub partitions: OrdSet<TopicPartition>,
 }

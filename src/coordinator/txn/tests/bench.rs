@@ -1,4 +1,5 @@
-//! One machine on virtual time: every decision is written through the log's format and replayed.
+//! A fixture that drives one machine on virtual time. Every record is round-tripped through the log
+//! format and replayed.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicI16;
@@ -21,7 +22,7 @@ pub fn config() -> TxnConfig {
     BrokerConfig::default().txn
 }
 
-/// Asks, and remembers what was written and is owed.
+/// Submits requests, and collects the records written and the markers issued.
 pub struct TxnFixture {
     pub txns: Transactions,
     soft: TxnSoftState,
@@ -35,21 +36,21 @@ pub struct TxnFixture {
 }
 
 impl TxnFixture {
-    /// - `version`: the level of `transaction.version`.
+    /// `version` is the finalized level of `transaction.version`.
     pub fn new(version: i16) -> Self {
         let config = Arc::new(ArcSwap::from_pointee(config()));
-        let world = TxnInputs { config, transaction_version: AtomicI16::new(version) };
+        let inputs = TxnInputs { config, transaction_version: AtomicI16::new(version) };
         let txns = Transactions::default();
-        let (soft, _) = txns.on_elected(&context(&world, Duration::ZERO, 1, 0));
-        let (log, owed, now) = (Vec::new(), Vec::new(), Duration::ZERO);
+        let (soft, _) = txns.on_elected(&context(&inputs, Duration::ZERO, 1, 0));
+        let (log, markers, now) = (Vec::new(), Vec::new(), Duration::ZERO);
         let (batch_bytes_max, epoch, next_producer_id) = (1 << 20, 1, 1000);
         Self {
             txns,
             soft,
             log,
-            pending_markers: owed,
+            pending_markers: markers,
             batch_bytes_max,
-            inputs: world,
+            inputs,
             epoch,
             now,
             next_producer_id,
@@ -60,13 +61,13 @@ impl TxnFixture {
         let mut bytes = 61;
         for record in decision.records {
             bytes += assert_round_trip(&record, record.size_bytes_max());
-            let at = Position(self.log.len() as i64);
-            self.txns.replay(ReplayEntry::from_record(&record), at);
+            let position = Position(self.log.len() as i64);
+            self.txns.replay(ReplayEntry::from_record(&record), position);
             self.log.push(record);
         }
         assert!(bytes <= self.batch_bytes_max, "{bytes} bytes in a batch");
-        let owed = decision.effects.into_iter().map(|TxnEffect::WriteMarkers(owed)| owed);
-        self.pending_markers.extend(owed);
+        let markers = decision.effects.into_iter().map(|TxnEffect::WriteMarkers(markers)| markers);
+        self.pending_markers.extend(markers);
         assert!(decision.responses.len() <= 1, "{:?}", decision.responses);
         decision.responses.into_iter().next().map(|(_, answer)| answer)
     }
@@ -78,16 +79,16 @@ impl TxnFixture {
         self.apply_decision(decision)
     }
 
-    /// Another leader: what was soft is gone, the state comes out of the log.
+    /// Simulates a new leader, which rebuilds the state from the log and loses the soft state.
     pub fn fail_over(&mut self) {
         let mut txns = Transactions::default();
-        for (at, record) in self.log.iter().enumerate() {
-            txns.replay(ReplayEntry::from_record(record), Position(at as i64));
+        for (position, record) in self.log.iter().enumerate() {
+            txns.replay(ReplayEntry::from_record(record), Position(position as i64));
         }
-        let all = |txns: &Transactions| {
+        let entries = |txns: &Transactions| {
             txns.iter().map(|(id, txn)| (id.clone(), txn.clone())).collect::<Vec<_>>()
         };
-        assert_eq!(all(&txns), all(&self.txns), "the state is what the log says");
+        assert_eq!(entries(&txns), entries(&self.txns), "the state is what the log says");
         self.epoch += 1;
         self.pending_markers.clear();
         let cx = context(&self.inputs, self.now, self.epoch, self.log.len());
@@ -96,16 +97,16 @@ impl TxnFixture {
         self.apply_decision(decision);
     }
 
-    pub fn advance(&mut self, by: Duration) {
-        let end = self.now + by;
-        while let Some(next) = self.txns.next_deadline(&self.soft).filter(|next| next.0 <= end) {
+    pub fn advance(&mut self, duration: Duration) {
+        let end_at = self.now + duration;
+        while let Some(next) = self.txns.next_deadline(&self.soft).filter(|next| next.0 <= end_at) {
             self.now = self.now.max(next.0);
             let cx = context(&self.inputs, self.now, self.epoch, self.log.len());
             for request in self.txns.expired_timers(&mut self.soft, &cx) {
                 self.submit(request);
             }
         }
-        self.now = end;
+        self.now = end_at;
     }
 
     pub fn init(&mut self) -> Result<ProducerIdAndEpoch, TxnError> {
@@ -117,16 +118,16 @@ impl TxnFixture {
         expected: Option<ProducerIdAndEpoch>,
         timeout_ms: i32,
     ) -> Result<ProducerIdAndEpoch, TxnError> {
-        let mut ask = InitProducerIdParams {
+        let mut request = InitProducerIdParams {
             transactional_id: ID.into(),
             timeout_ms,
             expected_producer: expected,
             new_producer_id: None,
         };
-        let mut answer = self.submit(TxnRequest::Init(ask.clone()));
+        let mut answer = self.submit(TxnRequest::Init(request.clone()));
         if answer == Some(TxnAnswer::NeedsProducerId) {
-            ask.new_producer_id = Some(self.allocate_producer_id());
-            answer = self.submit(TxnRequest::Init(ask));
+            request.new_producer_id = Some(self.allocate_producer_id());
+            answer = self.submit(TxnRequest::Init(request));
         }
         match answer {
             Some(TxnAnswer::Init(outcome)) => outcome,
@@ -141,19 +142,19 @@ impl TxnFixture {
 
     pub fn add(
         &mut self,
-        owner: ProducerIdAndEpoch,
-        client: i16,
+        producer: ProducerIdAndEpoch,
+        client_version: i16,
         partition: i32,
     ) -> Result<(), TxnError> {
         let partitions = [TopicPartition::new("t", partition)].into_iter().collect();
-        let client = TransactionVersion(client);
-        let ask = AddPartitionsParams {
+        let client_version = TransactionVersion(client_version);
+        let request = AddPartitionsParams {
             transactional_id: ID.into(),
-            producer: owner,
+            producer,
             partitions,
-            client_version: client,
+            client_version,
         };
-        match self.submit(TxnRequest::Add(ask)) {
+        match self.submit(TxnRequest::Add(request)) {
             Some(TxnAnswer::Add(outcome)) => outcome,
             other => panic!("{other:?}"),
         }
@@ -161,22 +162,22 @@ impl TxnFixture {
 
     pub fn end(
         &mut self,
-        owner: ProducerIdAndEpoch,
-        client: i16,
+        producer: ProducerIdAndEpoch,
+        client_version: i16,
         commit: bool,
     ) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
-        let (transactional_id, client) = (ID.into(), TransactionVersion(client));
-        let mut ask = EndTxnParams {
+        let (transactional_id, client_version) = (ID.into(), TransactionVersion(client_version));
+        let mut request = EndTxnParams {
             transactional_id,
-            producer: owner,
+            producer,
             commit,
-            client_version: client,
+            client_version,
             new_producer_id: None,
         };
-        let mut answer = self.submit(TxnRequest::End(ask.clone()));
+        let mut answer = self.submit(TxnRequest::End(request.clone()));
         if answer == Some(TxnAnswer::NeedsProducerId) {
-            ask.new_producer_id = Some(self.allocate_producer_id());
-            answer = self.submit(TxnRequest::End(ask));
+            request.new_producer_id = Some(self.allocate_producer_id());
+            answer = self.submit(TxnRequest::End(request));
         }
         match answer {
             Some(TxnAnswer::End(outcome)) => outcome,
@@ -184,7 +185,7 @@ impl TxnFixture {
         }
     }
 
-    /// Writes the oldest markers that are owed, and says so.
+    /// Reports the oldest pending markers as written and returns them.
     pub fn write_markers(&mut self) -> TxnMarkers {
         let markers = self.pending_markers.remove(0);
         let written =
@@ -201,27 +202,27 @@ impl TxnFixture {
         self.txns.get(ID).expect("is known").state
     }
 
-    /// Puts an epoch into the newest record, as if it had taken that many transactions.
+    /// Writes a record with the producer epoch `epoch`, as if that many transactions had run.
     pub fn set_producer_epoch(&mut self, epoch: i16) -> ProducerIdAndEpoch {
         let mut txn = TxnMetadata::clone(self.txns.get(ID).expect("is known"));
         txn.producer.epoch.0 = epoch;
-        let owner = txn.producer;
+        let producer = txn.producer;
         let record = TxnRecord { transactional_id: ID.into(), value: Some(Arc::new(txn)) };
         self.txns.replay(ReplayEntry::from_record(&record), Position(self.log.len() as i64));
         self.log.push(record);
-        owner
+        producer
     }
 }
 
-fn context(world: &TxnInputs, now: Duration, epoch: i32, end: usize) -> Context<'_, TxnInputs> {
+fn context(inputs: &TxnInputs, now: Duration, epoch: i32, end_at: usize) -> Context<'_, TxnInputs> {
     Context {
         now_ms: START_MS + now.as_millis() as i64,
         now: Instant(now),
         epoch,
-        position: Position(end as i64),
+        position: Position(end_at as i64),
         ticket: Ticket(1),
         seed: 1,
         batch_bytes_max: 1 << 20,
-        inputs: world,
+        inputs,
     }
 }

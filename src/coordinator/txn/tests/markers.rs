@@ -1,4 +1,4 @@
-//! The coordinator over a journal in memory, and who sends the markers that it owes.
+//! Tests of marker delivery, with the coordinator running over an in-memory journal.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -16,7 +16,7 @@ use crate::machine::{Journal, JournalError, Position};
 use crate::metadata::{Image, MetadataDelta, MetadataSubscriber, TXN_TOPIC};
 use crate::protocol::records::metadata::{PartitionRecord, TopicRecord};
 
-/// Partitions that take markers, or do not.
+/// Records the markers written, and fails those for the `unavailable` partitions.
 #[derive(Default)]
 struct FakeMarkerWriter {
     unavailable: Mutex<BTreeSet<TopicPartition>>,
@@ -28,15 +28,18 @@ impl MarkerWriter for FakeMarkerWriter {
         &self,
         markers: Arc<[TxnMarkers]>,
     ) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>> {
-        let refuse = self.unavailable.lock().unwrap();
-        let left = markers.iter().map(|one| {
-            let (left, written): (Vec<_>, Vec<_>) =
-                one.partitions.iter().cloned().partition(|partition| refuse.contains(partition));
+        let unavailable = self.unavailable.lock().unwrap();
+        let remaining = markers.iter().map(|txn| {
+            let (remaining, written): (Vec<_>, Vec<_>) = txn
+                .partitions
+                .iter()
+                .cloned()
+                .partition(|partition| unavailable.contains(partition));
             self.written.lock().unwrap().extend(written);
-            left.into_iter().collect()
+            remaining.into_iter().collect()
         });
-        let left = left.collect();
-        Box::pin(async { left })
+        let remaining = remaining.collect();
+        Box::pin(async { remaining })
     }
 }
 
@@ -48,15 +51,17 @@ struct TxnCoordinatorFixture {
 }
 
 impl TxnCoordinatorFixture {
-    /// `__transaction_state` with one partition, which is led here.
+    /// Starts a coordinator that leads the only partition of `__transaction_state`.
     async fn start() -> Self {
         let (env, journal) = (simulated_env(1), MemoryJournal::new());
-        let (partitions, of_txns) = (Arc::<FakeMarkerWriter>::default(), journal.clone());
+        let (fake_writer, shard_journal) = (Arc::<FakeMarkerWriter>::default(), journal.clone());
         let config = Arc::new(ArcSwap::from_pointee(config()));
-        let journals = Box::new(move |_| Some(of_txns.clone() as Arc<dyn Journal>));
-        let fresh: ProducerIdSource = Arc::new(|| Box::pin(async { Some(ProducerId(1_001)) }));
-        let writer = partitions.clone();
-        let txns = TxnCoordinator::new(env.clone(), BrokerId(1), config, journals, fresh, writer);
+        let journals = Box::new(move |_| Some(shard_journal.clone() as Arc<dyn Journal>));
+        let producer_ids: ProducerIdSource =
+            Arc::new(|| Box::pin(async { Some(ProducerId(1_001)) }));
+        let writer = fake_writer.clone();
+        let txns =
+            TxnCoordinator::new(env.clone(), BrokerId(1), config, journals, producer_ids, writer);
         let topic_id = uuid::Uuid::from_u128(1);
         let topic = TopicRecord { name: TXN_TOPIC.into(), topic_id };
         let partition = PartitionRecord {
@@ -72,9 +77,9 @@ impl TxnCoordinatorFixture {
         image.apply(&topic.into(), Position(0));
         image.apply(&partition.into(), Position(1));
         txns.on_metadata_update(&MetadataDelta::between(Arc::default(), Arc::new(image)));
-        let cluster = Self { env, txns, journal, writer: partitions };
-        cluster.advance_ms(1).await;
-        cluster
+        let fixture = Self { env, txns, journal, writer: fake_writer };
+        fixture.advance_ms(1).await;
+        fixture
     }
 
     async fn advance_ms(&self, ms: u64) {
@@ -83,44 +88,44 @@ impl TxnCoordinatorFixture {
 
     async fn init(&self, id: &str) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
         let (transactional_id, timeout_ms) = (id.into(), 60_000);
-        let ask = InitProducerIdParams {
+        let request = InitProducerIdParams {
             transactional_id,
             timeout_ms,
             expected_producer: None,
             new_producer_id: None,
         };
-        self.txns.init_producer_id(ask).await
+        self.txns.init_producer_id(request).await
     }
 
     async fn add(
         &self,
-        owner: ProducerIdAndEpoch,
+        producer: ProducerIdAndEpoch,
         partitions: &[i32],
     ) -> Result<(), TxnCoordinatorError> {
         let partitions = partitions.iter().map(|index| TopicPartition::new("t", *index));
-        let (partitions, client) = (partitions.collect(), TransactionVersion::default());
-        let ask = AddPartitionsParams {
+        let (partitions, client_version) = (partitions.collect(), TransactionVersion::default());
+        let request = AddPartitionsParams {
             transactional_id: ID.into(),
-            producer: owner,
+            producer,
             partitions,
-            client_version: client,
+            client_version,
         };
-        self.txns.add_partitions(ask).await
+        self.txns.add_partitions(request).await
     }
 
     async fn commit(
         &self,
-        owner: ProducerIdAndEpoch,
+        producer: ProducerIdAndEpoch,
     ) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
-        let (transactional_id, client) = (ID.into(), TransactionVersion::default());
-        let ask = EndTxnParams {
+        let (transactional_id, client_version) = (ID.into(), TransactionVersion::default());
+        let request = EndTxnParams {
             transactional_id,
-            producer: owner,
+            producer,
             commit: true,
-            client_version: client,
+            client_version,
             new_producer_id: None,
         };
-        self.txns.end_txn(ask).await
+        self.txns.end_txn(request).await
     }
 }
 
@@ -128,47 +133,47 @@ impl TxnCoordinatorFixture {
 #[test]
 fn rebuilding_the_machine_does_not_duplicate_markers() {
     on_virtual_time(async {
-        let cluster = TxnCoordinatorFixture::start().await;
-        let me = cluster.init(ID).await.unwrap();
-        cluster.add(me, &[0, 1]).await.unwrap();
+        let fixture = TxnCoordinatorFixture::start().await;
+        let producer = fixture.init(ID).await.unwrap();
+        fixture.add(producer, &[0, 1]).await.unwrap();
         let slow = TopicPartition::new("t", 1);
-        cluster.writer.unavailable.lock().unwrap().insert(slow.clone());
-        cluster.commit(me).await.unwrap();
-        cluster.advance_ms(50).await;
-        cluster.journal.fail_next_append(JournalError::Storage("full".into()));
-        assert_eq!(cluster.init("other").await, Err(RetriableTxnError::NotCoordinator.into()));
-        cluster.advance_ms(120).await;
-        cluster.writer.unavailable.lock().unwrap().clear();
-        while cluster.add(me, &[1]).await.is_err() {
-            cluster.advance_ms(1).await;
+        fixture.writer.unavailable.lock().unwrap().insert(slow.clone());
+        fixture.commit(producer).await.unwrap();
+        fixture.advance_ms(50).await;
+        fixture.journal.fail_next_append(JournalError::Storage("full".into()));
+        assert_eq!(fixture.init("other").await, Err(RetriableTxnError::NotCoordinator.into()));
+        fixture.advance_ms(120).await;
+        fixture.writer.unavailable.lock().unwrap().clear();
+        while fixture.add(producer, &[1]).await.is_err() {
+            fixture.advance_ms(1).await;
         }
-        cluster.advance_ms(1_000).await;
-        let written = cluster.writer.written.lock().unwrap().clone();
+        fixture.advance_ms(1_000).await;
+        let written = fixture.writer.written.lock().unwrap().clone();
         assert_eq!(written.iter().filter(|partition| **partition == slow).count(), 1);
-        cluster.txns.stop();
+        fixture.txns.stop();
     });
 }
 
-/// Whoever sends the markers hands them on when the leadership does.
+/// The sender stops when leadership is lost, and the next leader takes over.
 #[test]
 fn markers_are_written_once_after_leadership_returns() {
     on_virtual_time(async {
-        let cluster = TxnCoordinatorFixture::start().await;
-        let me = cluster.init(ID).await.unwrap();
-        cluster.add(me, &[0]).await.unwrap();
+        let fixture = TxnCoordinatorFixture::start().await;
+        let producer = fixture.init(ID).await.unwrap();
+        fixture.add(producer, &[0]).await.unwrap();
         let slow = TopicPartition::new("t", 0);
-        cluster.writer.unavailable.lock().unwrap().insert(slow);
-        cluster.commit(me).await.unwrap();
+        fixture.writer.unavailable.lock().unwrap().insert(slow);
+        fixture.commit(producer).await.unwrap();
         for epoch in 2..6 {
-            cluster.advance_ms(70).await;
-            cluster.journal.resign(epoch * 2);
-            cluster.advance_ms(70).await;
-            cluster.journal.become_leader(epoch * 2 + 1);
+            fixture.advance_ms(70).await;
+            fixture.journal.resign(epoch * 2);
+            fixture.advance_ms(70).await;
+            fixture.journal.become_leader(epoch * 2 + 1);
         }
-        cluster.writer.unavailable.lock().unwrap().clear();
-        cluster.advance_ms(200).await;
-        assert_eq!(cluster.add(me, &[0]).await, Ok(()));
-        assert_eq!(cluster.writer.written.lock().unwrap().len(), 1);
-        cluster.txns.stop();
+        fixture.writer.unavailable.lock().unwrap().clear();
+        fixture.advance_ms(200).await;
+        assert_eq!(fixture.add(producer, &[0]).await, Ok(()));
+        assert_eq!(fixture.writer.written.lock().unwrap().len(), 1);
+        fixture.txns.stop();
     });
 }

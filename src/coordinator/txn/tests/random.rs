@@ -1,5 +1,5 @@
-//! Clients that share one transactional id, in random order, with late and repeated requests, markers
-//! that come when they like, and leaders that change.
+//! A randomized test: several clients share one transactional id, with late and repeated requests,
+//! delayed markers and leader changes.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const STEPS: usize = 120;
 struct RandomProducer {
     producer: Option<ProducerIdAndEpoch>,
     version: i16,
-    /// Whom its ends were sent by, to be sent again.
+    /// The producer and commit flag of each EndTxn sent, for resending.
     sent_ends: Vec<(ProducerIdAndEpoch, bool)>,
 }
 
@@ -21,31 +21,32 @@ struct TxnSimulation {
     fixture: TxnFixture,
     random: Random,
     clients: Vec<RandomProducer>,
-    /// Markers that were said to be written, to be said again.
+    /// The prepare positions of completed transactions, for repeating their completion.
     completed_positions: Vec<Position>,
 }
 
-/// Transactions that were committed and aborted.
+/// Runs one seed and returns the numbers of committed and aborted transactions.
 fn run(seed: u64) -> (usize, usize) {
     let random = Random::seeded(seed);
     let version = if random.below(2) == 0 { 0 } else { 2 };
     let client = |_| RandomProducer { producer: None, version, sent_ends: Vec::new() };
     let clients = (0..3).map(client).collect();
-    let mut lab = TxnSimulation {
+    let mut simulation = TxnSimulation {
         fixture: TxnFixture::new(version),
         random,
         clients,
         completed_positions: Vec::new(),
     };
-    lab.fixture.init().expect("the first");
-    lab.fixture.set_producer_epoch([0, i16::MAX - 4][lab.random.below(2) as usize]);
+    simulation.fixture.init().expect("the first");
+    simulation.fixture.set_producer_epoch([0, i16::MAX - 4][simulation.random.below(2) as usize]);
     for _ in 0..STEPS {
-        let before = lab.fixture.log.len();
-        lab.step();
-        assert_valid_transitions(&lab.fixture.log, before.max(2));
+        let before = simulation.fixture.log.len();
+        simulation.step();
+        assert_valid_transitions(&simulation.fixture.log, before.max(2));
     }
-    let ended =
-        |state| lab.fixture.log.iter().filter(|record| record_state(record) == state).count();
+    let ended = |state| {
+        simulation.fixture.log.iter().filter(|record| record_state(record) == state).count()
+    };
     (ended(TxnState::CompleteCommit), ended(TxnState::CompleteAbort))
 }
 
@@ -55,15 +56,15 @@ fn record_state(record: &TxnRecord) -> TxnState {
 
 impl TxnSimulation {
     fn step(&mut self) {
-        let who = self.random.below(3) as usize;
+        let index = self.random.below(3) as usize;
         match self.random.below(12) {
-            0 if self.random.below(4) == 0 => self.init(who),
-            1..=4 => self.add(who),
-            5..=6 => self.end(who),
-            7 => self.resend_end(who),
+            0 if self.random.below(4) == 0 => self.init(index),
+            1..=4 => self.add(index),
+            5..=6 => self.end(index),
+            7 => self.resend_end(index),
             8..=9 if !self.fixture.pending_markers.is_empty() => {
-                let at = self.fixture.write_markers().prepare_position;
-                self.completed_positions.push(at);
+                let position = self.fixture.write_markers().prepare_position;
+                self.completed_positions.push(position);
             }
             10 => self.fixture.advance(Duration::from_secs(self.random.below(10))),
             11 => self.fixture.fail_over(),
@@ -71,72 +72,73 @@ impl TxnSimulation {
         }
     }
 
-    fn init(&mut self, who: usize) {
-        let expected = self.clients[who].producer.filter(|_| self.random.below(2) == 0);
+    fn init(&mut self, index: usize) {
+        let expected = self.clients[index].producer.filter(|_| self.random.below(2) == 0);
         match self.fixture.init_as(expected, 30_000) {
-            Ok(owner) => self.clients[who].producer = Some(assert_fenceable(owner)),
-            Err(TxnError::ProducerFenced) => self.clients[who].producer = None,
+            Ok(producer) => self.clients[index].producer = Some(assert_fenceable(producer)),
+            Err(TxnError::ProducerFenced) => self.clients[index].producer = None,
             Err(_) => {}
         }
     }
 
-    fn add(&mut self, who: usize) {
-        let Some(owner) = self.clients[who].producer else { return self.init(who) };
-        let (version, partition) = (self.clients[who].version, self.random.below(4) as i32);
-        if self.fixture.add(owner, version, partition) == Err(TxnError::ProducerFenced) {
-            self.clients[who].producer = None;
+    fn add(&mut self, index: usize) {
+        let Some(producer) = self.clients[index].producer else { return self.init(index) };
+        let (version, partition) = (self.clients[index].version, self.random.below(4) as i32);
+        if self.fixture.add(producer, version, partition) == Err(TxnError::ProducerFenced) {
+            self.clients[index].producer = None;
         }
     }
 
-    fn end(&mut self, who: usize) {
-        let Some(owner) = self.clients[who].producer else { return };
+    fn end(&mut self, index: usize) {
+        let Some(producer) = self.clients[index].producer else { return };
         let commit = self.random.below(3) > 0;
-        let client = &mut self.clients[who];
-        client.sent_ends.push((owner, commit));
-        match self.fixture.end(owner, client.version, commit) {
-            Ok(next) => client.producer = next.map(assert_fenceable).or(Some(owner)),
+        let client = &mut self.clients[index];
+        client.sent_ends.push((producer, commit));
+        match self.fixture.end(producer, client.version, commit) {
+            Ok(next) => client.producer = next.map(assert_fenceable).or(Some(producer)),
             Err(TxnError::ProducerFenced) => client.producer = None,
             Err(_) => {}
         }
     }
 
-    /// A request that was late, or whose answer was lost: it never ends another transaction than its own.
-    fn resend_end(&mut self, who: usize) {
-        let client = &self.clients[who];
+    /// Resends an earlier EndTxn, which must never end a transaction other than its own.
+    fn resend_end(&mut self, index: usize) {
+        let client = &self.clients[index];
         if client.sent_ends.is_empty() {
             return;
         }
-        let (owner, commit) =
+        let (producer, commit) =
             client.sent_ends[self.random.below(client.sent_ends.len() as u64) as usize];
         let (current, before) = (self.fixture.producer(), self.fixture.log.len());
-        let _ = self.fixture.end(owner, client.version, commit);
-        let may_write = owner == current;
+        let _ = self.fixture.end(producer, client.version, commit);
+        let may_write = producer == current;
         assert!(
             may_write || self.fixture.log.len() == before,
-            "{owner:?} ended what is {current:?}'s"
+            "{producer:?} ended what is {current:?}'s"
         );
     }
 
     fn repeat_completion(&mut self) {
-        if let Some(at) = self.completed_positions.last().copied() {
+        if let Some(position) = self.completed_positions.last().copied() {
             let before = self.fixture.log.len();
-            self.fixture.submit(TxnRequest::Written(ID.into(), at));
+            self.fixture.submit(TxnRequest::Written(ID.into(), position));
             assert_eq!(self.fixture.log.len(), before, "the next transaction owes its own");
         }
     }
 }
 
-fn assert_fenceable(owner: ProducerIdAndEpoch) -> ProducerIdAndEpoch {
-    assert!(owner.epoch.0 < i16::MAX, "no epoch is left to fence {owner:?}");
-    owner
+fn assert_fenceable(producer: ProducerIdAndEpoch) -> ProducerIdAndEpoch {
+    assert!(producer.epoch.0 < i16::MAX, "no epoch is left to fence {producer:?}");
+    producer
 }
 
-/// Each record from `first` on may follow the one before it.
+/// Asserts that each record from index `first` on is a valid successor of the previous one.
 fn assert_valid_transitions(log: &[TxnRecord], first: usize) {
-    for at in first..log.len() {
-        let pair = [&log[at - 1], &log[at]].map(|record| record.value.as_ref().expect("is there"));
+    for index in first..log.len() {
+        let pair =
+            [&log[index - 1], &log[index]].map(|record| record.value.as_ref().expect("is there"));
         let [before, after] = pair;
-        let follows = match (before.state, after.state) {
+        let is_valid = match (before.state, after.state) {
             (TxnState::PrepareCommit, state) => state == TxnState::CompleteCommit,
             (TxnState::PrepareAbort, state) => state == TxnState::CompleteAbort,
             (TxnState::Ongoing, TxnState::Ongoing) => {
@@ -148,7 +150,7 @@ fn assert_valid_transitions(log: &[TxnRecord], first: usize) {
             (_, TxnState::PrepareAbort) => after.partitions.is_empty(),
             (_, state) => matches!(state, TxnState::Empty | TxnState::Ongoing),
         };
-        assert!(follows, "{after:?} follows {before:?}");
+        assert!(is_valid, "{after:?} follows {before:?}");
         let (old, new) = (before.producer, after.producer);
         let is_later = if old.id == new.id { old.epoch <= new.epoch } else { new.epoch.0 == 0 };
         assert!(is_later, "{new:?} follows {old:?}");
