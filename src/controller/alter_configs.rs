@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::bootstrap::{ELR_FEATURE, MIN_ISR};
+use super::config::ProposedConfigs;
 use super::cordon::{self, CORDONED_LOG_DIRS, supports_cordons};
 use super::create_topics::CONFIG_VALUE_BYTES_MAX;
 use super::error::{ControllerError, InvalidConfigError, InvalidRequestError, SizeLimitError};
 use super::machine::{ControllerContext, ControllerResult};
-use super::names;
 use super::request::{
     AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, Recipient, ReplaceConfigsParams,
 };
-use super::world::ProposedConfigs;
+use super::topic_name;
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord};
 
@@ -271,7 +271,7 @@ impl ConfigDraft {
             if resource.name.is_empty() {
                 return Err(InvalidRequestError::DefaultResource("topic").into());
             }
-            names::check(&resource.name)?;
+            topic_name::check(&resource.name)?;
         }
         let mut names = self.set_keys.iter().chain(&self.deleted_keys);
         if resource.kind == ConfigResourceType::Broker

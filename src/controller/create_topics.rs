@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
+use super::config::ProposedConfigs;
 use super::error::{
     ControllerError, InvalidConfigError, InvalidRequestError, PlacementError,
     ReplicaAssignmentError, SizeLimitError,
 };
 use super::machine::{ControllerContext, ControllerResult};
 use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
-use super::world::ProposedConfigs;
-use super::{PartitionCountError, names, placement};
+use super::{PartitionCountError, placement, topic_name};
 use crate::common::{BrokerId, TopicId, TopicName, format_uuid};
 use crate::env::Random;
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image, METADATA_TOPIC};
@@ -92,11 +92,11 @@ fn create_topic(
     if **name == *METADATA_TOPIC {
         return Err(InvalidRequestError::MetadataTopic(name.clone()).into());
     }
-    names::check(name)?;
+    topic_name::check(name)?;
     if image.topic(name).is_some() {
         return Err(ControllerError::TopicExists(name.clone()));
     }
-    names::check_collision(name, image.topics())?;
+    topic_name::check_collision(name, image.topics())?;
     let configs = validate_configs(image, topic, cx)?;
     let partitions = if topic.assignments.is_empty() {
         place_automatically(image, topic, cx, random)?

@@ -4,8 +4,8 @@
 use uuid::Uuid;
 
 use super::bootstrap::ELR_FEATURE;
+use super::config::ConfigRules;
 use super::placement::is_active;
-use super::world::ConfigRules;
 use crate::common::{BrokerId, TopicId};
 use crate::metadata::{Image, PartitionRegistration, TopicImage};
 use crate::protocol::records::metadata::PartitionChangeRecord;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
+use super::config::ControllerConfig;
 use super::machine::Controller;
 use super::request::*;
-use super::world::ControllerConfig;
 use crate::env::Env;
 use crate::machine::{Journal, Runtime, SubmitError};
 use crate::metadata::{Image, Publisher};

@@ -3,8 +3,8 @@
 use std::convert::Infallible;
 
 use super::bootstrap::encode_metadata_batch;
+use super::config::ControllerConfig;
 use super::request::{Answer, Request};
-use super::world::ControllerConfig;
 use super::{
     alter_configs, assign_directories, brokers, create_partitions, create_topics, delete_topics,
     fail_directories, producer_ids, update_features,

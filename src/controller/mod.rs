@@ -32,6 +32,8 @@ mod assign_directories;
 mod auto_create;
 mod bootstrap;
 mod brokers;
+mod config;
+mod config_rules;
 mod cordon;
 mod create_partitions;
 mod create_topics;
@@ -41,21 +43,21 @@ mod error;
 mod fail_directories;
 mod handle;
 mod machine;
-mod names;
 mod placement;
 mod producer_ids;
 mod request;
-mod rules;
 #[cfg(test)]
 mod tests;
+mod topic_name;
 mod update_features;
-mod world;
 
 pub use alter_configs::{ConfigOperation, parse_node_id};
 pub use bootstrap::{
     FEATURES, FeatureLevels, GROUP_FEATURE, METADATA_FEATURE, SupportedFeature, bootstrap,
     default_feature_levels, encode_metadata_batch,
 };
+pub use config::{ConfigRules, ControllerConfig, ProposedConfigs};
+pub use config_rules::KafkaConfigRules;
 pub use cordon::supports_cordons;
 pub use create_topics::PARTITIONS_MAX;
 pub use error::{
@@ -65,8 +67,6 @@ pub use error::{
 };
 pub use handle::{ControllerHandle, ControllerRequest, new_runtime};
 pub use machine::{Controller, ControllerSoftState};
-pub use names::check as check_topic_name;
 pub use producer_ids::{ProducerIdAllocator, ProducerIdError};
 pub use request::*;
-pub use rules::KafkaConfigRules;
-pub use world::{ConfigRules, ControllerConfig, ProposedConfigs};
+pub use topic_name::check as check_topic_name;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::leading::{ActiveMachine, MachinePhase, RuntimeInner};
+use super::inner::{ActiveMachine, MachinePhase, RuntimeInner};
 use super::runtime::{RuntimeCore, RuntimeState};
 use super::{
     JournalEntry, JournalError, Leadership, Machine, NotReadyError, Position, Record, ReplayEntry,

@@ -29,13 +29,13 @@
 
 mod decision;
 mod driver;
+mod inner;
 mod journal;
-#[cfg(test)]
-pub(crate) mod laws;
-mod leading;
 mod runtime;
 #[cfg(test)]
 pub(crate) mod testing;
+#[cfg(test)]
+pub(crate) mod tests;
 
 use std::fmt::Debug;
 

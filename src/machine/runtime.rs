@@ -9,7 +9,7 @@ use std::task::{Context as PollContext, Poll};
 use arc_swap::ArcSwap;
 use tokio::sync::{Notify, oneshot, watch};
 
-use super::leading::{Completions, MachinePhase, RuntimeInner, SubmitResult};
+use super::inner::{Completions, MachinePhase, RuntimeInner, SubmitResult};
 use super::{Journal, JournalProducerError, Machine, NotReadyError, Ticket};
 use crate::common::Offset;
 use crate::env::{Env, Random};

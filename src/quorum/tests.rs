@@ -17,8 +17,8 @@ use super::wal::FILE_NAME;
 use super::{QuorumError, WalWriteMode};
 use crate::common::{BrokerId, Offset};
 use crate::env::Files;
-use crate::machine::laws::{Adder, AdderRequest, assert_journal_contract};
 use crate::machine::testing::{on_virtual_time, simulated_env};
+use crate::machine::tests::{Adder, AdderRequest, assert_journal_contract};
 use crate::machine::{
     AppendMode, CommitSink, Journal, JournalBatch, JournalEntry, JournalError, JournalRecord,
     NotReadyError, Runtime,

@@ -2,10 +2,10 @@
 //! sockets and never sleep.
 
 mod brokers;
+mod config_rules;
 mod configs;
 mod features;
 mod handle;
-mod rules;
 mod topics;
 
 use std::sync::Arc;

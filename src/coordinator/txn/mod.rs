@@ -26,12 +26,12 @@
 //! Appending markers to partitions ([`MarkerWriter`]), allocating producer ids
 //! ([`ProducerIdSource`]) and Kafka's error codes do not belong here.
 
-mod add;
+mod add_partitions;
 mod coordinator;
-mod end;
+mod describe;
+mod end_txn;
 mod error;
-mod init;
-mod look;
+mod init_producer_id;
 mod machine;
 mod markers;
 mod record;

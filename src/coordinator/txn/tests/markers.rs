@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use super::super::*;
-use super::bench::{ID, config};
+use super::fixture::{ID, config};
 use crate::common::{BrokerId, ProducerId, TopicPartition};
 use crate::env::Env;
 use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};

@@ -1,7 +1,7 @@
 //! Tests of the transaction state machine. KIP-98, KIP-360 and KIP-890 specify the expected
 //! responses.
 
-mod bench;
+mod fixture;
 mod markers;
 mod random;
 
@@ -14,7 +14,7 @@ use TxnError::{
     ProducerFenced,
 };
 use TxnState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
-use bench::{ID, TxnFixture};
+use fixture::{ID, TxnFixture};
 
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
@@ -389,13 +389,13 @@ fn transactions_are_listed_by_state_producer_and_age() {
         (described.producer, described.state, described.timeout_ms),
         (producer, Ongoing, 60_000)
     );
-    assert_eq!((described.start_ms, described.partitions.len()), (bench::START_MS, 1));
+    assert_eq!((described.start_ms, described.partitions.len()), (fixture::START_MS, 1));
     assert_eq!(ask(&mut fixture, "other"), Err(TxnError::TransactionalIdNotFound));
 }
 
 #[test]
 fn empty_ids_and_invalid_timeouts_are_rejected_before_routing() {
-    let config = bench::config();
+    let config = fixture::config();
     let init = |id: &str, timeout_ms| {
         let (transactional_id, expected, fresh) = (id.into(), None, None);
         TxnRequest::Init(InitProducerIdParams {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::super::*;
-use super::bench::{ID, TxnFixture};
+use super::fixture::{ID, TxnFixture};
 use crate::env::{Random, seeds};
 use crate::machine::Position;
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::config_rules::KafkaConfigRules;
 use super::error::ControllerError;
-use super::rules::KafkaConfigRules;
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, ConfigEntry};
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
