@@ -101,7 +101,7 @@ impl Broker {
         &self,
         request: Q,
         timeout_ms: i32,
-    ) -> Result<Q::Answer, ControllerCallError> {
+    ) -> Result<Q::Response, ControllerCallError> {
         let response = self.controller.submit(request);
         Ok(with_request_timeout(&self.env.clock, timeout_ms, self.request_timeout_ms(), response)
             .await??)

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::bootstrap::{ELR_FEATURE, MIN_ISR};
+use super::brokers::ControllerSoftState;
 use super::config::ProposedConfigs;
 use super::cordon::{self, CORDONED_LOG_DIRS, supports_cordons};
 use super::create_topics::CONFIG_VALUE_BYTES_MAX;
 use super::error::{ControllerError, InvalidConfigError, InvalidRequestError, SizeLimitError};
-use super::machine::{ControllerContext, ControllerResult};
+use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::{
-    AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, Recipient, ReplaceConfigsParams,
+    AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, NewConfigs, Recipient,
+    ReplaceConfigsParams,
 };
 use super::topic_name;
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
@@ -45,36 +47,50 @@ impl ConfigOperation {
     }
 }
 
-pub(super) fn plan(
-    image: &Image,
-    request: &AlterConfigsParams,
-    cx: &ControllerContext<'_>,
-) -> ControllerResult<Vec<AlterConfigResult>> {
-    let build_records =
-        |resource: &ConfigEdits| incremental_records(image, resource, request.recipient, cx);
-    let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
-    plan_resources(&request.resources, key, build_records, request.validate_only, cx)
+impl ControllerRequest for AlterConfigsParams {
+    type Response = Vec<AlterConfigResult>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        _soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        let build_records =
+            |resource: &ConfigEdits| incremental_records(image, resource, self.recipient, cx);
+        let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
+        plan_resources(&self.resources, key, build_records, self.validate_only, cx)
+    }
 }
 
-pub(super) fn plan_replace(
-    image: &Image,
-    request: &ReplaceConfigsParams,
-    cx: &ControllerContext<'_>,
-) -> ControllerResult<Vec<AlterConfigResult>> {
-    let to_edits = |resource: &super::request::NewConfigs| ConfigEdits {
-        kind: resource.kind,
-        name: resource.name.clone(),
-        edits: resource
-            .configs
-            .iter()
-            .map(|(key, value)| ConfigEdit { key: key.clone(), operation: 0, value: value.clone() })
-            .collect(),
-    };
-    let resources: Vec<_> = request.resources.iter().map(to_edits).collect();
-    let build_records =
-        |resource: &ConfigEdits| replacement_records(image, resource, request.recipient, cx);
-    let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
-    plan_resources(&resources, key, build_records, request.validate_only, cx)
+impl ControllerRequest for ReplaceConfigsParams {
+    type Response = Vec<AlterConfigResult>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        _soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        let to_edits = |resource: &NewConfigs| ConfigEdits {
+            kind: resource.kind,
+            name: resource.name.clone(),
+            edits: resource
+                .configs
+                .iter()
+                .map(|(key, value)| ConfigEdit {
+                    key: key.clone(),
+                    operation: 0,
+                    value: value.clone(),
+                })
+                .collect(),
+        };
+        let resources: Vec<_> = self.resources.iter().map(to_edits).collect();
+        let build_records =
+            |resource: &ConfigEdits| replacement_records(image, resource, self.recipient, cx);
+        let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
+        plan_resources(&resources, key, build_records, self.validate_only, cx)
+    }
 }
 
 fn plan_resources(

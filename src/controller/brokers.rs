@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::election::{LeaderElection, is_reserved_directory};
 use super::error::{BrokerRequestError, ControllerError, InvalidRequestError};
-use super::machine::{Controller, ControllerContext, ControllerResult};
+use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
 use super::request::{
     BrokerHeartbeatParams, BrokerHeartbeatResult, RegisterBrokerParams, RegisterBrokerResult,
     UnregisterBrokerParams,
@@ -120,50 +120,57 @@ pub(super) fn check_broker_epoch(
     }
 }
 
-pub(super) fn register(
-    image: &Image,
-    soft: &mut ControllerSoftState,
-    request: &RegisterBrokerParams,
-    cx: &ControllerContext<'_>,
-) -> ControllerResult<Result<RegisterBrokerResult, ControllerError>> {
-    if let Err(error) = check_registration(image, soft, request, cx) {
-        return ControllerResult::without_records(Err(error));
-    }
-    let previous = image.broker(request.id);
-    let same_incarnation =
-        previous.filter(|existing| existing.incarnation_id == request.incarnation_id);
-    let broker = BrokerRegistration {
-        id: request.id,
-        epoch: same_incarnation.map_or(cx.position.0, |existing| existing.epoch),
-        incarnation_id: request.incarnation_id,
-        endpoints: request.endpoints.clone(),
-        features: request.features.clone(),
-        rack: request.rack.as_deref().map(Into::into),
-        is_fenced: !request.is_caught_up
-            && same_incarnation.is_none_or(|existing| existing.is_fenced),
-        in_controlled_shutdown: same_incarnation
-            .is_some_and(|existing| existing.in_controlled_shutdown),
-        log_dirs: request.log_dirs.clone(),
-        cordoned_log_dirs: request.is_caught_up.then(Vec::new),
-    };
-    let mut records = vec![MetadataRecord::from(broker.to_record())];
-    if let (None, Some(previous)) = (same_incarnation, previous) {
-        let is_unclean = request.previous_broker_epoch != previous.epoch;
-        let election = LeaderElection { image, rules: &*cx.inputs.rules };
-        if !request.is_caught_up {
-            let changes =
-                election.on_broker_down(request.id, is_unclean).take(PARTITION_CHANGES_MAX);
-            records.extend(changes.map(MetadataRecord::from));
-            soft.pending_handover.insert(request.id);
-        } else {
-            let changes = election
-                .on_broker_restarted(request.id, &request.log_dirs)
-                .take(PARTITION_CHANGES_MAX);
-            records.extend(changes.map(MetadataRecord::from));
+impl ControllerRequest for RegisterBrokerParams {
+    type Response = Result<RegisterBrokerResult, ControllerError>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        if let Err(error) = check_registration(image, soft, self, cx) {
+            return ControllerResult::without_records(Err(error));
+        }
+        let previous = image.broker(self.id);
+        let same_incarnation =
+            previous.filter(|existing| existing.incarnation_id == self.incarnation_id);
+        let broker = BrokerRegistration {
+            id: self.id,
+            epoch: same_incarnation.map_or(cx.position.0, |existing| existing.epoch),
+            incarnation_id: self.incarnation_id,
+            endpoints: self.endpoints.clone(),
+            features: self.features.clone(),
+            rack: self.rack.as_deref().map(Into::into),
+            is_fenced: !self.is_caught_up
+                && same_incarnation.is_none_or(|existing| existing.is_fenced),
+            in_controlled_shutdown: same_incarnation
+                .is_some_and(|existing| existing.in_controlled_shutdown),
+            log_dirs: self.log_dirs.clone(),
+            cordoned_log_dirs: self.is_caught_up.then(Vec::new),
+        };
+        let mut records = vec![MetadataRecord::from(broker.to_record())];
+        if let (None, Some(previous)) = (same_incarnation, previous) {
+            let is_unclean = self.previous_broker_epoch != previous.epoch;
+            let election = LeaderElection { image, rules: &*cx.inputs.rules };
+            if !self.is_caught_up {
+                let changes =
+                    election.on_broker_down(self.id, is_unclean).take(PARTITION_CHANGES_MAX);
+                records.extend(changes.map(MetadataRecord::from));
+                soft.pending_handover.insert(self.id);
+            } else {
+                let changes = election
+                    .on_broker_restarted(self.id, &self.log_dirs)
+                    .take(PARTITION_CHANGES_MAX);
+                records.extend(changes.map(MetadataRecord::from));
+            }
+        }
+        soft.renew_session(self.id, broker.epoch, cx);
+        ControllerResult {
+            records,
+            response: Ok(RegisterBrokerResult { broker_epoch: broker.epoch }),
         }
     }
-    soft.renew_session(request.id, broker.epoch, cx);
-    ControllerResult { records, response: Ok(RegisterBrokerResult { broker_epoch: broker.epoch }) }
 }
 
 fn check_registration(
@@ -201,71 +208,73 @@ fn check_registration(
     Ok(())
 }
 
-pub(super) fn heartbeat(
-    image: &Image,
-    soft: &mut ControllerSoftState,
-    request: &BrokerHeartbeatParams,
-    cx: &ControllerContext<'_>,
-) -> ControllerResult<Result<BrokerHeartbeatResult, ControllerError>> {
-    if let Err(error) = check_broker_epoch(image, request.id, request.broker_epoch) {
-        return ControllerResult::without_records(Err(error.into()));
-    }
-    let Some(broker) = image.broker(request.id) else {
-        return ControllerResult::without_records(Err(BrokerRequestError::NotRegistered(
-            request.id,
-        )
-        .into()));
-    };
-    let session = soft.renew_session(request.id, request.broker_epoch, cx);
-    session.metadata_offset = session.metadata_offset.max(request.metadata_offset);
-    // The epoch is the offset of the registration record, so the broker has applied all metadata
-    // from before it registered.
-    let is_caught_up = request.metadata_offset >= broker.epoch;
-    let election = LeaderElection { image, rules: &*cx.inputs.rules };
-    let mut records = Vec::new();
-    let mut result = BrokerHeartbeatResult {
-        is_caught_up,
-        is_fenced: broker.is_fenced,
-        should_shut_down: false,
-    };
-    if broker.is_fenced {
-        if request.wants_shutdown {
-            result.should_shut_down = true;
-        } else if !request.wants_fence
-            && is_caught_up
-            && !soft.pending_handover.contains(&request.id)
-        {
-            let unfence = UnfenceBrokerRecord { id: request.id.0, epoch: broker.epoch };
-            records.push(unfence.into());
-            records.extend(
-                election
-                    .on_broker_unfenced(request.id)
-                    .take(PARTITION_CHANGES_MAX)
-                    .map(MetadataRecord::from),
-            );
-            result.is_fenced = false;
+impl ControllerRequest for BrokerHeartbeatParams {
+    type Response = Result<BrokerHeartbeatResult, ControllerError>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        if let Err(error) = check_broker_epoch(image, self.id, self.broker_epoch) {
+            return ControllerResult::without_records(Err(error.into()));
         }
-    } else if request.wants_fence {
-        records = fence(&election, soft, broker);
-        result = BrokerHeartbeatResult {
-            is_fenced: true,
-            should_shut_down: request.wants_shutdown,
-            ..result
+        let Some(broker) = image.broker(self.id) else {
+            return ControllerResult::without_records(Err(BrokerRequestError::NotRegistered(
+                self.id,
+            )
+            .into()));
         };
-    } else if request.wants_shutdown
-        && !broker.in_controlled_shutdown
-        && election.has_leaderships(request.id)
-    {
-        records = begin_controlled_shutdown(&election, broker);
-        session_mut(soft, request.id).shutdown_offset = Some(cx.position.0 + records.len() as i64);
-    } else if request.wants_shutdown
-        && !election.has_leaderships(request.id)
-        && is_handover_propagated(image, soft, request.id)
-    {
-        records = fence(&election, soft, broker);
-        result = BrokerHeartbeatResult { is_fenced: true, should_shut_down: true, ..result };
+        let session = soft.renew_session(self.id, self.broker_epoch, cx);
+        session.metadata_offset = session.metadata_offset.max(self.metadata_offset);
+        // The epoch is the offset of the registration record, so the broker has applied all metadata
+        // from before it registered.
+        let is_caught_up = self.metadata_offset >= broker.epoch;
+        let election = LeaderElection { image, rules: &*cx.inputs.rules };
+        let mut records = Vec::new();
+        let mut result = BrokerHeartbeatResult {
+            is_caught_up,
+            is_fenced: broker.is_fenced,
+            should_shut_down: false,
+        };
+        if broker.is_fenced {
+            if self.wants_shutdown {
+                result.should_shut_down = true;
+            } else if !self.wants_fence && is_caught_up && !soft.pending_handover.contains(&self.id)
+            {
+                let unfence = UnfenceBrokerRecord { id: self.id.0, epoch: broker.epoch };
+                records.push(unfence.into());
+                records.extend(
+                    election
+                        .on_broker_unfenced(self.id)
+                        .take(PARTITION_CHANGES_MAX)
+                        .map(MetadataRecord::from),
+                );
+                result.is_fenced = false;
+            }
+        } else if self.wants_fence {
+            records = fence(&election, soft, broker);
+            result = BrokerHeartbeatResult {
+                is_fenced: true,
+                should_shut_down: self.wants_shutdown,
+                ..result
+            };
+        } else if self.wants_shutdown
+            && !broker.in_controlled_shutdown
+            && election.has_leaderships(self.id)
+        {
+            records = begin_controlled_shutdown(&election, broker);
+            session_mut(soft, self.id).shutdown_offset = Some(cx.position.0 + records.len() as i64);
+        } else if self.wants_shutdown
+            && !election.has_leaderships(self.id)
+            && is_handover_propagated(image, soft, self.id)
+        {
+            records = fence(&election, soft, broker);
+            result = BrokerHeartbeatResult { is_fenced: true, should_shut_down: true, ..result };
+        }
+        ControllerResult { records, response: Ok(result) }
     }
-    ControllerResult { records, response: Ok(result) }
 }
 
 fn session_mut(soft: &mut ControllerSoftState, id: BrokerId) -> &mut BrokerSession {
@@ -324,14 +333,15 @@ fn fence(
     records
 }
 
+/// Fences a broker whose session has expired, or continues the handover of one that is down.
 pub(super) fn fence_stale_broker(
     image: &Image,
     soft: &mut ControllerSoftState,
     id: BrokerId,
     cx: &ControllerContext<'_>,
-) -> ControllerResult<()> {
+) -> Vec<MetadataRecord> {
     let election = LeaderElection { image, rules: &*cx.inputs.rules };
-    let records = match image.broker(id) {
+    match image.broker(id) {
         // The broker has sent a heartbeat in the meantime.
         Some(broker) if !broker.is_fenced && soft.has_valid_session(broker, cx) => {
             soft.pending_handover.remove(&id);
@@ -346,31 +356,34 @@ pub(super) fn fence_stale_broker(
             }
             records
         }
-    };
-    ControllerResult { records, response: () }
+    }
 }
 
-pub(super) fn unregister(
-    image: &Image,
-    soft: &mut ControllerSoftState,
-    request: &UnregisterBrokerParams,
-    cx: &ControllerContext<'_>,
-) -> ControllerResult<Result<(), ControllerError>> {
-    let Some(broker) = image.broker(request.id) else {
-        return ControllerResult::without_records(Err(BrokerRequestError::NotRegistered(
-            request.id,
-        )
-        .into()));
-    };
-    let election = LeaderElection { image, rules: &*cx.inputs.rules };
-    let mut records: Vec<_> = election
-        .on_broker_down(request.id, true)
-        .take(PARTITION_CHANGES_MAX)
-        .map(MetadataRecord::from)
-        .collect();
-    let record = UnregisterBrokerRecord { broker_id: request.id.0, broker_epoch: broker.epoch };
-    records.push(record.into());
-    soft.sessions.remove(&request.id);
-    soft.pending_handover.insert(request.id);
-    ControllerResult { records, response: Ok(()) }
+impl ControllerRequest for UnregisterBrokerParams {
+    type Response = Result<(), ControllerError>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        let Some(broker) = image.broker(self.id) else {
+            return ControllerResult::without_records(Err(BrokerRequestError::NotRegistered(
+                self.id,
+            )
+            .into()));
+        };
+        let election = LeaderElection { image, rules: &*cx.inputs.rules };
+        let mut records: Vec<_> = election
+            .on_broker_down(self.id, true)
+            .take(PARTITION_CHANGES_MAX)
+            .map(MetadataRecord::from)
+            .collect();
+        let record = UnregisterBrokerRecord { broker_id: self.id.0, broker_epoch: broker.epoch };
+        records.push(record.into());
+        soft.sessions.remove(&self.id);
+        soft.pending_handover.insert(self.id);
+        ControllerResult { records, response: Ok(()) }
+    }
 }

@@ -1,9 +1,9 @@
 //! Cordoned log directories, which accept no new replicas (KIP-1066).
 
 use super::bootstrap::METADATA_FEATURE;
-use super::brokers::check_broker_epoch;
+use super::brokers::{ControllerSoftState, check_broker_epoch};
 use super::error::{ControllerError, InvalidConfigError};
-use super::machine::ControllerResult;
+use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::CordonDirectoriesParams;
 use crate::metadata::{Configs, Image};
 use crate::protocol::records::metadata::BrokerRegistrationChangeRecord;
@@ -15,20 +15,26 @@ pub fn supports_cordons(image: &Image) -> bool {
     image.feature_level(METADATA_FEATURE) >= 30
 }
 
-pub(super) fn plan(
-    image: &Image,
-    request: &CordonDirectoriesParams,
-) -> ControllerResult<Result<(), ControllerError>> {
-    if let Err(error) = check_broker_epoch(image, request.broker, request.broker_epoch) {
-        return ControllerResult::without_records(Err(error.into()));
+impl ControllerRequest for CordonDirectoriesParams {
+    type Response = Result<(), ControllerError>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        _soft: &mut ControllerSoftState,
+        _cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        if let Err(error) = check_broker_epoch(image, self.broker, self.broker_epoch) {
+            return ControllerResult::without_records(Err(error.into()));
+        }
+        let change = BrokerRegistrationChangeRecord {
+            broker_id: self.broker.0,
+            broker_epoch: self.broker_epoch,
+            cordoned_log_dirs: Some(self.cordoned_dirs.clone()),
+            ..BrokerRegistrationChangeRecord::default()
+        };
+        ControllerResult { records: vec![change.into()], response: Ok(()) }
     }
-    let change = BrokerRegistrationChangeRecord {
-        broker_id: request.broker.0,
-        broker_epoch: request.broker_epoch,
-        cordoned_log_dirs: Some(request.cordoned_dirs.clone()),
-        ..BrokerRegistrationChangeRecord::default()
-    };
-    ControllerResult { records: vec![change.into()], response: Ok(()) }
 }
 
 /// Only a broker knows its directories, so a request sent directly to the controller may remove

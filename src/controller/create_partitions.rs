@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use super::brokers::ControllerSoftState;
 use super::create_topics::PARTITIONS_MAX;
 use super::error::{
     ControllerError, InvalidRequestError, PartitionCountError, PlacementError,
     ReplicaAssignmentError, SizeLimitError,
 };
-use super::machine::{ControllerContext, ControllerResult};
+use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::placement;
 use super::request::{CreatePartitionsParams, CreatePartitionsResult, NewPartitions};
 use crate::common::BrokerId;
@@ -15,51 +16,56 @@ use crate::env::Random;
 use crate::metadata::{Image, TopicImage};
 use crate::protocol::records::metadata::MetadataRecord;
 
-pub(super) fn plan(
-    image: &Image,
-    request: &CreatePartitionsParams,
-    cx: &ControllerContext<'_>,
-) -> ControllerResult<Vec<CreatePartitionsResult>> {
-    let random = Random::seeded(cx.seed);
-    let (mut names, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
-    for topic in &request.topics {
-        if !names.insert(&topic.name) {
-            duplicates.insert(&topic.name);
+impl ControllerRequest for CreatePartitionsParams {
+    type Response = Vec<CreatePartitionsResult>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        _soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        let random = Random::seeded(cx.seed);
+        let (mut names, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
+        for topic in &self.topics {
+            if !names.insert(&topic.name) {
+                duplicates.insert(&topic.name);
+            }
         }
-    }
-    let added = |topic: &NewPartitions| {
-        image
-            .topic(&topic.name)
-            .map_or(0, |existing| topic.count.saturating_sub(existing.partition_count()))
-    };
-    let unique_topics = request.topics.iter().filter(|topic| !duplicates.contains(&topic.name));
-    let total: i64 = unique_topics.map(|topic| i64::from(added(topic).max(0))).sum();
-    if total > PARTITIONS_MAX {
-        return ControllerResult::without_records(reject_all(
-            request,
-            SizeLimitError::AdditionalPartitions,
-        ));
-    }
-    let mut plan = ControllerResult::without_records(Vec::with_capacity(names.len()));
-    for topic in &request.topics {
-        if !names.remove(&topic.name) {
-            continue; // a duplicate is answered once
-        }
-        let result = if duplicates.contains(&topic.name) {
-            Err(InvalidRequestError::DuplicateTopic.into())
-        } else {
-            add_partitions(image, topic, &random)
+        let added = |topic: &NewPartitions| {
+            image
+                .topic(&topic.name)
+                .map_or(0, |existing| topic.count.saturating_sub(existing.partition_count()))
         };
-        let result = result.map(|records| plan.records.extend(records));
-        plan.response.push(CreatePartitionsResult { name: topic.name.clone(), result });
+        let unique_topics = self.topics.iter().filter(|topic| !duplicates.contains(&topic.name));
+        let total: i64 = unique_topics.map(|topic| i64::from(added(topic).max(0))).sum();
+        if total > PARTITIONS_MAX {
+            return ControllerResult::without_records(reject_all(
+                self,
+                SizeLimitError::AdditionalPartitions,
+            ));
+        }
+        let mut plan = ControllerResult::without_records(Vec::with_capacity(names.len()));
+        for topic in &self.topics {
+            if !names.remove(&topic.name) {
+                continue; // a duplicate is answered once
+            }
+            let result = if duplicates.contains(&topic.name) {
+                Err(InvalidRequestError::DuplicateTopic.into())
+            } else {
+                add_partitions(image, topic, &random)
+            };
+            let result = result.map(|records| plan.records.extend(records));
+            plan.response.push(CreatePartitionsResult { name: topic.name.clone(), result });
+        }
+        if !plan.fits_in_batch(cx) {
+            return ControllerResult::without_records(reject_all(self, SizeLimitError::Batch));
+        }
+        if self.validate_only {
+            plan.records.clear();
+        }
+        plan
     }
-    if !plan.fits_in_batch(cx) {
-        return ControllerResult::without_records(reject_all(request, SizeLimitError::Batch));
-    }
-    if request.validate_only {
-        plan.records.clear();
-    }
-    plan
 }
 
 fn reject_all(

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
+use super::brokers::ControllerSoftState;
 use super::config::ProposedConfigs;
 use super::error::{
     ControllerError, InvalidConfigError, InvalidRequestError, PlacementError,
     ReplicaAssignmentError, SizeLimitError,
 };
-use super::machine::{ControllerContext, ControllerResult};
+use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
 use super::{PartitionCountError, placement, topic_name};
 use crate::common::{BrokerId, TopicId, TopicName, format_uuid};
@@ -22,46 +23,51 @@ pub const PARTITIONS_MAX: i64 = 10_000;
 /// The maximum length of a config value (Kafka uses `Short.MAX_VALUE`).
 pub(super) const CONFIG_VALUE_BYTES_MAX: usize = 32_767;
 
-pub(super) fn plan(
-    image: &Image,
-    request: &CreateTopicsParams,
-    cx: &ControllerContext<'_>,
-) -> ControllerResult<Vec<CreateTopicResult>> {
-    let random = Random::seeded(cx.seed);
-    let (mut topic_names, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
-    for topic in &request.topics {
-        if !topic_names.insert(&topic.name) {
-            duplicates.insert(&topic.name);
+impl ControllerRequest for CreateTopicsParams {
+    type Response = Vec<CreateTopicResult>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        _soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        let random = Random::seeded(cx.seed);
+        let (mut topic_names, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
+        for topic in &self.topics {
+            if !topic_names.insert(&topic.name) {
+                duplicates.insert(&topic.name);
+            }
         }
-    }
-    let unique_topics = request.topics.iter().filter(|topic| !duplicates.contains(&topic.name));
-    let total: i64 = unique_topics.map(|topic| requested_partition_count(topic, cx)).sum();
-    if total > PARTITIONS_MAX {
-        return ControllerResult::without_records(reject_all(request, SizeLimitError::Partitions));
-    }
-    let mut plan = ControllerResult::without_records(Vec::with_capacity(topic_names.len()));
-    for topic in &request.topics {
-        if !topic_names.remove(&topic.name) {
-            continue; // A duplicate gets only one result.
+        let unique_topics = self.topics.iter().filter(|topic| !duplicates.contains(&topic.name));
+        let total: i64 = unique_topics.map(|topic| requested_partition_count(topic, cx)).sum();
+        if total > PARTITIONS_MAX {
+            return ControllerResult::without_records(reject_all(self, SizeLimitError::Partitions));
         }
-        let result = if duplicates.contains(&topic.name) {
-            Err(InvalidRequestError::DuplicateTopic.into())
-        } else {
-            create_topic(image, topic, cx, &random)
-        };
-        let result = result.map(|(created, records)| {
-            plan.records.extend(records);
-            created
-        });
-        plan.response.push(CreateTopicResult { name: topic.name.clone(), result });
+        let mut plan = ControllerResult::without_records(Vec::with_capacity(topic_names.len()));
+        for topic in &self.topics {
+            if !topic_names.remove(&topic.name) {
+                continue; // A duplicate gets only one result.
+            }
+            let result = if duplicates.contains(&topic.name) {
+                Err(InvalidRequestError::DuplicateTopic.into())
+            } else {
+                create_topic(image, topic, cx, &random)
+            };
+            let result = result.map(|(created, records)| {
+                plan.records.extend(records);
+                created
+            });
+            plan.response.push(CreateTopicResult { name: topic.name.clone(), result });
+        }
+        if !plan.fits_in_batch(cx) {
+            return ControllerResult::without_records(reject_all(self, SizeLimitError::Batch));
+        }
+        if self.validate_only {
+            plan.records.clear();
+        }
+        plan
     }
-    if !plan.fits_in_batch(cx) {
-        return ControllerResult::without_records(reject_all(request, SizeLimitError::Batch));
-    }
-    if request.validate_only {
-        plan.records.clear();
-    }
-    plan
 }
 
 fn reject_all(request: &CreateTopicsParams, error: SizeLimitError) -> Vec<CreateTopicResult> {

@@ -2,42 +2,48 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::brokers::ControllerSoftState;
 use super::error::{ControllerError, InvalidRequestError, SizeLimitError};
-use super::machine::{ControllerContext, ControllerResult};
+use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::{DeleteTopicResult, DeleteTopicsParams, TopicReference};
 use crate::common::{TopicId, TopicName};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::RemoveTopicRecord;
 
-pub(super) fn plan(
-    image: &Image,
-    request: &DeleteTopicsParams,
-    cx: &ControllerContext<'_>,
-) -> ControllerResult<Vec<DeleteTopicResult>> {
-    let counts = TopicOccurrences::from_request(request);
-    let mut reported = BTreeSet::new();
-    let mut plan = ControllerResult::without_records(Vec::new());
-    for topic in &request.topics {
-        let key = (topic.name.clone(), topic.id);
-        let result = if !cx.inputs.is_deletion_enabled {
-            topic_result(topic, Err(ControllerError::DeletionDisabled))
-        } else if topic.is_well_formed() && !reported.insert(key) {
-            continue; // A duplicate gets only one result.
-        } else if let Some(result) = resolve_topic(image, topic, &counts) {
-            result
-        } else {
-            continue;
-        };
-        if result.result.is_ok() {
-            plan.records.push(RemoveTopicRecord { topic_id: result.id.0 }.into());
+impl ControllerRequest for DeleteTopicsParams {
+    type Response = Vec<DeleteTopicResult>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        _soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        let counts = TopicOccurrences::from_request(self);
+        let mut reported = BTreeSet::new();
+        let mut plan = ControllerResult::without_records(Vec::new());
+        for topic in &self.topics {
+            let key = (topic.name.clone(), topic.id);
+            let result = if !cx.inputs.is_deletion_enabled {
+                topic_result(topic, Err(ControllerError::DeletionDisabled))
+            } else if topic.is_well_formed() && !reported.insert(key) {
+                continue; // A duplicate gets only one result.
+            } else if let Some(result) = resolve_topic(image, topic, &counts) {
+                result
+            } else {
+                continue;
+            };
+            if result.result.is_ok() {
+                plan.records.push(RemoveTopicRecord { topic_id: result.id.0 }.into());
+            }
+            plan.response.push(result);
         }
-        plan.response.push(result);
+        if !plan.fits_in_batch(cx) {
+            let reject = |topic| topic_result(topic, Err(SizeLimitError::Batch.into()));
+            return ControllerResult::without_records(self.topics.iter().map(reject).collect());
+        }
+        plan
     }
-    if !plan.fits_in_batch(cx) {
-        let reject = |topic| topic_result(topic, Err(SizeLimitError::Batch.into()));
-        return ControllerResult::without_records(request.topics.iter().map(reject).collect());
-    }
-    plan
 }
 
 /// How often each name and each id occurs in the request's well-formed entries.

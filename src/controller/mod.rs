@@ -65,8 +65,8 @@ pub use error::{
     InvalidRequestError, PartitionCountError, PlacementError, ReplicaAssignmentError,
     SizeLimitError, TopicNameError,
 };
-pub use handle::{ControllerHandle, ControllerRequest, new_runtime};
-pub use machine::{Controller, ControllerSoftState};
+pub use handle::{ControllerHandle, new_runtime};
+pub use machine::{Controller, ControllerRequest};
 pub use producer_ids::{ProducerIdAllocator, ProducerIdError};
 pub use request::*;
 pub use topic_name::check as check_topic_name;

@@ -3,10 +3,10 @@
 
 use std::ops::Range;
 
-use super::brokers::check_broker_epoch;
+use super::brokers::{ControllerSoftState, check_broker_epoch};
 use super::error::{BrokerRequestError, ControllerError};
 use super::handle::ControllerHandle;
-use super::machine::ControllerResult;
+use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::{AllocateProducerIdsParams, ProducerIdBlock};
 use crate::common::{BrokerId, ProducerId};
 use crate::machine::SubmitError;
@@ -16,26 +16,32 @@ use crate::protocol::records::metadata::ProducerIdsRecord;
 /// The number of ids per block, as in Kafka.
 const PRODUCER_ID_BLOCK_SIZE: i32 = 1_000;
 
-pub(super) fn allocate(
-    image: &Image,
-    request: &AllocateProducerIdsParams,
-) -> ControllerResult<Result<ProducerIdBlock, ControllerError>> {
-    if let Err(error) = check_broker_epoch(image, request.broker, request.broker_epoch) {
-        return ControllerResult::without_records(Err(error.into()));
+impl ControllerRequest for AllocateProducerIdsParams {
+    type Response = Result<ProducerIdBlock, ControllerError>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        _soft: &mut ControllerSoftState,
+        _cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        if let Err(error) = check_broker_epoch(image, self.broker, self.broker_epoch) {
+            return ControllerResult::without_records(Err(error.into()));
+        }
+        let first = image.next_producer_id();
+        let Some(next) = first.checked_add(PRODUCER_ID_BLOCK_SIZE.into()) else {
+            return ControllerResult::without_records(Err(
+                BrokerRequestError::ProducerIdsExhausted.into(),
+            ));
+        };
+        let record = ProducerIdsRecord {
+            broker_id: self.broker.0,
+            broker_epoch: self.broker_epoch,
+            next_producer_id: next,
+        };
+        let block = ProducerIdBlock { first: ProducerId(first), count: PRODUCER_ID_BLOCK_SIZE };
+        ControllerResult { records: vec![record.into()], response: Ok(block) }
     }
-    let first = image.next_producer_id();
-    let Some(next) = first.checked_add(PRODUCER_ID_BLOCK_SIZE.into()) else {
-        return ControllerResult::without_records(Err(
-            BrokerRequestError::ProducerIdsExhausted.into()
-        ));
-    };
-    let record = ProducerIdsRecord {
-        broker_id: request.broker.0,
-        broker_epoch: request.broker_epoch,
-        next_producer_id: next,
-    };
-    let block = ProducerIdBlock { first: ProducerId(first), count: PRODUCER_ID_BLOCK_SIZE };
-    ControllerResult { records: vec![record.into()], response: Ok(block) }
 }
 
 /// Why a producer id could not be allocated.

@@ -7,45 +7,6 @@ use crate::common::{BrokerId, ProducerId, TopicId, TopicName};
 use crate::config::ConfigEntry;
 use crate::metadata::{Endpoint, FeatureRange};
 
-/// Everything that changes metadata.
-#[derive(Debug, Clone)]
-pub enum Request {
-    CreateTopicsParams(CreateTopicsParams),
-    DeleteTopicsParams(DeleteTopicsParams),
-    CreatePartitionsParams(CreatePartitionsParams),
-    AlterConfigsParams(AlterConfigsParams),
-    ReplaceConfigsParams(ReplaceConfigsParams),
-    RegisterBrokerParams(RegisterBrokerParams),
-    BrokerHeartbeatParams(BrokerHeartbeatParams),
-    UnregisterBrokerParams(UnregisterBrokerParams),
-    AllocateProducerIdsParams(AllocateProducerIdsParams),
-    AssignDirectoriesParams(AssignDirectoriesParams),
-    FailDirectoriesParams(FailDirectoriesParams),
-    CordonDirectoriesParams(CordonDirectoriesParams),
-    UpdateFeaturesParams(UpdateFeaturesParams),
-    /// From [`due`](crate::machine::Machine::due): a session is over.
-    FenceSilent(BrokerId),
-}
-
-/// The answer to the request of the same name.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
-    CreateTopics(Vec<CreateTopicResult>),
-    DeleteTopics(Vec<DeleteTopicResult>),
-    CreatePartitions(Vec<CreatePartitionsResult>),
-    AlterConfigs(Vec<AlterConfigResult>),
-    RegisterBroker(Result<RegisterBrokerResult, ControllerError>),
-    Heartbeat(Result<BrokerHeartbeatResult, ControllerError>),
-    UnregisterBroker(Result<(), ControllerError>),
-    AllocateProducerIds(Result<ProducerIdBlock, ControllerError>),
-    AssignDirectories(Result<usize, ControllerError>),
-    FailDirectories(Result<bool, ControllerError>),
-    CordonDirectories(Result<(), ControllerError>),
-    UpdateFeatures(Result<(), ControllerError>),
-    /// Nobody waits for it.
-    Fenced,
-}
-
 /// Creates topics, each independently of the others. Source: CreateTopics (key 19).
 #[derive(Debug, Clone, Default)]
 pub struct CreateTopicsParams {

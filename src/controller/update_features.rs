@@ -3,8 +3,9 @@
 use super::bootstrap::{
     ELR_FEATURE as ELR, FEATURES, METADATA_FEATURE as METADATA, MIN_ISR, min_isr_record,
 };
+use super::brokers::ControllerSoftState;
 use super::error::{ControllerError, FeatureLevelError, FeatureUpdateError};
-use super::machine::{ControllerContext, ControllerResult};
+use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::UpdateFeaturesParams;
 use crate::metadata::{ConfigResourceType, Image};
 use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
@@ -38,49 +39,55 @@ impl UpgradeType {
     }
 }
 
-pub(super) fn plan(
-    image: &Image,
-    request: &UpdateFeaturesParams,
-    cx: &ControllerContext<'_>,
-) -> ControllerResult<Result<(), ControllerError>> {
-    // If a feature is repeated, the last update wins and keeps the position of the first.
-    let mut updates: Vec<(&str, i16, i8)> = Vec::new();
-    for update in &request.updates {
-        let entry = (update.feature.as_str(), update.level, update.upgrade_type);
-        match updates.iter_mut().find(|(feature, ..)| *feature == update.feature) {
-            Some(existing) => *existing = entry,
-            None => updates.push(entry),
+impl ControllerRequest for UpdateFeaturesParams {
+    type Response = Result<(), ControllerError>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        _soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        // If a feature is repeated, the last update wins and keeps the position of the first.
+        let mut updates: Vec<(&str, i16, i8)> = Vec::new();
+        for update in &self.updates {
+            let entry = (update.feature.as_str(), update.level, update.upgrade_type);
+            match updates.iter_mut().find(|(feature, ..)| *feature == update.feature) {
+                Some(existing) => *existing = entry,
+                None => updates.push(entry),
+            }
         }
-    }
-    let proposed_level = |feature: &str| {
-        let requested = updates.iter().find(|(name, ..)| *name == feature);
-        requested.map_or(image.feature_level(feature), |(_, level, _)| *level)
-    };
-    let mut records = Vec::new();
-    for &(feature, level, upgrade_type) in &updates {
-        if let Err(error) = validate_update(image, feature, level, upgrade_type, cx) {
-            return ControllerResult::without_records(Err(error.into()));
+        let proposed_level = |feature: &str| {
+            let requested = updates.iter().find(|(name, ..)| *name == feature);
+            requested.map_or(image.feature_level(feature), |(_, level, _)| *level)
+        };
+        let mut records = Vec::new();
+        for &(feature, level, upgrade_type) in &updates {
+            if let Err(error) = validate_update(image, feature, level, upgrade_type, cx) {
+                return ControllerResult::without_records(Err(error.into()));
+            }
+            if feature == ELR && level > 0 && proposed_level(METADATA) < ELR_METADATA_VERSION_MIN {
+                let reason = FeatureLevelError::MetadataVersionTooLow {
+                    feature: ELR,
+                    level,
+                    metadata: ELR_METADATA_VERSION_MIN,
+                };
+                return ControllerResult::without_records(Err(invalid_level(
+                    feature, level, reason,
+                )
+                .into()));
+            }
+            let record = FeatureLevelRecord { name: feature.into(), feature_level: level };
+            records.push(record.into());
         }
-        if feature == ELR && level > 0 && proposed_level(METADATA) < ELR_METADATA_VERSION_MIN {
-            let reason = FeatureLevelError::MetadataVersionTooLow {
-                feature: ELR,
-                level,
-                metadata: ELR_METADATA_VERSION_MIN,
-            };
-            return ControllerResult::without_records(Err(
-                invalid_level(feature, level, reason).into()
-            ));
+        if self.validate_only {
+            return ControllerResult::without_records(Ok(()));
         }
-        let record = FeatureLevelRecord { name: feature.into(), feature_level: level };
-        records.push(record.into());
+        if updates.iter().any(|(feature, level, _)| *feature == ELR && *level > 0) {
+            records.splice(0..0, unify_min_isr(image, cx));
+        }
+        ControllerResult { records, response: Ok(()) }
     }
-    if request.validate_only {
-        return ControllerResult::without_records(Ok(()));
-    }
-    if updates.iter().any(|(feature, level, _)| *feature == ELR && *level > 0) {
-        records.splice(0..0, unify_min_isr(image, cx));
-    }
-    ControllerResult { records, response: Ok(()) }
 }
 
 fn validate_update(

@@ -148,15 +148,13 @@ impl<M: Machine> RuntimeCore<M> {
     /// Runs one decision for each of a bounded number of expired timers.
     fn fire_timers(&self, inner: &mut RuntimeInner<M>) {
         let inputs = self.inputs.load();
-        let (ticket, seed) = (inner.next_ticket(), inner.next_seed());
+        let seed = inner.next_seed();
         let MachinePhase::Leading(leading) = &mut inner.phase else { return };
-        let cx = self.context(&inputs, leading.epoch, leading.end_offset, ticket, seed);
-        let due = leading.machine.expired_timers(&mut leading.soft, &cx);
-        for request in due {
-            let ticket = inner.next_ticket();
+        let cx = self.context(&inputs, leading.epoch, leading.end_offset, seed);
+        for timer in leading.machine.expired_timers(&mut leading.soft, &cx) {
             // Timers never write on behalf of a producer, so the journal cannot reject one.
-            let _ = self.run_decision(inner, &inputs, ticket, |machine, soft, cx| {
-                machine.decide(soft, request, cx)
+            let _ = self.run_decision(inner, &inputs, |machine, soft, cx| {
+                machine.on_timer(soft, timer, cx)
             });
         }
     }
@@ -227,12 +225,12 @@ impl<M: Machine> RuntimeCore<M> {
             return Err(JournalLoadError::Superseded);
         }
         self.journal.check_ready()?;
-        let (ticket, seed) = (inner.next_ticket(), inner.next_seed());
-        let cx = self.context(&inputs, leadership.epoch, end_offset, ticket, seed);
+        let seed = inner.next_seed();
+        let cx = self.context(&inputs, leadership.epoch, end_offset, seed);
         let (soft, decision) = machine.on_elected(&cx);
         let leading = ActiveMachine { machine, soft, epoch: leadership.epoch, end_offset };
         inner.phase = MachinePhase::Leading(Box::new(leading));
-        let appended = self.run_decision(&mut inner, &inputs, ticket, |_, _, _| decision);
+        let appended = self.run_decision(&mut inner, &inputs, |_, _, _| decision);
         if appended.is_err() || !inner.is_leading() {
             return Err(JournalLoadError::Retriable(
                 "the records of the election were not appended".into(),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use tokio::sync::oneshot;
 
+use super::request::{BoxedResponse, RequestId};
 use super::runtime::{RuntimeCore, RuntimeState, SubmitError};
 use super::{
     AppendMode, Context, Decision, JournalBatch, JournalError, JournalProducerError, Machine,
@@ -12,7 +13,8 @@ use super::{
 use crate::common::Offset;
 use crate::env::{Instant, Random};
 
-pub(super) type SubmitResult<M> = Result<(<M as Machine>::Response, Offset), SubmitError>;
+/// A response with the journal's end offset after its decision, or the reason why there is none.
+pub(super) type SubmitResult<R = BoxedResponse> = Result<(R, Offset), SubmitError>;
 
 pub(super) enum MachinePhase<M: Machine> {
     Idle,
@@ -35,8 +37,8 @@ pub(super) struct ActiveMachine<M: Machine> {
 }
 
 /// A response or a read that waits until the journal is committed up to some offset.
-enum DeferredEvent<M: Machine> {
-    Response(Ticket, M::Response),
+enum DeferredEvent {
+    Response(BoxedResponse),
     Read(oneshot::Sender<()>),
 }
 
@@ -44,33 +46,37 @@ pub(super) struct RuntimeInner<M: Machine> {
     pub phase: MachinePhase<M>,
     /// Callers waiting for a response. The map is ordered so that an unload interrupts them in
     /// submission order.
-    pub waiters: BTreeMap<Ticket, oneshot::Sender<SubmitResult<M>>>,
+    pub waiters: BTreeMap<RequestId, oneshot::Sender<SubmitResult>>,
     /// Events with the offset that must be committed first, in ascending order.
-    deferred: VecDeque<(Offset, DeferredEvent<M>)>,
+    deferred: VecDeque<(Offset, DeferredEvent)>,
     /// Effects, ordered like `deferred`. Only the driver takes them.
     effects: VecDeque<(Offset, M::Effect)>,
-    last_ticket: u64,
+    last_request_id: RequestId,
     seeds: Random,
     /// When the driver will next wake up for a timer, if at all.
     pub driver_deadline: Option<Instant>,
 }
 
 /// Results for waiting callers, collected under the lock and sent after it is released.
-pub(super) struct Completions<M: Machine> {
-    pub responses: Vec<(oneshot::Sender<SubmitResult<M>>, SubmitResult<M>)>,
-    pub readers: Vec<oneshot::Sender<()>>,
-    /// Responses without a waiter: the request is still being submitted, or its future was dropped.
-    unclaimed: Vec<(Ticket, SubmitResult<M>)>,
+#[derive(Default)]
+pub(super) struct Completions {
+    responses: Vec<(oneshot::Sender<SubmitResult>, SubmitResult)>,
+    readers: Vec<oneshot::Sender<()>>,
+    /// The response to the latest request, if it has no waiter. `submit` returns it directly, which
+    /// saves a channel when the journal commits immediately.
+    pub immediate: Option<SubmitResult>,
 }
 
-impl<M: Machine> Completions<M> {
-    fn new() -> Self {
-        Self { responses: Vec::new(), readers: Vec::new(), unclaimed: Vec::new() }
-    }
-
-    pub fn take_unclaimed(&mut self, ticket: Ticket) -> Option<SubmitResult<M>> {
-        let index = self.unclaimed.iter().position(|(other, _)| *other == ticket)?;
-        Some(self.unclaimed.swap_remove(index).1)
+impl Completions {
+    /// Wakes the waiting callers. Call this after releasing the lock where possible.
+    pub fn send(self) {
+        for (sender, result) in self.responses {
+            // The caller may have dropped its future.
+            let _ = sender.send(result);
+        }
+        for reader in self.readers {
+            let _ = reader.send(());
+        }
     }
 }
 
@@ -81,15 +87,14 @@ impl<M: Machine> RuntimeInner<M> {
             waiters: BTreeMap::new(),
             deferred: VecDeque::new(),
             effects: VecDeque::new(),
-            last_ticket: 0,
+            last_request_id: RequestId::default(),
             seeds,
             driver_deadline: None,
         }
     }
 
-    pub fn next_ticket(&mut self) -> Ticket {
-        self.last_ticket += 1;
-        Ticket(self.last_ticket)
+    pub fn next_ticket<R>(&mut self) -> Ticket<R> {
+        self.last_request_id.next_ticket()
     }
 
     pub fn next_seed(&self) -> u64 {
@@ -130,19 +135,20 @@ impl<M: Machine> RuntimeInner<M> {
 
     /// Removes the deferred events that are now committed. `committed` is the first uncommitted
     /// offset.
-    pub fn complete_up_to(&mut self, committed: Offset) -> Completions<M> {
-        let mut completions = Completions::new();
-        while self
-            .deferred
-            .front()
-            .is_some_and(|(required_offset, _)| *required_offset <= committed)
-        {
+    pub fn complete_up_to(&mut self, committed: Offset) -> Completions {
+        let mut completions = Completions::default();
+        while self.deferred.front().is_some_and(|(offset, _)| *offset <= committed) {
             match self.deferred.pop_front() {
-                Some((end_offset, DeferredEvent::Response(ticket, response))) => {
+                Some((end_offset, DeferredEvent::Response(response))) => {
+                    let request_id = response.request_id;
                     let result = Ok((response, end_offset));
-                    match self.waiters.remove(&ticket) {
+                    match self.waiters.remove(&request_id) {
                         Some(sender) => completions.responses.push((sender, result)),
-                        None => completions.unclaimed.push((ticket, result)),
+                        None if request_id == self.last_request_id => {
+                            completions.immediate = Some(result)
+                        }
+                        // The caller has dropped its future.
+                        None => {}
                     }
                 }
                 Some((_, DeferredEvent::Read(sender))) => completions.readers.push(sender),
@@ -153,18 +159,17 @@ impl<M: Machine> RuntimeInner<M> {
     }
 
     pub fn take_committed_effects(&mut self, committed: Offset) -> Vec<M::Effect> {
-        let count =
-            self.effects.partition_point(|(required_offset, _)| *required_offset <= committed);
+        let count = self.effects.partition_point(|(offset, _)| *offset <= committed);
         self.effects.drain(..count).map(|(_, effect)| effect).collect()
     }
 
     /// Drops the machine with its deferred events and effects, and interrupts all waiters.
-    pub fn unload(&mut self, phase: MachinePhase<M>) -> Completions<M> {
+    pub fn unload(&mut self, phase: MachinePhase<M>) -> Completions {
         self.phase = phase;
         self.deferred.clear();
         self.effects.clear();
         self.driver_deadline = None;
-        let mut completions = Completions::new();
+        let mut completions = Completions::default();
         let waiters = std::mem::take(&mut self.waiters).into_values();
         completions.responses.extend(waiters.map(|sender| (sender, Err(SubmitError::Interrupted))));
         completions
@@ -192,12 +197,11 @@ impl<M: Machine> RuntimeCore<M> {
         &self,
         inner: &mut RuntimeInner<M>,
         inputs: &M::Inputs,
-        ticket: Ticket,
         decide: impl FnOnce(&M, &mut M::SoftState, &Context<'_, M::Inputs>) -> Decision<M>,
     ) -> Result<(), JournalProducerError> {
         let seed = inner.next_seed();
         let MachinePhase::Leading(leading) = &mut inner.phase else { return Ok(()) };
-        let cx = self.context(inputs, leading.epoch, leading.end_offset, ticket, seed);
+        let cx = self.context(inputs, leading.epoch, leading.end_offset, seed);
         let decision = decide(&leading.machine, &mut leading.soft, &cx);
         match self.append_and_replay(leading, decision.mode, &decision.records, cx.now_ms) {
             Ok(()) => {}
@@ -210,10 +214,8 @@ impl<M: Machine> RuntimeCore<M> {
             }
         }
         let end_offset = leading.end_offset;
-        let answers = decision.responses.into_iter();
-        inner.deferred.extend(
-            answers.map(|(to, response)| (end_offset, DeferredEvent::Response(to, response))),
-        );
+        let events = decision.responses.into_iter().map(DeferredEvent::Response);
+        inner.deferred.extend(events.map(|event| (end_offset, event)));
         inner.effects.extend(decision.effects.into_iter().map(|effect| (end_offset, effect)));
         Ok(())
     }
@@ -223,7 +225,6 @@ impl<M: Machine> RuntimeCore<M> {
         inputs: &'a M::Inputs,
         epoch: i32,
         end_offset: Offset,
-        ticket: Ticket,
         seed: u64,
     ) -> Context<'a, M::Inputs> {
         Context {
@@ -231,7 +232,6 @@ impl<M: Machine> RuntimeCore<M> {
             now: self.env.clock.now(),
             epoch,
             position: Position(end_offset),
-            ticket,
             seed,
             batch_bytes_max: self.journal.batch_bytes_max(),
             inputs,

@@ -31,6 +31,7 @@ mod decision;
 mod driver;
 mod inner;
 mod journal;
+mod request;
 mod runtime;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -39,11 +40,12 @@ pub(crate) mod tests;
 
 use std::fmt::Debug;
 
-pub use decision::{Decision, Draft, Ticket};
+pub use decision::Decision;
 pub use journal::{
     AppendMode, CommitSink, EntryKind, Journal, JournalBatch, JournalEntry, JournalError,
     JournalProducerError, JournalRecord, Leadership, NotReadyError, Position, ReplayEntry,
 };
+pub use request::{Request, Ticket};
 pub use runtime::{
     EffectHandler, ResponseFuture, Runtime, RuntimeState, SnapshotSource, SubmitError,
 };
@@ -57,27 +59,18 @@ use crate::env::Instant;
 pub trait Machine: Clone + Send + Sync + 'static {
     /// Read-only inputs of a decision other than the state, such as configs or the metadata image.
     type Inputs: Send + Sync + 'static;
-    type Request: Send + 'static;
-    type Response: Send + 'static;
     type Record: Record;
     /// Work to start after a decision commits; see [`EffectHandler`].
     type Effect: Debug + Send + 'static;
     /// Unreplicated state that a failover may lose: sessions, parked requests, timers and effects
     /// in flight.
     type SoftState: Send + 'static;
+    /// Identifies an expired timer.
+    type Timer;
 
     /// Called when this node has become leader and replayed the journal. Arms the timers and
     /// reissues every effect that the previous leader may not have completed.
     fn on_elected(&self, cx: &Context<'_, Self::Inputs>) -> (Self::SoftState, Decision<Self>);
-
-    /// Decides. The replicated state is only read; soft state may change, but what a decision that
-    /// writes for a producer changes there must hold if the journal refuses the producer.
-    fn decide(
-        &self,
-        soft: &mut Self::SoftState,
-        request: Self::Request,
-        cx: &Context<'_, Self::Inputs>,
-    ) -> Decision<Self>;
 
     /// Applies one appended entry. This is the only place where the replicated state changes.
     fn replay(&mut self, entry: ReplayEntry<&Self::Record>, position: Position);
@@ -88,7 +81,15 @@ pub trait Machine: Clone + Send + Sync + 'static {
         &self,
         soft: &mut Self::SoftState,
         cx: &Context<'_, Self::Inputs>,
-    ) -> Vec<Self::Request>;
+    ) -> Vec<Self::Timer>;
+
+    /// Handles one expired timer. The decision may respond to parked requests.
+    fn on_timer(
+        &self,
+        soft: &mut Self::SoftState,
+        timer: Self::Timer,
+        cx: &Context<'_, Self::Inputs>,
+    ) -> Decision<Self>;
 
     /// When the next timer expires, or `None` if no timer is armed.
     fn next_deadline(&self, soft: &Self::SoftState) -> Option<Instant>;
@@ -108,7 +109,7 @@ pub trait Record: Clone + Debug + Send + Sync + 'static {
 
 /// Everything other than the machine's state that a decision may depend on.
 #[derive(Debug)]
-pub struct Context<'a, W> {
+pub struct Context<'a, I> {
     /// Wall-clock time in milliseconds since the Unix epoch, for timestamps in records.
     pub now_ms: i64,
     /// Monotonic time, for deadlines.
@@ -117,11 +118,9 @@ pub struct Context<'a, W> {
     pub epoch: i32,
     /// The offset that this decision's first record will get.
     pub position: Position,
-    /// Names the asker; an answer may be given to it now or by a later decision.
-    pub ticket: Ticket,
     /// A random seed, drawn anew for each decision.
     pub seed: u64,
     /// The size of the largest batch that the journal accepts.
     pub batch_bytes_max: usize,
-    pub inputs: &'a W,
+    pub inputs: &'a I,
 }

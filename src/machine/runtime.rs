@@ -4,13 +4,14 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::{Context as PollContext, Poll};
+use std::task::{Context as PollContext, Poll, ready};
 
 use arc_swap::ArcSwap;
 use tokio::sync::{Notify, oneshot, watch};
 
-use super::inner::{Completions, MachinePhase, RuntimeInner, SubmitResult};
-use super::{Journal, JournalProducerError, Machine, NotReadyError, Ticket};
+use super::inner::{MachinePhase, RuntimeInner, SubmitResult};
+use super::request::RequestId;
+use super::{Journal, JournalProducerError, Machine, NotReadyError, Request, Ticket};
 use crate::common::Offset;
 use crate::env::{Env, Random};
 
@@ -129,32 +130,41 @@ impl<M: Machine> Runtime<M> {
     /// response reflects exactly the records below that offset. If those are already committed, the
     /// future is ready at its first poll. Dropping it discards the response but does not undo the
     /// decision.
-    pub fn submit(&self, request: M::Request) -> ResponseFuture<M> {
-        let core = &self.core;
-        let inputs = core.inputs.load();
-        let mut inner = core.lock();
-        if let Err(error) = core.check_writable(&inner) {
-            return ResponseFuture::ready(Err(error));
-        }
+    pub fn submit<R: Request<M>>(&self, request: R) -> ResponseFuture<M, R::Response> {
+        let inputs = self.core.inputs.load();
+        let mut inner = self.core.lock();
         let ticket = inner.next_ticket();
-        let decided = core.run_decision(&mut inner, &inputs, ticket, |machine, soft, cx| {
-            machine.decide(soft, request, cx)
+        let decided = self.core.check_writable(&inner).and_then(|()| {
+            self.core
+                .run_decision(&mut inner, &inputs, |machine, soft, cx| {
+                    request.decide(machine, soft, ticket, cx)
+                })
+                .map_err(SubmitError::from)
         });
-        if let Err(rejection) = decided {
-            return ResponseFuture::ready(Err(rejection.into()));
-        }
+        let state = match decided {
+            Ok(()) => self.finish_submit(inner, ticket.request_id),
+            Err(error) => ResponseState::Ready(Some(Err(error))),
+        };
+        ResponseFuture { ticket, state }
+    }
+
+    /// Takes the response to the request just decided, or registers a waiter for it. Then releases
+    /// the lock and wakes the other callers whose responses are committed.
+    fn finish_submit(
+        &self,
+        mut inner: MutexGuard<'_, RuntimeInner<M>>,
+        request_id: RequestId,
+    ) -> ResponseState<M> {
+        let core = &self.core;
         let mut completions = inner.complete_up_to(*core.committed.borrow());
-        let own_result = completions.take_unclaimed(ticket);
-        let future = match own_result {
-            Some(result) => ResponseFuture::ready(result),
+        let state = match completions.immediate.take() {
+            Some(result) => ResponseState::Ready(Some(result)),
             None if inner.is_leading() => {
                 let (sender, receiver) = oneshot::channel();
-                inner.waiters.insert(ticket, sender);
-                ResponseFuture {
-                    state: ResponseState::Pending { ticket, receiver, core: core.clone() },
-                }
+                inner.waiters.insert(request_id, sender);
+                ResponseState::Pending { receiver, core: core.clone() }
             }
-            None => ResponseFuture::ready(Err(SubmitError::Interrupted)),
+            None => ResponseState::Ready(Some(Err(SubmitError::Interrupted))),
         };
         let should_wake = inner.should_wake_driver();
         drop(inner);
@@ -162,7 +172,7 @@ impl<M: Machine> Runtime<M> {
         if should_wake {
             core.wake_driver.notify_one();
         }
-        future
+        state
     }
 
     /// Runs `query` on the current state and returns its result once that state is committed.
@@ -298,60 +308,34 @@ impl<M: Machine> RuntimeCore<M> {
 }
 
 /// The future returned by [`Runtime::submit`].
-#[must_use = "the answer goes nowhere when this is dropped"]
-pub struct ResponseFuture<M: Machine> {
+#[must_use = "dropping the future discards the response"]
+pub struct ResponseFuture<M: Machine, R> {
+    ticket: Ticket<R>,
     state: ResponseState<M>,
 }
 
 enum ResponseState<M: Machine> {
-    Ready(Option<SubmitResult<M>>),
-    Pending {
-        ticket: Ticket,
-        receiver: oneshot::Receiver<SubmitResult<M>>,
-        core: Arc<RuntimeCore<M>>,
-    },
+    Ready(Option<SubmitResult>),
+    Pending { receiver: oneshot::Receiver<SubmitResult>, core: Arc<RuntimeCore<M>> },
 }
 
-impl<M: Machine> ResponseFuture<M> {
-    fn ready(result: SubmitResult<M>) -> Self {
-        Self { state: ResponseState::Ready(Some(result)) }
-    }
-}
-
-impl<M: Machine> Unpin for ResponseFuture<M> {}
-
-impl<M: Machine> Future for ResponseFuture<M> {
-    type Output = SubmitResult<M>;
+impl<M: Machine, R: Send + 'static> Future for ResponseFuture<M, R> {
+    type Output = Result<(R, Offset), SubmitError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut PollContext<'_>) -> Poll<Self::Output> {
-        match &mut self.state {
-            ResponseState::Ready(result) => {
-                Poll::Ready(result.take().unwrap_or(Err(SubmitError::Interrupted)))
-            }
-            ResponseState::Pending { receiver, .. } => Pin::new(receiver)
-                .poll(cx)
-                .map(|received| received.unwrap_or(Err(SubmitError::Interrupted))),
-        }
+        let result = match &mut self.state {
+            ResponseState::Ready(result) => result.take(),
+            ResponseState::Pending { receiver, .. } => ready!(Pin::new(receiver).poll(cx)).ok(),
+        };
+        let (response, end_offset) = result.unwrap_or(Err(SubmitError::Interrupted))?;
+        Poll::Ready(Ok((self.ticket.unbox_response(response), end_offset)))
     }
 }
 
-impl<M: Machine> Drop for ResponseFuture<M> {
+impl<M: Machine, R> Drop for ResponseFuture<M, R> {
     fn drop(&mut self) {
-        if let ResponseState::Pending { ticket, core, .. } = &self.state {
-            core.lock().waiters.remove(ticket);
-        }
-    }
-}
-
-impl<M: Machine> Completions<M> {
-    /// Wakes the waiting callers. Call this after releasing the lock where possible.
-    pub fn send(self) {
-        for (sender, result) in self.responses {
-            // The caller may have dropped its future.
-            let _ = sender.send(result);
-        }
-        for reader in self.readers {
-            let _ = reader.send(());
+        if let ResponseState::Pending { core, .. } = &self.state {
+            core.lock().waiters.remove(&self.ticket.request_id);
         }
     }
 }

@@ -1,13 +1,15 @@
 //! Helpers for testing machines, including an in-memory journal whose commits, leadership and
 //! failures are controlled by the test.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
+use super::request::{BoxedResponse, RequestId};
 use super::{
     AppendMode, EntryKind, Journal, JournalBatch, JournalEntry, JournalError, JournalRecord,
-    Leadership, NotReadyError, Position, Record,
+    Leadership, NotReadyError, Position, Record, Ticket,
 };
 use crate::common::Offset;
 use crate::env::{Clock, Env, Files, Net, Random, Tasks};
@@ -23,6 +25,36 @@ pub(crate) fn assert_round_trip<R: Record + PartialEq>(
     assert!(size <= estimated_bytes, "{size} > {estimated_bytes}: {record:?}");
     assert_eq!(R::decode(&stored).as_ref().map(Option::as_ref), Ok(Some(record)), "round trip");
     size
+}
+
+/// Issues tickets and collects responses, for tests that drive a machine without a runtime.
+#[derive(Default)]
+pub(crate) struct Mailbox {
+    last_request_id: RequestId,
+    responses: BTreeMap<RequestId, BoxedResponse>,
+}
+
+impl Mailbox {
+    pub fn new_ticket<R>(&mut self) -> Ticket<R> {
+        self.last_request_id.next_ticket()
+    }
+
+    /// Stores a decision's responses. Panics if a request already has one that was not taken.
+    pub fn deliver(&mut self, responses: Vec<BoxedResponse>) {
+        for response in responses {
+            let previous = self.responses.insert(response.request_id, response);
+            assert!(previous.is_none(), "a request got a second response after {previous:?}");
+        }
+    }
+
+    /// Removes and returns the response to `ticket`, if one has been delivered.
+    pub fn take<R: Send + 'static>(&mut self, ticket: Ticket<R>) -> Option<R> {
+        self.responses.remove(&ticket.request_id).map(|response| ticket.unbox_response(response))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.responses.is_empty()
+    }
 }
 
 /// A journal that starts empty, is the leader in epoch 1, and commits every batch immediately.

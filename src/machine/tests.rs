@@ -10,8 +10,8 @@ use bytes::Bytes;
 use super::testing::{MemoryJournal, on_virtual_time, simulated_env};
 use super::{
     AppendMode, Context, Decision, EntryKind, Journal, JournalBatch, JournalError, JournalRecord,
-    Machine, NotReadyError, Position, Record, ReplayEntry, Runtime, RuntimeState, SubmitError,
-    Ticket,
+    Machine, NotReadyError, Position, Record, ReplayEntry, Request, Runtime, RuntimeState,
+    SubmitError, Ticket,
 };
 use crate::env::Instant;
 
@@ -101,68 +101,86 @@ impl Record for AddRecord {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum AdderRequest {
     Add(i64),
-    /// Says what the sum is; writes nothing.
+    /// Returns the sum without writing.
     Get,
-    /// Waits for the next `Free`.
+    /// Waits for the next `Unpark`.
     Park,
+    /// Adds one and sends the new sum to all parked requests.
     Unpark,
-    /// Adds one after so many milliseconds, with an effect.
+    /// Arms a timer that adds one and emits the new sum as an effect.
     IncrementAfterMs(u64),
-    Tick,
     Panic,
 }
 
 #[derive(Default)]
 pub(crate) struct AdderSoftState {
-    parked: Vec<Ticket>,
+    parked: Vec<Ticket<i64>>,
     deadlines: Vec<Instant>,
+}
+
+impl Request<Adder> for AdderRequest {
+    type Response = i64;
+
+    fn decide(
+        self,
+        adder: &Adder,
+        soft: &mut AdderSoftState,
+        ticket: Ticket<i64>,
+        cx: &Context<'_, i64>,
+    ) -> Decision<Adder> {
+        match self {
+            Self::Add(n) => {
+                let n = n * *cx.inputs;
+                Decision::new(vec![AddRecord(n)], ticket, adder.sum + n)
+            }
+            Self::Get => Decision::new(Vec::new(), ticket, adder.sum),
+            Self::Park => {
+                soft.parked.push(ticket);
+                Decision::default()
+            }
+            Self::Unpark => {
+                let mut decision = Decision::new(vec![AddRecord(1)], ticket, 0);
+                for parked in soft.parked.drain(..) {
+                    decision.respond(parked, adder.sum + 1);
+                }
+                decision
+            }
+            Self::IncrementAfterMs(delay_ms) => {
+                soft.deadlines.push(cx.now + Duration::from_millis(delay_ms));
+                Decision::new(Vec::new(), ticket, 0)
+            }
+            Self::Panic => panic!("a simulated bug in decide"),
+        }
+    }
+}
+
+/// Returns the sum as text, so that the machine has a second response type.
+struct FormatSum;
+
+impl Request<Adder> for FormatSum {
+    type Response = String;
+
+    fn decide(
+        self,
+        adder: &Adder,
+        _: &mut AdderSoftState,
+        ticket: Ticket<String>,
+        _: &Context<'_, i64>,
+    ) -> Decision<Adder> {
+        Decision::new(Vec::new(), ticket, adder.sum.to_string())
+    }
 }
 
 impl Machine for Adder {
     type Inputs = i64;
-    type Request = AdderRequest;
-    type Response = i64;
     type Record = AddRecord;
     type Effect = i64;
     type SoftState = AdderSoftState;
+    type Timer = ();
 
     fn on_elected(&self, _: &Context<'_, i64>) -> (AdderSoftState, Decision<Self>) {
         let effects = vec![-self.sum];
         (AdderSoftState::default(), Decision { effects, ..Decision::default() })
-    }
-
-    fn decide(
-        &self,
-        soft: &mut AdderSoftState,
-        ask: AdderRequest,
-        cx: &Context<'_, i64>,
-    ) -> Decision<Self> {
-        match ask {
-            AdderRequest::Add(n) => {
-                let n = n * *cx.inputs;
-                Decision::done(vec![AddRecord(n)], cx.ticket, self.sum + n)
-            }
-            AdderRequest::Get => Decision::answer(cx.ticket, self.sum),
-            AdderRequest::Park => {
-                soft.parked.push(cx.ticket);
-                Decision::park()
-            }
-            AdderRequest::Unpark => {
-                let mut decision = Decision::done(vec![AddRecord(1)], cx.ticket, 0);
-                let parked = soft.parked.drain(..).map(|ticket| (ticket, self.sum + 1));
-                decision.responses.extend(parked);
-                decision
-            }
-            AdderRequest::IncrementAfterMs(wait_ms) => {
-                soft.deadlines.push(cx.now + Duration::from_millis(wait_ms));
-                Decision::answer(cx.ticket, 0)
-            }
-            AdderRequest::Tick => {
-                let effects = vec![self.sum + 1];
-                Decision { records: vec![AddRecord(1)], effects, ..Decision::default() }
-            }
-            AdderRequest::Panic => panic!("a mistake in decide"),
-        }
     }
 
     fn replay(&mut self, entry: ReplayEntry<&AddRecord>, _: Position) {
@@ -172,14 +190,14 @@ impl Machine for Adder {
         }
     }
 
-    fn expired_timers(
-        &self,
-        soft: &mut AdderSoftState,
-        cx: &Context<'_, i64>,
-    ) -> Vec<AdderRequest> {
+    fn expired_timers(&self, soft: &mut AdderSoftState, cx: &Context<'_, i64>) -> Vec<()> {
         let due = soft.deadlines.iter().filter(|deadline| **deadline <= cx.now).count();
         soft.deadlines.retain(|deadline| *deadline > cx.now);
-        vec![AdderRequest::Tick; due]
+        vec![(); due]
+    }
+
+    fn on_timer(&self, _: &mut AdderSoftState, _: (), _: &Context<'_, i64>) -> Decision<Self> {
+        Decision { records: vec![AddRecord(1)], effects: vec![self.sum + 1], ..Decision::default() }
     }
 
     fn next_deadline(&self, soft: &AdderSoftState) -> Option<Instant> {
@@ -225,13 +243,10 @@ async fn run_until_idle() {
 }
 
 /// Returns the future's output if it is ready without any other task running.
-fn poll_once<M: Machine>(
-    asked: super::ResponseFuture<M>,
-) -> Option<Result<(M::Response, i64), SubmitError>> {
-    use std::future::Future;
-    let mut asked = std::pin::pin!(asked);
+fn poll_once<F: Future>(future: F) -> Option<F::Output> {
+    let mut future = std::pin::pin!(future);
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
-    match asked.as_mut().poll(&mut cx) {
+    match future.as_mut().poll(&mut cx) {
         std::task::Poll::Ready(result) => Some(result),
         std::task::Poll::Pending => None,
     }
@@ -274,6 +289,22 @@ fn a_read_only_response_waits_for_earlier_writes_to_commit() {
         assert_eq!(response.await, Ok((2, 1)));
         assert_eq!(read.await, Ok(2));
         assert_eq!(added.await, Ok((2, 1)));
+    });
+}
+
+#[test]
+fn responses_of_different_types_reach_their_own_callers() {
+    on_virtual_time(async {
+        let fixture = RuntimeFixture::new().await;
+        fixture.journal.hold_commits();
+        let number = fixture.runtime.submit(AdderRequest::Add(2));
+        let text = fixture.runtime.submit(FormatSum);
+        drop(fixture.runtime.submit(FormatSum));
+        fixture.journal.commit_to(1);
+        // This submission releases the abandoned response and must not take it for its own.
+        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Park)), None);
+        assert_eq!(number.await, Ok((2, 1)));
+        assert_eq!(text.await, Ok(("2".to_owned(), 1)));
     });
 }
 

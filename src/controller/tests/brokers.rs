@@ -273,17 +273,7 @@ fn producer_ids_come_in_blocks_of_a_thousand() {
 fn a_new_leader_restarts_all_session_timeouts() {
     let mut fixture = ControllerFixture::new(2);
     fixture.now = Instant(Duration::from_secs(100));
-    let cx = Context {
-        now_ms: 0,
-        now: fixture.now,
-        epoch: 2,
-        position: Position(fixture.end_offset()),
-        ticket: Ticket(0),
-        seed: 0,
-        batch_bytes_max: 1 << 20,
-        inputs: &fixture.config,
-    };
-    let (soft, decision) = fixture.controller.on_elected(&cx);
+    let (soft, decision) = fixture.with_context(|controller, _, cx| controller.on_elected(cx));
     assert!(decision.records.is_empty() && decision.responses.is_empty());
     fixture.soft = soft;
     assert!(fixture.fire_timers().is_empty());

@@ -13,11 +13,14 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use super::brokers::ControllerSoftState;
+use super::machine::ControllerContext;
 use super::*;
 use crate::common::{BrokerId, Offset};
 use crate::config::{ConfigEntry, ConfigSource};
 use crate::env::Instant;
-use crate::machine::{Context, Machine, Position, ReplayEntry, Ticket};
+use crate::machine::testing::Mailbox;
+use crate::machine::{Context, Machine, Position, ReplayEntry, Request};
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Endpoint, Image};
 use crate::protocol::records::metadata::MetadataRecord;
 
@@ -63,59 +66,56 @@ impl ControllerFixture {
     }
 
     pub fn image(&self) -> &Image {
-        self.controller.image()
+        &self.controller.image
     }
 
     /// Decides `request`, replays its records and returns its response.
-    pub fn submit<Q: ControllerRequest>(&mut self, request: Q) -> Q::Answer {
+    pub fn submit<R: ControllerRequest>(&mut self, request: R) -> R::Response {
         self.submit_with_records(request).0
     }
 
-    pub fn submit_with_records<Q: ControllerRequest>(
+    pub fn submit_with_records<R: ControllerRequest>(
         &mut self,
-        request: Q,
-    ) -> (Q::Answer, Vec<MetadataRecord>) {
-        let (answer, records) = self.decide(request.into());
-        let answer = Q::answer(answer).expect("the answer to this request");
-        (answer, records)
+        request: R,
+    ) -> (R::Response, Vec<MetadataRecord>) {
+        let mut mailbox = Mailbox::default();
+        let ticket = mailbox.new_ticket();
+        let decision =
+            self.with_context(|controller, soft, cx| request.decide(controller, soft, ticket, cx));
+        self.replay(&decision.records);
+        mailbox.deliver(decision.responses);
+        let response = mailbox.take(ticket).expect("the controller responds immediately");
+        assert!(mailbox.is_empty());
+        (response, decision.records)
     }
 
-    pub fn decide(&mut self, request: Request) -> (Answer, Vec<MetadataRecord>) {
+    /// Calls `step` with the arguments that the runtime would pass to the next decision.
+    fn with_context<T>(
+        &mut self,
+        step: impl FnOnce(&Controller, &mut ControllerSoftState, &ControllerContext<'_>) -> T,
+    ) -> T {
         self.seed += 1;
         let cx = Context {
             now_ms: 0,
             now: self.now,
             epoch: 1,
-            position: Position(self.image().end_offset),
-            ticket: Ticket(self.seed),
+            position: Position(self.end_offset()),
             seed: self.seed,
             batch_bytes_max: self.batch_bytes_max,
             inputs: &self.config,
         };
-        let decision = self.controller.decide(&mut self.soft, request, &cx);
-        self.replay(&decision.records);
-        let [(ticket, answer)]: [_; 1] = decision.responses.try_into().expect("one answer");
-        assert_eq!(ticket, Ticket(self.seed));
-        (answer, decision.records)
+        step(&self.controller, &mut self.soft, &cx)
     }
 
     /// Fires timers until none is expired. Returns the records written.
     pub fn fire_timers(&mut self) -> Vec<MetadataRecord> {
         let mut written = Vec::new();
         while self.controller.next_deadline(&self.soft).is_some_and(|due| due <= self.now) {
-            let cx = Context {
-                now_ms: 0,
-                now: self.now,
-                epoch: 1,
-                position: Position(self.image().end_offset),
-                ticket: Ticket(0),
-                seed: 0,
-                batch_bytes_max: self.batch_bytes_max,
-                inputs: &self.config,
-            };
-            let due = self.controller.expired_timers(&mut self.soft, &cx);
-            for request in due {
-                written.extend(self.decide(request).1);
+            for timer in self.with_context(Controller::expired_timers) {
+                let decision =
+                    self.with_context(|controller, soft, cx| controller.on_timer(soft, timer, cx));
+                self.replay(&decision.records);
+                written.extend(decision.records);
             }
         }
         written

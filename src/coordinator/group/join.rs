@@ -130,7 +130,7 @@ impl GroupDecider<'_> {
             client_host: params.client_host,
             protocols: params.protocols,
             assignment: bytes::Bytes::new(),
-            awaiting_join: Some(self.cx.ticket),
+            awaiting_join: Some(self.ticket()),
             awaiting_sync: None,
             is_new: true,
         });
@@ -191,7 +191,7 @@ impl GroupDecider<'_> {
         member_id: &MemberId,
     ) {
         let timeouts_ms = (params.session_timeout_ms, params.rebalance_timeout_ms);
-        let superseded = group.rejoin(member_id, params.protocols, timeouts_ms, self.cx.ticket);
+        let superseded = group.rejoin(member_id, params.protocols, timeouts_ms, self.ticket());
         self.reject_superseded_join(superseded, member_id);
     }
 
@@ -265,13 +265,13 @@ impl GroupDecider<'_> {
         let fenced = || GroupError::from(GroupClientError::FencedInstance);
         if let Some(ticket) = group.take_join_ticket(old) {
             let rejection = JoinGroupError { member_id: old.clone(), error: fenced() };
-            self.decision.responses.push((ticket, GroupAnswer::Join(Err(rejection))));
+            self.decision.respond(ticket, GroupAnswer::Join(Err(rejection)));
         }
         let was_leader = group.is_leader(old);
         let Some(mut member) = group.remove_member(old) else { return };
         self.cancel_session_timer(group, old);
         if let Some(ticket) = member.awaiting_sync.take() {
-            self.decision.responses.push((ticket, GroupAnswer::Sync(Err(fenced()))));
+            self.decision.respond(ticket, GroupAnswer::Sync(Err(fenced())));
         }
         member.id = new.clone();
         member.is_new = false;

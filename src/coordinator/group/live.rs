@@ -12,8 +12,8 @@ use super::state::{GroupMetadata, MemberMetadata};
 use super::subscription;
 use super::types::{ClassicGroupState, GroupId, InstanceId, JoinProtocol, JoinedMember, MemberId};
 use crate::common::TopicName;
+use crate::coordinator::group::machine::Ticket;
 use crate::coordinator::hash::java_bucket;
-use crate::machine::Ticket;
 
 /// A member of a classic group, from its first accepted join until it leaves or times out.
 #[derive(Debug, Clone)]

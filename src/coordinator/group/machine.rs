@@ -135,10 +135,74 @@ pub struct GroupSoftState {
 
 pub(super) type GroupContext<'a> = Context<'a, GroupWorld>;
 
+pub(super) type Ticket = crate::machine::Ticket<GroupAnswer>;
+
+impl crate::machine::Request<GroupMachine> for GroupRequest {
+    type Response = GroupAnswer;
+
+    fn decide(
+        self,
+        machine: &GroupMachine,
+        soft: &mut GroupSoftState,
+        ticket: Ticket,
+        cx: &GroupContext<'_>,
+    ) -> Decision<GroupMachine> {
+        machine.dispatch(soft, self, Some(ticket), cx)
+    }
+}
+
+impl GroupMachine {
+    fn dispatch(
+        &self,
+        soft: &mut GroupSoftState,
+        request: GroupRequest,
+        ticket: Option<Ticket>,
+        cx: &GroupContext<'_>,
+    ) -> Decision<Self> {
+        let GroupSoftState {
+            classic_groups: groups,
+            timers,
+            topic_watches,
+            expiry_cursor: expiry_from,
+        } = soft;
+        let mut decider = GroupDecider::new(self, timers, topic_watches, cx);
+        decider.ticket = ticket;
+        match request {
+            GroupRequest::Join(params) => decider.decide_join(groups, params),
+            GroupRequest::Sync(params) => decider.decide_sync(groups, params),
+            GroupRequest::Heartbeat(params) => decider.decide_heartbeat(groups, &params),
+            GroupRequest::ConsumerHeartbeat(params) => {
+                decider.decide_consumer_heartbeat(groups, &params)
+            }
+            GroupRequest::RegexesResolved(id, resolved) => {
+                decider.store_resolved_regexes(groups, &id, resolved);
+            }
+            GroupRequest::DescribeConsumer(id) => decider.decide_describe_consumer(&id),
+            GroupRequest::Leave(params) => decider.decide_leave(groups, params),
+            GroupRequest::Commit(params) => decider.decide_commit(groups, params),
+            GroupRequest::EndTransaction(end) => decider.decide_end_transaction(end),
+            GroupRequest::DeleteOffsets(params) => decider.decide_delete_offsets(groups, params),
+            GroupRequest::Delete(group_id) => decider.decide_delete(groups, &group_id),
+            GroupRequest::TopicsDeleted(topics) => decider.decide_topics_deleted(topics),
+            GroupRequest::Describe(id) => decider.decide_describe(groups, &id),
+            GroupRequest::List(filter) => decider.decide_list(groups, &filter),
+            GroupRequest::TimerFired(timer, at) => {
+                if decider.timers.fire(&timer, at) {
+                    if timer == GroupTimer::OffsetExpiry {
+                        decider.expire_offsets(groups, expiry_from);
+                    } else {
+                        decider.handle_group_timer(groups, timer);
+                    }
+                }
+            }
+        }
+        decider.decision
+    }
+}
+
 impl Machine for GroupMachine {
     type Inputs = GroupWorld;
-    type Request = GroupRequest;
-    type Response = GroupAnswer;
+    type Timer = GroupRequest;
     type Record = GroupRecord;
     type Effect = GroupEffect;
     type SoftState = GroupSoftState;
@@ -173,49 +237,13 @@ impl Machine for GroupMachine {
         (soft, decision)
     }
 
-    fn decide(
+    fn on_timer(
         &self,
         soft: &mut GroupSoftState,
-        request: GroupRequest,
+        timer: GroupRequest,
         cx: &GroupContext<'_>,
     ) -> Decision<Self> {
-        let GroupSoftState {
-            classic_groups: groups,
-            timers,
-            topic_watches,
-            expiry_cursor: expiry_from,
-        } = soft;
-        let mut decider = GroupDecider::new(self, timers, topic_watches, cx);
-        match request {
-            GroupRequest::Join(params) => decider.decide_join(groups, params),
-            GroupRequest::Sync(params) => decider.decide_sync(groups, params),
-            GroupRequest::Heartbeat(params) => decider.decide_heartbeat(groups, &params),
-            GroupRequest::ConsumerHeartbeat(params) => {
-                decider.decide_consumer_heartbeat(groups, &params)
-            }
-            GroupRequest::RegexesResolved(id, resolved) => {
-                decider.store_resolved_regexes(groups, &id, resolved);
-            }
-            GroupRequest::DescribeConsumer(id) => decider.decide_describe_consumer(&id),
-            GroupRequest::Leave(params) => decider.decide_leave(groups, params),
-            GroupRequest::Commit(params) => decider.decide_commit(groups, params),
-            GroupRequest::EndTransaction(end) => decider.decide_end_transaction(end),
-            GroupRequest::DeleteOffsets(params) => decider.decide_delete_offsets(groups, params),
-            GroupRequest::Delete(group_id) => decider.decide_delete(groups, &group_id),
-            GroupRequest::TopicsDeleted(topics) => decider.decide_topics_deleted(topics),
-            GroupRequest::Describe(id) => decider.decide_describe(groups, &id),
-            GroupRequest::List(filter) => decider.decide_list(groups, &filter),
-            GroupRequest::TimerFired(timer, at) => {
-                if decider.timers.fire(&timer, at) {
-                    if timer == GroupTimer::OffsetExpiry {
-                        decider.expire_offsets(groups, expiry_from);
-                    } else {
-                        decider.handle_group_timer(groups, timer);
-                    }
-                }
-            }
-        }
-        decider.decision
+        self.dispatch(soft, timer, None, cx)
     }
 
     fn replay(&mut self, entry: ReplayEntry<&GroupRecord>, at: Position) {
@@ -249,11 +277,18 @@ pub(super) struct GroupDecider<'a> {
     pub last_topic_creation_offset: Offset,
     pub cx: &'a GroupContext<'a>,
     pub decision: Decision<GroupMachine>,
+    ticket: Option<Ticket>,
     /// An upper bound on the size of the batch that holds the decision's records.
     batch_bytes: usize,
 }
 
 impl<'a> GroupDecider<'a> {
+    pub fn ticket(&self) -> Ticket {
+        self.ticket.unwrap_or_else(|| {
+            crate::common::broken_invariant(file!(), "only requests have tickets", "")
+        })
+    }
+
     fn new(
         state: &'a GroupMachine,
         timers: &'a mut GroupTimers,
@@ -272,6 +307,7 @@ impl<'a> GroupDecider<'a> {
                 .load(Ordering::Relaxed),
             cx,
             decision: Decision::default(),
+            ticket: None,
             batch_bytes: JournalBatch::HEADER_BYTES,
         }
     }
@@ -310,7 +346,7 @@ impl<'a> GroupDecider<'a> {
 
     /// Responds to the request that is being decided.
     pub fn respond(&mut self, answer: GroupAnswer) {
-        self.decision.responses.push((self.cx.ticket, answer));
+        self.decision.respond(self.ticket(), answer);
     }
 
     /// Adds a record without a size check. Use it only for small records.

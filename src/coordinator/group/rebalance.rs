@@ -9,7 +9,7 @@ use super::timers::{GroupTimer, timeout_from_ms};
 use super::types::{
     CLASSIC_TYPE, ClassicGroupState, JoinGroupError, JoinResult, MemberId, SyncResult,
 };
-use crate::machine::Ticket;
+use crate::coordinator::group::machine::Ticket;
 
 impl GroupDecider<'_> {
     /// Starts a rebalance or, if one is being prepared, checks whether its join phase is complete.
@@ -102,7 +102,7 @@ impl GroupDecider<'_> {
         for member_id in group.members.keys().cloned().collect::<Vec<_>>() {
             if let Some(ticket) = group.take_join_ticket(&member_id) {
                 let joined = Self::join_result(group, &member_id);
-                self.decision.responses.push((ticket, GroupAnswer::Join(Ok(joined))));
+                self.decision.respond(ticket, GroupAnswer::Join(Ok(joined)));
             }
             if let Some(member) = group.members.get_mut(&member_id) {
                 member.is_new = false;
@@ -164,7 +164,7 @@ impl GroupDecider<'_> {
                     assignment: member.assignment.clone(),
                 }),
             };
-            self.decision.responses.push((ticket, GroupAnswer::Sync(result)));
+            self.decision.respond(ticket, GroupAnswer::Sync(result));
             responded.push(member.id.clone());
         }
         for member_id in responded {
@@ -221,11 +221,11 @@ impl GroupDecider<'_> {
         if let Some(ticket) = member.awaiting_join {
             let error = GroupClientError::UnknownMember.into();
             let rejection = JoinGroupError { member_id: MemberId::default(), error };
-            self.decision.responses.push((ticket, GroupAnswer::Join(Err(rejection))));
+            self.decision.respond(ticket, GroupAnswer::Join(Err(rejection)));
         }
         if let Some(ticket) = member.awaiting_sync {
             let error = Err(GroupClientError::UnknownMember.into());
-            self.decision.responses.push((ticket, GroupAnswer::Sync(error)));
+            self.decision.respond(ticket, GroupAnswer::Sync(error));
         }
     }
 
@@ -235,7 +235,7 @@ impl GroupDecider<'_> {
         if let Some(ticket) = ticket {
             let error = RetriableGroupError::RebalanceInProgress.into();
             let rejection = JoinGroupError { member_id: member_id.clone(), error };
-            self.decision.responses.push((ticket, GroupAnswer::Join(Err(rejection))));
+            self.decision.respond(ticket, GroupAnswer::Join(Err(rejection)));
         }
     }
 

@@ -55,11 +55,11 @@ impl GroupDecider<'_> {
     /// releases all parked syncs.
     fn sync_while_completing(&mut self, group: &mut ClassicGroup, params: SyncParams) {
         if let Some(member) = group.members.get_mut(&params.member_id) {
-            let superseded = member.awaiting_sync.replace(self.cx.ticket);
+            let superseded = member.awaiting_sync.replace(self.ticket());
             if let Some(ticket) = superseded {
                 // The earlier sync came from a connection that the member has abandoned.
                 let error = Err(RetriableGroupError::RebalanceInProgress.into());
-                self.decision.responses.push((ticket, GroupAnswer::Sync(error)));
+                self.decision.respond(ticket, GroupAnswer::Sync(error));
             }
         }
         self.mark_synced(group, &params.member_id);

@@ -2,39 +2,45 @@
 //! verification that brokers request before an append.
 
 use super::error::TxnError;
-use super::machine::TxnDecider;
+use super::machine::{TxnDecider, TxnRequest};
 use super::state::TxnMetadata;
 use super::types::{AddPartitionsParams, TxnState, VerifyPartitionsParams};
 use crate::common::TopicPartition;
 
-impl TxnDecider<'_> {
-    pub fn add(&mut self, request: AddPartitionsParams) -> Result<(), TxnError> {
-        self.check_not_completing(&request.transactional_id)?;
-        let txn = self.txn_for_producer(&request.transactional_id, request.producer)?;
+impl TxnRequest for AddPartitionsParams {
+    type Response = Result<(), TxnError>;
+
+    fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
+        decider.check_not_completing(&self.transactional_id)?;
+        let txn = decider.txn_for_producer(&self.transactional_id, self.producer)?;
         let is_ongoing = txn.state == TxnState::Ongoing;
-        if is_ongoing && request.partitions.is_subset(&txn.partitions) {
+        if is_ongoing && self.partitions.is_subset(&txn.partitions) {
             return Ok(());
         }
-        let now_ms = self.cx.now_ms;
+        let now_ms = decider.cx.now_ms;
         let record = TxnMetadata {
-            partitions: txn.partitions.clone().union(request.partitions),
+            partitions: txn.partitions.clone().union(self.partitions),
             start_ms: if is_ongoing { txn.start_ms } else { now_ms },
-            client_version: request.client_version,
+            client_version: self.client_version,
             ..txn.transition_to(TxnState::Ongoing, now_ms)
         };
-        self.write(&request.transactional_id, Some(record)).map(drop)
+        decider.write(&self.transactional_id, Some(record)).map(drop)
     }
+}
+
+impl TxnRequest for VerifyPartitionsParams {
+    type Response = Result<Vec<(TopicPartition, bool)>, TxnError>;
 
     /// Reports for each partition whether it is part of the producer's ongoing transaction.
-    pub fn verify(
-        &self,
-        request: VerifyPartitionsParams,
-    ) -> Result<Vec<(TopicPartition, bool)>, TxnError> {
-        let txn = self.txn_for_producer(&request.transactional_id, request.producer)?;
+    fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
+        let txn = decider.txn_for_producer(&self.transactional_id, self.producer)?;
         if txn.state.prepared_result().is_some() {
             return Err(TxnError::ConcurrentTransactions);
         }
-        let is_in = |one: TopicPartition| (txn.partitions.contains(&one), one);
-        Ok(request.partitions.into_iter().map(is_in).map(|(is_in, one)| (one, is_in)).collect())
+        let verify = |partition: TopicPartition| {
+            let is_included = txn.partitions.contains(&partition);
+            (partition, is_included)
+        };
+        Ok(self.partitions.into_iter().map(verify).collect())
     }
 }

@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicI16, Ordering};
 
 use arc_swap::ArcSwap;
 
-use super::error::{RetriableTxnError, TxnCoordinatorError};
-use super::machine::{TxnAnswer, TxnConfig, TxnEffect, TxnInputs, TxnRequest};
+use super::describe::DescribeTxnParams;
+use super::error::{RetriableTxnError, TxnCoordinatorError, TxnError};
+use super::machine::{TxnAttempt, TxnConfig, TxnEffect, TxnInputs, TxnRequest, validate_request};
 use super::markers::{MarkerQueue, MarkerWriter};
 use super::state::Transactions;
 use super::types::{
@@ -18,7 +19,6 @@ use super::types::{
 };
 use crate::common::{BrokerId, ProducerId, TopicPartition, TransactionalId};
 use crate::coordinator::hash::partition_for;
-use crate::coordinator::mismatched;
 use crate::coordinator::shards::{JournalProvider, Shards};
 use crate::env::Env;
 use crate::machine::{Journal, NotReadyError, Runtime, SubmitError};
@@ -86,18 +86,17 @@ impl TxnCoordinator {
         self.inner.shards.get(self.coordinator_partition(id))
     }
 
-    async fn submit(
+    /// Validates `request`, submits it to the shard for `id` and waits for its response.
+    async fn submit<T: Send + 'static>(
         &self,
         id: &TransactionalId,
-        request: TxnRequest,
-    ) -> Result<TxnAnswer, TxnCoordinatorError> {
-        request.check(&self.inner.inputs.load().config.load())?;
+        request: impl TxnRequest<Response = Result<T, TxnError>>,
+    ) -> Result<T, TxnCoordinatorError> {
+        validate_request(id, &request, &self.inner.inputs.load().config.load())?;
         let shard = self.shard(id).ok_or(RetriableTxnError::NotCoordinator)?;
-        shard
-            .submit(request)
-            .await
-            .map(|(answer, _)| answer)
-            .map_err(|error| map_submit_error(&error))
+        let (response, _) =
+            shard.submit(request).await.map_err(|error| map_submit_error(&error))?;
+        Ok(response?)
     }
 
     /// Handles InitProducerId for a transactional id. Returns the client's new producer id and
@@ -111,12 +110,11 @@ impl TxnCoordinator {
         mut request: InitProducerIdParams,
     ) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
         loop {
-            match self.submit(&request.transactional_id, TxnRequest::Init(request.clone())).await? {
-                TxnAnswer::Init(outcome) => return Ok(outcome?),
-                TxnAnswer::NeedsProducerId => {
-                    request.new_producer_id = Some(self.allocate_producer_id().await?)
+            match self.submit(&request.transactional_id, request.clone()).await? {
+                TxnAttempt::Done(producer) => return Ok(producer),
+                TxnAttempt::NeedsProducerId => {
+                    request.new_producer_id = Some(self.allocate_producer_id().await?);
                 }
-                other => mismatched(&other),
             }
         }
     }
@@ -129,10 +127,7 @@ impl TxnCoordinator {
         &self,
         request: AddPartitionsParams,
     ) -> Result<(), TxnCoordinatorError> {
-        match self.submit(&request.transactional_id.clone(), TxnRequest::Add(request)).await? {
-            TxnAnswer::Add(outcome) => Ok(outcome?),
-            other => mismatched(&other),
-        }
+        self.submit(&request.transactional_id.clone(), request).await
     }
 
     /// Handles a verify-only AddPartitionsToTxn: reports for each partition whether it is part of
@@ -144,10 +139,7 @@ impl TxnCoordinator {
         &self,
         request: VerifyPartitionsParams,
     ) -> Result<Vec<(TopicPartition, bool)>, TxnCoordinatorError> {
-        match self.submit(&request.transactional_id.clone(), TxnRequest::Verify(request)).await? {
-            TxnAnswer::Verify(outcome) => Ok(outcome?),
-            other => mismatched(&other),
-        }
+        self.submit(&request.transactional_id.clone(), request).await
     }
 
     /// Handles EndTxn. Returns once the transaction is prepared; its markers are written
@@ -161,12 +153,11 @@ impl TxnCoordinator {
         mut request: EndTxnParams,
     ) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
         loop {
-            match self.submit(&request.transactional_id, TxnRequest::End(request.clone())).await? {
-                TxnAnswer::End(outcome) => return Ok(outcome?),
-                TxnAnswer::NeedsProducerId => {
-                    request.new_producer_id = Some(self.allocate_producer_id().await?)
+            match self.submit(&request.transactional_id, request.clone()).await? {
+                TxnAttempt::Done(producer) => return Ok(producer),
+                TxnAttempt::NeedsProducerId => {
+                    request.new_producer_id = Some(self.allocate_producer_id().await?);
                 }
-                other => mismatched(&other),
             }
         }
     }
@@ -179,10 +170,7 @@ impl TxnCoordinator {
         &self,
         id: &TransactionalId,
     ) -> Result<TxnDescription, TxnCoordinatorError> {
-        match self.submit(id, TxnRequest::Describe(id.clone())).await? {
-            TxnAnswer::Describe(outcome) => Ok(outcome?),
-            other => mismatched(&other),
-        }
+        self.submit(id, DescribeTxnParams { transactional_id: id.clone() }).await
     }
 
     /// Handles ListTransactions for the partitions that this broker leads.
@@ -190,11 +178,10 @@ impl TxnCoordinator {
     /// # Errors
     /// [`RetriableTxnError`] if a partition is loading or unavailable.
     pub async fn list(&self, filter: TxnFilter) -> Result<Vec<TxnListing>, TxnCoordinatorError> {
-        let (filter, mut listings) = (Arc::new(filter), Vec::new());
+        let mut listings = Vec::new();
         for shard in self.inner.shards.all().values() {
-            match shard.submit(TxnRequest::List(filter.clone())).await {
-                Ok((TxnAnswer::List(found), _)) => listings.extend(found),
-                Ok((other, _)) => mismatched(&other),
+            match shard.submit(&filter).await {
+                Ok((matches, _)) => listings.extend(matches),
                 Err(error) => match map_submit_error(&error) {
                     TxnCoordinatorError::Retriable(RetriableTxnError::NotCoordinator) => {}
                     error => return Err(error),

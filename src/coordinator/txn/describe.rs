@@ -1,14 +1,21 @@
 //! DescribeTransactions and ListTransactions.
 
 use super::error::TxnError;
-use super::machine::TxnDecider;
+use super::machine::{TxnDecider, TxnRequest};
 use super::state::TxnMetadata;
 use super::types::{TxnDescription, TxnFilter, TxnListing};
 use crate::common::TransactionalId;
 
-impl TxnDecider<'_> {
-    pub fn describe(&self, id: &TransactionalId) -> Result<TxnDescription, TxnError> {
-        let txn = self.state.get(id).ok_or(TxnError::TransactionalIdNotFound)?;
+pub(super) struct DescribeTxnParams {
+    pub transactional_id: TransactionalId,
+}
+
+impl TxnRequest for DescribeTxnParams {
+    type Response = Result<TxnDescription, TxnError>;
+
+    fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
+        let txn =
+            decider.state.get(&self.transactional_id).ok_or(TxnError::TransactionalIdNotFound)?;
         Ok(TxnDescription {
             producer: txn.producer,
             state: txn.state,
@@ -17,10 +24,14 @@ impl TxnDecider<'_> {
             partitions: txn.partitions.clone(),
         })
     }
+}
 
-    pub fn list(&self, filter: &TxnFilter) -> Vec<TxnListing> {
+impl TxnRequest for &TxnFilter {
+    type Response = Vec<TxnListing>;
+
+    fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
         let matching =
-            self.state.iter().filter(|(id, (txn, _))| self.matches_filter(id, txn, filter));
+            decider.state.iter().filter(|(id, (txn, _))| decider.matches_filter(id, txn, self));
         let listings = matching.map(|(id, (txn, _))| TxnListing {
             transactional_id: id.clone(),
             producer_id: txn.producer.id,
@@ -28,7 +39,9 @@ impl TxnDecider<'_> {
         });
         listings.collect()
     }
+}
 
+impl TxnDecider<'_> {
     fn matches_filter(&self, id: &str, txn: &TxnMetadata, filter: &TxnFilter) -> bool {
         let TxnFilter { states, producer_ids, longer_than_ms, pattern } = filter;
         let matches_duration =

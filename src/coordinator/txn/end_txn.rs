@@ -3,7 +3,7 @@
 use imbl::OrdSet;
 
 use super::error::TxnError;
-use super::machine::{TxnAnswer, TxnDecider};
+use super::machine::{TxnAttempt, TxnDecider, TxnRequest};
 use super::state::TxnMetadata;
 use super::types::{EndTxnParams, ProducerIdAndEpoch, TransactionVersion, TxnState};
 use crate::common::{ProducerEpoch, ProducerId, TransactionalId};
@@ -18,19 +18,34 @@ enum EndTxnAction {
     AbortEmpty,
 }
 
-impl TxnDecider<'_> {
-    pub fn decide_end(&mut self, request: &EndTxnParams) -> TxnAnswer {
-        let outcome = match request.client_version.supports_epoch_bump() {
-            true => self.end_with_epoch_bump(request).map(|producer| producer.map(Some)),
-            false => self.end_without_epoch_bump(request).map(|()| Some(None)),
-        };
-        match outcome {
-            Ok(None) => TxnAnswer::NeedsProducerId,
-            Ok(Some(producer)) => TxnAnswer::End(Ok(producer)),
-            Err(error) => TxnAnswer::End(Err(error)),
-        }
-    }
+impl TxnRequest for EndTxnParams {
+    /// The client's new producer id and epoch, or `None` if they are unchanged.
+    type Response = Result<TxnAttempt<Option<ProducerIdAndEpoch>>, TxnError>;
 
+    fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
+        if self.client_version.supports_epoch_bump() {
+            return decider.end_with_epoch_bump(&self);
+        }
+        decider.end_without_epoch_bump(&self)?;
+        Ok(TxnAttempt::Done(None))
+    }
+}
+
+/// Reports that all markers of a prepared transaction have been written.
+pub(super) struct MarkersWritten {
+    pub transactional_id: TransactionalId,
+    pub prepare_position: Position,
+}
+
+impl TxnRequest for MarkersWritten {
+    type Response = ();
+
+    fn handle(self, decider: &mut TxnDecider<'_>) {
+        decider.complete(&self.transactional_id, self.prepare_position);
+    }
+}
+
+impl TxnDecider<'_> {
     /// Ends the transaction of a client that keeps its epoch (transaction versions 0 and 1).
     fn end_without_epoch_bump(&mut self, request: &EndTxnParams) -> Result<(), TxnError> {
         let txn = self.txn_for_producer(&request.transactional_id, request.producer)?.clone();
@@ -51,13 +66,13 @@ impl TxnDecider<'_> {
     fn end_with_epoch_bump(
         &mut self,
         request: &EndTxnParams,
-    ) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
+    ) -> Result<TxnAttempt<Option<ProducerIdAndEpoch>>, TxnError> {
         self.check_not_completing(&request.transactional_id)?;
         let txn = self.state.get(&request.transactional_id);
         let txn = txn.ok_or(TxnError::InvalidProducerIdMapping)?.clone();
         let start_ms = match classify_end(&txn, request)? {
             EndTxnAction::AlreadyComplete if !txn.producer.is_past_last_epoch() => {
-                return Ok(Some(txn.producer));
+                return Ok(TxnAttempt::Done(Some(txn.producer)));
             }
             EndTxnAction::Prepare => txn.start_ms,
             // A retry gets here if the current epoch is reserved for fencing and so cannot be given
@@ -65,13 +80,13 @@ impl TxnDecider<'_> {
             EndTxnAction::AlreadyComplete | EndTxnAction::AbortEmpty => self.cx.now_ms,
         };
         let next_producer_id = match (txn.producer.is_epoch_exhausted(), request.new_producer_id) {
-            (true, None) => return Ok(None),
+            (true, None) => return Ok(TxnAttempt::NeedsProducerId),
             (true, Some(new_producer_id)) => new_producer_id,
             (false, _) => ProducerId::NONE,
         };
         let prepared =
             self.prepare(request, &txn, request.client_version, next_producer_id, start_ms)?;
-        Ok(Some(producer_after_completion(&prepared)))
+        Ok(TxnAttempt::Done(Some(producer_after_completion(&prepared))))
     }
 
     fn prepare(
@@ -134,7 +149,7 @@ impl TxnDecider<'_> {
 
     /// Completes the transaction prepared at `prepare_position`, so that the next one can start. A
     /// duplicate or late call does nothing.
-    pub fn complete(&mut self, id: &TransactionalId, prepare_position: Position) {
+    fn complete(&mut self, id: &TransactionalId, prepare_position: Position) {
         let Some(txn) = self.state.get_at_position(id, prepare_position) else { return };
         let Some(commit) = txn.state.prepared_result() else { return };
         let record = TxnMetadata {

@@ -5,47 +5,47 @@ use std::sync::Arc;
 use imbl::OrdSet;
 
 use super::error::TxnError;
-use super::machine::{TxnAnswer, TxnDecider};
+use super::machine::{TxnAttempt, TxnConfig, TxnDecider, TxnRequest};
 use super::state::TxnMetadata;
 use super::types::{InitProducerIdParams, ProducerIdAndEpoch, TxnState};
 use crate::common::{NO_TIMESTAMP, ProducerEpoch};
 
-impl TxnDecider<'_> {
-    pub fn decide_init(&mut self, request: &InitProducerIdParams) -> TxnAnswer {
-        match self.init_producer_id(request) {
-            Ok(None) => TxnAnswer::NeedsProducerId,
-            Ok(Some(producer)) => TxnAnswer::Init(Ok(producer)),
-            Err(error) => TxnAnswer::Init(Err(error)),
+impl TxnRequest for InitProducerIdParams {
+    type Response = Result<TxnAttempt<ProducerIdAndEpoch>, TxnError>;
+
+    fn validate(&self, config: &TxnConfig) -> Result<(), TxnError> {
+        if !(1..=config.max_timeout_ms).contains(&self.timeout_ms) {
+            return Err(TxnError::InvalidTransactionTimeout);
         }
+        Ok(())
     }
 
-    fn init_producer_id(
-        &mut self,
-        request: &InitProducerIdParams,
-    ) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
-        let id = &request.transactional_id;
-        self.check_not_completing(id)?;
-        let txn = match (self.state.get(id), request.new_producer_id) {
+    fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
+        let id = &self.transactional_id;
+        decider.check_not_completing(id)?;
+        let txn = match (decider.state.get(id), self.new_producer_id) {
             (Some(txn), _) => txn.clone(),
             (None, Some(new_producer_id)) => Arc::new(TxnMetadata::new(new_producer_id)),
-            (None, None) => return Ok(None),
+            (None, None) => return Ok(TxnAttempt::NeedsProducerId),
         };
-        if request.expected_producer.is_some_and(|expected| !is_valid_producer_id(&txn, expected)) {
+        if self.expected_producer.is_some_and(|expected| !is_valid_producer_id(&txn, expected)) {
             return Err(TxnError::ProducerFenced);
         }
         if txn.state == TxnState::Ongoing {
-            self.fence_and_abort(id, &txn)?;
+            decider.fence_and_abort(id, &txn)?;
             // The client retries, and then gets an epoch above the one used for fencing.
             return Err(TxnError::ConcurrentTransactions);
         }
-        self.take_over(request, &txn)
+        decider.take_over(&self, &txn)
     }
+}
 
+impl TxnDecider<'_> {
     fn take_over(
         &mut self,
         request: &InitProducerIdParams,
         txn: &TxnMetadata,
-    ) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
+    ) -> Result<TxnAttempt<ProducerIdAndEpoch>, TxnError> {
         let id = &request.transactional_id;
         let (next, last_epoch) = self.next_producer_epoch(request, txn)?;
         let producer = match (next, request.new_producer_id) {
@@ -53,7 +53,7 @@ impl TxnDecider<'_> {
             (None, Some(new_producer_id)) => {
                 ProducerIdAndEpoch { id: new_producer_id, epoch: ProducerEpoch(0) }
             }
-            (None, None) => return Ok(None),
+            (None, None) => return Ok(TxnAttempt::NeedsProducerId),
         };
         let record = TxnMetadata {
             producer,
@@ -64,7 +64,7 @@ impl TxnDecider<'_> {
         };
         self.write(id, Some(record))?;
         self.set_last_epoch(request, last_epoch);
-        Ok(Some(producer))
+        Ok(TxnAttempt::Done(producer))
     }
 
     /// Returns the client's next producer id and epoch, and its previous epoch if the request named

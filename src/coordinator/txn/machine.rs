@@ -11,13 +11,12 @@ use super::error::TxnError;
 use super::record::TxnRecord;
 use super::state::{Transactions, TxnMetadata};
 use super::sweep::{Sweep, SweepKind};
-use super::types::{
-    AddPartitionsParams, EndTxnParams, InitProducerIdParams, ProducerIdAndEpoch,
-    TransactionVersion, TxnDescription, TxnFilter, TxnListing, TxnMarkers, VerifyPartitionsParams,
-};
-use crate::common::{ProducerEpoch, TopicPartition, TransactionalId};
+use super::types::{ProducerIdAndEpoch, TransactionVersion, TxnMarkers};
+use crate::common::{ProducerEpoch, TransactionalId};
 use crate::env::Instant;
-use crate::machine::{Context, Decision, JournalBatch, Machine, Position, ReplayEntry};
+use crate::machine::{
+    Context, Decision, JournalBatch, Machine, Position, ReplayEntry, Request, Ticket,
+};
 
 /// The broker's settings for transactions.
 pub use crate::config::TxnKeys as TxnConfig;
@@ -30,58 +29,59 @@ pub struct TxnInputs {
     pub transaction_version: AtomicI16,
 }
 
-/// What one partition's machine is asked.
-#[derive(Debug, Clone)]
-pub enum TxnRequest {
-    Init(InitProducerIdParams),
-    Add(AddPartitionsParams),
-    Verify(VerifyPartitionsParams),
-    End(EndTxnParams),
-    /// All markers are written of the transaction whose preparation stands there.
-    Written(TransactionalId, Position),
-    Describe(TransactionalId),
-    List(Arc<TxnFilter>),
-    /// Time to look for what is too old; nobody waits for an answer.
-    Sweep(SweepKind),
+/// A [`Request`] to a transaction shard. These are never parked, so they simply return their
+/// response.
+pub trait TxnRequest {
+    type Response: Send + 'static;
+
+    /// Runs the checks that need no state; see [`validate_request`].
+    fn validate(&self, _config: &TxnConfig) -> Result<(), TxnError> {
+        Ok(())
+    }
+
+    /// Adds the request's records and effects to `decider` and returns the response.
+    fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response;
 }
 
-impl TxnRequest {
-    /// What is wrong with a request whoever is asked.
-    ///
-    /// # Errors
-    /// [`TxnError::InvalidRequest`], [`TxnError::InvalidTransactionTimeout`].
-    pub fn check(&self, config: &TxnConfig) -> Result<(), TxnError> {
-        let id = match self {
-            Self::Init(ask) => &ask.transactional_id,
-            Self::Add(ask) => &ask.transactional_id,
-            Self::Verify(ask) => &ask.transactional_id,
-            Self::End(ask) => &ask.transactional_id,
-            Self::Written(id, _) | Self::Describe(id) => id,
-            Self::List(_) | Self::Sweep(_) => return Ok(()),
-        };
-        match self {
-            _ if id.is_empty() => Err(TxnError::InvalidRequest),
-            Self::Init(ask) if !(1..=config.max_timeout_ms).contains(&ask.timeout_ms) => {
-                Err(TxnError::InvalidTransactionTimeout)
-            }
-            _ => Ok(()),
-        }
+impl<R: TxnRequest> Request<Transactions> for R {
+    type Response = R::Response;
+
+    fn decide(
+        self,
+        state: &Transactions,
+        soft: &mut TxnSoftState,
+        ticket: Ticket<R::Response>,
+        cx: &TxnContext<'_>,
+    ) -> Decision<Transactions> {
+        let mut decider = TxnDecider::new(state, soft, cx);
+        let response = self.handle(&mut decider);
+        decider.decision.respond(ticket, response);
+        decider.decision
     }
 }
 
-/// What one partition's machine answers, variant by variant as it is asked.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TxnAnswer {
-    /// To be asked again with a producer id that nobody has.
+/// Validates a request for the transactional id `id` before it is routed, so that every broker
+/// rejects it with the same error.
+///
+/// # Errors
+/// [`TxnError::InvalidRequest`] for an empty id, or the error from [`TxnRequest::validate`].
+pub(super) fn validate_request(
+    id: &str,
+    request: &impl TxnRequest,
+    config: &TxnConfig,
+) -> Result<(), TxnError> {
+    if id.is_empty() {
+        return Err(TxnError::InvalidRequest);
+    }
+    request.validate(config)
+}
+
+/// The result of a request that may need a new producer id, which a machine cannot allocate.
+#[derive(Debug)]
+pub enum TxnAttempt<T> {
+    Done(T),
+    /// Nothing has changed. Resubmit the request with its `new_producer_id` set.
     NeedsProducerId,
-    Init(Result<ProducerIdAndEpoch, TxnError>),
-    Add(Result<(), TxnError>),
-    Verify(Result<Vec<(TopicPartition, bool)>, TxnError>),
-    /// Who the client is from now on; `None`: whoever it was.
-    End(Result<Option<ProducerIdAndEpoch>, TxnError>),
-    Written,
-    Describe(Result<TxnDescription, TxnError>),
-    List(Vec<TxnListing>),
 }
 
 /// Work that starts once a decision is committed.
@@ -104,11 +104,10 @@ pub(super) type TxnContext<'a> = Context<'a, TxnInputs>;
 
 impl Machine for Transactions {
     type Inputs = TxnInputs;
-    type Request = TxnRequest;
-    type Response = TxnAnswer;
     type Record = TxnRecord;
     type Effect = TxnEffect;
     type SoftState = TxnSoftState;
+    type Timer = SweepKind;
 
     /// Schedules the sweeps and resends the markers of every prepared transaction.
     fn on_elected(&self, cx: &TxnContext<'_>) -> (TxnSoftState, Decision<Self>) {
@@ -123,42 +122,24 @@ impl Machine for Transactions {
         (soft, decision)
     }
 
-    fn decide(
-        &self,
-        soft: &mut TxnSoftState,
-        request: TxnRequest,
-        cx: &TxnContext<'_>,
-    ) -> Decision<Self> {
-        let mut decider = TxnDecider::new(self, soft, cx);
-        let answer = match request {
-            TxnRequest::Init(ask) => Some(decider.decide_init(&ask)),
-            TxnRequest::Add(ask) => Some(TxnAnswer::Add(decider.add(ask))),
-            TxnRequest::Verify(ask) => Some(TxnAnswer::Verify(decider.verify(ask))),
-            TxnRequest::End(ask) => Some(decider.decide_end(&ask)),
-            TxnRequest::Written(id, position) => {
-                decider.complete(&id, position);
-                Some(TxnAnswer::Written)
-            }
-            TxnRequest::Describe(id) => Some(TxnAnswer::Describe(decider.describe(&id))),
-            TxnRequest::List(filter) => Some(TxnAnswer::List(decider.list(&filter))),
-            TxnRequest::Sweep(kind) => {
-                decider.sweep(kind);
-                None
-            }
-        };
-        if let Some(answer) = answer {
-            decider.decision.responses.push((cx.ticket, answer));
-        }
-        decider.decision
-    }
-
     fn replay(&mut self, entry: ReplayEntry<&TxnRecord>, position: Position) {
         self.apply(entry.expect_plain(), position);
     }
 
-    fn expired_timers(&self, soft: &mut TxnSoftState, cx: &TxnContext<'_>) -> Vec<TxnRequest> {
+    fn expired_timers(&self, soft: &mut TxnSoftState, cx: &TxnContext<'_>) -> Vec<SweepKind> {
         let due = soft.sweeps.iter().filter(|sweep| sweep.deadline <= cx.now);
-        due.map(|sweep| TxnRequest::Sweep(sweep.kind)).collect()
+        due.map(|sweep| sweep.kind).collect()
+    }
+
+    fn on_timer(
+        &self,
+        soft: &mut TxnSoftState,
+        kind: SweepKind,
+        cx: &TxnContext<'_>,
+    ) -> Decision<Self> {
+        let mut decider = TxnDecider::new(self, soft, cx);
+        decider.sweep(kind);
+        decider.decision
     }
 
     fn next_deadline(&self, soft: &TxnSoftState) -> Option<Instant> {
@@ -167,7 +148,7 @@ impl Machine for Transactions {
 }
 
 /// Builds one decision.
-pub(super) struct TxnDecider<'a> {
+pub struct TxnDecider<'a> {
     pub state: &'a Transactions,
     pub soft: &'a mut TxnSoftState,
     pub config: Arc<TxnConfig>,

@@ -11,7 +11,7 @@ use imbl::OrdSet;
 use tokio::sync::Notify;
 
 use super::coordinator::{TxnCoordinator, TxnCoordinatorInner};
-use super::machine::TxnRequest;
+use super::end_txn::MarkersWritten;
 use super::types::TxnMarkers;
 use crate::common::{TopicPartition, TransactionalId};
 use crate::machine::{Position, RuntimeState};
@@ -146,7 +146,11 @@ impl TxnCoordinator {
     async fn try_complete(&self, markers: &TxnMarkers) -> bool {
         let id = &markers.transactional_id;
         let Some(shard) = self.shard(id) else { return false };
-        shard.submit(TxnRequest::Written(id.clone(), markers.prepare_position)).await.is_ok()
+        let request = MarkersWritten {
+            transactional_id: id.clone(),
+            prepare_position: markers.prepare_position,
+        };
+        shard.submit(request).await.is_ok()
     }
 
     /// Returns whether the calling task should retry `markers`. The claim is released before the

@@ -43,10 +43,7 @@ mod types;
 
 pub use coordinator::{ProducerIdSource, TxnCoordinator};
 pub use error::{RetriableTxnError, TxnCoordinatorError, TxnError};
-pub use machine::{TxnAnswer, TxnConfig, TxnEffect, TxnInputs, TxnRequest};
 pub use markers::{MarkerWriter, PartitionsToRetry};
-pub use record::TxnRecord;
-pub use state::{Transactions, TxnMetadata};
 pub use types::{
     AddPartitionsParams, EndTxnParams, InitProducerIdParams, ProducerIdAndEpoch,
     TransactionVersion, TxnDescription, TxnFilter, TxnListing, TxnMarkers, TxnState,

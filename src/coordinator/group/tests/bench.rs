@@ -1,7 +1,6 @@
 //! A fixture that drives one [`GroupMachine`] directly on virtual time, and request builders. Every
 //! record makes a round trip through the log format and is then replayed.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,12 +9,13 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 
 use super::super::consumer::ConsumerGroupError;
+use super::super::machine::Ticket;
 use super::super::*;
 use crate::config::BrokerConfig;
 use crate::env::Instant;
-use crate::machine::testing::assert_round_trip;
+use crate::machine::testing::{Mailbox, assert_round_trip};
 use crate::machine::{
-    AppendMode, Context, Decision, EntryKind, Machine, Position, ReplayEntry, Ticket,
+    AppendMode, Context, Decision, EntryKind, Machine, Position, ReplayEntry, Request,
 };
 use crate::metadata::Image;
 
@@ -30,7 +30,7 @@ pub struct GroupFixture {
     pub log: Vec<GroupRecord>,
     pub effects: Vec<GroupEffect>,
     pub batch_bytes_max: usize,
-    responses: BTreeMap<Ticket, GroupAnswer>,
+    responses: Mailbox,
     now: Duration,
     last_ticket: u64,
 }
@@ -49,7 +49,7 @@ impl GroupFixture {
             log: Vec::new(),
             effects: Vec::new(),
             batch_bytes_max: 1 << 20,
-            responses: BTreeMap::new(),
+            responses: Mailbox::default(),
             now: Duration::ZERO,
             last_ticket: 0,
         };
@@ -68,17 +68,15 @@ impl GroupFixture {
             &mut GroupSoftState,
             &Context<'_, GroupWorld>,
         ) -> Decision<GroupMachine>,
-    ) -> Ticket {
+    ) {
         let world = GroupWorld::new(Arc::new(ArcSwap::from_pointee(self.config.clone())));
         world.image.store(self.image.clone());
         self.last_ticket += 1;
-        let ticket = Ticket(self.last_ticket);
         let cx = Context {
             now_ms: self.now_ms(),
             now: Instant(self.now),
             epoch: 1,
             position: Position(self.log.len() as i64),
-            ticket,
             seed: self.last_ticket,
             batch_bytes_max: self.batch_bytes_max,
             inputs: &world,
@@ -95,12 +93,8 @@ impl GroupFixture {
             self.replay(kind, None);
         }
         assert!(bytes <= self.batch_bytes_max, "{bytes} bytes in a batch");
-        for (ticket, answer) in decision.responses {
-            let before = self.responses.insert(ticket, answer);
-            assert!(before.is_none(), "{ticket:?} is answered twice: {before:?}");
-        }
+        self.responses.deliver(decision.responses);
         self.effects.extend(decision.effects);
-        ticket
     }
 
     /// Replays one log entry, as the runtime does while loading and after an append.
@@ -111,12 +105,14 @@ impl GroupFixture {
     }
 
     pub fn submit(&mut self, request: GroupRequest) -> Ticket {
-        self.decide(|machine, soft, cx| machine.decide(soft, request, cx))
+        let ticket = self.responses.new_ticket();
+        self.decide(|machine, soft, cx| request.decide(machine, soft, ticket, cx));
+        ticket
     }
 
     /// Takes the response to a request, or returns `None` while the request is parked.
     pub fn take_response(&mut self, ticket: Ticket) -> Option<GroupAnswer> {
-        self.responses.remove(&ticket)
+        self.responses.take(ticket)
     }
 
     pub fn call(&mut self, request: GroupRequest) -> GroupAnswer {

@@ -6,7 +6,7 @@ use proptest::test_runner::RngSeed;
 
 use super::super::*;
 use super::bench::*;
-use crate::machine::Ticket;
+use crate::coordinator::group::machine::Ticket;
 
 /// Renews every member's session.
 fn heartbeat_all(fixture: &mut GroupFixture, members: &[JoinResult]) {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::super::*;
 use super::bench::*;
-use crate::machine::Ticket;
+use crate::coordinator::group::machine::Ticket;
 
 /// Creates a stable group of the static members `i` and `j` with distinct assignments. Returns them
 /// with their instance ids, the leader first.

@@ -7,15 +7,21 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 
-use super::super::machine::{TxnInputs, TxnSoftState};
+use super::super::end_txn::MarkersWritten;
+use super::super::machine::{
+    TxnAttempt, TxnConfig, TxnEffect, TxnInputs, TxnRequest, TxnSoftState,
+};
+use super::super::record::TxnRecord;
+use super::super::state::{Transactions, TxnMetadata};
 use super::super::*;
-use crate::common::{ProducerId, TopicPartition};
+use crate::common::{ProducerId, TopicPartition, TransactionalId};
 use crate::config::BrokerConfig;
 use crate::env::Instant;
-use crate::machine::testing::assert_round_trip;
-use crate::machine::{Context, Decision, Machine, Position, ReplayEntry, Ticket};
+use crate::machine::testing::{Mailbox, assert_round_trip};
+use crate::machine::{Context, Decision, JournalBatch, Machine, Position, ReplayEntry, Request};
 
 pub const START_MS: i64 = 1_700_000_000_000;
+const BATCH_BYTES_MAX: usize = 1 << 20;
 pub const ID: &str = "payments";
 
 pub fn config() -> TxnConfig {
@@ -28,7 +34,7 @@ pub struct TxnFixture {
     soft: TxnSoftState,
     pub log: Vec<TxnRecord>,
     pub pending_markers: Vec<TxnMarkers>,
-    pub batch_bytes_max: usize,
+    mailbox: Mailbox,
     inputs: TxnInputs,
     pub epoch: i32,
     now: Duration,
@@ -42,41 +48,41 @@ impl TxnFixture {
         let inputs = TxnInputs { config, transaction_version: AtomicI16::new(version) };
         let txns = Transactions::default();
         let (soft, _) = txns.on_elected(&context(&inputs, Duration::ZERO, 1, 0));
-        let (log, markers, now) = (Vec::new(), Vec::new(), Duration::ZERO);
-        let (batch_bytes_max, epoch, next_producer_id) = (1 << 20, 1, 1000);
         Self {
             txns,
             soft,
-            log,
-            pending_markers: markers,
-            batch_bytes_max,
+            log: Vec::new(),
+            pending_markers: Vec::new(),
+            mailbox: Mailbox::default(),
             inputs,
-            epoch,
-            now,
-            next_producer_id,
+            epoch: 1,
+            now: Duration::ZERO,
+            next_producer_id: 1000,
         }
     }
 
-    fn apply_decision(&mut self, decision: Decision<Transactions>) -> Option<TxnAnswer> {
-        let mut bytes = 61;
+    fn apply_decision(&mut self, decision: Decision<Transactions>) {
+        let mut bytes = JournalBatch::HEADER_BYTES;
         for record in decision.records {
             bytes += assert_round_trip(&record, record.size_bytes_max());
             let position = Position(self.log.len() as i64);
             self.txns.replay(ReplayEntry::from_record(&record), position);
             self.log.push(record);
         }
-        assert!(bytes <= self.batch_bytes_max, "{bytes} bytes in a batch");
+        assert!(bytes <= BATCH_BYTES_MAX, "{bytes} bytes in a batch");
         let markers = decision.effects.into_iter().map(|TxnEffect::WriteMarkers(markers)| markers);
         self.pending_markers.extend(markers);
-        assert!(decision.responses.len() <= 1, "{:?}", decision.responses);
-        decision.responses.into_iter().next().map(|(_, answer)| answer)
+        self.mailbox.deliver(decision.responses);
     }
 
-    pub fn submit(&mut self, request: TxnRequest) -> Option<TxnAnswer> {
-        let mut cx = context(&self.inputs, self.now, self.epoch, self.log.len());
-        cx.batch_bytes_max = self.batch_bytes_max;
-        let decision = self.txns.decide(&mut self.soft, request, &cx);
-        self.apply_decision(decision)
+    pub fn submit<R: TxnRequest>(&mut self, request: R) -> R::Response {
+        let cx = context(&self.inputs, self.now, self.epoch, self.log.len());
+        let ticket = self.mailbox.new_ticket();
+        let decision = request.decide(&self.txns, &mut self.soft, ticket, &cx);
+        self.apply_decision(decision);
+        let response = self.mailbox.take(ticket).expect("the machine responds immediately");
+        assert!(self.mailbox.is_empty());
+        response
     }
 
     /// Simulates a new leader, which rebuilds the state from the log and loses the soft state.
@@ -98,15 +104,17 @@ impl TxnFixture {
     }
 
     pub fn advance(&mut self, duration: Duration) {
-        let end_at = self.now + duration;
-        while let Some(next) = self.txns.next_deadline(&self.soft).filter(|next| next.0 <= end_at) {
+        let until = self.now + duration;
+        while let Some(next) = self.txns.next_deadline(&self.soft).filter(|next| next.0 <= until) {
             self.now = self.now.max(next.0);
             let cx = context(&self.inputs, self.now, self.epoch, self.log.len());
-            for request in self.txns.expired_timers(&mut self.soft, &cx) {
-                self.submit(request);
+            for timer in self.txns.expired_timers(&mut self.soft, &cx) {
+                let cx = context(&self.inputs, self.now, self.epoch, self.log.len());
+                let decision = self.txns.on_timer(&mut self.soft, timer, &cx);
+                self.apply_decision(decision);
             }
         }
-        self.now = end_at;
+        self.now = until;
     }
 
     pub fn init(&mut self) -> Result<ProducerIdAndEpoch, TxnError> {
@@ -124,15 +132,11 @@ impl TxnFixture {
             expected_producer: expected,
             new_producer_id: None,
         };
-        let mut answer = self.submit(TxnRequest::Init(request.clone()));
-        if answer == Some(TxnAnswer::NeedsProducerId) {
-            request.new_producer_id = Some(self.allocate_producer_id());
-            answer = self.submit(TxnRequest::Init(request));
+        if let TxnAttempt::Done(result) = self.submit(request.clone())? {
+            return Ok(result);
         }
-        match answer {
-            Some(TxnAnswer::Init(outcome)) => outcome,
-            other => panic!("{other:?}"),
-        }
+        request.new_producer_id = Some(self.allocate_producer_id());
+        self.submit(request).map(expect_done)
     }
 
     fn allocate_producer_id(&mut self) -> ProducerId {
@@ -154,10 +158,7 @@ impl TxnFixture {
             partitions,
             client_version,
         };
-        match self.submit(TxnRequest::Add(request)) {
-            Some(TxnAnswer::Add(outcome)) => outcome,
-            other => panic!("{other:?}"),
-        }
+        self.submit(request)
     }
 
     pub fn end(
@@ -174,24 +175,22 @@ impl TxnFixture {
             client_version,
             new_producer_id: None,
         };
-        let mut answer = self.submit(TxnRequest::End(request.clone()));
-        if answer == Some(TxnAnswer::NeedsProducerId) {
-            request.new_producer_id = Some(self.allocate_producer_id());
-            answer = self.submit(TxnRequest::End(request));
+        if let TxnAttempt::Done(result) = self.submit(request.clone())? {
+            return Ok(result);
         }
-        match answer {
-            Some(TxnAnswer::End(outcome)) => outcome,
-            other => panic!("{other:?}"),
-        }
+        request.new_producer_id = Some(self.allocate_producer_id());
+        self.submit(request).map(expect_done)
     }
 
     /// Reports the oldest pending markers as written and returns them.
     pub fn write_markers(&mut self) -> TxnMarkers {
         let markers = self.pending_markers.remove(0);
-        let written =
-            TxnRequest::Written(markers.transactional_id.clone(), markers.prepare_position);
-        assert_eq!(self.submit(written), Some(TxnAnswer::Written));
+        self.complete(markers.transactional_id.clone(), markers.prepare_position);
         markers
+    }
+
+    pub fn complete(&mut self, transactional_id: TransactionalId, prepare_position: Position) {
+        self.submit(MarkersWritten { transactional_id, prepare_position });
     }
 
     pub fn producer(&self) -> ProducerIdAndEpoch {
@@ -214,15 +213,26 @@ impl TxnFixture {
     }
 }
 
-fn context(inputs: &TxnInputs, now: Duration, epoch: i32, end_at: usize) -> Context<'_, TxnInputs> {
+fn expect_done<T>(attempt: TxnAttempt<T>) -> T {
+    match attempt {
+        TxnAttempt::Done(result) => result,
+        TxnAttempt::NeedsProducerId => panic!("the request already has a new producer id"),
+    }
+}
+
+fn context(
+    inputs: &TxnInputs,
+    now: Duration,
+    epoch: i32,
+    log_len: usize,
+) -> Context<'_, TxnInputs> {
     Context {
         now_ms: START_MS + now.as_millis() as i64,
         now: Instant(now),
         epoch,
-        position: Position(end_at as i64),
-        ticket: Ticket(1),
+        position: Position(log_len as i64),
         seed: 1,
-        batch_bytes_max: 1 << 20,
+        batch_bytes_max: BATCH_BYTES_MAX,
         inputs,
     }
 }

@@ -7,6 +7,8 @@ mod random;
 
 use std::time::Duration;
 
+use super::describe::DescribeTxnParams;
+use super::machine::validate_request;
 use super::*;
 use crate::common::{ProducerId, TopicPartition, TransactionalId};
 use TxnError::{
@@ -313,7 +315,7 @@ fn a_new_leader_resends_the_markers_of_prepared_transactions() {
         let written = fixture.write_markers();
         fixture.fail_over();
         assert_eq!((fixture.state(), fixture.pending_markers.len()), (CompleteCommit, 0));
-        fixture.submit(TxnRequest::Written(ID.into(), written.prepare_position));
+        fixture.complete(ID.into(), written.prepare_position);
         assert_eq!(fixture.log.len(), 4, "said twice it changes nothing");
     }
 }
@@ -322,16 +324,11 @@ fn a_new_leader_resends_the_markers_of_prepared_transactions() {
 fn verification_reports_whether_a_partition_is_in_the_transaction() {
     let mut fixture = TxnFixture::new(2);
     let producer = fixture.init().unwrap();
-    let verify = |fixture: &mut TxnFixture, owner| {
+    let verify = |fixture: &mut TxnFixture, producer| {
         let partitions = vec![TopicPartition::new("t", 0), TopicPartition::new("t", 9)];
-        let ask =
-            VerifyPartitionsParams { transactional_id: ID.into(), producer: owner, partitions };
-        match fixture.submit(TxnRequest::Verify(ask)) {
-            Some(TxnAnswer::Verify(found)) => {
-                found.map(|found| found.into_iter().map(|(_, is_in)| is_in).collect::<Vec<_>>())
-            }
-            other => panic!("{other:?}"),
-        }
+        let request = VerifyPartitionsParams { transactional_id: ID.into(), producer, partitions };
+        let results = fixture.submit(request)?;
+        Ok(results.into_iter().map(|(_, is_included)| is_included).collect::<Vec<_>>())
     };
     assert_eq!(verify(&mut fixture, producer), Ok(vec![false, false]));
     fixture.add(producer, 2, 0).unwrap();
@@ -357,10 +354,7 @@ fn transactions_are_listed_by_state_producer_and_age() {
                 longer_than_ms,
                 pattern: None,
             };
-            match fixture.submit(TxnRequest::List(filter.into())) {
-                Some(TxnAnswer::List(listed)) => listed.len(),
-                other => panic!("{other:?}"),
-            }
+            fixture.submit(&filter).len()
         };
     let any: Option<&[TxnState]> = None;
     #[rustfmt::skip]
@@ -378,43 +372,39 @@ fn transactions_are_listed_by_state_producer_and_age() {
         let actual = listed(&mut fixture, states, ids, longer_than_ms);
         assert_eq!(actual, count, "{states:?} {ids:?} {longer_than_ms}");
     }
-    let ask = |fixture: &mut TxnFixture, id: &str| match fixture
-        .submit(TxnRequest::Describe(id.into()))
-    {
-        Some(TxnAnswer::Describe(outcome)) => outcome,
-        other => panic!("{other:?}"),
-    };
-    let described = ask(&mut fixture, ID).unwrap();
+    let describe = |id: &str| DescribeTxnParams { transactional_id: id.into() };
+    let described = fixture.submit(describe(ID)).unwrap();
     assert_eq!(
         (described.producer, described.state, described.timeout_ms),
         (producer, Ongoing, 60_000)
     );
     assert_eq!((described.start_ms, described.partitions.len()), (fixture::START_MS, 1));
-    assert_eq!(ask(&mut fixture, "other"), Err(TxnError::TransactionalIdNotFound));
+    assert_eq!(fixture.submit(describe("other")), Err(TxnError::TransactionalIdNotFound));
 }
 
 #[test]
 fn empty_ids_and_invalid_timeouts_are_rejected_before_routing() {
     let config = fixture::config();
     let init = |id: &str, timeout_ms| {
-        let (transactional_id, expected, fresh) = (id.into(), None, None);
-        TxnRequest::Init(InitProducerIdParams {
-            transactional_id,
+        let request = InitProducerIdParams {
+            transactional_id: id.into(),
             timeout_ms,
-            expected_producer: expected,
-            new_producer_id: fresh,
-        })
+            expected_producer: None,
+            new_producer_id: None,
+        };
+        validate_request(id, &request, &config)
     };
-    for (timeout_ms, outcome) in [
+    for (timeout_ms, expected) in [
         (0, Err(InvalidTransactionTimeout)),
         (1, Ok(())),
         (900_000, Ok(())),
         (900_001, Err(InvalidTransactionTimeout)),
     ] {
-        assert_eq!(init(ID, timeout_ms).check(&config), outcome, "{timeout_ms}");
+        assert_eq!(init(ID, timeout_ms), expected, "{timeout_ms}");
     }
-    assert_eq!(init("", 0).check(&config), Err(TxnError::InvalidRequest));
-    assert_eq!(TxnRequest::Describe("".into()).check(&config), Err(TxnError::InvalidRequest));
+    assert_eq!(init("", 0), Err(TxnError::InvalidRequest));
+    let describe = DescribeTxnParams { transactional_id: "".into() };
+    assert_eq!(validate_request("", &describe, &config), Err(TxnError::InvalidRequest));
 }
 
 #[test]
@@ -425,10 +415,10 @@ fn an_oversized_transaction_is_rejected_and_changes_nothing() {
     let id: TransactionalId = ID.into();
     let partitions = (0..100_000).map(|index| TopicPartition::new("t", index)).collect();
     let version = TransactionVersion(2);
-    let ask =
+    let request =
         AddPartitionsParams { transactional_id: id, producer, partitions, client_version: version };
-    let answer = fixture.submit(TxnRequest::Add(ask));
-    assert!(matches!(answer, Some(TxnAnswer::Add(Err(TxnError::TooLarge { .. })))), "{answer:?}");
+    let response = fixture.submit(request);
+    assert!(matches!(response, Err(TxnError::TooLarge { .. })), "{response:?}");
     fixture.end(producer, 2, true).unwrap();
     assert_eq!(fixture.write_markers().partitions.len(), 1);
 }

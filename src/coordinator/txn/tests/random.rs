@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::super::record::TxnRecord;
 use super::super::*;
 use super::fixture::{ID, TxnFixture};
 use crate::env::{Random, seeds};
@@ -121,7 +122,7 @@ impl TxnSimulation {
     fn repeat_completion(&mut self) {
         if let Some(position) = self.completed_positions.last().copied() {
             let before = self.fixture.log.len();
-            self.fixture.submit(TxnRequest::Written(ID.into(), position));
+            self.fixture.complete(ID.into(), position);
             assert_eq!(self.fixture.log.len(), before, "the next transaction owes its own");
         }
     }
