@@ -8,10 +8,10 @@ use super::checkpoint::{
     RECOVERY_POINT_FILE,
 };
 use super::error::{DiskError, IoContext, StorageError};
+use super::file_names::{DirName, parse_dir};
 use super::flush::FlushPlan;
 use super::log::Log;
 use super::log_dir::{LogDir, read_if_exists};
-use super::names::{DirName, parse_dir};
 use crate::common::{Offset, TopicPartition};
 use crate::env::DirEntry;
 
@@ -199,7 +199,3 @@ impl LogDir {
         }
     }
 }
-
-#[cfg(test)]
-#[path = "dir_checkpoints_tests.rs"]
-mod tests;

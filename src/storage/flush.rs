@@ -8,10 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::error::{DiskError, IoContext};
-use super::fd_cache::SegmentFiles;
+use super::file_names::{
+    EPOCH_CHECKPOINT, FileKind, LogLocation, PARTITION_METADATA, segment_file_name,
+};
 use super::leader_epochs::LeaderEpochs;
 use super::log::Log;
-use super::names::{FileKind, LogLocation};
+use super::segment_files::SegmentFiles;
 use crate::common::Offset;
 use crate::env::{File, Files, OpenMode, try_map_parallel};
 
@@ -130,6 +132,88 @@ pub fn run_flush_plans(files: &Files, plans: &[FlushPlan]) -> Result<(), DiskErr
 const REWRITE_CHUNK_BYTES: usize = 1 << 20;
 
 impl Log {
+    /// Plans a flush of everything below `until`, usually the log end offset or, after a roll, the
+    /// active segment's base offset. Run the plan without the partition lock, then call
+    /// [`Log::complete_flush`] or [`Log::abort_flush`].
+    ///
+    /// # Errors
+    /// [`DiskError`] if the leader epoch checkpoint cannot be written.
+    pub fn plan_flush(&mut self, until: Offset) -> Result<FlushPlan, DiskError> {
+        let mut plan = FlushPlan::for_log(&self.location);
+        plan.until = until;
+        self.plan_epoch_checkpoint(&mut plan)?;
+        let unsynced = |base: Offset| base >= self.unsynced_from && base < until;
+        for segment in self.sealed.iter().filter(|segment| unsynced(segment.base_offset())) {
+            plan.segments.push(segment.file.clone());
+            plan.files.extend(segment.file.index_file_names());
+            plan.synced_until = segment.next_base_offset;
+        }
+        let active = until > self.active.base_offset() && until > self.durable_until;
+        if active {
+            plan.segments.push(self.active.file.clone());
+        }
+        if plan.segments.is_empty() && self.snapshots_unsynced.is_empty() {
+            return Ok(plan);
+        }
+        plan.snapshots.clone_from(&self.snapshots_unsynced);
+        let name = |offset: &Offset| segment_file_name(*offset, FileKind::Snapshot).into();
+        plan.files.extend(plan.snapshots.iter().map(name));
+        if std::mem::take(&mut self.metadata_unsynced) {
+            plan.files.push(PARTITION_METADATA.into());
+            // The log's creator may not have synced the parent directory yet.
+            plan.dirs.extend(self.location.dir().parent().map(Path::to_path_buf));
+        }
+        plan.syncs_partition_dir |= std::mem::take(&mut self.dir_unsynced);
+        Ok(plan)
+    }
+
+    /// Adds the leader epoch checkpoint to `plan` if it has changed. An epoch without records is
+    /// left out, because the next epoch would replace it anyway.
+    fn plan_epoch_checkpoint(&mut self, plan: &mut FlushPlan) -> Result<(), DiskError> {
+        let mut epochs = self.epochs.clone();
+        epochs.truncate_from_end(self.end_offset);
+        if epochs == self.checkpointed_epochs {
+            return Ok(());
+        }
+        let name = format!("{EPOCH_CHECKPOINT}.tmp");
+        let temporary = self.location.file_path(&name);
+        self.dir.files.write(&temporary, &epochs.encode()).context("write", &temporary)?;
+        plan.files.push(name.clone().into());
+        plan.renames.push((name.into(), EPOCH_CHECKPOINT.into()));
+        plan.syncs_partition_dir = true;
+        plan.previous_epochs = Some(std::mem::replace(&mut self.checkpointed_epochs, epochs));
+        Ok(())
+    }
+
+    /// Records that `plan` succeeded. Only one plan per log may be in flight at a time.
+    pub fn complete_flush(&mut self, plan: &FlushPlan) {
+        self.durable_until = self.durable_until.max(plan.until.min(self.end_offset));
+        let synced_until = plan.synced_until.min(self.active.base_offset());
+        self.unsynced_from = self.unsynced_from.max(synced_until);
+        self.snapshots_unsynced.retain(|offset| !plan.snapshots.contains(offset));
+    }
+
+    /// Records that `plan` failed, so that the next plan repeats all of its work.
+    pub fn abort_flush(&mut self, plan: &FlushPlan) {
+        self.dir_unsynced |= plan.syncs_partition_dir;
+        self.metadata_unsynced |=
+            plan.files.iter().any(|file| file.as_os_str() == PARTITION_METADATA);
+        if let Some(epochs) = &plan.previous_epochs {
+            self.checkpointed_epochs.clone_from(epochs);
+        }
+    }
+
+    /// Flushes the whole log without releasing the partition lock.
+    ///
+    /// # Errors
+    /// The same as [`FlushPlan::run`].
+    pub fn flush(&mut self) -> Result<(), DiskError> {
+        let plan = self.plan_flush(self.end_offset)?;
+        plan.run(&self.dir.files).inspect_err(|_| self.abort_flush(&plan))?;
+        self.complete_flush(&plan);
+        Ok(())
+    }
+
     /// Rewrites in place all data that recovery had to scan, so that the next flush writes it out.
     pub(super) fn rewrite_unflushed(&mut self) -> Result<(), DiskError> {
         let sealed = self.sealed.iter().filter(|one| one.base_offset() >= self.verified_from);

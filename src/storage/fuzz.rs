@@ -1,10 +1,11 @@
 //! Fuzz targets for the decoders of index, snapshot, checkpoint and metadata files.
 
+use super::clean_shutdown::CleanShutdownMarker;
 use super::index::{ActiveIndex, IndexEntry, OffsetEntry, TimeEntry, last_entry, lookup};
 use super::leader_epochs::LeaderEpochs;
 use super::meta_properties::MetaProperties;
-use super::small_files::{CleanShutdownMarker, decode_partition_metadata};
-use super::{names, snapshot};
+use super::partition_metadata::decode_partition_metadata;
+use super::{file_names, producer_snapshot};
 
 fn check_index<E: IndexEntry>(data: &[u8]) {
     let (last_sealed, active) = (last_entry::<E>(data), ActiveIndex::<E>::decode(data));
@@ -37,7 +38,7 @@ pub fn txn_index(data: &[u8]) {
 
 /// Decodes the input as it is, and again with a valid version and CRC to reach the entry decoder.
 pub fn producer_snapshot(data: &[u8]) {
-    assert!(snapshot::decode(data).is_none_or(|producers| producers.len() <= data.len()));
+    assert!(producer_snapshot::decode(data).is_none_or(|producers| producers.len() <= data.len()));
     if data.len() < 10 {
         return;
     }
@@ -45,9 +46,9 @@ pub fn producer_snapshot(data: &[u8]) {
     bytes[..2].copy_from_slice(&[0, 1]);
     let crc = crc32c::crc32c(&bytes[6..]);
     bytes[2..6].copy_from_slice(&crc.to_be_bytes());
-    let Some(producers) = snapshot::decode(&bytes) else { return };
-    let encoded = snapshot::encode(producers.iter().map(|(id, producer)| (*id, producer)));
-    let decoded = snapshot::decode(&encoded).expect("what we wrote");
+    let Some(producers) = producer_snapshot::decode(&bytes) else { return };
+    let encoded = producer_snapshot::encode(producers.iter().map(|(id, producer)| (*id, producer)));
+    let decoded = producer_snapshot::decode(&encoded).expect("what we wrote");
     assert_eq!(decoded.len(), producers.len());
 }
 
@@ -74,6 +75,6 @@ pub fn small_files(data: &[u8]) {
         assert!(MetaProperties::decode(&meta.encode()).is_ok());
     }
     let _ = decode_partition_metadata(&text);
-    let _ = names::parse_segment_file(&text);
-    let _ = names::parse_dir(&text);
+    let _ = file_names::parse_segment_file(&text);
+    let _ = file_names::parse_dir(&text);
 }

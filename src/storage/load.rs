@@ -5,42 +5,25 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::path::Path;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use bytes::Bytes;
 
+use super::batch_reader::{HeaderReader, find_batch, for_each_header};
+use super::clean_shutdown::remove_clean_shutdown_marker;
 use super::error::{DiskError, IoContext};
-use super::fd_cache::SegmentFiles;
-use super::foreign;
+use super::file_names::{EPOCH_CHECKPOINT, FileKind, LogLocation};
 use super::leader_epochs::LeaderEpochs;
-use super::leftovers::{PartitionDirListing, clean_up_and_list};
-use super::load_dir::remove_clean_shutdown_marker;
-use super::log::{Log, LogConfig, LogDirContext, parse_txn_marker};
-use super::log_dir::read_if_exists;
-use super::names::{EPOCH_CHECKPOINT, FileKind, LogLocation};
-use super::producer_state::{BATCHES_RETAINED, ProducerTable};
-use super::reindex::{rebuild_indexes, replay_batch};
-use super::segment::{ActiveSegment, BatchBounds, SealedSegment, SegmentIndexes, find_batch};
-use super::snapshot;
-use super::walk::{HeaderReader, RecoveryReader, ValidBatch, for_each_header};
-use crate::common::{NO_OFFSET, Offset};
+use super::log::{Log, LogConfig, LogDirContext};
+use super::producer_replay::rebuild_producers;
+use super::producer_state::ProducerTable;
+use super::reindex::rebuild_indexes;
+use super::sealed_segment::SealedSegment;
+use super::segment::{ActiveSegment, SegmentIndexes};
+use super::segment_files::SegmentFiles;
+use super::startup_cleanup::{PartitionDirListing, clean_up_and_list};
+use crate::common::Offset;
 use crate::env::OpenMode;
-
-/// How many offset index entries before a snapshot are searched for recent batches. They span at
-/// least as many batches, and at least 256 KiB at the default index interval.
-const LOOKBACK_INDEX_ENTRIES: usize = 64;
-
-/// The bytes that follow the last valid batch of a recovered segment.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum SegmentTail {
-    Empty,
-    /// A partial or corrupt batch, as a crash leaves it. It is truncated.
-    Torn,
-    /// Intact records that do not continue the log. They are moved to a stray file.
-    Stray,
-}
 
 /// The inputs for opening or creating one log.
 pub(super) struct LogLoader {
@@ -169,18 +152,18 @@ impl LogLoader {
         log
     }
 
-    fn segment_files(&self, base_offset: Offset) -> Arc<SegmentFiles> {
+    pub(super) fn segment_files(&self, base_offset: Offset) -> Arc<SegmentFiles> {
         let cache = self.dir.fd_cache.clone();
         SegmentFiles::new(self.dir.files.clone(), self.location.clone(), base_offset, cache)
     }
 
-    fn segment_size(&self, file: &SegmentFiles) -> Result<u32, DiskError> {
+    pub(super) fn segment_size(&self, file: &SegmentFiles) -> Result<u32, DiskError> {
         let path = file.path(FileKind::Log);
         let size_bytes = self.dir.files.file_size(&path).context("stat", &path)?;
         u32::try_from(size_bytes).map_err(|_| DiskError::corrupt(&path, "larger than a segment"))
     }
 
-    fn index_interval_bytes(&self) -> u32 {
+    pub(super) fn index_interval_bytes(&self) -> u32 {
         self.config.load().index_interval_bytes
     }
 
@@ -309,150 +292,11 @@ impl LogLoader {
         is_valid
     }
 
-    /// Scans the segments at `base_offsets` and truncates the log at the first invalid batch.
-    fn recover(
-        &self,
-        log: &mut Log,
-        base_offsets: Vec<Offset>,
-        mut snapshots: BTreeSet<Offset>,
-    ) -> Result<(), DiskError> {
-        let files = &self.dir.files;
-        let first = base_offsets[0];
-        log.end_offset = log.end_offset.max(first);
-        for offset in snapshots.split_off(&(first + 1)) {
-            let path = self.location.segment_path(offset, FileKind::Snapshot);
-            files.remove_file(&path).context("remove", &path)?;
-        }
-        log.epochs.truncate_from_end(first);
-        rebuild_producers(log, &snapshots, self.now_ms)?;
-        for (index, base_offset) in base_offsets.iter().enumerate() {
-            let tail = self.recover_segment(log, *base_offset)?;
-            let Some(next) = base_offsets.get(index + 1).copied() else { break };
-            if tail != SegmentTail::Empty
-                || next < log.end_offset
-                || self.is_torn(log.end_offset, &base_offsets[index + 1..])?
-            {
-                for later in base_offsets[index + 1..].iter().rev() {
-                    self.discard_segment(log, *later, tail)?;
-                }
-                let dir = self.location.dir();
-                return files.sync_dir(&dir).context("sync", &dir);
-            }
-            self.seal_recovered(log, next)?;
-        }
-        Ok(())
-    }
-
-    /// Discards a segment beyond the recovered end of the log. It is deleted only if it is empty or
-    /// a torn batch proves that a crash ended the log. A mere offset gap could also come from
-    /// compaction, so in that case the segment is preserved as a stray file.
-    fn discard_segment(
-        &self,
-        log: &Log,
-        base_offset: Offset,
-        tail: SegmentTail,
-    ) -> Result<(), DiskError> {
-        let (files, segment) = (&self.dir.files, self.segment_files(base_offset));
-        let path = segment.path(FileKind::Log);
-        if tail == SegmentTail::Torn || self.segment_size(&segment)? == 0 {
-            let file = path.display();
-            tracing::warn!(%file, "segment behind the cut end of its log is removed");
-            return log.remove_segment_files(&segment);
-        }
-        foreign::mark_stray(&self.dir, &path)?;
-        let paths = FileKind::LOG_AND_INDEXES.map(|kind| segment.path(kind));
-        let mut indexes = paths.iter().filter(|path| files.exists(path));
-        indexes.try_for_each(|path| files.remove_file(path).context("remove", path))
-    }
-
-    fn seal_recovered(&self, log: &mut Log, next_base_offset: Offset) -> Result<(), DiskError> {
-        log.active.seal_indexes(&self.dir.files)?;
-        let (file, size_bytes) = (log.active.file.clone(), log.active.size_bytes);
-        let sealed = SealedSegment::new(file, size_bytes, next_base_offset)
-            .with_max_timestamp(log.active.max_timestamp);
-        Arc::make_mut(&mut log.sealed).push(Arc::new(sealed));
-        log.end_offset = next_base_offset;
-        log.producers.end_offset = next_base_offset;
-        log.write_snapshot()
-    }
-
-    /// Returns whether a gap between `end_offset` and the `later` segments was caused by a crash.
-    /// It was if offsets must be contiguous there, or if all later segments are empty: compaction
-    /// empties segments too, but never the last one.
-    fn is_torn(&self, end_offset: Offset, later: &[Offset]) -> Result<bool, DiskError> {
-        if later[0] <= end_offset {
-            return Ok(false);
-        }
-        if self.contiguous_from().is_some_and(|from| end_offset >= from) {
-            return Ok(true);
-        }
-        for base_offset in later {
-            if self.segment_size(&self.segment_files(*base_offset))? > 0 {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
     /// The offset from which a gap means lost data, or `None` if gaps are legal anywhere. Data
     /// below the recovery point was durable, so a gap there, or in a compacted log, comes from
     /// compaction.
-    fn contiguous_from(&self) -> Option<Offset> {
+    pub(super) fn contiguous_from(&self) -> Option<Offset> {
         self.recovery_point.filter(|_| !self.written_by_kafka && !self.config.load().compacted)
-    }
-
-    /// Makes the segment at `base_offset` the active one and truncates it to its valid batches.
-    fn recover_segment(
-        &self,
-        log: &mut Log,
-        base_offset: Offset,
-    ) -> Result<SegmentTail, DiskError> {
-        let file = self.segment_files(base_offset);
-        log.active = ActiveSegment::empty(file.clone(), self.now_ms, log.random_jitter_ms());
-        let interval_bytes = self.index_interval_bytes();
-        let mut batches = RecoveryReader::new(&file, log.end_offset, self.contiguous_from())?;
-        while let Some(ValidBatch { header, bytes }) = batches.next()? {
-            log.active.index_batch(
-                &BatchBounds::from(&header),
-                header.size_bytes() as u32,
-                interval_bytes,
-            );
-            log.epochs.assign(header.leader_epoch, header.base_offset);
-            let marker = parse_txn_marker(&header, || Bytes::copy_from_slice(bytes));
-            if let Some((completed, last_stable_offset)) = log.producers.apply(&header, marker) {
-                log.active.index_completed_txn(&completed, last_stable_offset);
-            }
-            log.end_offset = header.next_offset();
-        }
-        let valid_bytes = batches.valid_bytes();
-        if valid_bytes == batches.file_bytes() {
-            log.release_preallocation();
-            return Ok(SegmentTail::Empty);
-        }
-        let path = file.path(FileKind::Log);
-        let handle = file.open_log()?;
-        let tail = if foreign::is_intact(&handle, valid_bytes).context("read", &path)? {
-            foreign::copy_tail_to_stray(&self.dir, &path, valid_bytes)?;
-            SegmentTail::Stray
-        } else {
-            self.report_truncation(log, &path, valid_bytes, batches.file_bytes());
-            SegmentTail::Torn
-        };
-        handle.set_len(valid_bytes).context("truncate", &path)?;
-        // Without this sync, a second crash could resurrect the truncated bytes after new appends.
-        handle.sync_data().context("sync", &path)?;
-        Ok(tail)
-    }
-
-    fn report_truncation(&self, log: &Log, path: &Path, byte: u64, size_bytes: u64) {
-        let (file, cut_bytes, offset) = (path.display(), size_bytes - byte, log.end_offset);
-        match self.recovery_point.is_some_and(|durable| offset < durable) {
-            true => tracing::error!(
-                %file, byte, cut_bytes, offset,
-                "log is damaged: no valid batch stands where one was durable, it is cut there"
-            ),
-            false => tracing::warn!(%file, byte, cut_bytes, offset, "torn end of a log is cut off"),
-        }
     }
 
     /// Sets the log start offset from the checkpoint or the first segment. A log that lost all
@@ -505,105 +349,4 @@ fn rebuild_epochs(log: &mut Log) -> Result<(), DiskError> {
         })?;
     }
     Ok(())
-}
-
-/// Rebuilds the producer state at the log end offset: loads the newest valid one of `snapshots`,
-/// then replays the batches after it.
-pub(super) fn rebuild_producers(
-    log: &mut Log,
-    snapshots: &BTreeSet<Offset>,
-    now_ms: i64,
-) -> Result<(), DiskError> {
-    let dir = log.dir.clone();
-    log.producers = ProducerTable::new(log.first_base_offset());
-    for offset in snapshots.range(..=log.end_offset).rev() {
-        let path = log.location.segment_path(*offset, FileKind::Snapshot);
-        // An earlier call may have removed this snapshot as corrupt.
-        let Some(bytes) = read_if_exists(&dir.files, &path)? else { continue };
-        if let Some(producers) = snapshot::decode(&bytes) {
-            log.producers = ProducerTable::new(*offset);
-            producers.into_iter().for_each(|(id, producer)| log.producers.restore(id, producer));
-            log.expire_producers(now_ms);
-            restore_recent_batches(log, *offset)?;
-            break;
-        }
-        tracing::warn!(file = %path.display(), "snapshot of producers is damaged, it is removed");
-        dir.files.remove_file(&path).context("remove", &path)?;
-    }
-    let from = log.producers.end_offset;
-    let sealed = log.sealed.iter().filter(|s| s.next_base_offset > from);
-    let mut segments: Vec<_> = sealed.map(|s| (s.file.clone(), s.size_bytes)).collect();
-    segments.push((log.active.file.clone(), log.active.size_bytes));
-    if from < log.end_offset {
-        segments.iter().try_for_each(|(file, size)| replay_segment(log, file, *size, from))?;
-    }
-    log.producers.end_offset = log.end_offset;
-    Ok(())
-}
-
-/// Restores each producer's recent batches from the log, since a snapshot stores only the last one.
-/// A client may still retry any of them if the responses were lost in the restart.
-fn restore_recent_batches(log: &mut Log, snapshot_offset: Offset) -> Result<(), DiskError> {
-    if log.producers.by_id.is_empty() {
-        return Ok(());
-    }
-    let mut remaining_entries = LOOKBACK_INDEX_ENTRIES;
-    let mut segments = Vec::new();
-    if log.active.base_offset() < snapshot_offset {
-        let (position, entry_count) =
-            log.active.lookback_position(snapshot_offset, remaining_entries);
-        remaining_entries -= entry_count;
-        segments.push((log.active.file.clone(), position, log.active.size_bytes));
-    }
-    for sealed in log.sealed.iter().rev().filter(|s| s.base_offset() < snapshot_offset) {
-        if remaining_entries == 0 || segments.len() == BATCHES_RETAINED {
-            break;
-        }
-        let (position, entry_count) =
-            sealed.lookback_position(snapshot_offset, remaining_entries)?;
-        remaining_entries -= entry_count;
-        segments.push((sealed.file.clone(), position, sealed.size_bytes));
-    }
-    let mut tail = ProducerTable::new(NO_OFFSET);
-    for (file, position, end) in segments.into_iter().rev() {
-        apply_data_batches(&mut tail, HeaderReader::new(&file, position, end)?, snapshot_offset)?;
-        file.close();
-    }
-    log.producers.adopt_recent_batches(&tail);
-    Ok(())
-}
-
-fn apply_data_batches(
-    tail: &mut ProducerTable,
-    mut headers: HeaderReader,
-    until: Offset,
-) -> Result<(), DiskError> {
-    loop {
-        match headers.next() {
-            Ok(Some((_, header))) if header.base_offset < until => {
-                if !header.is_control() {
-                    tail.apply(&header, None);
-                }
-            }
-            Ok(_) => return Ok(()),
-            // A fetch of these bytes reports the corruption; here it only limits the lookback.
-            Err(error) if error.is_corruption() => return Ok(()),
-            Err(error) => return Err(error),
-        }
-    }
-}
-
-fn replay_segment(
-    log: &mut Log,
-    file: &Arc<SegmentFiles>,
-    size_bytes: u32,
-    from: Offset,
-) -> Result<(), DiskError> {
-    for_each_header(file, size_bytes, |position, header| {
-        if header.base_offset < from || !header.has_producer_id() {
-            return Ok(());
-        }
-        replay_batch(&mut log.producers, file, position, header).map(drop)
-    })
-    .map(drop)
 }

@@ -8,16 +8,17 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use super::checkpoint::{CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+use super::clean_shutdown::{CLEAN_SHUTDOWN, CleanShutdownMarker, remove_clean_shutdown_marker};
 use super::error::{DiskError, IoContext, StorageError};
+use super::file_names::{
+    DirName, FileKind, LogLocation, PARTITION_METADATA, is_log_file, parse_dir,
+};
 use super::flush::run_flush_plans;
-use super::foreign::was_compacted;
+use super::foreign_records::was_compacted;
 use super::load::LogLoader;
 use super::log::{Log, LogConfig};
 use super::log_dir::{DeletedLog, FAILURE_MARKER, LogDir, read_if_exists};
-use super::names::{DirName, FileKind, LogLocation, PARTITION_METADATA, is_log_file, parse_dir};
-use super::small_files::{
-    CLEAN_SHUTDOWN, CleanShutdownMarker, decode_partition_metadata, is_torn_partition_metadata,
-};
+use super::partition_metadata::{decode_partition_metadata, is_torn_partition_metadata};
 use crate::common::{Offset, TopicId, TopicPartition};
 use crate::env::{DirEntry, Files, try_map_parallel};
 
@@ -309,14 +310,6 @@ pub(super) fn list_partition_dirs(
         }
     }
     Ok(dirs)
-}
-
-pub(super) fn remove_clean_shutdown_marker(files: &Files, dir: &Path) -> Result<(), DiskError> {
-    let path = dir.join(CLEAN_SHUTDOWN);
-    match files.remove_file(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result.context("remove", &path),
-    }
 }
 
 #[cfg(test)]

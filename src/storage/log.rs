@@ -3,24 +3,23 @@
 //! Invariants: an appended batch starts at the log end offset and advances it by its record count.
 //! In-memory state changes only after the write has succeeded.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 
+use super::disk_reserve::DiskReserve;
 use super::error::{DiskError, IoContext, LogClientError, StorageError};
-use super::fd_cache::{FdCache, SegmentFiles};
+use super::fd_cache::FdCache;
+use super::file_names::{FileKind, LogLocation};
 use super::flush::FlushPlan;
 use super::leader_epochs::LeaderEpochs;
-use super::names::{
-    EPOCH_CHECKPOINT, FileKind, LogLocation, PARTITION_METADATA, segment_file_name,
-};
 use super::preallocation::Preallocation;
+use super::producer_snapshot;
 use super::producer_state::{AppendOrigin, ProducerTable};
-use super::room::DiskReserve;
-use super::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX, SealedSegment};
-use super::snapshot;
+use super::sealed_segment::SealedSegment;
+use super::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
+use super::segment_files::SegmentFiles;
 use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset, VerificationGuard};
 use crate::env::{Files, OpenMode, Random};
 use crate::protocol::batch::{BatchHeader, CheckedBatch, EndTxnMarker, HEADER_BYTES, records};
@@ -431,94 +430,12 @@ impl Log {
         let offset = self.producers.end_offset;
         let path = self.location.segment_path(offset, FileKind::Snapshot);
         let producers = self.producers.by_id.iter().map(|(id, producer)| (*id, producer));
-        let content = snapshot::encode(producers);
+        let content = producer_snapshot::encode(producers);
         let result = self.dir.fd_cache.open_with_eviction(|| self.dir.files.write(&path, &content));
         result.context("write", &path)?;
         self.producers.snapshot_offset = offset;
         self.snapshots_unsynced.push(offset);
         self.dir_unsynced = true;
-        Ok(())
-    }
-
-    /// Plans a flush of everything below `until`, usually the log end offset or, after a roll, the
-    /// active segment's base offset. Run the plan without the partition lock, then call
-    /// [`Log::complete_flush`] or [`Log::abort_flush`].
-    ///
-    /// # Errors
-    /// [`DiskError`] if the leader epoch checkpoint cannot be written.
-    pub fn plan_flush(&mut self, until: Offset) -> Result<FlushPlan, DiskError> {
-        let mut plan = FlushPlan::for_log(&self.location);
-        plan.until = until;
-        self.plan_epoch_checkpoint(&mut plan)?;
-        let unsynced = |base: Offset| base >= self.unsynced_from && base < until;
-        for segment in self.sealed.iter().filter(|segment| unsynced(segment.base_offset())) {
-            plan.segments.push(segment.file.clone());
-            plan.files.extend(segment.file.index_file_names());
-            plan.synced_until = segment.next_base_offset;
-        }
-        let active = until > self.active.base_offset() && until > self.durable_until;
-        if active {
-            plan.segments.push(self.active.file.clone());
-        }
-        if plan.segments.is_empty() && self.snapshots_unsynced.is_empty() {
-            return Ok(plan);
-        }
-        plan.snapshots.clone_from(&self.snapshots_unsynced);
-        let name = |offset: &Offset| segment_file_name(*offset, FileKind::Snapshot).into();
-        plan.files.extend(plan.snapshots.iter().map(name));
-        if std::mem::take(&mut self.metadata_unsynced) {
-            plan.files.push(PARTITION_METADATA.into());
-            // The log's creator may not have synced the parent directory yet.
-            plan.dirs.extend(self.location.dir().parent().map(Path::to_path_buf));
-        }
-        plan.syncs_partition_dir |= std::mem::take(&mut self.dir_unsynced);
-        Ok(plan)
-    }
-
-    /// Adds the leader epoch checkpoint to `plan` if it has changed. An epoch without records is
-    /// left out, because the next epoch would replace it anyway.
-    fn plan_epoch_checkpoint(&mut self, plan: &mut FlushPlan) -> Result<(), DiskError> {
-        let mut epochs = self.epochs.clone();
-        epochs.truncate_from_end(self.end_offset);
-        if epochs == self.checkpointed_epochs {
-            return Ok(());
-        }
-        let name = format!("{EPOCH_CHECKPOINT}.tmp");
-        let temporary = self.location.file_path(&name);
-        self.dir.files.write(&temporary, &epochs.encode()).context("write", &temporary)?;
-        plan.files.push(name.clone().into());
-        plan.renames.push((name.into(), EPOCH_CHECKPOINT.into()));
-        plan.syncs_partition_dir = true;
-        plan.previous_epochs = Some(std::mem::replace(&mut self.checkpointed_epochs, epochs));
-        Ok(())
-    }
-
-    /// Records that `plan` succeeded. Only one plan per log may be in flight at a time.
-    pub fn complete_flush(&mut self, plan: &FlushPlan) {
-        self.durable_until = self.durable_until.max(plan.until.min(self.end_offset));
-        let synced_until = plan.synced_until.min(self.active.base_offset());
-        self.unsynced_from = self.unsynced_from.max(synced_until);
-        self.snapshots_unsynced.retain(|offset| !plan.snapshots.contains(offset));
-    }
-
-    /// Records that `plan` failed, so that the next plan repeats all of its work.
-    pub fn abort_flush(&mut self, plan: &FlushPlan) {
-        self.dir_unsynced |= plan.syncs_partition_dir;
-        self.metadata_unsynced |=
-            plan.files.iter().any(|file| file.as_os_str() == PARTITION_METADATA);
-        if let Some(epochs) = &plan.previous_epochs {
-            self.checkpointed_epochs.clone_from(epochs);
-        }
-    }
-
-    /// Flushes the whole log without releasing the partition lock.
-    ///
-    /// # Errors
-    /// The same as [`FlushPlan::run`].
-    pub fn flush(&mut self) -> Result<(), DiskError> {
-        let plan = self.plan_flush(self.end_offset)?;
-        plan.run(&self.dir.files).inspect_err(|_| self.abort_flush(&plan))?;
-        self.complete_flush(&plan);
         Ok(())
     }
 

@@ -13,17 +13,18 @@ use arc_swap::ArcSwap;
 use uuid::Uuid;
 
 use super::checkpoint::MalformedFileError;
+use super::clean_shutdown::{CLEAN_SHUTDOWN, CleanShutdownMarker};
 use super::dir_checkpoints::CheckpointRow;
+use super::disk_reserve::DiskReserve;
 use super::error::{DiskError, IoContext, LogDirError, StorageError};
 use super::fd_cache::FdCache;
+use super::file_names::{LogLocation, PARTITION_METADATA, deleted_dir_name, stray_dir_name};
 use super::flush::{FlushPlan, run_flush_plans};
-use super::inspect::{self, LockedDir};
 use super::load::LogLoader;
+use super::locked_dir::{self, LockedDir};
 use super::log::{Log, LogConfig, LogDirContext};
 use super::meta_properties::MetaProperties;
-use super::names::{LogLocation, PARTITION_METADATA, deleted_dir_name, stray_dir_name};
-use super::room::DiskReserve;
-use super::small_files::{CLEAN_SHUTDOWN, CleanShutdownMarker, encode_partition_metadata};
+use super::partition_metadata::encode_partition_metadata;
 use crate::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid};
 use crate::env::{FileLock, Files, Random};
 
@@ -320,7 +321,7 @@ impl LockedDir {
             Some(lock) => lock,
             None => {
                 files.create_dir_all(&path).context("create", &path)?;
-                inspect::lock_dir(&files, &path)?
+                locked_dir::lock_dir(&files, &path)?
             }
         };
         let mut meta = meta.unwrap_or_else(|| MetaProperties {

@@ -31,72 +31,70 @@
 //! High watermarks, leadership, waiting and scheduling belong to `replica`. Sockets belong to
 //! `net`, and `broker` maps [`StorageError`] to Kafka's error codes.
 
-mod aborted;
+mod aborted_txns;
+mod batch_reader;
 mod checkpoint;
 mod clean;
+mod clean_shutdown;
 mod dir_checkpoints;
+mod disk_reserve;
 mod error;
 mod fd_cache;
+mod file_names;
 mod flush;
-mod foreign;
-mod future;
+mod foreign_records;
+mod future_log;
 #[cfg(any(test, feature = "internals"))]
 pub(crate) mod fuzz;
 mod index;
-mod inspect;
 mod leader_epochs;
-mod leftovers;
 mod load;
 mod load_dir;
+mod locked_dir;
 mod log;
 mod log_dir;
 mod meta_properties;
 mod mmap;
-mod names;
+mod partition_metadata;
 mod preallocation;
+mod producer_replay;
+mod producer_snapshot;
 mod producer_state;
+mod read;
+mod recovery;
 mod reindex;
-mod room;
+mod sealed_segment;
 mod segment;
-mod small_files;
-mod snapshot;
-mod sound;
-mod trim;
+mod segment_files;
+mod startup_cleanup;
+mod timestamp_search;
+mod truncation;
 mod txn_index;
+mod verification;
 mod view;
-mod walk;
 
-#[cfg(test)]
-mod damage_tests;
-#[cfg(test)]
-mod log_dir_tests;
-#[cfg(test)]
-mod log_tests;
-#[cfg(test)]
-mod model_tests;
-#[cfg(test)]
-mod shortage_tests;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;
 
 pub use clean::{
-    CleanBounds, CleanContext, CleanError, CleanLimits, CleanStats, CleanView, CleanableRange,
-    Cleaned, CleanerHooks, clean,
+    CleanBounds, CleanError, CleanLimits, CleanStats, CleanView, CleanableRange, Cleaned,
+    CleanerHooks, clean,
 };
 pub use dir_checkpoints::CheckpointRow;
 pub use error::{DiskError, LogClientError, LogDirError, StorageError};
-pub use fd_cache::SegmentFiles;
 pub use flush::{FlushPlan, run_flush_plans};
-pub use inspect::{LOCK_FILE, LockedDir, LogDirSummary};
-pub use leader_epochs::LeaderEpochs;
 pub use load_dir::{LoadLogsParams, LoadLogsResult, LoadedLog};
+pub use locked_dir::{LOCK_FILE, LockedDir, LogDirSummary};
 pub use log::{Log, LogAppendInfo, LogConfig};
 pub use log_dir::{DeletedLog, LogDir, LogDirOptions, LogDirOwner, META_PROPERTIES};
 pub use meta_properties::MetaProperties;
-pub use producer_state::{BatchMetadata, ProducerEntry, ProducerTable, VerificationEntry};
-pub use snapshot::decode as decode_producer_snapshot;
+pub use producer_snapshot::decode as decode_producer_snapshot;
+pub use producer_state::{ProducerEntry, VerificationEntry};
+pub use read::{LogSlices, ReadPlan};
 #[cfg(test)]
 pub(crate) use testing::legacy_message;
-pub use trim::{DeletedSegments, SegmentInfo};
+pub use timestamp_search::{TimestampAndOffset, TimestampSearch};
+pub use truncation::{DeletedSegments, SegmentInfo};
 pub use txn_index::{AbortedTxn, ENTRY_BYTES as TXN_INDEX_ENTRY_BYTES};
-pub use view::{LogSlices, ReadPlan, TimestampAndOffset, TimestampSearch};

@@ -74,7 +74,7 @@ impl Log {
 mod tests {
     use super::*;
     use crate::env::Files;
-    use crate::storage::fd_cache::SegmentFiles;
+    use crate::storage::segment_files::SegmentFiles;
     use crate::storage::testing::*;
 
     const SEGMENT_BYTES: u64 = 4 << 20;

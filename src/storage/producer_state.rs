@@ -396,7 +396,3 @@ impl ProducerTable {
         self.unreplicated.retain(|_, completed| completed.last_offset >= log_start_offset);
     }
 }
-
-#[cfg(test)]
-#[path = "producer_state_tests.rs"]
-mod tests;

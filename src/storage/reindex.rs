@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::batch_reader::{for_each_header, read_batch};
 use super::error::DiskError;
-use super::fd_cache::SegmentFiles;
+use super::file_names::FileKind;
 use super::log::parse_txn_marker;
 use super::log_dir::read_if_exists;
-use super::names::FileKind;
+use super::producer_snapshot;
 use super::producer_state::ProducerTable;
 use super::segment::{ActiveSegment, BatchBounds};
-use super::snapshot;
+use super::segment_files::SegmentFiles;
 use super::txn_index::{self, AbortedTxn};
-use super::walk::{for_each_header, read_batch};
 use crate::env::Files;
 use crate::protocol::batch::BatchHeader;
 
@@ -75,7 +75,7 @@ pub(super) fn read_producers_at_base(
 ) -> Result<ProducerTable, DiskError> {
     let mut producers = ProducerTable::new(file.base_offset);
     let entries = read_if_exists(files, &file.path(FileKind::Snapshot))?;
-    let entries = entries.and_then(|bytes| snapshot::decode(&bytes)).unwrap_or_default();
+    let entries = entries.and_then(|bytes| producer_snapshot::decode(&bytes)).unwrap_or_default();
     entries.into_iter().for_each(|(id, producer)| producers.restore(id, producer));
     Ok(producers)
 }

@@ -31,8 +31,8 @@ mod tests;
 use std::sync::Arc;
 
 use super::error::{DiskError, IoContext};
-use super::names::FileKind;
-use super::segment::SealedSegment;
+use super::file_names::FileKind;
+use super::sealed_segment::SealedSegment;
 use crate::common::Offset;
 use crate::protocol::batch::RecordScanner;
 use filter::{BatchFilter, ControlBatch, parse_control_batch};

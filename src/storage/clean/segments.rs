@@ -10,9 +10,10 @@ use crate::common::Offset;
 use crate::env::{File, Files, OpenMode};
 use crate::protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, compute_crc};
 use crate::storage::error::{DiskError, IoContext};
-use crate::storage::fd_cache::SegmentFiles;
-use crate::storage::names::{CLEANED_SUFFIX, FileKind};
-use crate::storage::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX, SealedSegment};
+use crate::storage::file_names::{CLEANED_SUFFIX, FileKind};
+use crate::storage::sealed_segment::SealedSegment;
+use crate::storage::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
+use crate::storage::segment_files::SegmentFiles;
 
 /// Reads the batches of a sealed segment and verifies their CRCs.
 pub(super) struct CleanerReader {

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use super::segments::CleanedSegment;
 use crate::env::Files;
 use crate::storage::error::{DiskError, IoContext};
+use crate::storage::file_names::SWAP_SUFFIX;
 use crate::storage::log::Log;
-use crate::storage::names::SWAP_SUFFIX;
-use crate::storage::segment::SealedSegment;
-use crate::storage::trim::DeletedSegments;
+use crate::storage::sealed_segment::SealedSegment;
+use crate::storage::truncation::DeletedSegments;
 
 impl Log {
     /// Replaces the source segments of `cleaned` with it, using renames only and no fsync. Returns

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use crate::common::{Offset, ProducerEpoch, ProducerId};
 use crate::protocol::batch::BatchHeader;
-use crate::storage::aborted::collect_overlapping;
+use crate::storage::aborted_txns::collect_overlapping;
+use crate::storage::batch_reader::HeaderReader;
 use crate::storage::error::DiskError;
+use crate::storage::file_names::LogLocation;
 use crate::storage::log::{Log, LogDirContext};
-use crate::storage::names::LogLocation;
-use crate::storage::segment::SealedSegment;
+use crate::storage::sealed_segment::SealedSegment;
 use crate::storage::txn_index::AbortedTxn;
-use crate::storage::walk::HeaderReader;
 
 /// The sealed segments and the offsets of a log at one point in time.
 pub struct CleanView {

@@ -3,12 +3,16 @@
 
 use std::path::PathBuf;
 
-use super::testing::{
+use crate::common::{BrokerId, LeaderEpoch, Offset, TopicPartition, VerificationGuard};
+use crate::storage::error::DiskError;
+use crate::storage::log_dir::LogDirOptions;
+use crate::storage::testing::{
     EPOCH, NOW, TestDisk, abort_marker_offsets, append, batch, contents, decode_records, fill,
     marker, partition, producer_batch, row, small_config,
 };
-use super::{LoadLogsParams, Log, LogConfig, LogDir, LogDirError, LogDirOwner, StorageError};
-use crate::common::{BrokerId, LeaderEpoch, Offset, TopicPartition, VerificationGuard};
+use crate::storage::{
+    LoadLogsParams, Log, LogConfig, LogDir, LogDirError, LogDirOwner, StorageError,
+};
 
 /// A copy of all files in a log directory after a shutdown.
 struct DirFixture {
@@ -61,7 +65,7 @@ fn records(log: &Log) -> Result<Vec<(Offset, String)>, String> {
 }
 
 fn observe(log: &Log) -> Result<ObservedLog, String> {
-    let failed = |error: super::DiskError| format!("by time: {error}");
+    let failed = |error: DiskError| format!("by time: {error}");
     let by_time = |at: i64| log.offset_for_timestamp(NOW + at, Offset::MAX);
     let max = log.max_timestamp().map_err(failed)?;
     Ok(ObservedLog {
@@ -242,7 +246,7 @@ fn a_log_start_that_was_never_committed_deletes_nothing() {
 fn only_client_appends_are_rejected_and_only_while_below_the_reserve() {
     let disk = TestDisk::new(LogConfig::default());
     let identity = LogDirOwner { cluster_id: None, node_id: BrokerId(1) };
-    let options = super::LogDirOptions { reserve_bytes: Some(10_000), ..Default::default() };
+    let options = LogDirOptions { reserve_bytes: Some(10_000), ..Default::default() };
     let random = crate::env::Random::seeded(1);
     let dir = LogDir::open(&disk.files, &random, &disk.path, &identity, &options).unwrap();
     let mut log = disk.create(&dir);
@@ -407,7 +411,7 @@ fn recovery_preserves_intact_stray_records_but_not_torn_ones() {
         single.push(NOW, None, Some(b"kept"), &[]);
         single.build().to_vec()
     };
-    let legacy = super::legacy_message;
+    let legacy = crate::storage::legacy_message;
     // Columns: name, bytes after offset 0 in the first segment, second segment, preserved.
     let table = [
         ("a hole within a segment", [at(3), at(4)].concat(), at(9), true),

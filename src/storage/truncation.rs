@@ -4,14 +4,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::batch_reader::find_batch;
 use super::error::{DiskError, IoContext, LogClientError, StorageError};
-use super::fd_cache::SegmentFiles;
-use super::load;
+use super::file_names::{FileKind, parse_segment_file};
 use super::log::Log;
-use super::names::{FileKind, parse_segment_file};
+use super::producer_replay::rebuild_producers;
 use super::producer_state::ProducerTable;
 use super::reindex::{read_producers_at_base, rebuild_indexes};
-use super::segment::{ActiveSegment, SealedSegment, find_batch};
+use super::sealed_segment::SealedSegment;
+use super::segment::{ActiveSegment, SegmentIndexes};
+use super::segment_files::SegmentFiles;
 use crate::common::Offset;
 use crate::env::OpenMode;
 
@@ -176,7 +178,7 @@ impl Log {
         self.epochs.truncate_from_end(self.end_offset);
         let snapshots = self.remove_snapshots_above(self.end_offset)?;
         self.sync_dir()?;
-        load::rebuild_producers(self, &snapshots, now_ms)?;
+        rebuild_producers(self, &snapshots, now_ms)?;
         Ok(true)
     }
 
@@ -234,7 +236,7 @@ impl Log {
         // The index files will be rewritten, so no mapping of them may stay cached.
         last.file.close_indexes();
         let (files, jitter_ms) = (&self.dir.files, self.random_jitter_ms());
-        let indexes = super::segment::SegmentIndexes::read(files, &last.file, last.size_bytes)?;
+        let indexes = SegmentIndexes::read(files, &last.file, last.size_bytes)?;
         self.active = match indexes {
             Some(indexes) => {
                 let file = last.file.clone();

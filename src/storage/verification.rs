@@ -4,11 +4,14 @@
 //! checked before they are first served. Each segment has one [`VerifiedRanges`], shared by all
 //! readers, which survives eviction from the descriptor cache.
 
+use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::batch_reader::FileWindow;
 use crate::common::Offset;
+use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// The maximum number of ranges besides the prefix. Each stems from a reader starting mid-segment.
 const RANGES_MAX: usize = 32;
@@ -112,6 +115,64 @@ impl VerifiedRanges {
     pub(super) fn lock_verification(&self) -> MutexGuard<'_, ()> {
         lock(&self.verify_lock)
     }
+}
+
+/// The limits that every batch of a segment must respect.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SegmentBounds {
+    /// The segment's end offset (exclusive).
+    pub end_offset: Offset,
+    pub size_bytes: u64,
+}
+
+/// The result of [`verify_batches`].
+pub(super) struct BatchVerification {
+    /// The batches that are complete, in order and have valid CRCs.
+    pub verified: VerifiedRange,
+    /// The reason the batch after `verified` is invalid, if it is.
+    pub corruption: Option<String>,
+}
+
+/// Extends `start` over the batches that begin before byte `until`, stopping at the first corrupt
+/// one. The CRC does not cover the base offset, so the following header is read to cross-check it.
+pub(super) fn verify_batches(
+    window: &mut FileWindow<'_>,
+    start: VerifiedRange,
+    until: u64,
+    bounds: &SegmentBounds,
+) -> io::Result<BatchVerification> {
+    let mut verified = start;
+    let corrupt = |verified, reason| Ok(BatchVerification { verified, corruption: Some(reason) });
+    // This holds the range without its last batch while that batch's offset is unconfirmed.
+    let mut confirmed: Option<VerifiedRange> = None;
+    while verified.bytes.end + HEADER_BYTES as u64 <= bounds.size_bytes {
+        let position = verified.bytes.end;
+        let header =
+            match BatchHeader::parse(window.get(position, HEADER_BYTES, bounds.size_bytes)?) {
+                Ok(header) => header,
+                Err(error) => return corrupt(verified, error.to_string()),
+            };
+        let (base, next) = (header.base_offset, header.next_offset());
+        if base < verified.end_offset {
+            // One of the two offsets is wrong. Blame the previous batch if it is unconfirmed.
+            let reason = format!("offset {base} stands behind {}", verified.end_offset - 1);
+            return corrupt(confirmed.unwrap_or(verified), reason);
+        }
+        if header.last_offset_delta < 0 || next > bounds.end_offset {
+            return corrupt(verified, format!("offsets {base} to {} cannot be here", next - 1));
+        }
+        let end = position + header.size_bytes() as u64;
+        if position >= until || end > bounds.size_bytes {
+            break;
+        }
+        if window.batch_crc(position..end)? != header.crc {
+            return corrupt(verified, "the CRC is wrong".to_owned());
+        }
+        confirmed =
+            (base != verified.end_offset || verified.bytes.is_empty()).then(|| verified.clone());
+        (verified.bytes.end, verified.end_offset) = (end, next);
+    }
+    Ok(BatchVerification { verified, corruption: None })
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,17 +1,17 @@
-//! Tests of a log directory: ownership, the cost of startup and shutdown, and recovery.
+//! Tests of a log directory: ownership, the cost of startup and shutdown, and log creation.
 
-use std::path::Path;
 use std::sync::Arc;
 
-use super::testing::{
-    EPOCH, NOW, TestDisk, append, batch, contents, fill, partition, producer_batch, row,
-    small_config, topic_id,
+use crate::common::{BrokerId, TopicPartition, VerificationGuard};
+use crate::env::Random;
+use crate::storage::load_dir::LoadedLog;
+use crate::storage::testing::{
+    EPOCH, NOW, TestDisk, append, batch, fill, partition, producer_batch, row, small_config,
+    topic_id,
 };
-use super::{
+use crate::storage::{
     CheckpointRow, LogConfig, LogDir, LogDirError, LogDirOptions, LogDirOwner, StorageError,
 };
-use crate::common::{BrokerId, TopicPartition, VerificationGuard};
-use crate::env::{FileOp, Random};
 
 fn open_error(disk: &TestDisk, cluster: &str, node: i32) -> LogDirError {
     let cluster_id = Some(cluster.to_owned());
@@ -97,7 +97,7 @@ fn a_fresh_start_costs_two_fsyncs_and_a_warm_one_none() {
     for found in &mut logs[..10] {
         fill(&mut found.log, 100);
     }
-    let stop = |dir: LogDir, logs: &mut Vec<super::LoadedLog>| {
+    let stop = |dir: LogDir, logs: &mut Vec<LoadedLog>| {
         let plans: Vec<_> = logs.iter_mut().map(|found| found.log.close().unwrap()).collect();
         logs.iter_mut().zip(&plans).for_each(|(found, plan)| found.log.complete_flush(plan));
         let rows: Vec<_> =
@@ -169,138 +169,6 @@ fn a_clean_start_reads_the_tail_only_and_scans_nothing() {
         )
         .unwrap();
     assert!(retry.is_duplicate && retry.base_offset == 1_999);
-}
-
-#[test]
-fn a_retry_of_any_of_the_last_five_batches_is_known_after_a_restart() {
-    for (shutdown, rolls) in [("clean", 0), ("crash", 1), ("crash", 4)] {
-        let disk = TestDisk::new(small_config());
-        let dir = disk.open().unwrap();
-        let mut log = disk.create(&dir);
-        for at in 0..40 {
-            if at >= 40 - rolls {
-                log.roll(NOW).unwrap(); // the snapshot now covers the earlier batches
-            }
-            append(&mut log, &producer_batch(1, 0, at, 1, false)).unwrap();
-        }
-        let (_dir, mut log) = restart(&disk, shutdown, dir, log);
-        for at in 35..40 {
-            let retry = log
-                .append(
-                    &producer_batch(1, 0, at, 1, false),
-                    VerificationGuard::NotRequired,
-                    EPOCH,
-                    NOW,
-                    None,
-                )
-                .unwrap();
-            assert!(retry.is_duplicate && retry.base_offset == i64::from(at), "{shutdown}: {at}");
-        }
-    }
-}
-
-/// Reopens the log after a clean shutdown, a kill, or a flush followed by a crash.
-fn restart(
-    disk: &TestDisk,
-    shutdown: &str,
-    dir: LogDir,
-    mut log: super::Log,
-) -> (LogDir, super::Log) {
-    let last_epoch = match shutdown {
-        "clean" => {
-            disk.shut_down(dir, log);
-            Some(7)
-        }
-        "kill" => {
-            drop((dir, log));
-            disk.sim.kill();
-            None
-        }
-        _ => {
-            log.flush().unwrap();
-            dir.write_checkpoints([row(&log)]).unwrap();
-            drop((dir, log));
-            disk.sim.crash(11);
-            None
-        }
-    };
-    disk.reopen(last_epoch)
-}
-
-#[test]
-fn the_same_log_comes_back_after_a_clean_stop_a_kill_and_a_crash_after_a_flush() {
-    for shutdown in ["clean", "kill", "crash"] {
-        let disk = TestDisk::new(small_config());
-        let dir = disk.open().unwrap();
-        let mut log = disk.create(&dir);
-        for at in 0..40 {
-            append(&mut log, &producer_batch(1, 0, at, 1, false)).unwrap();
-        }
-        let (expected, size_bytes) = (contents(&log, 0), log.size_bytes());
-        let (epochs, times) = (log.epochs().clone(), log.max_timestamp().unwrap());
-        let (_dir, mut log) = restart(&disk, shutdown, dir, log);
-        assert_eq!((contents(&log, 0), log.size_bytes()), (expected, size_bytes), "{shutdown}");
-        assert_eq!((log.epochs(), log.max_timestamp().unwrap()), (&epochs, times), "{shutdown}");
-        assert_eq!(
-            append(&mut log, &producer_batch(1, 0, 40, 1, false)).unwrap(),
-            40,
-            "{shutdown}"
-        );
-    }
-}
-
-#[test]
-fn recovery_rebuilds_identical_indexes() {
-    let disk = TestDisk::new(small_config());
-    let dir = disk.open().unwrap();
-    let mut log = disk.create(&dir);
-    fill(&mut log, 60);
-    disk.shut_down(dir, log);
-    let files = |disk: &TestDisk| {
-        let dir = disk.path.join("orders-0");
-        let names = disk.files.list(&dir).unwrap().into_iter().map(|entry| entry.name);
-        let read = |name: String| (disk.files.read(&dir.join(&name)).unwrap(), name);
-        names.map(read).collect::<Vec<_>>()
-    };
-    let expected = files(&disk);
-    for (_, name) in expected.iter().filter(|(_, name)| name.ends_with("index")) {
-        disk.files.write(&disk.path.join("orders-0").join(name), b"damaged").unwrap();
-    }
-    disk.files.remove_file(&disk.path.join("recovery-point-offset-checkpoint")).unwrap();
-    let (dir, log) = disk.reopen(None);
-    disk.shut_down(dir, log);
-    assert_eq!(files(&disk), expected);
-}
-
-#[test]
-fn missing_or_corrupt_auxiliary_files_are_rebuilt() {
-    for name in [
-        "00000000000000000000.index",
-        "00000000000000000000.timeindex",
-        "leader-epoch-checkpoint",
-        "00000000000000000030.snapshot",
-    ] {
-        for content in [None, Some(&b""[..]), Some(b"nonsense")] {
-            let disk = TestDisk::new(small_config());
-            let dir = disk.open().unwrap();
-            let mut log = disk.create(&dir);
-            for at in 0..30 {
-                append(&mut log, &producer_batch(1, 0, at, 1, false)).unwrap();
-            }
-            let expected = contents(&log, 0);
-            disk.shut_down(dir, log);
-            let path = disk.path.join("orders-0").join(name);
-            match content {
-                Some(content) => disk.files.write(&path, content).unwrap(),
-                None => disk.files.remove_file(&path).unwrap(),
-            }
-            let (_dir, log) = disk.reopen(Some(7));
-            assert_eq!(contents(&log, 0), expected, "{name}: {content:?}");
-            assert_eq!(log.epoch_for_offset(29), Some(EPOCH), "{name}: {content:?}");
-            let producer = log.producers().iter().next().map(|(_, p)| p.last_sequence());
-            assert_eq!(producer, Some(29), "{name}: {content:?}");
-        }
-    }
 }
 
 #[test]
@@ -475,98 +343,6 @@ fn a_recreated_log_does_not_inherit_old_checkpoints() {
 }
 
 #[test]
-fn an_interrupted_cleaning_is_finished_or_undone() {
-    let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
-    let dir = disk.open().unwrap();
-    let mut log = disk.create(&dir);
-    fill(&mut log, 30);
-    let bases: Vec<i64> = log.segments().iter().map(|segment| segment.base_offset).collect();
-    disk.shut_down(dir, log);
-    let at = |base: i64, suffix: &str| disk.path.join(format!("orders-0/{base:020}{suffix}"));
-    // The swap file merges the first two segments, without the second one's first batch.
-    let content = disk.files.read(&at(bases[0], ".log")).unwrap();
-    let second = disk.files.read(&at(bases[1], ".log")).unwrap();
-    let merged = [&content[..], &second[second.len() / 7..]].concat();
-    disk.files.write(&at(bases[0], ".log.swap"), &merged).unwrap();
-    disk.files.write(&at(bases[2], ".log.cleaned"), b"half of the next").unwrap();
-    disk.files.write(&at(bases[2], ".index.deleted"), b"").unwrap();
-    let (_dir, log) = disk.reopen(Some(7));
-    let read: Vec<i64> = contents(&log, 0).into_iter().map(|(offset, _)| offset).collect();
-    let expected: Vec<i64> = (0..30).filter(|offset| *offset != bases[1]).collect();
-    assert_eq!(read, expected);
-    for name in disk.files.list(Path::new("/data/orders-0")).unwrap() {
-        assert!(!name.name.ends_with("swap") && !name.name.ends_with("cleaned"), "{}", name.name);
-    }
-}
-
-#[test]
-fn a_swap_that_had_not_begun_for_all_its_files_is_undone() {
-    let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
-    let dir = disk.open().unwrap();
-    let mut log = disk.create(&dir);
-    fill(&mut log, 30);
-    let base = log.segments()[1].base_offset;
-    disk.shut_down(dir, log);
-    let at = |suffix: &str| disk.path.join(format!("orders-0/{base:020}{suffix}"));
-    let content = disk.files.read(&at(".log")).unwrap();
-    disk.files.write(&at(".log.swap"), &content[..content.len() / 7]).unwrap();
-    disk.files.write(&at(".index.cleaned"), b"").unwrap();
-    let (_dir, log) = disk.reopen(Some(7));
-    let read: Vec<i64> = contents(&log, 0).into_iter().map(|(offset, _)| offset).collect();
-    assert_eq!(read, (0..30).collect::<Vec<_>>());
-    assert!(!disk.files.exists(&at(".log.swap")) && !disk.files.exists(&at(".index.cleaned")));
-}
-
-#[test]
-fn a_segment_that_rolled_at_the_recovery_point_is_not_trusted_before_its_files_are_durable() {
-    for seed in 0..64 {
-        let disk = TestDisk::new(small_config());
-        let dir = disk.open().unwrap();
-        let mut log = disk.create(&dir);
-        append(&mut log, &producer_batch(1, 0, 0, 1, false)).unwrap();
-        log.flush().unwrap();
-        dir.write_checkpoints([row(&log)]).unwrap();
-        log.roll(NOW).unwrap(); // the data is durable, but its index and snapshot are not
-        append(&mut log, &batch(&[(NOW, "x")])).unwrap();
-        drop((dir, log));
-        disk.sim.kill();
-        let (dir, mut log) = disk.reopen(None);
-        log.flush().unwrap();
-        dir.write_checkpoints([row(&log)]).unwrap();
-        log.advance_start_offset(1).unwrap();
-        assert!(!log.delete_segments_below(1).unwrap().is_empty());
-        drop((dir, log));
-        disk.sim.crash(seed);
-        let (_dir, mut log) = disk.reopen(None);
-        assert_eq!((log.end_offset(), contents(&log, 1).len()), (2, 1), "seed {seed}");
-        let next = append(&mut log, &producer_batch(1, 0, 1, 1, false)).unwrap();
-        assert_eq!((next, log.producers().iter().count()), (2, 1), "seed {seed}");
-    }
-}
-
-#[test]
-fn a_log_that_lost_all_records_resumes_at_its_start_offset() {
-    for seed in 0..64 {
-        let disk = TestDisk::new(small_config());
-        let dir = disk.open().unwrap();
-        let mut log = disk.create(&dir);
-        append(&mut log, &batch(&[(NOW, "durable")])).unwrap();
-        log.flush().unwrap();
-        fill(&mut log, 10);
-        log.advance_start_offset(11).unwrap();
-        dir.write_checkpoints([row(&log)]).unwrap();
-        drop((dir, log));
-        disk.sim.crash(seed);
-        let (_dir, mut log) = disk.reopen(None);
-        assert_eq!((log.start_offset(), log.end_offset()), (11, 11), "seed {seed}");
-        log.roll(NOW).unwrap();
-        log.advance_start_offset(11).unwrap();
-        log.delete_segments_below(11).unwrap();
-        assert_eq!(append(&mut log, &batch(&[(NOW, "next")])).unwrap(), 11);
-    }
-}
-
-#[test]
 fn a_changed_config_reaches_running_logs() {
     let disk = TestDisk::new(LogConfig::default());
     let dir = disk.open().unwrap();
@@ -576,53 +352,4 @@ fn a_changed_config_reaches_running_logs() {
     disk.config.store(Arc::new(small_config()));
     append(&mut log, &batch(&[(NOW, "x")])).unwrap();
     assert_eq!(log.segment_count(), 2);
-}
-
-/// A sealed segment lost its end while the next segment reached the disk. The gap cannot come from
-/// compaction unless a cleaner has run, which is always possible in a directory from Kafka.
-#[test]
-fn a_gap_before_the_first_checkpoint_truncates_the_log_unless_a_cleaner_has_run() {
-    for (cleaned, written_by_kafka, end) in [(false, false, 4), (true, false, 9), (false, true, 9)]
-    {
-        let disk = TestDisk::new(small_config());
-        let dir = disk.open().unwrap();
-        let mut log = disk.create(&dir);
-        fill(&mut log, 5);
-        let first = disk.path.join("orders-0/00000000000000000000.log");
-        let size_bytes = disk.files.file_size(&first).unwrap();
-        log.roll(NOW).unwrap();
-        fill(&mut log, 4);
-        if cleaned {
-            dir.write_cleaner_checkpoint(&[(partition(), 2)].into()).unwrap();
-        }
-        drop((dir, log));
-        disk.sim.kill();
-        let bytes = disk.files.read(&first).unwrap();
-        disk.files.write(&first, &bytes[..bytes.len() - size_bytes as usize / 5]).unwrap();
-        let mut dir = disk.open().unwrap();
-        dir.written_by_kafka = written_by_kafka;
-        let log = &disk.load(&dir, None).logs[0].log;
-        assert_eq!(log.end_offset(), end, "a cleaner was at work: {cleaned} {written_by_kafka}");
-    }
-}
-
-/// After a failed fsync, the kernel marks the unwritten pages as clean.
-#[test]
-fn data_that_a_failed_fsync_left_in_the_page_cache_is_durable_after_a_restart() {
-    let disk = TestDisk::new(small_config());
-    let dir = disk.open().unwrap();
-    let mut log = disk.create(&dir);
-    fill(&mut log, 20);
-    disk.sim.inject_fault(FileOp::SyncData, 2, 5);
-    log.flush().unwrap_err();
-    dir.write_failure_marker();
-    drop((dir, log));
-    disk.sim.kill();
-    let (dir, mut log) = disk.reopen(None);
-    assert_eq!(log.end_offset(), 20);
-    fill(&mut log, 20);
-    log.flush().unwrap();
-    drop((dir, log));
-    disk.sim.crash(1);
-    assert_eq!(disk.reopen(None).1.end_offset(), 40);
 }

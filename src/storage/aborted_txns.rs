@@ -4,15 +4,16 @@
 
 use std::sync::Arc;
 
+use super::batch_reader::HeaderReader;
 use super::error::{DiskError, StorageError};
+use super::file_names::FileKind;
 use super::index::{self, OffsetEntry};
 use super::log::Log;
-use super::names::FileKind;
+use super::read::{LogSlices, ReadPlan};
 use super::reindex::rebuild_aborted_txns;
-use super::segment::SealedSegment;
+use super::sealed_segment::SealedSegment;
 use super::txn_index::AbortedTxn;
-use super::view::{LogSlices, ReadPlan, SegmentView};
-use super::walk::HeaderReader;
+use super::view::SegmentView;
 use crate::common::Offset;
 
 /// The part of the active segment's in-memory indexes that the lookup needs.

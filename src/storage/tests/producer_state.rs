@@ -1,7 +1,9 @@
 //! Table-driven tests of the producer state rules of KIP-98 and KIP-890.
 
-use super::*;
-use crate::protocol::batch::{BatchBuilder, BatchProducer as Writer};
+use crate::common::{Offset, ProducerEpoch, ProducerId, VerificationGuard};
+use crate::protocol::batch::{BatchBuilder, BatchHeader, BatchProducer as Writer, EndTxnMarker};
+use crate::storage::error::LogClientError;
+use crate::storage::producer_state::{AppendOrigin, ProducerTable, VerificationEntry};
 use crate::storage::testing::txn_end;
 
 const DAY_MS: i64 = 24 * 3_600_000;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use super::error::{DiskError, IoContext};
-use super::names::{
+use super::file_names::{
     CLEANED_SUFFIX, DELETED_SUFFIX, EPOCH_CHECKPOINT, FileKind, LogLocation, SWAP_SUFFIX,
     TMP_SUFFIX, parse_segment_file,
 };

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use super::error::{DiskError, IoContext, LogDirError, StorageError};
+use super::file_names::future_dir_name;
 use super::log::{Log, LogConfig, parse_txn_marker};
 use super::log_dir::LogDir;
-use super::names::future_dir_name;
 use crate::common::{Offset, TopicId, TopicPartition};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 

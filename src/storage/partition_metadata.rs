@@ -1,11 +1,7 @@
 //! `partition.metadata`, which stores the topic id of a partition directory.
 
-use serde::{Deserialize, Serialize};
-
 use super::checkpoint::MalformedFileError;
 use crate::common::TopicId;
-
-pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 pub(super) fn encode_partition_metadata(topic_id: TopicId) -> String {
     format!("version: 0\ntopic_id: {topic_id}")
@@ -34,29 +30,6 @@ pub(super) fn is_torn_partition_metadata(bytes: &[u8]) -> bool {
     bytes.contains(&0) || bytes.len() < encode_partition_metadata(TopicId::NONE).len()
 }
 
-/// The content of `.kafka_cleanshutdown`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct CleanShutdownMarker {
-    version: i32,
-    #[serde(rename = "brokerEpoch")]
-    pub broker_epoch: i64,
-}
-
-impl CleanShutdownMarker {
-    pub(super) fn new(broker_epoch: i64) -> Self {
-        Self { version: 0, broker_epoch }
-    }
-
-    pub(super) fn encode(self) -> String {
-        format!(r#"{{"version":{},"brokerEpoch":{}}}"#, self.version, self.broker_epoch)
-    }
-
-    /// Returns `None` for invalid content, which counts as an unclean shutdown.
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        serde_json::from_slice(bytes).ok().filter(|marker: &Self| marker.version == 0)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -76,16 +49,6 @@ mod tests {
             [("version: 1\n", 1), ("version: 0\n", 2), ("version: 0\ntopic_id: x", 2)]
         {
             assert_eq!(decode_partition_metadata(text).expect_err(text).line, line);
-        }
-    }
-
-    #[test]
-    fn the_marker_matches_kafka_and_round_trips() {
-        let marker = CleanShutdownMarker::new(42);
-        assert_eq!(marker.encode(), r#"{"version":0,"brokerEpoch":42}"#);
-        assert_eq!(CleanShutdownMarker::decode(marker.encode().as_bytes()), Some(marker));
-        for text in ["", "\0\0\0", "{", r#"{"version":1,"brokerEpoch":42}"#, r#"{"version":0}"#] {
-            assert_eq!(CleanShutdownMarker::decode(text.as_bytes()), None, "{text}");
         }
     }
 }

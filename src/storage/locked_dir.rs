@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
 use super::error::{DiskError, IoContext, LogDirError, StorageError};
-use super::foreign;
+use super::file_names::DirName;
+use super::foreign_records;
 use super::load_dir::list_partition_dirs;
 use super::log_dir::{LogDirOwner, META_PROPERTIES, check_owner, read_if_exists};
 use super::meta_properties::MetaProperties;
-use super::names::DirName;
 use crate::common::TopicPartition;
 use crate::env::{FileLock, Files};
 
@@ -106,7 +106,7 @@ impl LockedDir {
     pub fn find_legacy_segment(&self) -> Result<Option<PathBuf>, DiskError> {
         for partition in &self.summary.partitions {
             let dir = self.path.join(partition.to_string());
-            if let Some(segment) = foreign::find_legacy_segment(&self.files, &dir)? {
+            if let Some(segment) = foreign_records::find_legacy_segment(&self.files, &dir)? {
                 return Ok(Some(segment));
             }
         }

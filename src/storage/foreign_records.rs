@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 
 use bytes::Buf;
 
+use super::batch_reader::FileWindow;
 use super::error::{DiskError, IoContext};
+use super::file_names::{FileKind, TMP_SUFFIX, parse_segment_file};
 use super::log::LogDirContext;
-use super::names::{FileKind, TMP_SUFFIX, parse_segment_file};
-use super::walk::FileWindow;
 use crate::common::Offset;
 use crate::env::{File, Files, OpenMode};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES};

@@ -8,9 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::error::{DiskError, IoContext};
-use super::fd_cache::SegmentFiles;
-use super::names::FileKind;
-use super::sound::VerifiedRange;
+use super::file_names::FileKind;
+use super::segment_files::SegmentFiles;
 use crate::common::Offset;
 use crate::env::File;
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
@@ -125,14 +124,6 @@ pub(super) fn for_each_header(
     }
 }
 
-/// The limits that every batch of a segment must respect.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct SegmentBounds {
-    /// The segment's end offset (exclusive).
-    pub end_offset: Offset,
-    pub size_bytes: u64,
-}
-
 /// A sliding window over a file, which bounds memory use regardless of batch size.
 pub(super) struct FileWindow<'a> {
     file: &'a File,
@@ -172,56 +163,6 @@ impl<'a> FileWindow<'a> {
         }
         Ok(crc)
     }
-}
-
-/// The result of [`verify_batches`].
-pub(super) struct BatchVerification {
-    /// The batches that are complete, in order and have valid CRCs.
-    pub verified: VerifiedRange,
-    /// The reason the batch after `verified` is invalid, if it is.
-    pub corruption: Option<String>,
-}
-
-/// Extends `start` over the batches that begin before byte `until`, stopping at the first corrupt
-/// one. The CRC does not cover the base offset, so the following header is read to cross-check it.
-pub(super) fn verify_batches(
-    window: &mut FileWindow<'_>,
-    start: VerifiedRange,
-    until: u64,
-    bounds: &SegmentBounds,
-) -> io::Result<BatchVerification> {
-    let mut verified = start;
-    let corrupt = |verified, reason| Ok(BatchVerification { verified, corruption: Some(reason) });
-    // This holds the range without its last batch while that batch's offset is unconfirmed.
-    let mut confirmed: Option<VerifiedRange> = None;
-    while verified.bytes.end + HEADER_BYTES as u64 <= bounds.size_bytes {
-        let position = verified.bytes.end;
-        let header =
-            match BatchHeader::parse(window.get(position, HEADER_BYTES, bounds.size_bytes)?) {
-                Ok(header) => header,
-                Err(error) => return corrupt(verified, error.to_string()),
-            };
-        let (base, next) = (header.base_offset, header.next_offset());
-        if base < verified.end_offset {
-            // One of the two offsets is wrong. Blame the previous batch if it is unconfirmed.
-            let reason = format!("offset {base} stands behind {}", verified.end_offset - 1);
-            return corrupt(confirmed.unwrap_or(verified), reason);
-        }
-        if header.last_offset_delta < 0 || next > bounds.end_offset {
-            return corrupt(verified, format!("offsets {base} to {} cannot be here", next - 1));
-        }
-        let end = position + header.size_bytes() as u64;
-        if position >= until || end > bounds.size_bytes {
-            break;
-        }
-        if window.batch_crc(position..end)? != header.crc {
-            return corrupt(verified, "the CRC is wrong".to_owned());
-        }
-        confirmed =
-            (base != verified.end_offset || verified.bytes.is_empty()).then(|| verified.clone());
-        (verified.bytes.end, verified.end_offset) = (end, next);
-    }
-    Ok(BatchVerification { verified, corruption: None })
 }
 
 /// A batch returned by [`RecoveryReader`].
@@ -349,4 +290,70 @@ pub(super) fn read_batch(
         return Err(error);
     }
     Ok(Bytes::from(bytes))
+}
+
+/// A batch header and its position in the data file.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PositionedHeader {
+    pub position: u32,
+    pub header: BatchHeader,
+}
+
+impl PositionedHeader {
+    pub(super) fn location(&self) -> BatchLocation {
+        let (base_offset, size_bytes) = (self.header.base_offset, self.header.size_bytes());
+        BatchLocation { position: self.position, base_offset, size_bytes }
+    }
+}
+
+/// The position and size of a batch in the data file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct BatchLocation {
+    pub position: u32,
+    pub base_offset: Offset,
+    pub size_bytes: usize,
+}
+
+/// Finds the first batch in `position..end` whose last offset is ≥ `offset`. If `position` came
+/// from a corrupt index and is not a batch at or before `offset`, the search restarts at 0.
+///
+/// # Errors
+/// [`DiskError`] if a file operation fails.
+pub(super) fn find_batch(
+    file: &Arc<SegmentFiles>,
+    position: u32,
+    end: u32,
+    offset: Offset,
+) -> Result<Option<PositionedHeader>, DiskError> {
+    let mut headers = HeaderReader::new(file, position, end)?;
+    let mut is_first = true;
+    loop {
+        let (position, header) = match headers.next() {
+            Ok(Some(next)) => next,
+            Ok(None) if is_first && position > 0 => {
+                // A valid index entry never points to the end of the segment.
+                file.report_corrupt_index(FileKind::OffsetIndex);
+                return find_batch(file, 0, end, offset);
+            }
+            Ok(None) => return Ok(None),
+            Err(error) if is_first && position > 0 && error.is_corruption() => {
+                file.report_corrupt_index(FileKind::OffsetIndex);
+                return find_batch(file, 0, end, offset);
+            }
+            Err(error) => {
+                if error.is_corruption() {
+                    file.report_corruption(&error);
+                }
+                return Err(error);
+            }
+        };
+        if is_first && position > 0 && header.base_offset > offset {
+            file.report_corrupt_index(FileKind::OffsetIndex);
+            return find_batch(file, 0, end, offset);
+        }
+        if header.last_offset() >= offset {
+            return Ok(Some(PositionedHeader { position, header }));
+        }
+        is_first = false;
+    }
 }

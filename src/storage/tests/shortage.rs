@@ -1,10 +1,10 @@
 //! Tests of temporary descriptor and memory shortages: no data is lost, and retries succeed.
 
-use super::error::DiskError;
-use super::testing::*;
-use super::{Log, StorageError};
 use crate::common::{LeaderEpoch, Offset, VerificationGuard};
 use crate::env::FileOp;
+use crate::storage::error::DiskError;
+use crate::storage::testing::*;
+use crate::storage::{Log, StorageError};
 
 const ENOSPC: i32 = 28;
 /// EINTR, EAGAIN, ENOMEM, ENFILE, EMFILE.

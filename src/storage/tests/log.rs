@@ -2,14 +2,15 @@
 
 use std::path::Path;
 
-use super::testing::{
-    EPOCH, NOW, TestDisk, append, batch, contents, decode_records, fill, marker, partition,
-    producer_batch, row, small_config,
-};
-use super::{Log, LogClientError, LogConfig, LogDir, StorageError};
 use crate::common::{LeaderEpoch, ProducerEpoch, ProducerId, VerificationGuard};
 use crate::env::FileOp;
 use crate::protocol::batch::BatchHeader;
+use crate::storage::producer_state::VerificationEntry;
+use crate::storage::testing::{
+    EPOCH, NOW, TestDisk, append, batch, contents, decode_records, fill, marker, partition,
+    producer_batch, row, small_config,
+};
+use crate::storage::{Log, LogClientError, LogConfig, LogDir, StorageError};
 
 #[test]
 fn appended_records_are_read_back_across_segments() {
@@ -286,7 +287,7 @@ fn a_marker_clears_only_the_verification_of_its_own_transaction() {
     for (version, marker_epoch, is_accepted) in [(2, 1, true), (2, 2, false), (0, 1, false)] {
         let disk = TestDisk::new(small_config());
         let mut log = disk.create(&disk.open().unwrap());
-        let next = super::VerificationEntry {
+        let next = VerificationEntry {
             guard: 7,
             epoch: ProducerEpoch(1),
             lowest_sequence: 0,
@@ -441,7 +442,7 @@ fn reads_continue_while_the_log_rolls_and_is_deleted() {
     let pinned = slices.file_slice().unwrap();
     fill(&mut log, 10);
     assert_eq!(decode_records(&slices.read().unwrap()).len(), 2);
-    let deleted = dir.delete_log(&super::testing::partition(), &log).unwrap();
+    let deleted = dir.delete_log(&partition(), &log).unwrap();
     assert_eq!(decode_records(&plan.locate(200, true).unwrap().read().unwrap()).len(), 2);
     dir.remove_deleted(&deleted).unwrap();
     let mut byte = [0];
@@ -459,7 +460,7 @@ fn reading_a_removed_log_reports_deletion() {
     let (early, late) = (log.plan_read(0, 30).unwrap(), log.plan_read(0, 30).unwrap());
     let pinned = early.locate(200, true).unwrap();
     log.sealed.iter().for_each(|segment| segment.file.close());
-    let deleted = dir.delete_log(&super::testing::partition(), &log).unwrap();
+    let deleted = dir.delete_log(&partition(), &log).unwrap();
     dir.remove_deleted(&deleted).unwrap();
     let error = late.locate(200, true).unwrap_err();
     assert!(error.is_deleted(), "{error}");

@@ -5,12 +5,13 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::testing::{
-    EPOCH, NOW, TestDisk, append, batch, contents, producer_batch, row, small_config,
-};
-use super::{Log, LogDir};
 use crate::common::{LeaderEpoch, Offset, VerificationGuard};
 use crate::env::FileOp;
+use crate::storage::log::LogConfig;
+use crate::storage::testing::{
+    EPOCH, NOW, TestDisk, append, batch, contents, producer_batch, row, small_config,
+};
+use crate::storage::{Log, LogDir};
 
 #[derive(Debug, Clone)]
 enum LogAction {
@@ -295,7 +296,7 @@ proptest! {
         cut in any::<prop::sample::Index>(),
         flip in proptest::option::of(0u8..8),
     ) {
-        let disk = TestDisk::new(super::LogConfig::default());
+        let disk = TestDisk::new(LogConfig::default());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         for at in 0..count {

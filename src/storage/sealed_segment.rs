@@ -1,0 +1,119 @@
+//! A sealed segment: immutable, and searched through its memory-mapped indexes.
+
+use std::sync::{Arc, OnceLock};
+
+use super::batch_reader::{HeaderReader, find_batch};
+use super::error::DiskError;
+use super::file_names::FileKind;
+use super::index::{self, OffsetEntry, TimeEntry, last_entry, lookup};
+use super::segment::{MaxTimestamp, previous_relative_offset, step_back};
+use super::segment_files::SegmentFiles;
+use crate::common::{NO_TIMESTAMP, Offset};
+
+/// A segment that no longer changes.
+#[derive(Debug)]
+pub(super) struct SealedSegment {
+    pub file: Arc<SegmentFiles>,
+    pub size_bytes: u32,
+    pub next_base_offset: Offset,
+    max_timestamp: OnceLock<MaxTimestamp>,
+}
+
+impl SealedSegment {
+    pub(super) fn new(file: Arc<SegmentFiles>, size_bytes: u32, next_base_offset: Offset) -> Self {
+        Self { file, size_bytes, next_base_offset, max_timestamp: OnceLock::new() }
+    }
+
+    pub(super) fn with_max_timestamp(self, max_timestamp: MaxTimestamp) -> Self {
+        Self { max_timestamp: OnceLock::from(max_timestamp), ..self }
+    }
+
+    pub(super) fn base_offset(&self) -> Offset {
+        self.file.base_offset
+    }
+
+    /// Returns the largest timestamp and caches it. It comes from the last time index entry if its
+    /// batch confirms it, and from a scan of all headers otherwise.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(super) fn max_timestamp(&self) -> Result<MaxTimestamp, DiskError> {
+        if let Some(cached) = self.max_timestamp.get() {
+            return Ok(*cached);
+        }
+        let none = MaxTimestamp { timestamp: NO_TIMESTAMP, offset: self.base_offset() };
+        let max = match last_entry::<TimeEntry>(&self.file.time_index()?) {
+            Some(entry) if self.locate_time_entry(&entry)?.is_some() => {
+                self.resolve_time_entry(&entry)
+            }
+            Some(_) => self.scan_max_timestamp(none)?,
+            None => none,
+        };
+        Ok(*self.max_timestamp.get_or_init(|| max))
+    }
+
+    fn resolve_time_entry(&self, entry: &TimeEntry) -> MaxTimestamp {
+        let offset = self.base_offset() + i64::from(entry.relative_offset);
+        MaxTimestamp { timestamp: entry.timestamp, offset }
+    }
+
+    /// Returns the position of the batch that `entry` refers to, or logs a corrupt index and
+    /// returns `None` if the timestamps differ. The index has no checksum, yet retention relies on
+    /// it.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(super) fn locate_time_entry(&self, entry: &TimeEntry) -> Result<Option<u32>, DiskError> {
+        let MaxTimestamp { timestamp, offset } = self.resolve_time_entry(entry);
+        let from = self.position_before(offset)?;
+        let batch = match find_batch(&self.file, from, self.size_bytes, offset) {
+            Ok(batch) => batch.filter(|batch| batch.header.max_timestamp == timestamp),
+            Err(error) if error.is_corruption() => None,
+            Err(error) => return Err(error),
+        };
+        if batch.is_none() {
+            self.file.report_corrupt_index(FileKind::TimeIndex);
+        }
+        Ok(batch.map(|batch| batch.position))
+    }
+
+    /// Scans the batch headers, up to the first corrupt one, for the largest timestamp.
+    fn scan_max_timestamp(&self, mut max: MaxTimestamp) -> Result<MaxTimestamp, DiskError> {
+        let mut headers = HeaderReader::new(&self.file, 0, self.size_bytes)?;
+        loop {
+            match headers.next() {
+                Ok(Some((_, header))) => max = max.including(&header),
+                Ok(None) => return Ok(max),
+                Err(error) if error.is_corruption() => return Ok(max),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Looks up a position at or before the batch that contains `offset`.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(super) fn position_before(&self, offset: Offset) -> Result<u32, DiskError> {
+        let relative = (offset - self.base_offset()).clamp(0, i64::from(u32::MAX)) as u32;
+        let entry = lookup::<OffsetEntry>(&self.file.offset_index()?, relative);
+        Ok(entry.map_or(0, |entry| entry.position).min(self.size_bytes))
+    }
+
+    /// See [`ActiveSegment::lookback_position`].
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(super) fn lookback_position(
+        &self,
+        offset: Offset,
+        count: usize,
+    ) -> Result<(u32, usize), DiskError> {
+        let entries = self.file.offset_index()?;
+        let before = previous_relative_offset(self.base_offset(), offset);
+        let before = index::count_up_to::<OffsetEntry>(&entries, before);
+        let (position, entry_count) =
+            step_back(before, count, |slot| index::entry_at(&entries, slot));
+        Ok((position.min(self.size_bytes), entry_count))
+    }
+}

@@ -1,0 +1,10 @@
+//! Tests that exercise several files of the storage layer together, on a simulated disk.
+
+mod checkpoints;
+mod corruption;
+mod log;
+mod log_dir;
+mod model;
+mod producer_state;
+mod recovery;
+mod shortage;
