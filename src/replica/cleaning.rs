@@ -8,7 +8,8 @@ use super::housekeeping::DeletedFiles;
 use super::partition::{Partition, disk_failed};
 use super::replicas::lock;
 use crate::storage::{
-    CleanError, CleanLimits, CleanStats, Cleaned, CleanerHooks, DiskError, StorageError, clean,
+    CleanError, CleanLimits, CleanStats, CleanedSegment, CleanerHooks, DiskError, StorageError,
+    clean,
 };
 
 /// Pauses for `log.cleaner.io.max.bytes.per.second` are no shorter, and none is longer, so that a
@@ -126,7 +127,7 @@ impl CleanerHooks for PartitionPass<'_> {
         false
     }
 
-    fn swap_in(&mut self, cleaned: &Cleaned) -> Result<bool, DiskError> {
+    fn swap_in(&mut self, cleaned: &CleanedSegment) -> Result<bool, DiskError> {
         let swapped = self.partition.with_state(|state, _| {
             // A move goes by the segments as it found them.
             let log = state.log.as_mut().filter(|_| state.future.is_none());

@@ -174,13 +174,15 @@ mod tests {
     /// Appends transactions with five open at a time. Returns the producer id, first offset and
     /// marker offset of each aborted one.
     fn append_overlapping_txns(log: &mut Log) -> Vec<(i64, Offset, Offset)> {
-        let (mut first_offsets, mut aborted) = (Vec::new(), Vec::new());
+        let mut first_offsets = Vec::new();
+        let mut aborted = Vec::new();
         for at in 0..100 {
             first_offsets.push(append(log, &producer_batch(at, 0, 0, 2, true)).unwrap());
             let Some(producer) = at.checked_sub(4).filter(|producer| *producer >= 0) else {
                 continue;
             };
-            let (commit, end) = (producer % 3 != 0, log.end_offset());
+            let commit = producer % 3 != 0;
+            let end = log.end_offset();
             log.append_marker(&marker(producer, 0, commit, 0), Some(end), 0, EPOCH, NOW).unwrap();
             aborted.extend((!commit).then_some((producer, first_offsets[producer as usize], end)));
         }
@@ -212,7 +214,10 @@ mod tests {
                         is_listed || !must,
                         "{producer} is missing, read from {from}: {listed:?}"
                     );
-                    assert!(may || !is_listed, "{producer} is told, read from {from}: {listed:?}");
+                    assert!(
+                        may || !is_listed,
+                        "{producer} is listed, read from {from}: {listed:?}"
+                    );
                 }
             }
         }

@@ -74,11 +74,14 @@ impl HeaderReader {
             self.window_position = position;
         }
         let from = (position - self.window_position) as usize;
-        let header = BatchHeader::parse(&self.window[from..self.window_size])
-            .map_err(|error| self.corruption(&format!("no batch at byte {position}: {error}")))?;
+        let header = BatchHeader::parse(&self.window[from..self.window_size]).map_err(|error| {
+            self.corruption(&format!("invalid header at byte {position}: {error}"))
+        })?;
         self.position = position + header.size_bytes() as u64;
         if self.position > self.end {
-            return Err(self.corruption(&format!("the batch at byte {position} runs over the end")));
+            return Err(
+                self.corruption(&format!("the batch at byte {position} extends past the segment"))
+            );
         }
         let in_order = header.base_offset >= self.next_offset && header.last_offset_delta >= 0;
         if !in_order || header.last_offset() - self.segment.base_offset > i64::from(i32::MAX) {
@@ -155,7 +158,8 @@ impl<'a> FileWindow<'a> {
     /// Computes the CRC of the batch that occupies the byte range `batch`.
     pub(super) fn batch_crc(&mut self, batch: Range<u64>) -> io::Result<u32> {
         let first = self.get(batch.start, HEADER_BYTES, batch.end)?;
-        let (mut crc, mut position) = (compute_crc(first), batch.start + first.len() as u64);
+        let mut crc = compute_crc(first);
+        let mut position = batch.start + first.len() as u64;
         while position < batch.end {
             let next = self.get(position, 1, batch.end)?;
             crc = crc32c::crc32c_append(crc, next);
@@ -198,7 +202,8 @@ impl RecoveryReader {
         next_offset: Offset,
         contiguous_from: Option<Offset>,
     ) -> Result<Self, DiskError> {
-        let (file, path) = (segment.open_log()?, segment.path(FileKind::Log));
+        let file = segment.open_log()?;
+        let path = segment.path(FileKind::Log);
         let size_bytes = file.size_bytes().context("stat", &path)?;
         Ok(Self {
             file,
@@ -301,7 +306,8 @@ pub(super) struct PositionedHeader {
 
 impl PositionedHeader {
     pub(super) fn location(&self) -> BatchLocation {
-        let (base_offset, size_bytes) = (self.header.base_offset, self.header.size_bytes());
+        let base_offset = self.header.base_offset;
+        let size_bytes = self.header.size_bytes();
         BatchLocation { position: self.position, base_offset, size_bytes }
     }
 }

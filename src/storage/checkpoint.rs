@@ -38,16 +38,16 @@ pub(super) fn encode<R: fmt::Display>(rows: impl ExactSizeIterator<Item = R>) ->
 /// [`MalformedFileError`] if the version is unknown or the row count is wrong.
 pub(super) fn decode(bytes: &[u8]) -> Result<Vec<(usize, &str)>, MalformedFileError> {
     let malformed = |line, reason: &str| MalformedFileError { line, reason: reason.to_owned() };
-    let text = std::str::from_utf8(bytes).map_err(|_| malformed(1, "not text"))?;
+    let text = std::str::from_utf8(bytes).map_err(|_| malformed(1, "not UTF-8 text"))?;
     let mut lines = text.lines().enumerate().map(|(at, line)| (at + 1, line));
     if lines.next().is_none_or(|(_, line)| line != VERSION) {
-        return Err(malformed(1, "the version 0 is expected"));
+        return Err(malformed(1, "expected version 0"));
     }
     let count = lines.next().and_then(|(_, line)| line.parse::<usize>().ok());
-    let count = count.ok_or_else(|| malformed(2, "the number of rows is expected"))?;
+    let count = count.ok_or_else(|| malformed(2, "expected the number of rows"))?;
     let rows: Vec<(usize, &str)> = lines.collect();
     if rows.len() != count {
-        return Err(malformed(2, &format!("{count} rows are announced, {} are there", rows.len())));
+        return Err(malformed(2, &format!("expected {count} rows, found {}", rows.len())));
     }
     Ok(rows)
 }
@@ -103,7 +103,7 @@ pub(super) fn decode_offsets(bytes: &[u8]) -> Result<CheckpointOffsets, Malforme
     let mut offsets = CheckpointOffsets::new();
     for (number, line) in decode(bytes)? {
         let malformed =
-            || MalformedFileError { line: number, reason: format!("`{line}` is no offset entry") };
+            || MalformedFileError { line: number, reason: format!("invalid offset row `{line}`") };
         let mut words = line.split(' ');
         let (Some(topic), Some(partition), Some(offset), None) =
             (words.next(), words.next(), words.next(), words.next())

@@ -169,7 +169,8 @@ impl LogDir {
         content: &[u8],
         plan: &mut FlushPlan,
     ) -> Result<(), DiskError> {
-        let (path, temporary) = (self.path.join(name), self.path.join(format!("{name}.tmp")));
+        let path = self.path.join(name);
+        let temporary = self.path.join(format!("{name}.tmp"));
         self.context.files.write(&temporary, content).context("write", &temporary)?;
         plan.files.push(temporary.clone());
         plan.renames.push((temporary, path));
@@ -193,7 +194,7 @@ impl LogDir {
             }
             Err(error) => {
                 // Treating the file as missing means a longer scan; it is rewritten later.
-                tracing::error!(file = %path.display(), %error, "checkpoint is damaged, it is left out");
+                tracing::error!(file = %path.display(), %error, "ignoring a corrupt checkpoint");
                 Ok(CheckpointOffsets::new())
             }
         }

@@ -31,7 +31,8 @@ impl DiskReserve {
     pub(super) fn new(files: &Files, dir: &Path, reserve_bytes: Option<u64>) -> Self {
         let total_bytes = || files.disk_space(dir).map_or(u64::MAX, |space| space.total_bytes);
         let reserve_bytes = reserve_bytes.unwrap_or_else(|| default_reserve_bytes(total_bytes()));
-        let (files, dir) = (files.clone(), dir.to_owned());
+        let files = files.clone();
+        let dir = dir.to_owned();
         Self { files, dir, reserve_bytes, budget_bytes: AtomicI64::new(0), is_full: false.into() }
     }
 
@@ -78,7 +79,7 @@ impl DiskReserve {
     pub(super) fn report_if_full(&self, error: &DiskError) {
         if error.is_full() && !self.is_full.swap(true, Ordering::Relaxed) {
             let dir = self.dir.display();
-            tracing::error!(%dir, %error, "log directory is full, waiting for room");
+            tracing::error!(%dir, %error, "log directory is full, free space to resume appends");
         }
     }
 
@@ -123,7 +124,7 @@ mod tests {
         assert_eq!(charge(1300, 100), (true, false));
         assert_eq!(charge(1100, 500), (false, true));
         assert_eq!(charge(1100, 50), (true, true), "a small one fits");
-        assert_eq!(charge(1100, 500), (false, true), "and is no news");
+        assert_eq!(charge(1100, 500), (false, true), "the disk is still full");
         assert_eq!(charge(9000, 100), (true, false));
     }
 }

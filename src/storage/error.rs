@@ -13,7 +13,7 @@ pub enum StorageError {
     #[error(transparent)]
     Client(#[from] LogClientError),
     /// The batch was built for a different log end offset. The writer must reload and decide again.
-    #[error("the log ends at {actual}, the batch was made for {expected}")]
+    #[error("the log ends at {actual}, but the batch was built for {expected}")]
     EndOffsetMismatch { expected: Offset, actual: Offset },
     /// This node cannot use the directory; the operator has to intervene.
     #[error(transparent)]
@@ -109,7 +109,7 @@ impl DiskError {
 
     /// Creates the error for a segment that was deleted while a reader still referred to it.
     pub(super) fn deleted(path: &Path) -> Self {
-        let source = io::Error::new(io::ErrorKind::NotFound, "the segment was deleted meanwhile");
+        let source = io::Error::new(io::ErrorKind::NotFound, "the segment was deleted");
         Self { operation: "use", path: path.to_owned(), source }
     }
 

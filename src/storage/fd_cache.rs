@@ -32,8 +32,10 @@ pub(super) struct FdCache {
 
 impl FdCache {
     pub(super) fn new(open_max: usize) -> Arc<Self> {
-        let (queue, shortage_reported) = (Mutex::default(), AtomicBool::new(false));
-        let (open_max, open_count) = (open_max.max(1), AtomicUsize::new(0));
+        let queue = Mutex::default();
+        let shortage_reported = AtomicBool::new(false);
+        let open_max = open_max.max(1);
+        let open_count = AtomicUsize::new(0);
         Arc::new(Self {
             open_max,
             queue,
@@ -102,7 +104,7 @@ impl FdCache {
     /// Logs only once, because a workload that exceeds the descriptor limit does so constantly.
     pub(super) fn report_shortage(&self, error: &io::Error) {
         if !self.shortage_reported.swap(true, Ordering::Relaxed) {
-            tracing::warn!(%error, "not all segments in use can be open at once, some wait their turn");
+            tracing::warn!(%error, "too many segments in use to keep open; raise `ulimit -n`");
         }
     }
 
@@ -148,7 +150,8 @@ mod tests {
     use crate::storage::file_names::{FileKind, LogLocation};
 
     fn segments(count: Offset, open_max: usize) -> Vec<Arc<SegmentFiles>> {
-        let (files, cache) = (Files::Sim(Default::default()), FdCache::new(open_max));
+        let files = Files::Sim(Default::default());
+        let cache = FdCache::new(open_max);
         let location = Arc::new(LogLocation::new("/t-0".into()));
         files.create_dir_all(&location.dir()).unwrap();
         let create = |base| {
@@ -194,6 +197,6 @@ mod tests {
             segment.open_log().unwrap();
             segments[0].open_log().unwrap();
         }
-        assert!(segments[0].is_log_open(), "what is in use stays open");
+        assert!(segments[0].is_log_open(), "a recently used file stays open");
     }
 }

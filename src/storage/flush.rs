@@ -22,7 +22,7 @@ use crate::env::{File, Files, OpenMode, try_map_parallel};
 /// Before the plan runs, the log may be deleted or moved, and retention or the cleaner may remove
 /// some of its files. Such files no longer need to be durable and are skipped.
 #[derive(Debug, Default)]
-#[must_use = "nothing is on disk before it has run"]
+#[must_use = "nothing is durable until the plan has run"]
 pub struct FlushPlan {
     /// The partition directory that `files` and `renames` are relative to. If `None`, they are full
     /// paths and must exist.
@@ -54,10 +54,6 @@ impl FlushPlan {
             && self.files.is_empty()
             && self.dirs.is_empty()
             && !self.syncs_partition_dir
-    }
-
-    pub fn until(&self) -> Offset {
-        self.until
     }
 
     /// Runs this plan.
@@ -216,11 +212,13 @@ impl Log {
 
     /// Rewrites in place all data that recovery had to scan, so that the next flush writes it out.
     pub(super) fn rewrite_unflushed(&mut self) -> Result<(), DiskError> {
-        let sealed = self.sealed.iter().filter(|one| one.base_offset() >= self.verified_from);
-        let files = sealed.map(|one| &one.file).chain([&self.active.file]);
+        let sealed =
+            self.sealed.iter().filter(|segment| segment.base_offset() >= self.verified_from);
+        let files = sealed.map(|segment| &segment.file).chain([&self.active.file]);
         let mut bytes = vec![0; REWRITE_CHUNK_BYTES];
         for segment in files {
-            let (file, path) = (segment.open_log()?, segment.path(FileKind::Log));
+            let file = segment.open_log()?;
+            let path = segment.path(FileKind::Log);
             let mut position = 0;
             loop {
                 let count = file.read_at(&mut bytes, position).context("read", &path)?;

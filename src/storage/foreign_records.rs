@@ -68,7 +68,9 @@ pub(super) fn find_legacy_segment(files: &Files, dir: &Path) -> Result<Option<Pa
 
 /// Returns the position of the first unparsable header, or of the first one not to be skipped.
 fn skip_batches(file: &File, mut should_skip: impl FnMut(&BatchHeader) -> bool) -> io::Result<u64> {
-    let (mut window, end, mut position) = (FileWindow::new(file), file.size_bytes()?, 0);
+    let mut window = FileWindow::new(file);
+    let end = file.size_bytes()?;
+    let mut position = 0;
     while position < end
         && let Ok(header) = BatchHeader::parse(window.get(position, HEADER_BYTES, end)?)
         && should_skip(&header)
@@ -84,7 +86,8 @@ pub(super) fn is_intact(file: &File, position: u64) -> io::Result<bool> {
 }
 
 fn is_batch(file: &File, position: u64) -> io::Result<bool> {
-    let (mut window, size_bytes) = (FileWindow::new(file), file.size_bytes()?);
+    let mut window = FileWindow::new(file);
+    let size_bytes = file.size_bytes()?;
     let Ok(header) = BatchHeader::parse(window.get(position, HEADER_BYTES, size_bytes)?) else {
         return Ok(false);
     };
@@ -103,13 +106,15 @@ fn is_legacy_message(file: &File, position: u64) -> io::Result<bool> {
     let mut prefix = [0; MAGIC_AT + 1];
     file.read_at(&mut prefix, position)?;
     let mut fields = &prefix[LENGTH_AT..];
-    let (length, claimed_crc) = (u64::from(fields.get_u32()), fields.get_u32());
+    let length = u64::from(fields.get_u32());
+    let claimed_crc = fields.get_u32();
     let end = position + LOG_OVERHEAD_BYTES as u64 + length;
     if prefix[MAGIC_AT] >= 2 || length < LENGTH_MIN || end > file.size_bytes()? {
         return Ok(false);
     }
-    let (mut window, mut crc, mut position) =
-        (FileWindow::new(file), flate2::Crc::new(), position + MAGIC_AT as u64);
+    let mut window = FileWindow::new(file);
+    let mut crc = flate2::Crc::new();
+    let mut position = position + MAGIC_AT as u64;
     while position < end {
         let chunk = window.get(position, 1, end)?;
         crc.update(chunk);
@@ -127,7 +132,7 @@ fn stray_path(context: &LogDirContext, segment: &Path) -> PathBuf {
 pub(super) fn mark_stray(context: &LogDirContext, segment: &Path) -> Result<(), DiskError> {
     let to = stray_path(context, segment);
     context.files.rename(segment, &to).context("rename", segment)?;
-    tracing::error!(to = %to.display(), "segment does not continue its log, it is set aside");
+    tracing::error!(to = %to.display(), "segment does not continue its log, renamed to a stray file");
     Ok(())
 }
 
@@ -137,13 +142,15 @@ pub(super) fn copy_tail_to_stray(
     segment: &Path,
     from: u64,
 ) -> Result<(), DiskError> {
-    let (files, to) = (&context.files, stray_path(context, segment));
+    let files = &context.files;
+    let to = stray_path(context, segment);
     let temporary = segment.with_extension(format!("log{TMP_SUFFIX}"));
     let copy = || -> io::Result<()> {
         let source = files.open(segment, OpenMode::Read)?;
         let target = files.open(&temporary, OpenMode::Create)?;
-        let (mut window, end, mut position) =
-            (FileWindow::new(&source), source.size_bytes()?, from);
+        let mut window = FileWindow::new(&source);
+        let end = source.size_bytes()?;
+        let mut position = from;
         while position < end {
             let chunk = window.get(position, 1, end)?;
             target.write_all_at(&[chunk], position - from)?;
@@ -156,8 +163,7 @@ pub(super) fn copy_tail_to_stray(
     copy().context("write", &to)?;
     tracing::error!(
         file = %segment.display(), byte = from, to = %to.display(),
-        "whole records that do not continue their log, by their offsets or by a format from before \
-         Kafka 0.11, are set aside"
+        "records after an offset gap or in a format older than Kafka 0.11 moved to a stray file"
     );
     Ok(())
 }

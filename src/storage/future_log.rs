@@ -10,6 +10,7 @@ use super::error::{DiskError, IoContext, LogDirError, StorageError};
 use super::file_names::future_dir_name;
 use super::log::{Log, LogConfig, parse_txn_marker};
 use super::log_dir::LogDir;
+use super::segment::BatchParts;
 use crate::common::{Offset, TopicId, TopicPartition};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 
@@ -30,7 +31,7 @@ impl LogDir {
             return Err(LogDirError::NameTooLong { partition: partition.clone() }.into());
         };
         let dir = self.path().join(name);
-        let mut log = self.create_log_in(dir, topic_id, config, (start_offset, now_ms))?;
+        let mut log = self.create_log_in(dir, topic_id, config, start_offset, now_ms)?;
         log.metadata_unsynced = true;
         Ok(log)
     }
@@ -63,12 +64,13 @@ impl Log {
     /// # Errors
     /// [`DiskError`] on an I/O error or a wrong CRC. The preceding batches have been appended.
     pub fn append_copied(&mut self, batches: &[u8], now_ms: i64) -> Result<(), DiskError> {
-        let (mut rest, config) = (batches, self.config.load_full());
+        let mut rest = batches;
+        let config = self.config.load_full();
         while let Ok(header) = BatchHeader::parse(rest) {
             let Some((batch, next)) = rest.split_at_checked(header.size_bytes()) else { break };
             rest = next;
             if compute_crc(batch) != header.crc {
-                let reason = format!("the batch at offset {} is damaged", header.base_offset);
+                let reason = format!("the batch at offset {} has a wrong CRC", header.base_offset);
                 return Err(DiskError::corrupt(&self.location.dir(), reason));
             }
             if header.last_offset() < self.end_offset {
@@ -81,7 +83,8 @@ impl Log {
                 break;
             };
             let marker = parse_txn_marker(&header, || bytes::Bytes::copy_from_slice(batch));
-            self.write_batch((header_bytes, body), &header, marker, now_ms, &config)?;
+            let parts = BatchParts { header: header_bytes, body };
+            self.write_batch(parts, &header, marker, now_ms, &config)?;
         }
         Ok(())
     }

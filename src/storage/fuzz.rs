@@ -8,7 +8,8 @@ use super::partition_metadata::decode_partition_metadata;
 use super::{file_names, producer_snapshot};
 
 fn check_index<E: IndexEntry>(data: &[u8]) {
-    let (last_sealed, active) = (last_entry::<E>(data), ActiveIndex::<E>::decode(data));
+    let last_sealed = last_entry::<E>(data);
+    let active = ActiveIndex::<E>::decode(data);
     if let Some(entry) = last_sealed {
         lookup::<E>(data, entry.key());
     }
@@ -48,19 +49,19 @@ pub fn producer_snapshot(data: &[u8]) {
     bytes[2..6].copy_from_slice(&crc.to_be_bytes());
     let Some(producers) = producer_snapshot::decode(&bytes) else { return };
     let encoded = producer_snapshot::encode(producers.iter().map(|(id, producer)| (*id, producer)));
-    let decoded = producer_snapshot::decode(&encoded).expect("what we wrote");
+    let decoded = producer_snapshot::decode(&encoded).expect("encoded data decodes");
     assert_eq!(decoded.len(), producers.len());
 }
 
 pub fn checkpoint(data: &[u8]) {
     let Ok(offsets) = super::checkpoint::decode_offsets(data) else { return };
     let encoded = super::checkpoint::encode_offsets(&offsets);
-    assert_eq!(super::checkpoint::decode_offsets(&encoded).expect("what we wrote"), offsets);
+    assert_eq!(super::checkpoint::decode_offsets(&encoded).expect("encoded data decodes"), offsets);
 }
 
 pub fn leader_epochs(data: &[u8]) {
     let Ok(epochs) = LeaderEpochs::decode(data) else { return };
-    let decoded = LeaderEpochs::decode(&epochs.encode()).expect("what we wrote");
+    let decoded = LeaderEpochs::decode(&epochs.encode()).expect("encoded data decodes");
     assert_eq!(decoded.entries(), epochs.entries());
 }
 

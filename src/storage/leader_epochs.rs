@@ -12,6 +12,7 @@ pub struct LeaderEpochs {
 }
 
 impl LeaderEpochs {
+    #[cfg(any(test, feature = "internals"))]
     pub fn entries(&self) -> &[(LeaderEpoch, Offset)] {
         &self.entries
     }
@@ -89,7 +90,7 @@ impl LeaderEpochs {
         for (number, line) in checkpoint::decode(bytes)? {
             let malformed = || MalformedFileError {
                 line: number,
-                reason: format!("`{line}` is no epoch entry"),
+                reason: format!("invalid epoch row `{line}`"),
             };
             let (epoch, start) = line.split_once(' ').ok_or_else(malformed)?;
             let epoch = LeaderEpoch(epoch.parse().map_err(|_| malformed())?);

@@ -4,7 +4,6 @@
 //! recovery point, and `recovery.rs` scans the rest.
 
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -15,13 +14,14 @@ use super::error::{DiskError, IoContext};
 use super::file_names::{EPOCH_CHECKPOINT, FileKind, LogLocation};
 use super::leader_epochs::LeaderEpochs;
 use super::log::{Log, LogConfig, LogDirContext};
+use super::log_dir::read_if_exists;
 use super::producer_replay::rebuild_producers;
 use super::producer_state::ProducerTable;
-use super::reindex::rebuild_indexes;
+use super::reindex::{ReindexedSegment, rebuild_indexes};
 use super::sealed_segment::SealedSegment;
 use super::segment::{ActiveSegment, SegmentIndexes};
 use super::segment_files::SegmentFiles;
-use super::startup_cleanup::{PartitionDirListing, clean_up_and_list};
+use super::startup_cleanup::{ListedSegment, PartitionDirListing, clean_up_and_list};
 use crate::common::Offset;
 use crate::env::OpenMode;
 
@@ -51,7 +51,7 @@ impl LogLoader {
         match self.try_load() {
             Err(error) if error.is_corruption() && self.had_clean_shutdown => {
                 // The files have changed since the clean shutdown, so fall back to recovery.
-                tracing::error!(%error, "log is damaged, its last segment is looked at anew");
+                tracing::error!(%error, "log is corrupt despite a clean shutdown, recovering it");
                 if let Some(dir) = self.location.dir().parent() {
                     remove_clean_shutdown_marker(&self.dir.files, dir)?;
                 }
@@ -63,58 +63,62 @@ impl LogLoader {
     }
 
     fn try_load(&self) -> Result<Log, DiskError> {
-        let PartitionDirListing { segments, snapshots, has_epoch_checkpoint } =
-            clean_up_and_list(&self.dir.files, &self.location)?;
-        let Some(first) = segments.first() else { return self.create_log() };
+        let listing = clean_up_and_list(&self.dir.files, &self.location)?;
+        let Some(first) = listing.segments.first() else { return self.create_log() };
         let mut log = self.empty_log(first.base_offset);
-        let checkpointed = if has_epoch_checkpoint { read_epochs(&log)? } else { None };
-        log.epochs = checkpointed.clone().unwrap_or_default();
-        log.checkpointed_epochs = checkpointed.clone().unwrap_or_default();
-        let recovery_point = self.recovery_point.unwrap_or(0);
-        let trusted_count = match self.had_clean_shutdown {
-            true => segments.len() - 1,
-            // Recovery starts with the segment that contains the recovery point.
-            false => segments
-                .partition_point(|segment| segment.base_offset <= recovery_point)
-                .saturating_sub(1),
-        };
-        for pair in segments[..=trusted_count].windows(2) {
-            self.open_sealed(
-                &mut log,
-                pair[0].base_offset,
-                pair[1].base_offset,
-                pair[0].is_indexed,
-                &snapshots,
-            )?;
-        }
-        let unindexed = segments[..trusted_count].iter().find(|segment| !segment.is_indexed);
-        log.unsynced_from =
-            unindexed.map_or(segments[trusted_count].base_offset, |segment| segment.base_offset);
+        let epochs = if listing.has_epoch_checkpoint { read_epochs(&log)? } else { None };
+        let has_epochs = epochs.is_some();
+        log.epochs = epochs.unwrap_or_default();
+        log.checkpointed_epochs = log.epochs.clone();
         if self.had_clean_shutdown {
-            self.open_active(&mut log, segments[trusted_count].base_offset, &snapshots)?;
-        }
-        if checkpointed.is_none() {
-            rebuild_epochs(&mut log)?;
-        }
-        log.verified_from = if self.had_clean_shutdown {
-            log.end_offset
+            self.open_clean(&mut log, &listing, has_epochs)?;
         } else {
-            segments[trusted_count].base_offset
-        };
-        if self.had_clean_shutdown {
-            log.durable_until = log.end_offset;
-            // Shutdown does not flush an empty log, so even its directory entry may not be durable.
-            (log.dir_unsynced, log.metadata_unsynced) = (log.end_offset == 0, log.end_offset == 0);
-            rebuild_producers(&mut log, &snapshots, self.now_ms)?;
-        } else {
-            let base_offsets = segments[trusted_count..].iter().map(|s| s.base_offset).collect();
-            self.recover(&mut log, base_offsets, snapshots)?;
-            log.durable_until = recovery_point.min(log.end_offset);
+            self.recover(&mut log, listing, has_epochs)?;
         }
         self.restore_start_offset(&mut log)?;
         // A node loads thousands of logs at once, and few of them are used right away.
         log.active.file.close();
         Ok(log)
+    }
+
+    /// Opens all segments after a clean shutdown. `has_epochs` says whether the leader epochs were
+    /// loaded from their checkpoint.
+    fn open_clean(
+        &self,
+        log: &mut Log,
+        listing: &PartitionDirListing,
+        has_epochs: bool,
+    ) -> Result<(), DiskError> {
+        let sealed_count = listing.segments.len() - 1;
+        self.open_durable_segments(log, listing, sealed_count)?;
+        self.open_active(log, listing.segments[sealed_count].base_offset, &listing.snapshots)?;
+        if !has_epochs {
+            rebuild_epochs(log)?;
+        }
+        log.verified_from = log.end_offset;
+        log.durable_until = log.end_offset;
+        // Shutdown does not flush an empty log, so even its directory entry may not be durable.
+        let is_empty = log.end_offset == 0;
+        log.dir_unsynced = is_empty;
+        log.metadata_unsynced = is_empty;
+        rebuild_producers(log, &listing.snapshots, self.now_ms)
+    }
+
+    /// Opens the first `count` segments as sealed, without a scan. At least one more must follow.
+    pub(super) fn open_durable_segments(
+        &self,
+        log: &mut Log,
+        listing: &PartitionDirListing,
+        count: usize,
+    ) -> Result<(), DiskError> {
+        let segments = &listing.segments;
+        for pair in segments[..=count].windows(2) {
+            self.open_sealed(log, pair[0], pair[1].base_offset, &listing.snapshots)?;
+        }
+        // Indexes that were just rebuilt are not durable yet.
+        let reindexed = segments[..count].iter().find(|segment| !segment.is_indexed);
+        log.unsynced_from = reindexed.unwrap_or(&segments[count]).base_offset;
+        Ok(())
     }
 
     /// Creates an empty log and the data file of its first segment.
@@ -171,15 +175,14 @@ impl LogLoader {
     fn open_sealed(
         &self,
         log: &mut Log,
-        base_offset: Offset,
+        segment: ListedSegment,
         next_base_offset: Offset,
-        is_indexed: bool,
         snapshots: &BTreeSet<Offset>,
     ) -> Result<(), DiskError> {
-        let file = self.segment_files(base_offset);
+        let file = self.segment_files(segment.base_offset);
         let size_bytes = self.segment_size(&file)?;
-        if !is_indexed {
-            let (mut rebuilt, _) = self.reindex(log, (&file, size_bytes), snapshots)?;
+        if !segment.is_indexed {
+            let mut rebuilt = self.reindex(log, &file, size_bytes, snapshots)?.segment;
             rebuilt.size_bytes = size_bytes;
             log.producers.end_offset = next_base_offset;
             rebuilt.seal_indexes(&self.dir.files)?;
@@ -195,20 +198,16 @@ impl LogLoader {
     fn reindex(
         &self,
         log: &mut Log,
-        segment: (&Arc<SegmentFiles>, u32),
+        file: &Arc<SegmentFiles>,
+        size_bytes: u32,
         snapshots: &BTreeSet<Offset>,
-    ) -> Result<(ActiveSegment, Option<DiskError>), DiskError> {
+    ) -> Result<ReindexedSegment, DiskError> {
         if log.producers.end_offset != log.end_offset || snapshots.contains(&log.end_offset) {
             rebuild_producers(log, snapshots, self.now_ms)?;
         }
         let files = &self.dir.files;
-        rebuild_indexes(
-            files,
-            segment,
-            &mut log.producers,
-            self.index_interval_bytes(),
-            self.now_ms,
-        )
+        let interval_bytes = self.index_interval_bytes();
+        rebuild_indexes(files, file, size_bytes, &mut log.producers, interval_bytes, self.now_ms)
     }
 
     /// Opens the last segment after a clean shutdown.
@@ -227,8 +226,8 @@ impl LogLoader {
             return Ok(());
         }
         let indexes = SegmentIndexes::read(&self.dir.files, &file, size_bytes)?;
-        log.active = match indexes.filter(|read| self.is_time_index_valid(&file, size_bytes, read))
-        {
+        let indexes = indexes.filter(|indexes| is_time_index_valid(&file, size_bytes, indexes));
+        log.active = match indexes {
             Some(indexes) => ActiveSegment::with_indexes(
                 file.clone(),
                 size_bytes,
@@ -236,60 +235,42 @@ impl LogLoader {
                 self.now_ms,
                 jitter_ms,
             ),
-            None => {
-                let rebuilt = self.reindex(log, (&file, size_bytes), snapshots)?;
-                rebuilt.1.map_or(Ok(rebuilt.0), Err)?
-            }
+            None => self.reindex(log, &file, size_bytes, snapshots)?.into_complete()?,
         };
+        self.find_end_offset(log)
+    }
+
+    /// Reads the active segment's headers from its last index entry on, to find the log end offset
+    /// and the largest timestamp. Offsets that contradict the index or checkpoint are corruption.
+    fn find_end_offset(&self, log: &mut Log) -> Result<(), DiskError> {
+        let file = log.active.file.clone();
         let entry = log.active.offset_index.last();
         let from = entry.map_or(0, |entry| entry.position);
         let mut max_timestamp = log.active.indexed_max_timestamp();
-        let mut headers = HeaderReader::new(&file, from, size_bytes)?;
+        let mut headers = HeaderReader::new(&file, from, log.active.size_bytes)?;
         while let Some((position, header)) = headers.next()? {
             let has_gap = header.base_offset > log.end_offset;
             let torn =
                 has_gap && self.contiguous_from().is_some_and(|from| header.base_offset > from);
             let is_misplaced = match entry.filter(|entry| entry.position == position) {
                 Some(entry) => {
-                    header.last_offset() != base_offset + i64::from(entry.relative_offset)
+                    header.last_offset() != file.base_offset + i64::from(entry.relative_offset)
                 }
                 None => torn,
             };
             if is_misplaced {
-                let reason =
-                    format!("the batch at byte {position}: not one with its offset was there");
+                let reason = format!("the batch at byte {position} has an unexpected offset");
                 return Err(DiskError::corrupt(&file.path(FileKind::Log), reason));
             }
             log.end_offset = header.next_offset();
             max_timestamp = max_timestamp.including(&header);
         }
         if self.contiguous_from().is_some_and(|from| log.end_offset - 1 > from) {
-            let reason = format!("it ends at {}, which nobody wrote down", log.end_offset);
+            let reason = format!("end offset {} is beyond the checkpoint", log.end_offset);
             return Err(DiskError::corrupt(&file.path(FileKind::Log), reason));
         }
         log.active.max_timestamp = max_timestamp;
         Ok(())
-    }
-
-    /// Checks the last entry of the time index, which has no checksum, against its batch.
-    fn is_time_index_valid(
-        &self,
-        file: &Arc<SegmentFiles>,
-        size_bytes: u32,
-        indexes: &SegmentIndexes,
-    ) -> bool {
-        let Some(entry) = indexes.time_index.last() else { return true };
-        let offset = file.base_offset + i64::from(entry.relative_offset);
-        let from = indexes
-            .offset_index
-            .lookup(entry.relative_offset)
-            .map_or(0, |indexed| indexed.position);
-        let batch = find_batch(file, from, size_bytes, offset).ok().flatten();
-        let is_valid = batch.is_some_and(|batch| batch.header.max_timestamp == entry.timestamp);
-        if !is_valid {
-            file.report_corrupt_index(FileKind::TimeIndex);
-        }
-        is_valid
     }
 
     /// The offset from which a gap means lost data, or `None` if gaps are legal anywhere. Data
@@ -306,10 +287,11 @@ impl LogLoader {
         let is_uncommitted =
             self.high_watermark.is_some_and(|committed| committed < self.start_offset);
         if log.end_offset < start_offset && is_uncommitted {
-            let (dir, start) = (log.location.dir(), start_offset);
+            let dir = log.location.dir();
+            let start = start_offset;
             tracing::error!(
                 dir = %dir.display(), start,
-                "log start checkpoint is damaged: it was never committed so far"
+                "ignoring a checkpointed log start offset above the high watermark"
             );
             start_offset = log.first_base_offset();
         }
@@ -326,18 +308,15 @@ impl LogLoader {
 /// Reads the leader epoch checkpoint. Returns `None` if it is missing or corrupt.
 fn read_epochs(log: &Log) -> Result<Option<LeaderEpochs>, DiskError> {
     let path = log.location.file_path(EPOCH_CHECKPOINT);
-    match log.dir.files.read(&path) {
-        Ok(bytes) => {
-            let report = |error| tracing::warn!(file = %path.display(), %error, "leader epochs are made anew");
-            Ok(LeaderEpochs::decode(&bytes).map_err(report).ok())
-        }
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error).context("read", &path),
-    }
+    let Some(bytes) = read_if_exists(&log.dir.files, &path)? else { return Ok(None) };
+    let epochs = LeaderEpochs::decode(&bytes).inspect_err(|error| {
+        tracing::warn!(file = %path.display(), %error, "corrupt leader epochs, rebuilding them");
+    });
+    Ok(epochs.ok())
 }
 
 /// Derives the leader epochs from the batch headers of all segments loaded so far.
-fn rebuild_epochs(log: &mut Log) -> Result<(), DiskError> {
+pub(super) fn rebuild_epochs(log: &mut Log) -> Result<(), DiskError> {
     let sealed = log.sealed.iter().map(|s| (s.file.clone(), s.size_bytes));
     let active = (log.active.file.clone(), log.active.size_bytes);
     let segments: Vec<_> =
@@ -349,4 +328,22 @@ fn rebuild_epochs(log: &mut Log) -> Result<(), DiskError> {
         })?;
     }
     Ok(())
+}
+
+/// Checks the last entry of the time index, which has no checksum, against its batch.
+fn is_time_index_valid(
+    file: &Arc<SegmentFiles>,
+    size_bytes: u32,
+    indexes: &SegmentIndexes,
+) -> bool {
+    let Some(entry) = indexes.time_index.last() else { return true };
+    let offset = file.base_offset + i64::from(entry.relative_offset);
+    let from =
+        indexes.offset_index.lookup(entry.relative_offset).map_or(0, |indexed| indexed.position);
+    let batch = find_batch(file, from, size_bytes, offset).ok().flatten();
+    let is_valid = batch.is_some_and(|batch| batch.header.max_timestamp == entry.timestamp);
+    if !is_valid {
+        file.report_corrupt_index(FileKind::TimeIndex);
+    }
+    is_valid
 }

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
-use super::checkpoint::{CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+use super::checkpoint::{
+    CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
+};
 use super::clean_shutdown::{CLEAN_SHUTDOWN, CleanShutdownMarker, remove_clean_shutdown_marker};
 use super::error::{DiskError, IoContext, StorageError};
 use super::file_names::{
@@ -53,6 +55,30 @@ pub struct LoadLogsResult {
     pub deleted: Vec<DeletedLog>,
 }
 
+/// A log that has been listed but not loaded yet.
+struct PendingLog {
+    partition: TopicPartition,
+    is_future: bool,
+    loader: LogLoader,
+}
+
+/// The content of the checkpoint files at startup.
+struct StartupCheckpoints {
+    recovery_points: CheckpointOffsets,
+    /// A log without a recovery point was created after the last checkpoint. This does not hold if
+    /// the file was lost, or after a clean shutdown, which lists every log that was not copied in.
+    unlisted_logs_are_new: bool,
+    start_offsets: CheckpointOffsets,
+    high_watermarks: CheckpointOffsets,
+}
+
+impl StartupCheckpoints {
+    /// Returns `None` if it is unknown how much of the log was flushed.
+    fn recovery_point(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.recovery_points.get(partition).copied().or(self.unlisted_logs_are_new.then_some(0))
+    }
+}
+
 impl LogDir {
     /// Loads all logs and then removes the clean shutdown marker, so any exit before
     /// [`LogDir::close_cleanly`] counts as a crash. After a clean shutdown this needs no fsync.
@@ -84,7 +110,7 @@ impl LogDir {
         if !self.context.files.exists(&path) {
             return Ok(());
         }
-        tracing::warn!(dir = %self.path.display(), "the directory failed, its unsynced logs are written anew");
+        tracing::warn!(dir = %self.path.display(), "rewriting unflushed data after a disk failure");
         for loaded in logs {
             if let Some(id) = loaded.topic_id {
                 self.set_topic_id(&mut loaded.log, id)?;
@@ -101,33 +127,17 @@ impl LogDir {
         params: &LoadLogsParams<'_>,
         had_clean_shutdown: bool,
     ) -> Result<LoadLogsResult, StorageError> {
-        // Without either file, the directory has not reached its first checkpoint and was never
-        // compacted: the cleaner forces a checkpoint before it starts.
-        let has = |name: &str| self.context.files.exists(&self.path.join(name));
-        let is_new_dir = !has(RECOVERY_POINT_FILE) && !has(CLEANER_FILE);
-        let recovery_points = self.read_checkpoint(RECOVERY_POINT_FILE)?;
-        let recovery_point = |partition: &TopicPartition| match recovery_points.get(partition) {
-            Some(offset) => Some(*offset),
-            // A clean shutdown checkpoints every log, so this one was copied in afterwards.
-            None if had_clean_shutdown => None,
-            // The log was created after the last checkpoint.
-            None if self.checkpoint_cache().contains_key(RECOVERY_POINT_FILE) || is_new_dir => {
-                Some(0)
-            }
-            None => None,
-        };
-        let start_offsets = self.read_checkpoint(LOG_START_FILE)?;
-        let high_watermarks = self.read_checkpoint(HIGH_WATERMARK_FILE)?;
-        let mut loaded =
-            LoadLogsResult { logs: Vec::new(), had_clean_shutdown, deleted: Vec::new() };
-        let (mut loaders, mut imported) = (Vec::new(), BTreeSet::new());
+        let checkpoints = self.read_startup_checkpoints(had_clean_shutdown)?;
+        let mut deleted = Vec::new();
+        let mut pending = Vec::new();
+        let mut imported = BTreeSet::new();
         for (name, entry) in list_partition_dirs(&self.context.files, &self.path)? {
             let dir = self.path.join(entry);
             let (partition, is_future) = match name {
                 DirName::Partition(partition) => (partition, false),
                 DirName::Future(partition) => (partition, true),
                 DirName::Deleted => {
-                    loaded.deleted.push(DeletedLog { dir });
+                    deleted.push(DeletedLog { dir });
                     continue;
                 }
                 DirName::Stray | DirName::Other => continue,
@@ -136,51 +146,68 @@ impl LogDir {
             if !self.contains_log(&location)? {
                 continue;
             }
-            let may_be_unflushed = !had_clean_shutdown
-                && !self.written_by_kafka
-                && recovery_point(&partition) == Some(0);
-            if may_be_unflushed && self.was_never_flushed(&location)? {
-                loaded.deleted.extend(self.retire_unidentified_log(&partition, &location)?);
-                continue;
+            let mut recovery_point = checkpoints.recovery_point(&partition);
+            if !had_clean_shutdown && !self.written_by_kafka && recovery_point == Some(0) {
+                if self.was_never_flushed(&location)? {
+                    deleted.extend(self.retire_unidentified_log(&partition, &location)?);
+                    continue;
+                }
+                // The cleaner checkpoints a log before compacting it, so a compacted log without a
+                // row was copied in from elsewhere.
+                let is_listed = checkpoints.recovery_points.contains_key(&partition);
+                if !is_future && !is_listed && was_compacted(&self.context.files, &location.dir())?
+                {
+                    imported.insert(partition.clone());
+                    recovery_point = None;
+                }
             }
-            // The cleaner checkpoints a log before compacting it, so a compacted log without a row
-            // was copied in from elsewhere.
-            let has_no_row =
-                may_be_unflushed && !is_future && !recovery_points.contains_key(&partition);
-            let is_imported = has_no_row && was_compacted(&self.context.files, &location.dir())?;
-            imported.extend(is_imported.then(|| partition.clone()));
             let loader = LogLoader {
                 dir: self.context.clone(),
                 location,
                 config: (params.config)(&partition),
                 had_clean_shutdown,
-                recovery_point: recovery_point(&partition).filter(|_| !is_imported),
-                start_offset: start_offsets.get(&partition).copied().unwrap_or(0),
-                high_watermark: high_watermarks.get(&partition).copied(),
+                recovery_point,
+                start_offset: checkpoints.start_offsets.get(&partition).copied().unwrap_or(0),
+                high_watermark: checkpoints.high_watermarks.get(&partition).copied(),
                 written_by_kafka: self.written_by_kafka,
                 now_ms: params.now_ms,
             };
-            loaders.push((partition, is_future, loader));
+            pending.push(PendingLog { partition, is_future, loader });
         }
-        loaded.logs =
-            try_map_parallel(params.threads, loaders, |(partition, is_future, loader)| {
-                let topic_id = self.read_topic_id(&loader.location.dir())?;
-                let high_watermark = loader.high_watermark.unwrap_or(0);
-                let log = loader.load()?;
-                let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
-                Ok::<_, StorageError>(LoadedLog {
-                    partition,
-                    topic_id,
-                    log,
-                    high_watermark,
-                    is_future,
-                })
-            })?;
-        let checkpointed =
-            |log: &TopicPartition| recovery_point(log).filter(|_| !imported.contains(log));
-        self.correct_recovery_points(&mut loaded, checkpointed)?;
-        self.remove_clean_shutdown_marker()?;
+        let logs = try_map_parallel(params.threads, pending, |log| self.load_log(log))?;
+        let mut loaded = LoadLogsResult { logs, had_clean_shutdown, deleted };
+        self.correct_recovery_points(&mut loaded, |partition| {
+            checkpoints.recovery_point(partition).filter(|_| !imported.contains(partition))
+        })?;
+        remove_clean_shutdown_marker(&self.context.files, &self.path)?;
         Ok(loaded)
+    }
+
+    fn read_startup_checkpoints(
+        &self,
+        had_clean_shutdown: bool,
+    ) -> Result<StartupCheckpoints, StorageError> {
+        // Without either file, the directory has not reached its first checkpoint and was never
+        // compacted: the cleaner forces a checkpoint before it starts.
+        let exists = |name: &str| self.context.files.exists(&self.path.join(name));
+        let is_new_dir = !exists(RECOVERY_POINT_FILE) && !exists(CLEANER_FILE);
+        let recovery_points = self.read_checkpoint(RECOVERY_POINT_FILE)?;
+        let is_valid = self.checkpoint_cache().contains_key(RECOVERY_POINT_FILE);
+        Ok(StartupCheckpoints {
+            recovery_points,
+            unlisted_logs_are_new: !had_clean_shutdown && (is_valid || is_new_dir),
+            start_offsets: self.read_checkpoint(LOG_START_FILE)?,
+            high_watermarks: self.read_checkpoint(HIGH_WATERMARK_FILE)?,
+        })
+    }
+
+    fn load_log(&self, pending: PendingLog) -> Result<LoadedLog, StorageError> {
+        let PendingLog { partition, is_future, loader } = pending;
+        let topic_id = self.read_topic_id(&loader.location.dir())?;
+        let high_watermark = loader.high_watermark.unwrap_or(0);
+        let log = loader.load()?;
+        let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
+        Ok(LoadedLog { partition, topic_id, log, high_watermark, is_future })
     }
 
     /// Rewrites the checkpoints if they would mislead the next recovery. Recovery assumes that data
@@ -192,7 +219,9 @@ impl LogDir {
         loaded: &mut LoadLogsResult,
         checkpointed: impl Fn(&TopicPartition) -> Option<Offset>,
     ) -> Result<(), DiskError> {
-        let (mut is_lowered, mut adopted, mut plans) = (false, Vec::new(), Vec::new());
+        let mut is_lowered = false;
+        let mut adopted = Vec::new();
+        let mut plans = Vec::new();
         for LoadedLog { partition, log, .. } in &mut loaded.logs {
             let checkpointed = checkpointed(partition);
             is_lowered |= !loaded.had_clean_shutdown
@@ -218,14 +247,15 @@ impl LogDir {
     /// Distinguishes a log from an unrelated directory with a partition-like name, such as
     /// `backup-2024`. An empty directory counts as a log, because a crash can leave one.
     fn contains_log(&self, location: &LogLocation) -> Result<bool, DiskError> {
-        let (files, dir) = (&self.context.files, location.dir());
+        let files = &self.context.files;
+        let dir = location.dir();
         if files.exists(&location.file_path(PARTITION_METADATA)) {
             return Ok(true);
         }
         let entries = files.list(&dir).context("list", &dir)?;
         let is_log = entries.is_empty() || entries.iter().any(|entry| is_log_file(&entry.name));
         if !is_log {
-            tracing::warn!(dir = %dir.display(), "no log is in this directory, it is left alone");
+            tracing::warn!(dir = %dir.display(), "ignoring a directory that contains no log");
         }
         Ok(is_log)
     }
@@ -237,13 +267,9 @@ impl LogDir {
             CleanShutdownMarker::decode(&bytes).map(|marker_epoch| marker_epoch.broker_epoch);
         // Older Kafka versions write an empty marker.
         if marker_epoch.is_none() && !bytes.is_empty() {
-            tracing::warn!(file = %path.display(), "clean mark is damaged, logs are looked at");
+            tracing::warn!(file = %path.display(), "corrupt clean shutdown marker, recovering logs");
         }
         Ok(marker_epoch.is_some() && marker_epoch == last_broker_epoch)
-    }
-
-    fn remove_clean_shutdown_marker(&self) -> Result<(), DiskError> {
-        remove_clean_shutdown_marker(&self.context.files, &self.path)
     }
 
     /// Returns whether a crash lost the log's topic id. The first flush also syncs the id, so such
@@ -266,8 +292,7 @@ impl LogDir {
             return self.rename_to_deleted(partition, location).map(Some);
         }
         let to = self.rename_to_stray(partition, location)?;
-        tracing::warn!(%partition, to = %to.display(), "a log that a crash left without its topic \
-            id was never flushed, it is set aside");
+        tracing::warn!(%partition, to = %to.display(), "unflushed log lost its topic id, marked stray");
         Ok(None)
     }
 
@@ -289,7 +314,7 @@ impl LogDir {
         let text = String::from_utf8_lossy(&bytes);
         Ok(decode_partition_metadata(&text).unwrap_or_else(|error| {
             // The id is rewritten from the metadata of the topic with this name.
-            tracing::error!(file = %path.display(), %error, "topic id is damaged, it is left out");
+            tracing::error!(file = %path.display(), %error, "ignoring a corrupt topic id");
             None
         }))
     }
@@ -318,7 +343,8 @@ mod tests {
 
     #[test]
     fn a_symlink_to_a_partition_directory_is_listed() {
-        let (dir, files) = (tempfile::tempdir().unwrap(), Files::Real);
+        let dir = tempfile::tempdir().unwrap();
+        let files = Files::Real;
         let [logs, other] = ["logs", "other"].map(|name| dir.path().join(name));
         files.create_dir_all(&logs).unwrap();
         files.create_dir_all(&other).unwrap();

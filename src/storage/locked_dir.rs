@@ -50,7 +50,8 @@ impl LockedDir {
     /// [`LogDirError`] if it is in use, belongs to another node or cluster, or is not a log
     /// directory; [`DiskError`] if it cannot be read.
     pub fn acquire(files: &Files, path: &Path, owner: &LogDirOwner) -> Result<Self, StorageError> {
-        let (files, path) = (files.clone(), path.to_owned());
+        let files = files.clone();
+        let path = path.to_owned();
         let summary = LogDirSummary::default();
         match files.list(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => {

@@ -18,7 +18,7 @@ use super::preallocation::Preallocation;
 use super::producer_snapshot;
 use super::producer_state::{AppendOrigin, ProducerTable};
 use super::sealed_segment::SealedSegment;
-use super::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
+use super::segment::{ActiveSegment, BatchBounds, BatchParts, SEGMENT_BYTES_MAX};
 use super::segment_files::SegmentFiles;
 use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset, VerificationGuard};
 use crate::env::{Files, OpenMode, Random};
@@ -120,11 +120,6 @@ impl Log {
         self.start_offset
     }
 
-    /// The first offset stored locally. It differs from the start offset only with remote storage.
-    pub fn local_start_offset(&self) -> Offset {
-        self.start_offset.max(self.first_base_offset())
-    }
-
     /// The next offset to be written.
     pub fn end_offset(&self) -> Offset {
         self.end_offset
@@ -166,10 +161,6 @@ impl Log {
     /// Gives access for starting a transaction verification (KIP-890).
     pub fn producers_mut(&mut self) -> &mut ProducerTable {
         &mut self.producers
-    }
-
-    pub fn epochs(&self) -> &LeaderEpochs {
-        &self.epochs
     }
 
     /// The leader epoch in which `offset` was written.
@@ -310,14 +301,15 @@ impl Log {
         let header_bytes = batch.patched_header(base_offset, leader_epoch, append_time);
         let max_timestamp = append_time.unwrap_or(batch.max_timestamp);
         let header = BatchHeader { base_offset, leader_epoch, max_timestamp, ..batch.header };
-        crate::invariant!(header.last_offset() >= base_offset, "offsets run back: {header:?}");
-        let (size_bytes, config) = (batch.bytes.len(), self.config.load());
+        crate::invariant!(header.last_offset() >= base_offset, "negative offset delta: {header:?}");
+        let size_bytes = batch.bytes.len();
+        let config = self.config.load();
         let segment_bytes = config.segment_bytes as usize;
         if size_bytes > segment_bytes {
             return Err(LogClientError::BatchExceedsSegment { size_bytes, segment_bytes }.into());
         }
-        let body = &batch.bytes[HEADER_BYTES..];
-        let rolled = self.write_batch((&header_bytes, body), &header, marker, now_ms, &config)?;
+        let parts = BatchParts { header: &header_bytes, body: &batch.bytes[HEADER_BYTES..] };
+        let rolled = self.write_batch(parts, &header, marker, now_ms, &config)?;
         Ok(LogAppendInfo {
             base_offset,
             last_offset: header.last_offset(),
@@ -330,18 +322,18 @@ impl Log {
     /// Writes a batch whose offsets are already assigned. Returns whether the log rolled.
     pub(super) fn write_batch(
         &mut self,
-        (header_bytes, body): (&[u8; HEADER_BYTES], &[u8]),
+        parts: BatchParts<'_>,
         header: &BatchHeader,
         marker: Option<EndTxnMarker>,
         now_ms: i64,
         config: &LogConfig,
     ) -> Result<bool, DiskError> {
-        let rolled = self.should_roll(config, header_bytes.len() + body.len(), header, now_ms)?;
+        let rolled = self.should_roll(config, HEADER_BYTES + parts.body.len(), header, now_ms)?;
         if rolled {
             self.roll(now_ms)?;
         }
         let bounds = BatchBounds::from(header);
-        self.active.append(header_bytes, body, &bounds, config.index_interval_bytes)?;
+        self.active.append(parts, &bounds, config.index_interval_bytes)?;
         self.end_offset = header.next_offset();
         self.epochs.assign(header.leader_epoch, header.base_offset);
         self.active.write_full_index_chunks(&self.dir.files);
@@ -406,7 +398,8 @@ impl Log {
         now_ms: i64,
     ) -> Result<ActiveSegment, DiskError> {
         let dir = &self.dir;
-        let (location, cache) = (self.location.clone(), dir.fd_cache.clone());
+        let location = self.location.clone();
+        let cache = dir.fd_cache.clone();
         let file = SegmentFiles::new(dir.files.clone(), location, base_offset, cache);
         let path = file.path(FileKind::Log);
         let created = dir.fd_cache.open_with_eviction(|| dir.files.open(&path, OpenMode::Create));

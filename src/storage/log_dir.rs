@@ -83,6 +83,7 @@ impl LogDir {
     ///
     /// # Errors
     /// The errors of both.
+    #[cfg(any(test, feature = "internals"))]
     pub fn open(
         files: &Files,
         random: &Random,
@@ -124,7 +125,7 @@ impl LogDir {
     ) -> Result<Log, DiskError> {
         let dir = self.vacate_partition_dir(partition)?;
         self.remove_stale_checkpoint_rows(partition)?;
-        self.create_log_in(dir, topic_id, config, (0, now_ms))
+        self.create_log_in(dir, topic_id, config, 0, now_ms)
     }
 
     /// Returns the path for a new log of `partition`, first renaming any non-empty predecessor to a
@@ -137,7 +138,7 @@ impl LogDir {
         let dir = self.path.join(partition.to_string());
         if self.context.files.exists(&dir) && self.has_records_or_foreign_files(&dir)? {
             let to = self.rename_to_stray(partition, &LogLocation::new(dir.clone()))?;
-            tracing::warn!(%partition, to = %to.display(), "what had the name of a new log is set aside");
+            tracing::warn!(%partition, to = %to.display(), "old directory of a new log marked stray");
         }
         Ok(dir)
     }
@@ -147,7 +148,8 @@ impl LogDir {
         dir: PathBuf,
         topic_id: TopicId,
         config: Arc<ArcSwap<LogConfig>>,
-        (start_offset, now_ms): (Offset, i64),
+        start_offset: Offset,
+        now_ms: i64,
     ) -> Result<Log, DiskError> {
         self.context.files.create_dir_all(&dir).context("create", &dir)?;
         let metadata = dir.join(PARTITION_METADATA);
@@ -289,7 +291,7 @@ impl LogDir {
         let path = self.path.join(FAILURE_MARKER);
         // The marker needs no sync, because it matters only as long as the page cache survives.
         if let Err(error) = self.context.files.write(&path, b"") {
-            tracing::warn!(file = %path.display(), %error, "the next start is not told of the failure");
+            tracing::warn!(file = %path.display(), %error, "cannot write the failure marker");
         }
     }
 

@@ -33,7 +33,9 @@ impl MetaProperties {
     /// [`MalformedFileError`] for a missing key, an invalid value or a checksum mismatch.
     pub fn decode(text: &str) -> Result<Self, MalformedFileError> {
         let mut version = None;
-        let (mut cluster_id, mut node_id, mut directory_id) = (None, None, None);
+        let mut cluster_id = None;
+        let mut node_id = None;
+        let mut directory_id = None;
         // Some editors prepend a byte order mark.
         let text = text.trim_start_matches('\u{feff}');
         for (index, line) in text.lines().enumerate() {
@@ -41,8 +43,8 @@ impl MetaProperties {
             if let Some(crc) = line.strip_prefix(CRC_PREFIX)
                 && u32::from_str_radix(crc, 16) != Ok(crc_of_rows(text))
             {
-                let reason = "the rows have another checksum than this line says; if they were \
-                            edited on purpose, remove it";
+                let reason = "the checksum on this line does not match; if the file was \
+                            edited on purpose, remove the line";
                 return Err(MalformedFileError { line: index + 1, reason: reason.to_owned() });
             }
             if line.is_empty() || line.starts_with(['#', '!']) {

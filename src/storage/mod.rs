@@ -79,13 +79,13 @@ mod testing;
 mod tests;
 
 pub use clean::{
-    CleanBounds, CleanError, CleanLimits, CleanStats, CleanView, CleanableRange, Cleaned,
+    CleanBounds, CleanError, CleanLimits, CleanStats, CleanView, CleanableRange, CleanedSegment,
     CleanerHooks, clean,
 };
 pub use dir_checkpoints::CheckpointRow;
 pub use error::{DiskError, LogClientError, LogDirError, StorageError};
 pub use flush::{FlushPlan, run_flush_plans};
-pub use load_dir::{LoadLogsParams, LoadLogsResult, LoadedLog};
+pub use load_dir::{LoadLogsParams, LoadedLog};
 pub use locked_dir::{LOCK_FILE, LockedDir, LogDirSummary};
 pub use log::{Log, LogAppendInfo, LogConfig};
 pub use log_dir::{DeletedLog, LogDir, LogDirOptions, LogDirOwner, META_PROPERTIES};

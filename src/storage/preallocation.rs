@@ -50,7 +50,7 @@ impl Log {
             && let Ok(file) = self.active.file.open_log()
             && let Err(error) = file.allocate(from, size_bytes)
         {
-            tracing::debug!(segment = ?self.active.file, %error, "not preallocated");
+            tracing::debug!(segment = ?self.active.file, %error, "cannot preallocate");
         }
         self.preallocation =
             Some(Preallocation { dir, end_position: from + step_bytes, size_bytes });
@@ -65,7 +65,7 @@ impl Log {
             && let Ok(file) = self.active.file.open_log()
             && let Err(error) = file.set_len(u64::from(self.active.size_bytes))
         {
-            tracing::debug!(segment = ?self.active.file, %error, "preallocated blocks stay");
+            tracing::debug!(segment = ?self.active.file, %error, "cannot free preallocated blocks");
         }
     }
 }

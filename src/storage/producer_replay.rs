@@ -38,7 +38,7 @@ pub(super) fn rebuild_producers(
             restore_recent_batches(log, *offset)?;
             break;
         }
-        tracing::warn!(file = %path.display(), "snapshot of producers is damaged, it is removed");
+        tracing::warn!(file = %path.display(), "removing a corrupt producer snapshot");
         dir.files.remove_file(&path).context("remove", &path)?;
     }
     let from = log.producers.end_offset;

@@ -8,7 +8,7 @@
 use bytes::{Buf, BufMut};
 
 use super::producer_state::{BatchMetadata, ProducerEntry};
-use crate::common::{NO_OFFSET, Offset, ProducerEpoch, ProducerId};
+use crate::common::{NO_OFFSET, ProducerEpoch, ProducerId};
 
 const VERSION: i16 = 1;
 const PREFIX_BYTES: usize = 2 + 4;
@@ -62,8 +62,10 @@ pub fn decode(mut bytes: &[u8]) -> Option<Vec<(ProducerId, ProducerEntry)>> {
 fn decode_entry(bytes: &mut &[u8]) -> (ProducerId, ProducerEntry) {
     let id = ProducerId(bytes.get_i64());
     let mut producer = ProducerEntry::new(ProducerEpoch(bytes.get_i16()));
-    let (last_sequence, last_offset): (i32, Offset) = (bytes.get_i32(), bytes.get_i64());
-    let (offset_delta, timestamp) = (bytes.get_i32(), bytes.get_i64());
+    let last_sequence = bytes.get_i32();
+    let last_offset = bytes.get_i64();
+    let offset_delta = bytes.get_i32();
+    let timestamp = bytes.get_i64();
     if last_offset >= 0 {
         producer.add_batch(BatchMetadata { last_sequence, last_offset, offset_delta, timestamp });
     }

@@ -158,6 +158,7 @@ impl ProducerTable {
         Self { end_offset, snapshot_offset: end_offset, ..Self::default() }
     }
 
+    #[cfg(test)]
     pub fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
         self.by_id.get(&id)
     }
@@ -189,7 +190,8 @@ impl ProducerTable {
         origin: AppendOrigin,
         guard: VerificationGuard,
     ) -> Result<(), LogClientError> {
-        let (producer_id, sent_epoch) = (header.producer_id, header.producer_epoch);
+        let producer_id = header.producer_id;
+        let sent_epoch = header.producer_epoch;
         let entry = self.by_id.get(&producer_id);
         if let Some(current) = entry.map(|producer| producer.epoch).filter(|e| sent_epoch < *e) {
             return Err(LogClientError::StaleEpoch { producer_id, sent: sent_epoch, current });
@@ -230,7 +232,8 @@ impl ProducerTable {
         header: &BatchHeader,
         entry: Option<&ProducerEntry>,
     ) -> Result<(), LogClientError> {
-        let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
+        let producer_id = header.producer_id;
+        let epoch = header.producer_epoch;
         let sent = header.base_sequence;
         let reject =
             |last| Err(LogClientError::OutOfOrderSequence { producer_id, epoch, sent, last });
@@ -268,7 +271,8 @@ impl ProducerTable {
         marker: EndTxnMarker,
         transaction_version: i16,
     ) -> Result<(), LogClientError> {
-        let (producer_id, sent_epoch) = (header.producer_id, header.producer_epoch);
+        let producer_id = header.producer_id;
+        let sent_epoch = header.producer_epoch;
         let Some(entry) = self.by_id.get(&producer_id) else { return Ok(()) };
         let has_next = entry.txn_first_offset.is_some() && sent_epoch.0 < i16::MAX;
         let is_late = transaction_version >= 2 && sent_epoch == entry.epoch && has_next;
@@ -302,7 +306,8 @@ impl ProducerTable {
             producer.coordinator_epoch = marker.coordinator_epoch;
             producer.last_timestamp = header.max_timestamp;
             let first_offset = producer.txn_first_offset.take()?;
-            let (last_offset, committed) = (header.last_offset(), marker.commit);
+            let last_offset = header.last_offset();
+            let committed = marker.commit;
             return Some(self.complete_txn(CompletedTxn {
                 producer_id,
                 first_offset,
@@ -346,7 +351,8 @@ impl ProducerTable {
     pub fn start_verification(&mut self, id: ProducerId, new: VerificationEntry) -> u64 {
         let pending = self.verifications.entry(id).or_insert(new);
         if new.epoch > pending.epoch {
-            (pending.epoch, pending.lowest_sequence) = (new.epoch, new.lowest_sequence);
+            pending.epoch = new.epoch;
+            pending.lowest_sequence = new.lowest_sequence;
         } else if new.epoch == pending.epoch {
             pending.lowest_sequence = pending.lowest_sequence.min(new.lowest_sequence);
         }
@@ -379,7 +385,8 @@ impl ProducerTable {
             if replayed.epoch == producer.epoch
                 && replayed.batches().last() == producer.batches().last()
             {
-                (producer.batches, producer.batch_count) = (replayed.batches, replayed.batch_count);
+                producer.batches = replayed.batches;
+                producer.batch_count = replayed.batch_count;
             }
         }
     }

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::aborted_txns::ActiveAbortedTxns;
-use super::batch_reader::{BatchLocation, FileWindow, PositionedHeader, find_batch};
+use super::batch_reader::{BatchLocation, PositionedHeader, find_batch};
 use super::error::{DiskError, IoContext, LogClientError, StorageError};
 use super::file_names::FileKind;
 use super::log::Log;
 use super::segment::PositionHint;
 use super::segment_files::SegmentFiles;
-use super::verification::{BatchVerification, SegmentBounds, VerifiedRange, verify_batches};
+use super::verification::{CorruptBatch, SegmentBounds};
 use super::view::{LogView, SegmentView};
 use crate::common::Offset;
 use crate::env::{File, FileSlice};
@@ -87,7 +87,7 @@ impl ReadPlan {
             && header.next_offset() > segment.next_base_offset
         {
             let (base, end) = (header.base_offset, segment.next_base_offset);
-            let reason = format!("the batch at byte {position}: offset {base} is behind {end}");
+            let reason = format!("the batch at byte {position}: offset {base} is beyond {end}");
             let error = DiskError::corrupt(&segment.file.path(FileKind::Log), reason);
             segment.file.report_corruption(&error);
             return Err(error);
@@ -126,8 +126,10 @@ impl ReadPlan {
         let later_bytes = self.view.bytes_after(segment.file.base_offset);
         let bytes_to_end =
             later_bytes + u64::from(segment.size_bytes.saturating_sub(first.position));
-        let (end_offset, end) = (segment.next_base_offset, u64::from(segment.size_bytes));
-        let bounds = SegmentBounds { end_offset, size_bytes: end };
+        let bounds = SegmentBounds {
+            end_offset: segment.next_base_offset,
+            size_bytes: u64::from(segment.size_bytes),
+        };
         let is_verified = first.base_offset >= self.view.verified_from
             || segment.file.verified.covers(&(position..position + size_bytes as u64));
         let unverified = (!is_verified).then_some(bounds);
@@ -159,27 +161,16 @@ impl LogSlice {
     }
 
     /// Verifies the batches if necessary, and ends the slice before the first corrupt one.
-    fn verify(&mut self, window: &mut FileWindow<'_>) -> Result<(), DiskError> {
-        let Some(expected) = self.unverified.take() else { return Ok(()) };
-        let (range, sound) = (self.range(), &self.file.verified);
-        let _turn = sound.lock_verification();
-        if sound.covers(&range) {
-            return Ok(());
-        }
-        let (begin, end_offset) = (range.start..range.start, 0);
-        let known =
-            sound.range_at(range.start).unwrap_or(VerifiedRange { bytes: begin, end_offset });
-        let looked = verify_batches(window, known, range.end, &expected);
-        let BatchVerification { verified: found, corruption: damage } =
-            looked.context("read", &self.file.path(FileKind::Log))?;
-        let sound_until = found.bytes.end;
-        sound.insert(found);
-        let Some(reason) = damage.filter(|_| sound_until < range.end) else { return Ok(()) };
-        self.size_bytes = (sound_until - range.start) as usize;
-        let what = format!("the batch at byte {sound_until}: {reason}");
-        let damage = DiskError::corrupt(&self.file.path(FileKind::Log), what);
-        self.file.report_corruption(&damage);
-        if self.size_bytes == 0 { Err(damage) } else { Ok(()) }
+    fn verify(&mut self, handle: &File) -> Result<(), DiskError> {
+        let Some(bounds) = self.unverified.take() else { return Ok(()) };
+        let path = self.file.path(FileKind::Log);
+        let corrupt =
+            self.file.verified.verify(handle, self.range(), &bounds).context("read", &path)?;
+        let Some(CorruptBatch { position, reason }) = corrupt else { return Ok(()) };
+        self.size_bytes = (position - self.position) as usize;
+        let error = DiskError::corrupt(&path, format!("the batch at byte {position}: {reason}"));
+        self.file.report_corruption(&error);
+        if self.size_bytes == 0 { Err(error) } else { Ok(()) }
     }
 }
 
@@ -221,8 +212,8 @@ impl LogSlices {
     /// [`DiskError`] on an I/O error, or if the first batch is corrupt.
     pub fn verify(mut self) -> Result<Self, DiskError> {
         if let Some(slice) = &mut self.slice {
-            let open = slice.open_file()?;
-            slice.verify(&mut FileWindow::new(&open))?;
+            let handle = slice.open_file()?;
+            slice.verify(&handle)?;
         }
         Ok(self)
     }
@@ -247,17 +238,17 @@ impl LogSlices {
     /// [`DiskError`] on an I/O error, or if the first batch is corrupt.
     pub fn read(&self) -> Result<Bytes, DiskError> {
         let Some(slice) = &self.slice else { return Ok(Bytes::new()) };
-        let open = slice.open_file()?;
+        let handle = slice.open_file()?;
         let read = |slice: &LogSlice| {
             let mut bytes = Vec::new();
-            let read = open.read_append(&mut bytes, slice.position, slice.size_bytes);
+            let read = handle.read_append(&mut bytes, slice.position, slice.size_bytes);
             read.context("read", &slice.file.path(FileKind::Log)).map(|()| Bytes::from(bytes))
         };
         if slice.unverified.is_none() {
             return read(slice);
         }
         let mut slice = slice.clone();
-        slice.verify(&mut FileWindow::new(&open))?;
+        slice.verify(&handle)?;
         read(&slice)
     }
 }

@@ -13,11 +13,12 @@ use super::batch_reader::{RecoveryReader, ValidBatch};
 use super::error::{DiskError, IoContext};
 use super::file_names::FileKind;
 use super::foreign_records;
-use super::load::LogLoader;
+use super::load::{LogLoader, rebuild_epochs};
 use super::log::{Log, parse_txn_marker};
 use super::producer_replay::rebuild_producers;
 use super::sealed_segment::SealedSegment;
 use super::segment::{ActiveSegment, BatchBounds};
+use super::startup_cleanup::PartitionDirListing;
 use crate::common::Offset;
 
 /// The bytes that follow the last valid batch of a recovered segment.
@@ -31,11 +32,36 @@ enum SegmentTail {
 }
 
 impl LogLoader {
-    /// Scans the segments at `base_offsets` and truncates the log at the first invalid batch.
+    /// Opens the segments below the recovery point, and scans the one that contains it and all
+    /// later ones. `has_epochs` says whether the leader epochs were loaded from their checkpoint.
     pub(super) fn recover(
         &self,
         log: &mut Log,
-        base_offsets: Vec<Offset>,
+        listing: PartitionDirListing,
+        has_epochs: bool,
+    ) -> Result<(), DiskError> {
+        let recovery_point = self.recovery_point.unwrap_or(0);
+        let segments = &listing.segments;
+        let durable_count = segments
+            .partition_point(|segment| segment.base_offset <= recovery_point)
+            .saturating_sub(1);
+        self.open_durable_segments(log, &listing, durable_count)?;
+        if !has_epochs {
+            rebuild_epochs(log)?;
+        }
+        let base_offsets: Vec<Offset> =
+            segments[durable_count..].iter().map(|segment| segment.base_offset).collect();
+        log.verified_from = base_offsets[0];
+        self.scan_segments(log, &base_offsets, listing.snapshots)?;
+        log.durable_until = recovery_point.min(log.end_offset);
+        Ok(())
+    }
+
+    /// Scans the segments at `base_offsets` and truncates the log at the first invalid batch.
+    fn scan_segments(
+        &self,
+        log: &mut Log,
+        base_offsets: &[Offset],
         mut snapshots: BTreeSet<Offset>,
     ) -> Result<(), DiskError> {
         let files = &self.dir.files;
@@ -110,7 +136,8 @@ impl LogLoader {
 
     fn seal_recovered(&self, log: &mut Log, next_base_offset: Offset) -> Result<(), DiskError> {
         log.active.seal_indexes(&self.dir.files)?;
-        let (file, size_bytes) = (log.active.file.clone(), log.active.size_bytes);
+        let file = log.active.file.clone();
+        let size_bytes = log.active.size_bytes;
         let sealed = SealedSegment::new(file, size_bytes, next_base_offset)
             .with_max_timestamp(log.active.max_timestamp);
         Arc::make_mut(&mut log.sealed).push(Arc::new(sealed));
@@ -146,11 +173,12 @@ impl LogLoader {
         base_offset: Offset,
         tail: SegmentTail,
     ) -> Result<(), DiskError> {
-        let (files, segment) = (&self.dir.files, self.segment_files(base_offset));
+        let files = &self.dir.files;
+        let segment = self.segment_files(base_offset);
         let path = segment.path(FileKind::Log);
         if tail == SegmentTail::Torn || self.segment_size(&segment)? == 0 {
             let file = path.display();
-            tracing::warn!(%file, "segment behind the cut end of its log is removed");
+            tracing::warn!(%file, "removing a segment beyond the recovered end of its log");
             return log.remove_segment_files(&segment);
         }
         foreign_records::mark_stray(&self.dir, &path)?;
@@ -160,13 +188,15 @@ impl LogLoader {
     }
 
     fn report_truncation(&self, log: &Log, path: &Path, byte: u64, size_bytes: u64) {
-        let (file, cut_bytes, offset) = (path.display(), size_bytes - byte, log.end_offset);
+        let file = path.display();
+        let cut_bytes = size_bytes - byte;
+        let offset = log.end_offset;
         match self.recovery_point.is_some_and(|durable| offset < durable) {
             true => tracing::error!(
                 %file, byte, cut_bytes, offset,
-                "log is damaged: no valid batch stands where one was durable, it is cut there"
+                "flushed data is corrupt, truncating the log; records from this offset on are lost"
             ),
-            false => tracing::warn!(%file, byte, cut_bytes, offset, "torn end of a log is cut off"),
+            false => tracing::warn!(%file, byte, cut_bytes, offset, "truncating a torn write"),
         }
     }
 }

@@ -17,6 +17,20 @@ use super::txn_index::{self, AbortedTxn};
 use crate::env::Files;
 use crate::protocol::batch::BatchHeader;
 
+/// A segment whose indexes were rebuilt in memory.
+pub(super) struct ReindexedSegment {
+    pub segment: ActiveSegment,
+    /// The corrupt header at which indexing stopped, if any.
+    corruption: Option<DiskError>,
+}
+
+impl ReindexedSegment {
+    /// Returns the segment if it was indexed to its end, as appending to it requires.
+    pub(super) fn into_complete(self) -> Result<ActiveSegment, DiskError> {
+        self.corruption.map_or(Ok(self.segment), Err)
+    }
+}
+
 /// Indexes a segment up to the first corrupt header, and returns that corruption along with it.
 /// `producers` must be the state at the base offset, and is advanced to the segment's end.
 ///
@@ -24,11 +38,12 @@ use crate::protocol::batch::BatchHeader;
 /// Any [`DiskError`] other than corruption.
 pub(super) fn rebuild_indexes(
     files: &Files,
-    (file, size_bytes): (&Arc<SegmentFiles>, u32),
+    file: &Arc<SegmentFiles>,
+    size_bytes: u32,
     producers: &mut ProducerTable,
     interval_bytes: u32,
     now_ms: i64,
-) -> Result<(ActiveSegment, Option<DiskError>), DiskError> {
+) -> Result<ReindexedSegment, DiskError> {
     file.close_indexes();
     let mut segment = ActiveSegment::empty(file.clone(), now_ms, 0);
     let corruption = for_each_header(file, size_bytes, |position, header| {
@@ -46,7 +61,7 @@ pub(super) fn rebuild_indexes(
     if let Some(stored) = stored.filter(|stored| !stored.is_empty()) {
         segment.aborted_txns = Arc::new(stored);
     }
-    Ok((segment, corruption))
+    Ok(ReindexedSegment { segment, corruption })
 }
 
 /// Derives the aborted transactions of a sealed segment from its batches.

@@ -10,6 +10,7 @@ use super::batch_reader::{BatchLocation, HeaderReader};
 use super::error::{DiskError, IoContext};
 use super::file_names::FileKind;
 use super::index::{ActiveIndex, OffsetEntry, TimeEntry};
+use super::log_dir::read_if_exists;
 use super::producer_state::CompletedTxn;
 use super::segment_files::SegmentFiles;
 use super::txn_index::{self, AbortedTxn};
@@ -56,13 +57,7 @@ impl SegmentIndexes {
         file: &SegmentFiles,
         size_bytes: u32,
     ) -> Result<Option<Self>, DiskError> {
-        let read = |kind| {
-            let path = file.path(kind);
-            match files.read(&path) {
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-                result => result.context("read", &path).map(Some),
-            }
-        };
+        let read = |kind| read_if_exists(files, &file.path(kind));
         let report = |kind| move || file.report_corrupt_index(kind);
         let Some(bytes) = read(FileKind::OffsetIndex)? else { return Ok(None) };
         let offset_index = ActiveIndex::<OffsetEntry>::decode(&bytes);
@@ -88,6 +83,13 @@ fn report_if_none<T>(index: Option<T>, report: impl FnOnce()) -> Option<T> {
         report();
     }
     index
+}
+
+/// The bytes of a batch, split so that the header can be patched without copying the body.
+#[derive(Clone, Copy)]
+pub(super) struct BatchParts<'a> {
+    pub header: &'a [u8; HEADER_BYTES],
+    pub body: &'a [u8],
 }
 
 /// The fields of a batch header that the indexes need.
@@ -171,7 +173,8 @@ impl ActiveSegment {
     ) -> Self {
         let mut segment = Self::empty(file, created_ms, jitter_ms);
         segment.size_bytes = size_bytes;
-        (segment.offset_index, segment.time_index) = (indexes.offset_index, indexes.time_index);
+        segment.offset_index = indexes.offset_index;
+        segment.time_index = indexes.time_index;
         segment.aborted_written = Some(indexes.aborted_txns.len());
         segment.aborted_txns = Arc::new(indexes.aborted_txns);
         segment
@@ -188,15 +191,15 @@ impl ActiveSegment {
     /// segment's size, where it is never read and recovery removes it.
     pub(super) fn append(
         &mut self,
-        header: &[u8; HEADER_BYTES],
-        body: &[u8],
+        parts: BatchParts<'_>,
         batch: &BatchBounds,
         index_interval_bytes: u32,
     ) -> Result<(), DiskError> {
-        let (position, size) = (u64::from(self.size_bytes), (HEADER_BYTES + body.len()) as u64);
-        crate::invariant!(position + size <= SEGMENT_BYTES_MAX, "the log rolls first");
+        let position = u64::from(self.size_bytes);
+        let size = (HEADER_BYTES + parts.body.len()) as u64;
+        crate::invariant!(position + size <= SEGMENT_BYTES_MAX, "the log must roll first");
         let file = self.file.open_log()?;
-        if let Err(source) = file.write_all_at(&[header, body], position) {
+        if let Err(source) = file.write_all_at(&[parts.header, parts.body], position) {
             // If this fails too, the partial bytes still lie past `size_bytes`.
             drop(file.set_len(position));
             return Err(source).context("append to", &self.file.path(FileKind::Log));
@@ -356,7 +359,8 @@ impl ActiveSegment {
                 return PositionHint::ScanFrom(*position);
             }
             let next = self.tail.get(newer).map_or(self.size_bytes, |(_, position)| *position);
-            let (position, base_offset) = (*position, *base_offset);
+            let position = *position;
+            let base_offset = *base_offset;
             let size_bytes = (next - position) as usize;
             return PositionHint::Exact(BatchLocation { position, base_offset, size_bytes });
         }

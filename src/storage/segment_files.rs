@@ -64,10 +64,11 @@ impl SegmentFiles {
         cache: Arc<FdCache>,
         suffix: &str,
     ) -> Arc<Self> {
-        let (handles, recently_used) = (Mutex::default(), AtomicBool::new(false));
+        let handles = Mutex::default();
+        let recently_used = AtomicBool::new(false);
         let suffix = RwLock::new(suffix.to_owned());
-        let (corruption_reported, corrupt_index_reported) =
-            (AtomicBool::new(false), AtomicBool::new(false));
+        let corruption_reported = AtomicBool::new(false);
+        let corrupt_index_reported = AtomicBool::new(false);
         Arc::new(Self {
             files,
             location,
@@ -202,7 +203,7 @@ impl SegmentFiles {
     /// Logs corrupt data once per segment, since clients may retry the read indefinitely.
     pub(super) fn report_corruption(&self, error: &DiskError) {
         if !self.corruption_reported.swap(true, Ordering::Relaxed) {
-            tracing::error!(%error, "segment is damaged");
+            tracing::error!(%error, "segment is corrupt");
         }
     }
 
@@ -210,7 +211,7 @@ impl SegmentFiles {
     pub(super) fn report_corrupt_index(&self, kind: FileKind) {
         if !self.corrupt_index_reported.swap(true, Ordering::Relaxed) {
             let file = self.path(kind);
-            tracing::warn!(file = %file.display(), "index is damaged, it is not believed");
+            tracing::warn!(file = %file.display(), "ignoring a corrupt index");
         }
     }
 
@@ -359,7 +360,9 @@ impl SegmentFiles {
     /// Drops only the cached indexes, before they are rewritten.
     pub(super) fn close_indexes(&self) {
         let mut handles = self.lock_handles();
-        (handles.offset_index, handles.time_index, handles.aborted_txns) = (None, None, None);
+        handles.offset_index = None;
+        handles.time_index = None;
+        handles.aborted_txns = None;
     }
 
     #[cfg(test)]

@@ -137,7 +137,9 @@ fn finish_swaps(files: &Files, dir: &Path, names: &mut Vec<String>) -> Result<()
 /// Returns the offset after the last batch of a `.swap` segment.
 fn read_next_offset(files: &Files, path: &Path, base_offset: Offset) -> Result<Offset, DiskError> {
     let file = files.open(path, OpenMode::Read).context("open", path)?;
-    let (mut window, mut position, mut next) = (vec![0; WINDOW_BYTES], 0, base_offset + 1);
+    let mut window = vec![0; WINDOW_BYTES];
+    let mut position = 0;
+    let mut next = base_offset + 1;
     loop {
         let read = file.read_at(&mut window, position).context("read", path)?;
         let mut cursor = 0;

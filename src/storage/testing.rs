@@ -7,9 +7,9 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 
+use super::load_dir::LoadLogsResult;
 use super::{
-    CheckpointRow, LoadLogsParams, LoadLogsResult, Log, LogConfig, LogDir, LogDirOptions,
-    LogDirOwner, StorageError,
+    CheckpointRow, LoadLogsParams, Log, LogConfig, LogDir, LogDirOptions, LogDirOwner, StorageError,
 };
 use crate::common::{
     BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition, TxnEnd,
@@ -123,12 +123,12 @@ pub(super) fn producer_batch(
 }
 
 pub(super) fn marker(id: i64, epoch: i16, commit: bool, coordinator_epoch: i32) -> CheckedBatch {
-    let end = txn_end((id, epoch), EndTxnMarker { commit, coordinator_epoch });
+    let end = txn_end(id, epoch, EndTxnMarker { commit, coordinator_epoch });
     BatchBuilder::marker(0, &end, NOW).build_checked()
 }
 
 /// Builds the input of a marker batch. The builder ignores the transaction version.
-pub(super) fn txn_end((id, epoch): (i64, i16), marker: EndTxnMarker) -> TxnEnd {
+pub(super) fn txn_end(id: i64, epoch: i16, marker: EndTxnMarker) -> TxnEnd {
     TxnEnd {
         producer_id: ProducerId(id),
         producer_epoch: ProducerEpoch(epoch),
@@ -152,7 +152,8 @@ pub(super) fn fill(log: &mut Log, count: usize) {
 
 /// Returns the offset and value of every record from `from` on, using many small reads.
 pub(super) fn contents(log: &Log, from: Offset) -> Vec<(Offset, String)> {
-    let (mut decoded, mut next) = (Vec::new(), from);
+    let mut decoded = Vec::new();
+    let mut next = from;
     while next < log.end_offset() {
         let bytes = log.read(next, log.end_offset(), 300, true).unwrap().read().unwrap();
         let read = decode_records(&bytes);
@@ -166,7 +167,8 @@ pub(super) fn contents(log: &Log, from: Offset) -> Vec<(Offset, String)> {
 /// Returns the marker offsets of the aborted transactions that a read-committed consumer receives
 /// while reading from `from` to the end in many small reads.
 pub(super) fn abort_marker_offsets(log: &Log, from: Offset) -> Result<Vec<Offset>, StorageError> {
-    let (mut offsets, mut next) = (BTreeSet::new(), from);
+    let mut offsets = BTreeSet::new();
+    let mut next = from;
     while next < log.end_offset() {
         let plan = log.plan_read_committed(next, log.end_offset(), 300)?;
         let slices = plan.locate(300, true)?;

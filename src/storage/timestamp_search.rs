@@ -185,6 +185,7 @@ impl Log {
     ///
     /// # Errors
     /// [`DiskError`] if a file operation fails.
+    #[cfg(test)]
     pub fn offset_for_timestamp(
         &self,
         timestamp: i64,
@@ -198,6 +199,7 @@ impl Log {
     ///
     /// # Errors
     /// [`DiskError`] if a file operation fails.
+    #[cfg(test)]
     pub fn max_timestamp(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
         self.plan_max_timestamp().find_max()
     }

@@ -152,6 +152,7 @@ impl Log {
     ///
     /// # Errors
     /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
+    #[cfg_attr(not(test), expect(dead_code, reason = "followers need it once logs are replicated"))]
     pub fn truncate_to(&mut self, offset: Offset, now_ms: i64) -> Result<bool, DiskError> {
         if offset >= self.end_offset {
             return Ok(false);
@@ -193,8 +194,10 @@ impl Log {
         self.remove_snapshots_above(-1)?;
         self.preallocation = None;
         self.active = self.create_segment(offset, now_ms)?;
-        (self.start_offset, self.end_offset) = (offset, offset);
-        (self.durable_until, self.unsynced_from) = (offset, offset);
+        self.start_offset = offset;
+        self.end_offset = offset;
+        self.durable_until = offset;
+        self.unsynced_from = offset;
         self.snapshots_unsynced.clear();
         self.epochs.truncate_from_end(offset.min(0));
         self.producers = ProducerTable::new(offset);
@@ -231,11 +234,12 @@ impl Log {
     /// Makes the last sealed segment the active one.
     fn reopen_last_sealed(&mut self, now_ms: i64) -> Result<(), DiskError> {
         let Some(last) = Arc::make_mut(&mut self.sealed).pop() else {
-            return Err(DiskError::corrupt(&self.location.dir(), "no segment is left to cut"));
+            return Err(DiskError::corrupt(&self.location.dir(), "no segment is left to truncate"));
         };
         // The index files will be rewritten, so no mapping of them may stay cached.
         last.file.close_indexes();
-        let (files, jitter_ms) = (&self.dir.files, self.random_jitter_ms());
+        let files = &self.dir.files;
+        let jitter_ms = self.random_jitter_ms();
         let indexes = SegmentIndexes::read(files, &last.file, last.size_bytes)?;
         self.active = match indexes {
             Some(indexes) => {
@@ -245,10 +249,16 @@ impl Log {
             None => {
                 let interval_bytes = self.config.load().index_interval_bytes;
                 let mut producers = read_producers_at_base(files, &last.file)?;
-                let segment = (&last.file, last.size_bytes);
-                let rebuilt =
-                    rebuild_indexes(files, segment, &mut producers, interval_bytes, now_ms)?;
-                rebuilt.1.map_or(Ok(rebuilt.0), Err)?
+                let size_bytes = last.size_bytes;
+                rebuild_indexes(
+                    files,
+                    &last.file,
+                    size_bytes,
+                    &mut producers,
+                    interval_bytes,
+                    now_ms,
+                )?
+                .into_complete()?
             }
         };
         self.end_offset = last.next_base_offset;
@@ -271,12 +281,13 @@ impl Log {
 
     /// Removes the snapshots above `offset` and returns the offsets of the remaining ones.
     fn remove_snapshots_above(&self, offset: Offset) -> Result<BTreeSet<Offset>, DiskError> {
-        let (files, dir) = (&self.dir.files, self.location.dir());
+        let files = &self.dir.files;
+        let dir = self.location.dir();
         let mut retained = BTreeSet::new();
         for entry in files.list(&dir).context("list", &dir)? {
             match parse_segment_file(&entry.name) {
                 Some((snapshot, FileKind::Snapshot)) if snapshot <= offset => {
-                    drop(retained.insert(snapshot))
+                    retained.insert(snapshot);
                 }
                 Some((_, FileKind::Snapshot)) => {
                     let path = dir.join(&entry.name);

@@ -3,6 +3,9 @@
 //! Startup does not read flushed data, so batches from before startup have their CRCs and offsets
 //! checked before they are first served. Each segment has one [`VerifiedRanges`], shared by all
 //! readers, which survives eviction from the descriptor cache.
+//!
+//! Batches that this process wrote or recovered are not tracked here. One offset per log,
+//! `Log::verified_from`, covers them all, which keeps this bookkeeping off the append path.
 
 use std::io;
 use std::ops::Range;
@@ -11,6 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::batch_reader::FileWindow;
 use crate::common::Offset;
+use crate::env::File;
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// The maximum number of ranges besides the prefix. Each stems from a reader starting mid-segment.
@@ -22,6 +26,7 @@ pub(super) struct VerifiedRanges {
     /// The length of the verified prefix, readable without the lock.
     prefix_bytes: AtomicU64,
     ranges: Mutex<RangeList>,
+    /// Serializes verification, so that concurrent readers do not all check the same bytes.
     verify_lock: Mutex<()>,
 }
 
@@ -35,10 +40,24 @@ struct RangeList {
 
 /// A run of verified batches.
 #[derive(Debug, Clone)]
-pub(super) struct VerifiedRange {
-    pub bytes: Range<u64>,
+struct VerifiedRange {
+    bytes: Range<u64>,
     /// Batches after this range must start at or above this offset.
+    end_offset: Offset,
+}
+
+/// The limits that every batch of a segment must respect.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SegmentBounds {
+    /// The segment's end offset (exclusive).
     pub end_offset: Offset,
+    pub size_bytes: u64,
+}
+
+/// A batch that failed verification.
+pub(super) struct CorruptBatch {
+    pub position: u64,
+    pub reason: String,
 }
 
 impl VerifiedRanges {
@@ -48,8 +67,30 @@ impl VerifiedRanges {
             || self.range_at(bytes.start).is_some_and(|range| bytes.end <= range.bytes.end)
     }
 
+    /// Verifies the batches that start within `bytes` of `file`, skipping a verified beginning, and
+    /// records the result. Returns the first corrupt one, if any.
+    pub(super) fn verify(
+        &self,
+        file: &File,
+        bytes: Range<u64>,
+        bounds: &SegmentBounds,
+    ) -> io::Result<Option<CorruptBatch>> {
+        let _guard = lock(&self.verify_lock);
+        if self.covers(&bytes) {
+            return Ok(None);
+        }
+        let empty = VerifiedRange { bytes: bytes.start..bytes.start, end_offset: 0 };
+        let start = self.range_at(bytes.start).unwrap_or(empty);
+        let BatchVerification { verified, corruption } =
+            verify_batches(&mut FileWindow::new(file), start, bytes.end, bounds)?;
+        let position = verified.bytes.end;
+        self.insert(verified);
+        let reason = corruption.filter(|_| position < bytes.end);
+        Ok(reason.map(|reason| CorruptBatch { position, reason }))
+    }
+
     /// Returns the verified range that contains `position`.
-    pub(super) fn range_at(&self, position: u64) -> Option<VerifiedRange> {
+    fn range_at(&self, position: u64) -> Option<VerifiedRange> {
         let ranges = lock(&self.ranges);
         let prefix = 0..self.prefix_bytes.load(Ordering::Relaxed);
         if prefix.contains(&position) {
@@ -60,7 +101,7 @@ impl VerifiedRanges {
 
     /// Adds a range, merging it with those it touches. At the limit, the smallest old range is
     /// dropped and must be verified again; the new one stays, because its reader will extend it.
-    pub(super) fn insert(&self, mut new: VerifiedRange) {
+    fn insert(&self, mut new: VerifiedRange) {
         if new.bytes.is_empty() {
             return;
         }
@@ -71,7 +112,8 @@ impl VerifiedRanges {
             if touches {
                 new.bytes.start = new.bytes.start.min(range.bytes.start);
                 if range.bytes.end > new.bytes.end {
-                    (new.bytes.end, new.end_offset) = (range.bytes.end, range.end_offset);
+                    new.bytes.end = range.bytes.end;
+                    new.end_offset = range.end_offset;
                 }
             }
             !touches
@@ -103,39 +145,27 @@ impl VerifiedRanges {
         let RangeList { prefix_end_offset, islands } = &mut *ranges;
         islands.retain(|range| range.bytes.start < size_bytes);
         for range in islands.iter_mut().filter(|range| range.bytes.end > size_bytes) {
-            (range.bytes.end, range.end_offset) = (size_bytes, end_offset);
+            range.bytes.end = size_bytes;
+            range.end_offset = end_offset;
         }
         if self.prefix_bytes.load(Ordering::Relaxed) > size_bytes {
             *prefix_end_offset = end_offset;
             self.prefix_bytes.store(size_bytes, Ordering::Relaxed);
         }
     }
-
-    /// Serializes verification, so that concurrent readers do not all check the same bytes.
-    pub(super) fn lock_verification(&self) -> MutexGuard<'_, ()> {
-        lock(&self.verify_lock)
-    }
-}
-
-/// The limits that every batch of a segment must respect.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct SegmentBounds {
-    /// The segment's end offset (exclusive).
-    pub end_offset: Offset,
-    pub size_bytes: u64,
 }
 
 /// The result of [`verify_batches`].
-pub(super) struct BatchVerification {
+struct BatchVerification {
     /// The batches that are complete, in order and have valid CRCs.
-    pub verified: VerifiedRange,
+    verified: VerifiedRange,
     /// The reason the batch after `verified` is invalid, if it is.
-    pub corruption: Option<String>,
+    corruption: Option<String>,
 }
 
 /// Extends `start` over the batches that begin before byte `until`, stopping at the first corrupt
 /// one. The CRC does not cover the base offset, so the following header is read to cross-check it.
-pub(super) fn verify_batches(
+fn verify_batches(
     window: &mut FileWindow<'_>,
     start: VerifiedRange,
     until: u64,
@@ -155,11 +185,11 @@ pub(super) fn verify_batches(
         let (base, next) = (header.base_offset, header.next_offset());
         if base < verified.end_offset {
             // One of the two offsets is wrong. Blame the previous batch if it is unconfirmed.
-            let reason = format!("offset {base} stands behind {}", verified.end_offset - 1);
+            let reason = format!("offset {base} follows {}", verified.end_offset - 1);
             return corrupt(confirmed.unwrap_or(verified), reason);
         }
         if header.last_offset_delta < 0 || next > bounds.end_offset {
-            return corrupt(verified, format!("offsets {base} to {} cannot be here", next - 1));
+            return corrupt(verified, format!("offsets {base} to {} are out of range", next - 1));
         }
         let end = position + header.size_bytes() as u64;
         if position >= until || end > bounds.size_bytes {
@@ -170,7 +200,8 @@ pub(super) fn verify_batches(
         }
         confirmed =
             (base != verified.end_offset || verified.bytes.is_empty()).then(|| verified.clone());
-        (verified.bytes.end, verified.end_offset) = (end, next);
+        verified.bytes.end = end;
+        verified.end_offset = next;
     }
     Ok(BatchVerification { verified, corruption: None })
 }
@@ -199,7 +230,8 @@ mod tests {
     #[test]
     fn exactly_the_inserted_ranges_are_covered_in_any_order() {
         for seed in 0..200 {
-            let (random, verified) = (Random::seeded(seed), VerifiedRanges::default());
+            let random = Random::seeded(seed);
+            let verified = VerifiedRanges::default();
             let mut known = vec![false; SIZE as usize];
             for _ in 0..RANGES_MAX {
                 let start = random.below(SIZE);
@@ -221,7 +253,7 @@ mod tests {
             assert_eq!(
                 lock(&verified.ranges).islands.capacity(),
                 0,
-                "a segment that is sound costs nothing"
+                "a fully verified segment allocates nothing"
             );
         }
     }

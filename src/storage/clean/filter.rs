@@ -62,7 +62,8 @@ impl BatchFilter<'_> {
         if discard_records && !retain_header {
             return Ok(FilteredBatch { retention: BatchRetention::Discard, aborted_txn });
         }
-        let (mut retained, mut has_tombstones) = (Vec::new(), false);
+        let mut retained = Vec::new();
+        let mut has_tombstones = false;
         if !discard_records {
             let mut scan = RecordScanner::new(bytes)?;
             while let Some(record) = scan.next_summary()? {

@@ -37,17 +37,17 @@ use crate::common::Offset;
 use crate::protocol::batch::RecordScanner;
 use filter::{BatchFilter, ControlBatch, parse_control_batch};
 use offset_map::OffsetMap;
-use segments::{CleanedSegment, CleanerReader};
+use segments::CleanerReader;
 use transactions::CleanerTxnTracker;
 
-pub use segments::CleanedSegment as Cleaned;
+pub use segments::CleanedSegment;
 pub use view::{CleanBounds, CleanContext, CleanView, CleanableRange};
 
 /// The reason a pass ended early. The log is unchanged or partly cleaned.
 #[derive(Debug, thiserror::Error)]
 pub enum CleanError {
     /// The caller stopped the pass, or the segments being cleaned are no longer in the log.
-    #[error("the pass was called off")]
+    #[error("the cleaner pass was aborted")]
     Aborted,
     /// The configured memory does not hold a single key.
     #[error(
@@ -101,7 +101,7 @@ pub trait CleanerHooks {
     ///
     /// # Errors
     /// [`DiskError`] if a file operation fails.
-    fn swap_in(&mut self, cleaned: &Cleaned) -> Result<bool, DiskError>;
+    fn swap_in(&mut self, cleaned: &CleanedSegment) -> Result<bool, DiskError>;
 }
 
 /// Compacts the log up to the end of `cleanable`, or as far as the offset map can hold the keys.
@@ -118,7 +118,8 @@ pub fn clean(
     let mut pass =
         CleanerPass { view, context, cleanable, limits, hooks, stats: CleanStats::default() };
     let map = pass.build_offset_map()?;
-    let (clean_until, end_offset) = (map.latest_offset() + 1, cleanable.end_offset);
+    let clean_until = map.latest_offset() + 1;
+    let end_offset = cleanable.end_offset;
     let first = view.segments_below(clean_until).first().map_or(0, |segment| segment.base_offset());
     let mut filter = BatchFilter {
         txns: CleanerTxnTracker::new(view.aborted_txns(
@@ -169,7 +170,7 @@ impl CleanerPass<'_> {
     fn build_offset_map(&mut self) -> Result<OffsetMap, CleanError> {
         let CleanableRange { first_dirty_offset, end_offset, .. } = *self.cleanable;
         let random = &self.view.dir.random;
-        let secret = (random.next_u64(), random.next_u64());
+        let secret = [random.next_u64(), random.next_u64()];
         // The dirty range has hardly any gaps, so its length is a close bound on the record count.
         let keys_max = end_offset.saturating_sub(first_dirty_offset).max(0) as u64;
         let CleanLimits { map_bytes, load_factor, .. } = *self.limits;
@@ -238,7 +239,8 @@ impl CleanerPass<'_> {
         segments: &'s [Arc<SealedSegment>],
     ) -> Result<Vec<&'s [Arc<SealedSegment>]>, CleanError> {
         let mut groups = Vec::new();
-        let (mut group_start, mut sizes) = (0, [0; 3]);
+        let mut group_start = 0;
+        let mut sizes = [0; 3];
         for (index, segment) in segments.iter().enumerate() {
             let index_bytes = |kind| self.file_size(segment, kind);
             let added = [
@@ -253,7 +255,8 @@ impl CleanerPass<'_> {
             let offsets_fit = segment.size_bytes == 0 || offset_span <= i64::from(i32::MAX);
             if index > group_start && !(offsets_fit && (0..3).all(fits)) {
                 groups.push(&segments[group_start..index]);
-                (group_start, sizes) = (index, [0; 3]);
+                group_start = index;
+                sizes = [0; 3];
             }
             (0..3).for_each(|file| sizes[file] += added[file]);
         }

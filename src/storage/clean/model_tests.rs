@@ -148,7 +148,8 @@ impl CleanerHarness {
                 let keys: Vec<(u8, bool)> = keys.iter().map(|key| (*key, false)).collect();
                 let producer = Self::producer(2, self.epochs, 0, true);
                 let base = self.append(&keys, 0, Some(producer));
-                let (epoch, end) = (self.epochs, self.log().end_offset());
+                let epoch = self.epochs;
+                let end = self.log().end_offset();
                 let ending = marker(2, epoch, *commit, 0);
                 self.log().append_marker(&ending, Some(end), 0, EPOCH, NOW).unwrap();
                 self.model.range_mut(base..).for_each(|(_, record)| record.aborted = !commit);
@@ -189,7 +190,8 @@ impl CleanerHarness {
 
     fn clean(&mut self, hours: u8, keys: u8) {
         self.now_ms += i64::from(hours) * 3_600_000;
-        let (now_ms, from) = (self.now_ms, self.clean_until);
+        let now_ms = self.now_ms;
+        let from = self.clean_until;
         let limits = CleanLimits { map_bytes: 24 * u64::from(keys), ..limits(now_ms) };
         let mut segments = self.log().segments();
         segments.retain(|segment| !segment.is_active);
@@ -278,7 +280,7 @@ impl CleanerHarness {
         assert!(batches.windows(2).all(ordered), "offsets ascend");
         let state = self.log().producers().get(ProducerId(1)).map(|p| p.last_sequence());
         if let Some(last) = self.sequence.checked_sub(1).filter(|last| *last >= 0) {
-            assert_eq!(state, Some(last), "the idempotent producer goes on");
+            assert_eq!(state, Some(last), "the producer state survives");
         }
     }
 }

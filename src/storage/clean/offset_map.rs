@@ -30,7 +30,7 @@ impl OffsetMap {
         bytes_max: u64,
         load_factor: f64,
         keys_max: u64,
-        secret: (u64, u64),
+        secret: [u64; 2],
     ) -> Option<Self> {
         let slots_max = bytes_max / SLOT_BYTES;
         // One slot must stay free so that probing terminates.
@@ -52,7 +52,7 @@ impl OffsetMap {
             key_count: 0,
             keys_max: capacity.min(slots - 1) as usize,
             slots_max,
-            hasher: SipHasher24::new_with_keys(secret.0, secret.1),
+            hasher: SipHasher24::new_with_keys(secret[0], secret[1]),
             latest_offset: -1,
         })
     }
@@ -76,7 +76,7 @@ impl OffsetMap {
 
     /// Records the latest offset of `key`. The map must not be full.
     pub(super) fn put(&mut self, key: &[u8], offset: Offset) {
-        crate::invariant!(!self.is_full(), "the caller looks before");
+        crate::invariant!(!self.is_full(), "the caller must check `is_full` first");
         let (index, hash) = self.find_slot(key);
         if self.slots[index][2] == 0 {
             self.key_count += 1;
@@ -118,24 +118,24 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_and_no_more_is_taken_than_keys_need() {
-        let slots = |bytes, keys| OffsetMap::new(bytes, 0.9, keys, (1, 2)).map(|m| m.slots.len());
+        let slots = |bytes, keys| OffsetMap::new(bytes, 0.9, keys, [1, 2]).map(|m| m.slots.len());
         assert_eq!(slots(24_000, 1 << 40), Some(1_000));
         assert_eq!(slots(24_000, 90), Some(102));
         assert_eq!(slots(24, 90), None, "no key fits");
-        let full = OffsetMap::new(24_000, 0.9, 1 << 40, (1, 2)).unwrap();
+        let full = OffsetMap::new(24_000, 0.9, 1 << 40, [1, 2]).unwrap();
         assert_eq!(full.keys_max, 900);
-        let overloaded = OffsetMap::new(24_000, 7.0, 1 << 40, (1, 2)).unwrap();
+        let overloaded = OffsetMap::new(24_000, 7.0, 1 << 40, [1, 2]).unwrap();
         assert_eq!(overloaded.keys_max, 999, "a load factor over 1");
-        let oversized = OffsetMap::new(u64::MAX, 0.9, 1 << 55, (1, 2)).unwrap();
+        let oversized = OffsetMap::new(u64::MAX, 0.9, 1 << 55, [1, 2]).unwrap();
         assert!(oversized.keys_max < 1 << 50);
-        assert!(OffsetMap::new(24_000, f64::NAN, 5, (1, 2)).is_none());
-        assert!(OffsetMap::new(24_000, -1.0, 5, (1, 2)).is_none());
+        assert!(OffsetMap::new(24_000, f64::NAN, 5, [1, 2]).is_none());
+        assert!(OffsetMap::new(24_000, -1.0, 5, [1, 2]).is_none());
     }
 
     proptest! {
         #[test]
         fn the_map_holds_the_latest_offset_of_each_key(keys in proptest::collection::vec(0u16..80, 0..200)) {
-            let mut map = OffsetMap::new(1 << 20, 0.9, 200, (3, 4)).unwrap();
+            let mut map = OffsetMap::new(1 << 20, 0.9, 200, [3, 4]).unwrap();
             let mut model = HashMap::new();
             for (offset, key) in keys.iter().enumerate() {
                 map.put(&key.to_be_bytes(), offset as Offset);

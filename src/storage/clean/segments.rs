@@ -6,7 +6,6 @@ use bytes::Bytes;
 
 use super::filter::{BatchRetention, FilteredBatch};
 use super::view::CleanView;
-use crate::common::Offset;
 use crate::env::{File, Files, OpenMode};
 use crate::protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, compute_crc};
 use crate::storage::error::{DiskError, IoContext};
@@ -55,11 +54,14 @@ impl CleanerReader {
         }
         let position = self.position;
         self.fill(HEADER_BYTES)?;
-        let header = BatchHeader::parse(&self.buffer)
-            .map_err(|error| self.corruption_at(position, format!("no batch: {error}")))?;
+        let header = BatchHeader::parse(&self.buffer).map_err(|error| {
+            self.corruption_at(position, format!("invalid batch header: {error}"))
+        })?;
         let size_bytes = header.size_bytes();
         if position + size_bytes as u64 > self.size_bytes {
-            return Err(self.corruption_at(position, "the batch runs over the end".to_owned()));
+            return Err(
+                self.corruption_at(position, "the batch extends past the segment".to_owned())
+            );
         }
         self.fill(size_bytes)?;
         let bytes = self.buffer.split_to(size_bytes);
@@ -69,7 +71,7 @@ impl CleanerReader {
         }
         let relative_offset = header.last_offset() - self.segment.base_offset;
         if !(0..=i64::from(i32::MAX)).contains(&relative_offset) || header.last_offset_delta < 0 {
-            return Err(self.corruption_at(position, "offsets that do not belong here".to_owned()));
+            return Err(self.corruption_at(position, "offsets outside the segment".to_owned()));
         }
         Ok(Some((header, bytes)))
     }
@@ -124,9 +126,11 @@ impl CleanedSegment {
         sources: &[Arc<SealedSegment>],
         now_ms: i64,
     ) -> Result<Self, DiskError> {
-        let (dir, location) = (&view.dir, view.location.clone());
+        let dir = &view.dir;
+        let location = view.location.clone();
         let base_offset = sources.first().map_or(0, |segment| segment.base_offset());
-        let (files, cache) = (dir.files.clone(), dir.fd_cache.clone());
+        let files = dir.files.clone();
+        let cache = dir.fd_cache.clone();
         let file =
             SegmentFiles::with_suffix(files.clone(), location, base_offset, cache, CLEANED_SUFFIX);
         // An earlier pass that failed may have left files under these names.
@@ -134,7 +138,8 @@ impl CleanedSegment {
         let path = file.path(FileKind::Log);
         files.open(&path, OpenMode::CreateNew).context("create", &path)?;
         let segment = ActiveSegment::empty(file, now_ms, 0);
-        let (sources, write_buffer) = (sources.to_vec(), Vec::new());
+        let sources = sources.to_vec();
+        let write_buffer = Vec::new();
         Ok(Self { files, sources, segment, write_buffer, written_bytes: 0 })
     }
 
@@ -171,7 +176,7 @@ impl CleanedSegment {
         let size_bytes = u64::from(self.segment.size_bytes) + bytes.len() as u64;
         if relative_offset > i64::from(i32::MAX) || size_bytes > SEGMENT_BYTES_MAX {
             let path = self.segment.file.path(FileKind::Log);
-            return Err(DiskError::corrupt(&path, "what is cleaned does not fit one segment"));
+            return Err(DiskError::corrupt(&path, "the cleaned data exceeds one segment"));
         }
         self.write_buffer.extend_from_slice(&bytes);
         self.segment.index_batch(&BatchBounds::from(&header), bytes.len() as u32, interval_bytes);
@@ -194,7 +199,10 @@ impl CleanedSegment {
 
     /// Completes the indexes and syncs all of the segment's files.
     pub(super) fn finish(&mut self) -> Result<(), DiskError> {
-        crate::invariant!(self.written_bytes == self.segment.size_bytes, "all is written");
+        crate::invariant!(
+            self.written_bytes == self.segment.size_bytes,
+            "the write buffer is empty"
+        );
         self.segment.seal_indexes(&self.files)?;
         let file = &self.segment.file;
         let mut plan = file.new_flush_plan();
@@ -213,11 +221,5 @@ impl CleanedSegment {
     /// Removes the segment's files, unless it has been swapped into the log.
     pub(super) fn discard(&self) -> Result<(), DiskError> {
         if self.segment.file.is_in_log() { Ok(()) } else { self.segment.file.remove() }
-    }
-
-    /// The base offsets of this segment and of the next one.
-    pub fn range(&self) -> (Offset, Offset) {
-        let next = self.sources.last().map_or(0, |segment| segment.next_base_offset);
-        (self.segment.base_offset(), next)
     }
 }

@@ -28,8 +28,7 @@ impl Log {
         let first = old.first().map_or(0, |segment| segment.base_offset());
         let index = self.sealed.partition_point(|segment| segment.base_offset() < first);
         let current = self.sealed.get(index..index + old.len());
-        let same = |pair: (&Arc<SealedSegment>, &Arc<SealedSegment>)| Arc::ptr_eq(pair.0, pair.1);
-        if !current.is_some_and(|current| current.iter().zip(old).all(same)) {
+        if !current.is_some_and(|current| current.iter().zip(old).all(|(a, b)| Arc::ptr_eq(a, b))) {
             return Ok(None);
         }
         let new = cleaned.file();

@@ -75,7 +75,7 @@ impl CleanerHooks for TestHooks<'_> {
         self.remaining_calls > 0
     }
 
-    fn swap_in(&mut self, cleaned: &Cleaned) -> Result<bool, DiskError> {
+    fn swap_in(&mut self, cleaned: &CleanedSegment) -> Result<bool, DiskError> {
         let old = self.log.swap_in(cleaned)?;
         Ok(old.map(|old| self.replaced.push(old)).is_some())
     }
@@ -125,7 +125,8 @@ pub(super) fn run_pass(log: &mut Log, from: Option<Offset>, now_ms: i64) -> Clea
 
 /// Reads all batches of the log.
 pub(super) fn all_batches(log: &Log) -> Vec<(BatchHeader, Vec<Record>)> {
-    let (mut all, mut next) = (Vec::new(), log.start_offset());
+    let mut all = Vec::new();
+    let mut next = log.start_offset();
     while next < log.end_offset() {
         let bytes = log.read(next, log.end_offset(), 1 << 20, true).unwrap().read().unwrap();
         for batch in batches(&bytes) {
@@ -167,7 +168,8 @@ fn keys(log: &Log) -> Vec<(Offset, String)> {
 /// Appends `count` one-record batches that cycle through `key_count` keys, then rolls.
 fn fill(log: &mut Log, count: usize, key_count: usize) {
     for at in 0..count {
-        let (key, value) = (format!("k{}", at % key_count), format!("value {at}"));
+        let key = format!("k{}", at % key_count);
+        let value = format!("value {at}");
         append(log, &plain_batch(&[(&key, Some(&value))])).unwrap();
     }
     log.roll(NOW).unwrap();
@@ -184,7 +186,7 @@ fn the_last_value_of_each_key_keeps_its_offset_and_the_active_segment_is_untouch
     let expected: Vec<_> = (36..40).map(|at| (at, format!("k{}", at - 36))).collect();
     assert_eq!(keys(&log)[..4], expected, "the last of each");
     assert_eq!(retained_records(&log)[4], (40, "k0".to_owned(), Some("active".to_owned())));
-    assert_eq!(log.segment_count(), before, "by the sizes that they had");
+    assert_eq!(log.segment_count(), before, "grouping uses the sizes before cleaning");
     run_pass(&mut log, None, NOW);
     assert!(log.segment_count() < before, "merged");
     assert_eq!((log.start_offset(), log.end_offset()), (0, 41));
@@ -371,7 +373,8 @@ fn a_full_offset_map_ends_the_pass_early_and_the_next_pass_resumes_there() {
     append(&mut log, &plain_batch(&[("k0", Some("again"))])).unwrap();
     log.roll(NOW).unwrap();
     let small = CleanLimits { map_bytes: 24 * 12, ..limits(NOW) };
-    let (mut from, mut passes) = (None, 0);
+    let mut from = None;
+    let mut passes = 0;
     while from != Some(61) {
         let stats = run_pass_with(&mut log, from, &small).unwrap();
         assert!(stats.clean_until > from.unwrap_or(0), "progress");
@@ -416,7 +419,8 @@ fn a_pass_that_is_aborted_or_overtaken_by_retention_changes_nothing() {
     let before = retained_records(&log);
     let bounds = bounds(&mut log, None);
     let view = log.clean_view();
-    let (cleanable, context) = (view.cleanable_range(&bounds).unwrap(), log.clean_context());
+    let cleanable = view.cleanable_range(&bounds).unwrap();
+    let context = log.clean_context();
     let mut hooks = TestHooks { log: &mut log, replaced: Vec::new(), remaining_calls: 3 };
     let result = clean(&view, &context, &cleanable, &limits(NOW), &mut hooks);
     assert!(matches!(result, Err(CleanError::Aborted)));
@@ -482,7 +486,7 @@ fn a_crash_at_any_step_of_a_swap_leaves_the_old_or_the_new_segments() {
             assert_eq!(
                 latest_by_key(&log),
                 expected,
-                "the log goes on, {skipped_calls}: {result:?}"
+                "the log stays usable, {skipped_calls}: {result:?}"
             );
             drop((dir, log));
             match crash_seed {
@@ -515,7 +519,8 @@ fn a_swap_interrupted_after_any_rename_is_completed_or_rolled_back() {
         let expected = latest_by_key(&log);
         let bounds = bounds(&mut log, None);
         let view = log.clean_view();
-        let (cleanable, context) = (view.cleanable_range(&bounds).unwrap(), log.clean_context());
+        let cleanable = view.cleanable_range(&bounds).unwrap();
+        let context = log.clean_context();
         let cut = CrashingHooks { log: &mut log, sim: disk.sim.clone(), steps };
         let mut hooks = cut;
         let result = clean(&view, &context, &cleanable, &limits(NOW), &mut hooks);
@@ -545,7 +550,7 @@ impl CleanerHooks for CrashingHooks<'_> {
         true
     }
 
-    fn swap_in(&mut self, cleaned: &Cleaned) -> Result<bool, DiskError> {
+    fn swap_in(&mut self, cleaned: &CleanedSegment) -> Result<bool, DiskError> {
         (0..100).for_each(|_| self.sim.inject_fault(FileOp::DirChange, self.steps, 5));
         self.log.swap_in(cleaned).map(|old| old.is_some())
     }
@@ -566,7 +571,8 @@ fn emptied_segments_keep_the_log_start_offset_and_survive_recovery() {
     run_pass(&mut log, None, NOW);
     let sizes: Vec<u64> = log.segments().iter().map(|s| s.size_bytes).collect();
     assert_eq!(sizes[..2], [0, 0], "{sizes:?}");
-    let (expected, end) = (retained_records(&log), log.end_offset());
+    let expected = retained_records(&log);
+    let end = log.end_offset();
     assert_eq!(log.offset_for_timestamp(NOW, end).unwrap().map(|found| found.offset), Some(8));
     drop((dir, log));
     disk.sim.kill();

@@ -35,7 +35,9 @@ struct ObservedLog {
 }
 
 fn records(log: &Log) -> Result<Vec<(Offset, String)>, String> {
-    let (mut found, mut next, mut saw_corruption) = (Vec::new(), log.start_offset(), false);
+    let mut found = Vec::new();
+    let mut next = log.start_offset();
+    let mut saw_corruption = false;
     if log.end_offset() > 100 {
         return Err(format!("the log ends at {}", log.end_offset()));
     }
@@ -58,7 +60,8 @@ fn records(log: &Log) -> Result<Vec<(Offset, String)>, String> {
             Some(_) if saw_corruption => {}
             other => return Err(format!("reading {next} silently finds {other:?}")),
         }
-        (next, saw_corruption) = (read[read.len() - 1].0 + 1, false);
+        next = read[read.len() - 1].0 + 1;
+        saw_corruption = false;
         found.extend(read);
     }
     Ok(found)
@@ -178,7 +181,8 @@ impl DirFixture {
                 false => Err(format!("{observed:?} is not {:?}", self.expected)),
             };
         }
-        let (records, end_offset) = (records(&found.log)?, found.log.end_offset());
+        let records = records(&found.log)?;
+        let end_offset = found.log.end_offset();
         let unexpected = records.iter().find(|record| !self.expected.records.contains(record));
         match unexpected {
             Some(record) => Err(format!("{record:?} was never written")),
@@ -192,7 +196,8 @@ impl DirFixture {
 
 #[test]
 fn a_flipped_bit_is_never_served_and_never_stops_the_other_logs() {
-    let (mut flips, mut problems) = (0, Vec::new());
+    let mut flips = 0;
+    let mut problems = Vec::new();
     for fixture in [build_fixture(true), build_fixture(false)] {
         for (file, (path, bytes)) in fixture.files.iter().enumerate() {
             let name = path.file_name().unwrap().to_string_lossy().into_owned();
@@ -304,16 +309,17 @@ fn batches_are_verified_once_and_then_sent_from_their_file() {
     let (_dir, mut log) = disk.reopen(Some(7));
     let read = |log: &Log, from: Offset| {
         let slices = log.read(from, log.end_offset(), 10_000, true).unwrap();
-        let (unverified, bytes) = (slices.is_unverified(), slices.read().unwrap());
+        let unverified = slices.is_unverified();
+        let bytes = slices.read().unwrap();
         (unverified, decode_records(&bytes).len())
     };
     assert_eq!(read(&log, 3), (true, 3));
-    assert_eq!(read(&log, 3), (false, 3), "who goes on in the middle pays for all who do");
-    assert_eq!(read(&log, 0), (true, 6), "what is before it was not looked at");
+    assert_eq!(read(&log, 3), (false, 3), "the range is verified only once");
+    assert_eq!(read(&log, 0), (true, 6), "earlier batches are still unverified");
     assert_eq!(read(&log, 0), (false, 6));
     assert_eq!(read(&log, 3), (false, 3));
     append(&mut log, &batch(&[(NOW + 6, "v")])).unwrap();
-    assert_eq!(read(&log, 6), (false, 1), "what is written now needs no look");
+    assert_eq!(read(&log, 6), (false, 1), "new batches need no verification");
 }
 
 #[test]

@@ -133,7 +133,8 @@ fn a_log_rolls_where_offsets_no_longer_fit_the_index() {
 #[test]
 fn each_segment_rolls_early_by_its_own_jitter() {
     let hour_ms = 3_600_000;
-    let (segment_ms, segment_jitter_ms) = (2 * hour_ms, hour_ms);
+    let segment_ms = 2 * hour_ms;
+    let segment_jitter_ms = hour_ms;
     let disk = TestDisk::new(LogConfig { segment_ms, segment_jitter_ms, ..LogConfig::default() });
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
@@ -235,12 +236,12 @@ fn c024_the_log_start_moves_and_survives_a_restart() {
     assert!(matches!(log.advance_start_offset(31), Err(StorageError::Client(_))));
     assert!(matches!(log.read(15, 30, 1, true), Err(StorageError::Client(_))));
     assert_eq!(contents(&log, 16).len(), 14);
-    assert_eq!(log.epoch_for_offset(16), Some(LeaderEpoch(1)), "that of the record");
+    assert_eq!(log.epoch_for_offset(16), Some(LeaderEpoch(1)), "the epoch of the record");
     let before = log.segment_count();
     let deleted = log.delete_segments_below(16).unwrap();
     assert!(!deleted.is_empty() && log.segment_count() < before);
     assert_eq!((log.start_offset(), contents(&log, 16).len()), (16, 14));
-    assert!(log.local_start_offset() == 16);
+    assert!(log.first_base_offset() <= 16);
     disk.shut_down(dir, log);
     let (_dir, log) = disk.reopen(Some(7));
     assert_eq!((log.start_offset(), log.end_offset()), (16, 30));
@@ -401,7 +402,7 @@ fn truncation_rolls_back_batches_producers_and_epochs() {
         assert!(log.truncate_to(to, NOW).unwrap());
         assert!(!log.truncate_to(to, NOW).unwrap());
         assert_eq!((log.end_offset(), contents(&log, 0).len() as i64), (to, to));
-        let latest = log.epochs().latest();
+        let latest = log.epochs.latest();
         let expected = (to > 0).then(|| LeaderEpoch((to as i32 - 1) / 10));
         assert_eq!(latest, expected, "to {to}");
         let next = log.append(
@@ -464,7 +465,7 @@ fn reading_a_removed_log_reports_deletion() {
     dir.remove_deleted(&deleted).unwrap();
     let error = late.locate(200, true).unwrap_err();
     assert!(error.is_deleted(), "{error}");
-    assert_eq!(decode_records(&pinned.read().unwrap()).len(), 2, "what is open can be read");
+    assert_eq!(decode_records(&pinned.read().unwrap()).len(), 2, "a pinned file stays readable");
 }
 
 #[test]
@@ -478,7 +479,7 @@ fn reading_a_truncated_segment_reports_deletion() {
     log.sealed.iter().for_each(|segment| segment.file.close());
     log.truncate_to(10, NOW).unwrap();
     assert!(plans[1].locate(200, true).unwrap_err().is_deleted());
-    assert!(!decode_records(&pinned.read().unwrap()).is_empty(), "what is open can be read");
+    assert!(!decode_records(&pinned.read().unwrap()).is_empty(), "a pinned file stays readable");
     log.sealed.iter().for_each(|segment| segment.file.close());
     log.truncate_fully(100, NOW).unwrap();
     assert!(plans[0].locate(200, true).unwrap_err().is_deleted());
@@ -497,7 +498,8 @@ fn deleted_segments_are_renamed_and_stay_readable_until_removed() {
         all.into_iter().filter(|entry| entry.name.ends_with(end)).count()
     };
     let (early, late) = (log.plan_read(0, 30).unwrap(), log.plan_read(0, 30).unwrap());
-    let (segments, files) = (log.segment_count(), names(".log"));
+    let segments = log.segment_count();
+    let files = names(".log");
     let deleted = log.delete_segments_below(log.active_base_offset()).unwrap();
     assert_eq!((log.segment_count(), names(".log")), (1, 1));
     assert_eq!((names(".log.deleted"), segments), (files - 1, files));

@@ -71,7 +71,8 @@ fn identity_survives_restarts() {
         LogDir::open(&disk.files, &random, &disk.path, &fresh, &LogDirOptions::default()).unwrap()
     };
     let dir = open();
-    let (cluster, directory) = (dir.cluster_id().to_owned(), dir.directory_id());
+    let cluster = dir.cluster_id().to_owned();
+    let directory = dir.directory_id();
     assert_eq!(cluster.len(), 22);
     drop(dir);
     disk.sim.crash(3);
@@ -139,7 +140,7 @@ fn only_a_clean_shutdown_marker_of_the_last_broker_epoch_is_trusted() {
         assert_eq!(loaded.logs[0].high_watermark, 20);
         drop(dir);
         let again = disk.open().unwrap();
-        assert!(!disk.load(&again, Some(7)).had_clean_shutdown, "the mark serves once");
+        assert!(!disk.load(&again, Some(7)).had_clean_shutdown, "the marker counts only once");
     }
 }
 
@@ -190,7 +191,7 @@ fn loading_ignores_other_directories_and_reports_deleted_logs() {
     assert_eq!(disk.load(&dir, None).deleted, []);
     assert!(disk.files.exists(&foreign));
     let again = disk.create(&dir);
-    assert_eq!(again.end_offset(), 0, "a topic made anew begins at 0");
+    assert_eq!(again.end_offset(), 0, "a recreated topic starts at 0");
 }
 
 #[test]

@@ -122,7 +122,7 @@ impl LogHarness {
                 let plan = log.plan_flush(log.active_base_offset()).unwrap();
                 plan.run(&files).unwrap();
                 log.complete_flush(&plan);
-                self.model.synced = self.model.synced.max(plan.until());
+                self.model.synced = self.model.synced.max(plan.until);
             }
             LogAction::Checkpoint => {
                 let (dir, log) = self.open.as_ref().expect("open");
@@ -220,7 +220,8 @@ impl LogHarness {
             LogAction::Stop => {
                 self.disk.shut_down(dir, log);
                 last = Some(7);
-                (self.model.synced, self.model.saved_start) = (self.model.end(), self.model.start);
+                self.model.synced = self.model.end();
+                self.model.saved_start = self.model.start;
             }
             LogAction::Kill => {
                 drop((dir, log));

@@ -9,13 +9,7 @@ use crate::storage::testing::txn_end;
 const DAY_MS: i64 = 24 * 3_600_000;
 
 /// Builds the header of a batch with `count` records at offset `base`.
-fn header(
-    base: Offset,
-    (id, epoch): (i64, i16),
-    sequence: i32,
-    count: i32,
-    txn: bool,
-) -> BatchHeader {
+fn header(base: Offset, id: i64, epoch: i16, sequence: i32, count: i32, txn: bool) -> BatchHeader {
     let writer = Writer {
         id: ProducerId(id),
         epoch: ProducerEpoch(epoch),
@@ -29,11 +23,12 @@ fn header(
 
 fn marker_header(
     base: Offset,
-    (id, epoch): (i64, i16),
+    id: i64,
+    epoch: i16,
     commit: bool,
 ) -> (BatchHeader, Option<EndTxnMarker>) {
     let marker = EndTxnMarker { commit, coordinator_epoch: 3 };
-    let end = txn_end((id, epoch), marker);
+    let end = txn_end(id, epoch, marker);
     let built = BatchBuilder::marker(base, &end, 1_000 + base).build_checked();
     (built.header, Some(marker))
 }
@@ -41,7 +36,7 @@ fn marker_header(
 /// Builds a table in which producer 1, epoch 5, has written sequence `last`.
 fn table_with_sequence(last: i32) -> ProducerTable {
     let mut producers = ProducerTable::default();
-    producers.apply(&header(0, (1, 5), last, 1, false), None);
+    producers.apply(&header(0, 1, 5, last, 1, false), None);
     producers
 }
 
@@ -73,10 +68,10 @@ fn sequences_follow_and_epochs_begin_at_zero() {
         (9,            (1, 4),          10,        "epoch",   "epoch"),
         (9,            (2, 0),          7,         "ok",      "ok"), // C003: no state, any sequence
     ];
-    for (last, producer, sequence, client, coordinator) in table {
+    for (last, (id, epoch), sequence, client, coordinator) in table {
         let producers = table_with_sequence(last);
-        let sent = header(1, producer, sequence, 1, false);
-        let row = (last, producer, sequence);
+        let sent = header(1, id, epoch, sequence, 1, false);
+        let row = (last, id, epoch, sequence);
         assert_eq!(
             label(producers.check(&sent, AppendOrigin::Client, VerificationGuard::NotRequired)),
             client,
@@ -99,7 +94,7 @@ fn a_retry_is_the_same_range_under_the_same_epoch() {
     let mut producers = ProducerTable::default();
     // Batches of three: 0..=2, 3..=5, ... of which the last five are kept.
     for at in 0..7 {
-        producers.apply(&header(i64::from(at) * 3, (1, 5), at * 3, 3, false), None);
+        producers.apply(&header(i64::from(at) * 3, 1, 5, at * 3, 3, false), None);
     }
     #[rustfmt::skip]
     let table = [
@@ -113,7 +108,7 @@ fn a_retry_is_the_same_range_under_the_same_epoch() {
         (4,      18,      3,     None),
     ];
     for (epoch, sequence, count, expected) in table {
-        let sent = header(0, (1, epoch), sequence, count, false);
+        let sent = header(0, 1, epoch, sequence, count, false);
         let original = producers.find_duplicate(&sent).map(|batch| batch.base_offset());
         assert_eq!(original, expected, "{epoch} {sequence} {count}");
     }
@@ -122,12 +117,12 @@ fn a_retry_is_the_same_range_under_the_same_epoch() {
 #[test]
 fn a_retry_over_the_wrap_of_sequences_is_found() {
     let mut producers = ProducerTable::default();
-    let sent = header(0, (1, 0), i32::MAX - 1, 4, false); // MAX-1, MAX, 0, 1
+    let sent = header(0, 1, 0, i32::MAX - 1, 4, false); // MAX-1, MAX, 0, 1
     producers.apply(&sent, None);
     assert!(producers.find_duplicate(&sent).is_some());
     assert_eq!(
         label(producers.check(
-            &header(4, (1, 0), 2, 1, false),
+            &header(4, 1, 0, 2, 1, false),
             AppendOrigin::Client,
             VerificationGuard::NotRequired
         )),
@@ -138,34 +133,34 @@ fn a_retry_over_the_wrap_of_sequences_is_found() {
 #[test]
 fn a_transaction_is_open_until_its_marker_is_committed() {
     let mut producers = ProducerTable::default();
-    producers.apply(&header(0, (1, 0), 0, 2, true), None);
-    producers.apply(&header(2, (2, 0), 0, 1, true), None);
-    producers.apply(&header(3, (1, 0), 2, 1, true), None);
-    let plain = header(4, (1, 0), 3, 1, false);
+    producers.apply(&header(0, 1, 0, 0, 2, true), None);
+    producers.apply(&header(2, 2, 0, 0, 1, true), None);
+    producers.apply(&header(3, 1, 0, 2, 1, true), None);
+    let plain = header(4, 1, 0, 3, 1, false);
     assert_eq!(
         label(producers.check(&plain, AppendOrigin::Client, VerificationGuard::NotRequired)),
         "inside"
     );
     assert_eq!(producers.first_unstable_offset(4), Some(0));
-    let (end, marker) = marker_header(4, (1, 0), false);
-    let (completed, stable) = producers.apply(&end, marker).expect("one was open");
+    let (end, marker) = marker_header(4, 1, 0, false);
+    let (completed, stable) = producers.apply(&end, marker).expect("a transaction was open");
     assert_eq!((completed.first_offset, completed.last_offset, completed.committed), (0, 4, false));
     assert_eq!(stable, 2, "the other one is still open");
     assert_eq!(producers.first_unstable_offset(4), Some(0), "the marker is not committed");
     assert_eq!(producers.first_unstable_offset(5), Some(2));
-    let (end, marker) = marker_header(5, (2, 0), true);
-    assert_eq!(producers.apply(&end, marker).expect("one was open").1, 6);
+    let (end, marker) = marker_header(5, 2, 0, true);
+    assert_eq!(producers.apply(&end, marker).expect("a transaction was open").1, 6);
     assert_eq!(producers.first_unstable_offset(6), None);
-    let (end, marker) = marker_header(6, (2, 0), true);
+    let (end, marker) = marker_header(6, 2, 0, true);
     assert_eq!(producers.apply(&end, marker), None, "none was open");
 }
 
 #[test]
 fn a_marker_with_a_newer_epoch_resets_the_sequence() {
     let mut producers = table_with_sequence(9);
-    let (end, marker) = marker_header(1, (1, 6), true);
+    let (end, marker) = marker_header(1, 1, 6, true);
     producers.apply(&end, marker);
-    let next = |sequence| header(2, (1, 6), sequence, 1, true);
+    let next = |sequence| header(2, 1, 6, sequence, 1, true);
     assert_eq!(
         label(producers.check(&next(0), AppendOrigin::Client, VerificationGuard::NotRequired)),
         "ok"
@@ -174,8 +169,8 @@ fn a_marker_with_a_newer_epoch_resets_the_sequence() {
         label(producers.check(&next(10), AppendOrigin::Client, VerificationGuard::NotRequired)),
         "order"
     );
-    let (old, marker) = marker_header(2, (1, 5), true);
-    assert_eq!(label(producers.check_marker(&old, marker.expect("one"), 0)), "epoch");
+    let (old, marker) = marker_header(2, 1, 5, true);
+    assert_eq!(label(producers.check_marker(&old, marker.expect("a marker"), 0)), "epoch");
     let late = EndTxnMarker { commit: true, coordinator_epoch: 2 };
     assert_eq!(label(producers.check_marker(&end, late, 0)), "coordinator");
 }
@@ -183,9 +178,9 @@ fn a_marker_with_a_newer_epoch_resets_the_sequence() {
 #[test]
 fn silent_producers_expire_unless_a_transaction_is_open() {
     let mut producers = ProducerTable::default();
-    producers.apply(&header(0, (1, 0), 0, 1, false), None); // at 1000
-    producers.apply(&header(1, (2, 0), 0, 1, true), None); // at 1001
-    producers.apply(&header(2, (3, 0), 0, 1, false), None); // at 1002
+    producers.apply(&header(0, 1, 0, 0, 1, false), None); // at 1000
+    producers.apply(&header(1, 2, 0, 0, 1, true), None); // at 1001
+    producers.apply(&header(2, 3, 0, 0, 1, false), None); // at 1002
     producers.expire(1_001 + DAY_MS, DAY_MS);
     let remaining: Vec<i64> = producers.iter().map(|(id, _)| id.0).collect();
     assert_eq!(remaining, [2, 3]);
@@ -207,10 +202,10 @@ fn a_verification_holds_until_the_transaction_begins() {
         11,
         "the first guard is shared"
     );
-    let first = header(0, (1, 0), 0, 1, true);
+    let first = header(0, 1, 0, 0, 1, true);
     assert_eq!(
         label(producers.check(
-            &header(0, (1, 0), 1, 1, true),
+            &header(0, 1, 0, 1, 1, true),
             AppendOrigin::Client,
             VerificationGuard::NotRequired
         )),
@@ -240,7 +235,7 @@ fn another_epoch_does_not_disturb_a_pending_verification() {
     let id = ProducerId(1);
     assert_eq!(producers.start_verification(id, verification(11, 6, 0)), 11);
     producers.start_verification(id, verification(12, 5, 9));
-    let first = header(0, (1, 6), 0, 1, true);
+    let first = header(0, 1, 6, 0, 1, true);
     assert_eq!(
         label(producers.check(&first, AppendOrigin::Client, VerificationGuard::Required(Some(11)))),
         "ok"
@@ -250,21 +245,21 @@ fn another_epoch_does_not_disturb_a_pending_verification() {
         label(producers.check(&first, AppendOrigin::Client, VerificationGuard::Required(Some(11)))),
         "ok"
     );
-    let next = |sequence| header(0, (1, 7), sequence, 1, true);
+    let next = |sequence| header(0, 1, 7, sequence, 1, true);
     let checked =
         producers.check(&next(5), AppendOrigin::Client, VerificationGuard::Required(Some(11)));
-    assert_eq!(label(checked), "order", "the next one begins anew");
+    assert_eq!(label(checked), "order", "a newer epoch resets the lowest sequence");
 }
 
 /// Clients recover from a stale epoch, but treat an unknown transaction as fatal.
 #[test]
 fn a_stale_epoch_is_reported_before_a_missing_transaction() {
     let mut producers = ProducerTable::default();
-    producers.apply(&header(0, (1, 5), 0, 1, true), None);
-    let (end, marker) = marker_header(1, (1, 6), false);
+    producers.apply(&header(0, 1, 5, 0, 1, true), None);
+    let (end, marker) = marker_header(1, 1, 6, false);
     producers.apply(&end, marker);
     for (epoch, expected) in [(5, "epoch"), (6, "no transaction")] {
-        let sent = header(2, (1, epoch), 0, 1, true);
+        let sent = header(2, 1, epoch, 0, 1, true);
         assert_eq!(
             label(producers.check(&sent, AppendOrigin::Client, VerificationGuard::Required(None))),
             expected
@@ -277,10 +272,10 @@ fn a_stale_epoch_is_reported_before_a_missing_transaction() {
 fn a_marker_with_the_maximum_epoch_ends_a_transaction_of_the_same_epoch() {
     for (epoch, expected) in [(5, "epoch"), (i16::MAX, "ok")] {
         let mut producers = ProducerTable::default();
-        producers.apply(&header(0, (1, epoch), 0, 1, true), None);
-        let (end, marker) = marker_header(1, (1, epoch), false);
+        producers.apply(&header(0, 1, epoch, 0, 1, true), None);
+        let (end, marker) = marker_header(1, 1, epoch, false);
         assert_eq!(
-            label(producers.check_marker(&end, marker.expect("one"), 2)),
+            label(producers.check_marker(&end, marker.expect("a marker"), 2)),
             expected,
             "{epoch}"
         );

@@ -47,7 +47,8 @@ fn run_workload(disk: &TestDisk, inject_faults: impl Fn()) -> u32 {
     let mut retries = 0;
     let mut count = |times: u32| retries += times;
     for at in 0..30 {
-        let (batch, epoch) = (producer_batch(1, 0, at, 1, false), LeaderEpoch(at / 7));
+        let batch = producer_batch(1, 0, at, 1, false);
+        let epoch = LeaderEpoch(at / 7);
         let append = || log.append(&batch, VerificationGuard::NotRequired, epoch, NOW, None);
         count(retry_on_shortage(append).1);
         if at % 5 == 3 {
@@ -123,12 +124,12 @@ fn a_shortage_at_any_call_delays_and_loses_nothing() {
                     "{on:?} {skipped_calls}"
                 );
                 assert_eq!(
-                    log.epochs().latest().map(|epoch| epoch.0),
+                    log.epochs.latest().map(|epoch| epoch.0),
                     Some(4),
                     "{on:?} {skipped_calls}"
                 );
             }
         }
     }
-    assert!(retries > 0, "nobody was told of any");
+    assert!(retries > 0, "no shortage reached the caller");
 }
