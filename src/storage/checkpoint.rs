@@ -39,7 +39,7 @@ pub(super) fn encode<R: fmt::Display>(rows: impl ExactSizeIterator<Item = R>) ->
 pub(super) fn decode(bytes: &[u8]) -> Result<Vec<(usize, &str)>, MalformedFileError> {
     let malformed = |line, reason: &str| MalformedFileError { line, reason: reason.to_owned() };
     let text = std::str::from_utf8(bytes).map_err(|_| malformed(1, "not UTF-8 text"))?;
-    let mut lines = text.lines().enumerate().map(|(at, line)| (at + 1, line));
+    let mut lines = text.lines().enumerate().map(|(index, line)| (index + 1, line));
     if lines.next().is_none_or(|(_, line)| line != VERSION) {
         return Err(malformed(1, "expected version 0"));
     }
@@ -77,7 +77,8 @@ pub(super) fn has_row(encoded: &[u8], partition: &TopicPartition) -> bool {
     while !rows.is_empty() {
         let middle = rows.len() / 2;
         let start = rows[..middle].iter().rposition(is_newline).map_or(0, |before| before + 1);
-        let end = rows[middle..].iter().position(is_newline).map_or(rows.len(), |at| middle + at);
+        let end =
+            rows[middle..].iter().position(is_newline).map_or(rows.len(), |index| middle + index);
         match compare_row(&rows[start..end], partition) {
             Ordering::Equal => return true,
             Ordering::Greater => rows = &rows[..start],

@@ -32,16 +32,12 @@ pub(super) struct FdCache {
 
 impl FdCache {
     pub(super) fn new(open_max: usize) -> Arc<Self> {
-        let queue = Mutex::default();
-        let shortage_reported = AtomicBool::new(false);
-        let open_max = open_max.max(1);
-        let open_count = AtomicUsize::new(0);
         Arc::new(Self {
-            open_max,
-            queue,
-            open_count,
+            open_max: open_max.max(1),
+            queue: Mutex::default(),
+            open_count: AtomicUsize::new(0),
             short_sweeps: AtomicUsize::new(0),
-            shortage_reported,
+            shortage_reported: AtomicBool::new(false),
         })
     }
 

@@ -138,14 +138,14 @@ impl Log {
         let mut plan = FlushPlan::for_log(&self.location);
         plan.until = until;
         self.plan_epoch_checkpoint(&mut plan)?;
-        let unsynced = |base: Offset| base >= self.unsynced_from && base < until;
-        for segment in self.sealed.iter().filter(|segment| unsynced(segment.base_offset())) {
+        let needs_sync = |base: Offset| base >= self.unsynced_from && base < until;
+        for segment in self.sealed.iter().filter(|segment| needs_sync(segment.base_offset())) {
             plan.segments.push(segment.file.clone());
             plan.files.extend(segment.file.index_file_names());
             plan.synced_until = segment.next_base_offset;
         }
-        let active = until > self.active.base_offset() && until > self.durable_until;
-        if active {
+        let includes_active = until > self.active.base_offset() && until > self.durable_until;
+        if includes_active {
             plan.segments.push(self.active.file.clone());
         }
         if plan.segments.is_empty() && self.snapshots_unsynced.is_empty() {

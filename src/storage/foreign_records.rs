@@ -132,7 +132,7 @@ fn stray_path(context: &LogDirContext, segment: &Path) -> PathBuf {
 pub(super) fn mark_stray(context: &LogDirContext, segment: &Path) -> Result<(), DiskError> {
     let to = stray_path(context, segment);
     context.files.rename(segment, &to).context("rename", segment)?;
-    tracing::error!(to = %to.display(), "segment does not continue its log, renamed to a stray file");
+    tracing::error!(to = %to.display(), "segment does not continue its log, marked it stray");
     Ok(())
 }
 

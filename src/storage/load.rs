@@ -131,10 +131,9 @@ impl LogLoader {
 
     /// Builds the in-memory state of an empty log, without touching any file.
     fn empty_log(&self, base_offset: Offset) -> Log {
-        let dir = self.dir.clone();
         let file = self.segment_files(base_offset);
         let mut log = Log {
-            dir,
+            dir: self.dir.clone(),
             location: self.location.clone(),
             config: self.config.clone(),
             sealed: Arc::default(),
@@ -287,10 +286,8 @@ impl LogLoader {
         let is_uncommitted =
             self.high_watermark.is_some_and(|committed| committed < self.start_offset);
         if log.end_offset < start_offset && is_uncommitted {
-            let dir = log.location.dir();
-            let start = start_offset;
             tracing::error!(
-                dir = %dir.display(), start,
+                dir = %log.location.dir().display(), start = start_offset,
                 "ignoring a checkpointed log start offset above the high watermark"
             );
             start_offset = log.first_base_offset();

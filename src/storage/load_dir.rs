@@ -263,11 +263,10 @@ impl LogDir {
     fn has_clean_shutdown_marker(&self, last_broker_epoch: Option<i64>) -> Result<bool, DiskError> {
         let path = self.path.join(CLEAN_SHUTDOWN);
         let Some(bytes) = read_if_exists(&self.context.files, &path)? else { return Ok(false) };
-        let marker_epoch =
-            CleanShutdownMarker::decode(&bytes).map(|marker_epoch| marker_epoch.broker_epoch);
+        let marker_epoch = CleanShutdownMarker::decode(&bytes).map(|marker| marker.broker_epoch);
         // Older Kafka versions write an empty marker.
         if marker_epoch.is_none() && !bytes.is_empty() {
-            tracing::warn!(file = %path.display(), "corrupt clean shutdown marker, recovering logs");
+            tracing::warn!(file = %path.display(), "ignoring a corrupt clean shutdown marker");
         }
         Ok(marker_epoch.is_some() && marker_epoch == last_broker_epoch)
     }
@@ -292,7 +291,10 @@ impl LogDir {
             return self.rename_to_deleted(partition, location).map(Some);
         }
         let to = self.rename_to_stray(partition, location)?;
-        tracing::warn!(%partition, to = %to.display(), "unflushed log lost its topic id, marked stray");
+        tracing::warn!(
+            %partition, to = %to.display(),
+            "a crash lost the topic id of an unflushed log, renamed it to a stray directory"
+        );
         Ok(None)
     }
 

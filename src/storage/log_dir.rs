@@ -138,7 +138,10 @@ impl LogDir {
         let dir = self.path.join(partition.to_string());
         if self.context.files.exists(&dir) && self.has_records_or_foreign_files(&dir)? {
             let to = self.rename_to_stray(partition, &LogLocation::new(dir.clone()))?;
-            tracing::warn!(%partition, to = %to.display(), "old directory of a new log marked stray");
+            tracing::warn!(
+                %partition, to = %to.display(),
+                "found old data at a new log's path, renamed it to a stray directory"
+            );
         }
         Ok(dir)
     }

@@ -175,8 +175,10 @@ impl ProducerTable {
             batch.base_sequence() == header.base_sequence
                 && batch.last_sequence == header.last_sequence()
         };
-        let current = header.producer_epoch == producer.epoch;
-        current.then(|| producer.batches().iter().find(has_same_sequences).copied()).flatten()
+        let is_current_epoch = header.producer_epoch == producer.epoch;
+        is_current_epoch
+            .then(|| producer.batches().iter().find(has_same_sequences).copied())
+            .flatten()
     }
 
     /// Validates a data batch before it is written, with the checks in Kafka's order.
@@ -274,8 +276,8 @@ impl ProducerTable {
         let producer_id = header.producer_id;
         let sent_epoch = header.producer_epoch;
         let Some(entry) = self.by_id.get(&producer_id) else { return Ok(()) };
-        let has_next = entry.txn_first_offset.is_some() && sent_epoch.0 < i16::MAX;
-        let is_late = transaction_version >= 2 && sent_epoch == entry.epoch && has_next;
+        let requires_bump = entry.txn_first_offset.is_some() && sent_epoch.0 < i16::MAX;
+        let is_late = transaction_version >= 2 && sent_epoch == entry.epoch && requires_bump;
         if sent_epoch < entry.epoch || is_late {
             let (sent, current) = (sent_epoch, entry.epoch);
             return Err(LogClientError::StaleEpoch { producer_id, sent, current });

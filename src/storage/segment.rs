@@ -352,15 +352,14 @@ impl ActiveSegment {
     /// Locates `offset` without I/O. The result is exact for the most recent batches.
     pub(super) fn position_hint(&self, offset: Offset) -> PositionHint {
         let newer = self.tail.partition_point(|(base, _)| *base <= offset);
-        if let Some((base_offset, position)) =
+        if let Some(&(base_offset, position)) =
             newer.checked_sub(1).and_then(|slot| self.tail.get(slot))
         {
             if offset >= self.tail_end {
-                return PositionHint::ScanFrom(*position);
+                return PositionHint::ScanFrom(position);
             }
             let next = self.tail.get(newer).map_or(self.size_bytes, |(_, position)| *position);
-            let position = *position;
-            let base_offset = *base_offset;
+
             let size_bytes = (next - position) as usize;
             return PositionHint::Exact(BatchLocation { position, base_offset, size_bytes });
         }

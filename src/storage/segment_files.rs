@@ -64,22 +64,17 @@ impl SegmentFiles {
         cache: Arc<FdCache>,
         suffix: &str,
     ) -> Arc<Self> {
-        let handles = Mutex::default();
-        let recently_used = AtomicBool::new(false);
-        let suffix = RwLock::new(suffix.to_owned());
-        let corruption_reported = AtomicBool::new(false);
-        let corrupt_index_reported = AtomicBool::new(false);
         Arc::new(Self {
             files,
             location,
             base_offset,
             cache,
-            suffix,
-            handles,
-            recently_used,
-            corruption_reported,
+            suffix: RwLock::new(suffix.to_owned()),
+            handles: Mutex::default(),
+            recently_used: AtomicBool::new(false),
+            corruption_reported: AtomicBool::new(false),
             verified: VerifiedRanges::default(),
-            corrupt_index_reported,
+            corrupt_index_reported: AtomicBool::new(false),
         })
     }
 

@@ -232,19 +232,19 @@ mod tests {
         for seed in 0..200 {
             let random = Random::seeded(seed);
             let verified = VerifiedRanges::default();
-            let mut known = vec![false; SIZE as usize];
+            let mut expected = vec![false; SIZE as usize];
             for _ in 0..RANGES_MAX {
                 let start = random.below(SIZE);
                 let end = start + random.below(SIZE - start).min(40);
                 insert(&verified, start..end);
-                known[start as usize..end as usize].fill(true);
-                assert_eq!(covered(&verified), known, "seed {seed}");
+                expected[start as usize..end as usize].fill(true);
+                assert_eq!(covered(&verified), expected, "seed {seed}");
                 for position in 0..SIZE {
-                    let end = known[position as usize..].iter().position(|known| !known);
+                    let end = expected[position as usize..].iter().position(|expected| !expected);
                     let end = end.map_or(SIZE, |length| position + length as u64);
                     let actual = verified
                         .range_at(position)
-                        .map(|known| (known.bytes.end, known.end_offset));
+                        .map(|expected| (expected.bytes.end, expected.end_offset));
                     assert_eq!(actual, (end > position).then_some((end, end as Offset * 10)));
                 }
             }
@@ -267,11 +267,11 @@ mod tests {
         for (size_bytes, position) in [(200, 150), (50, 0)] {
             verified.truncate(size_bytes, 7);
             assert_eq!(
-                covered(&verified).iter().rposition(|known| *known),
+                covered(&verified).iter().rposition(|entry| *entry),
                 Some(size_bytes as usize - 1)
             );
-            let known = verified.range_at(position).unwrap();
-            assert_eq!((known.bytes.end, known.end_offset), (size_bytes, 7));
+            let entry = verified.range_at(position).unwrap();
+            assert_eq!((entry.bytes.end, entry.end_offset), (size_bytes, 7));
         }
     }
 

@@ -138,9 +138,13 @@ impl CleanedSegment {
         let path = file.path(FileKind::Log);
         files.open(&path, OpenMode::CreateNew).context("create", &path)?;
         let segment = ActiveSegment::empty(file, now_ms, 0);
-        let sources = sources.to_vec();
-        let write_buffer = Vec::new();
-        Ok(Self { files, sources, segment, write_buffer, written_bytes: 0 })
+        Ok(Self {
+            files,
+            sources: sources.to_vec(),
+            segment,
+            write_buffer: Vec::new(),
+            written_bytes: 0,
+        })
     }
 
     /// The segments that this one replaces; never empty.

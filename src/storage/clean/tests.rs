@@ -211,11 +211,16 @@ fn timestamp_lookup_works_on_both_sides_of_an_offset_gap() {
     let remaining: Vec<Offset> = keys(&log).iter().map(|(offset, _)| *offset).collect();
     assert_eq!(remaining, [0, 10, 20, 30, 39]);
     for target in 0..40 {
-        let found = log.offset_for_timestamp(NOW + target * 10, log.end_offset()).unwrap().unwrap();
+        let record =
+            log.offset_for_timestamp(NOW + target * 10, log.end_offset()).unwrap().unwrap();
         let expected = remaining.iter().copied().find(|offset| *offset >= target).unwrap();
-        assert_eq!((found.offset, found.timestamp), (expected, NOW + expected * 10), "at {target}");
+        assert_eq!(
+            (record.offset, record.timestamp),
+            (expected, NOW + expected * 10),
+            "at {target}"
+        );
     }
-    assert_eq!(log.max_timestamp().unwrap().map(|found| found.offset), Some(39));
+    assert_eq!(log.max_timestamp().unwrap().map(|record| record.offset), Some(39));
 }
 
 #[test]
@@ -573,7 +578,7 @@ fn emptied_segments_keep_the_log_start_offset_and_survive_recovery() {
     assert_eq!(sizes[..2], [0, 0], "{sizes:?}");
     let expected = retained_records(&log);
     let end = log.end_offset();
-    assert_eq!(log.offset_for_timestamp(NOW, end).unwrap().map(|found| found.offset), Some(8));
+    assert_eq!(log.offset_for_timestamp(NOW, end).unwrap().map(|record| record.offset), Some(8));
     drop((dir, log));
     disk.sim.kill();
     // No checkpoint was written: everything is scanned.

@@ -35,7 +35,7 @@ struct ObservedLog {
 }
 
 fn records(log: &Log) -> Result<Vec<(Offset, String)>, String> {
-    let mut found = Vec::new();
+    let mut readable = Vec::new();
     let mut next = log.start_offset();
     let mut saw_corruption = false;
     if log.end_offset() > 100 {
@@ -62,9 +62,9 @@ fn records(log: &Log) -> Result<Vec<(Offset, String)>, String> {
         }
         next = read[read.len() - 1].0 + 1;
         saw_corruption = false;
-        found.extend(read);
+        readable.extend(read);
     }
-    Ok(found)
+    Ok(readable)
 }
 
 fn observe(log: &Log) -> Result<ObservedLog, String> {
@@ -74,10 +74,10 @@ fn observe(log: &Log) -> Result<ObservedLog, String> {
     Ok(ObservedLog {
         records: records(log)?,
         end_offset: log.end_offset(),
-        max: max.map_or((-1, -1), |found| (found.timestamp, found.offset)),
+        max: max.map_or((-1, -1), |record| (record.timestamp, record.offset)),
         by_time: [0, 7, 11, 15, 16, 17, 19]
             .into_iter()
-            .map(|at| Ok(by_time(at).map_err(failed)?.map(|found| found.offset)))
+            .map(|at| Ok(by_time(at).map_err(failed)?.map(|record| record.offset)))
             .collect::<Result<_, String>>()?,
         aborted: abort_marker_offsets(log, 0).map_err(|error| format!("aborted: {error}"))?,
         last_sequence: log.producers().iter().next().map_or(-1, |(_, p)| p.last_sequence()),
@@ -170,19 +170,19 @@ impl DirFixture {
             config: &config,
         };
         let loaded = dir.load(&params).map_err(|error| format!("load: {error}"))?;
-        let found = loaded.logs.first().ok_or("no log")?;
-        if found.partition != partition() {
+        let entry = loaded.logs.first().ok_or("no log")?;
+        if entry.partition != partition() {
             return Err("another partition".to_owned());
         }
         if harmless {
-            let observed = observe(&found.log)?;
+            let observed = observe(&entry.log)?;
             return match observed == self.expected {
                 true => Ok(()),
                 false => Err(format!("{observed:?} is not {:?}", self.expected)),
             };
         }
-        let records = records(&found.log)?;
-        let end_offset = found.log.end_offset();
+        let records = records(&entry.log)?;
+        let end_offset = entry.log.end_offset();
         let unexpected = records.iter().find(|record| !self.expected.records.contains(record));
         match unexpected {
             Some(record) => Err(format!("{record:?} was never written")),

@@ -194,14 +194,14 @@ fn timestamp_lookup_finds_individual_records() {
         (601, None),
     ];
     for (target, expected) in table {
-        let found = log.offset_for_timestamp(target, 10).unwrap();
-        assert_eq!(found.map(|f| (f.timestamp, f.offset)), expected, "at {target}");
+        let record = log.offset_for_timestamp(target, 10).unwrap();
+        assert_eq!(record.map(|f| (f.timestamp, f.offset)), expected, "at {target}");
     }
     assert_eq!(log.offset_for_timestamp(501, 6).unwrap(), None, "not committed yet");
     assert_eq!(log.max_timestamp().unwrap().map(|f| (f.timestamp, f.offset)), Some((600, 6)));
     log.advance_start_offset(7).unwrap();
-    let found = log.offset_for_timestamp(100, 10).unwrap();
-    assert_eq!(found.map(|f| (f.timestamp, f.offset)), Some((600, 7)), "not below the log start");
+    let record = log.offset_for_timestamp(100, 10).unwrap();
+    assert_eq!(record.map(|f| (f.timestamp, f.offset)), Some((600, 7)), "not below the log start");
     let max = log.max_timestamp().unwrap().map(|f| (f.timestamp, f.offset));
     assert_eq!(max, Some((600, 6)), "the segment still has it");
 }

@@ -95,14 +95,14 @@ fn a_fresh_start_costs_two_fsyncs_and_a_warm_one_none() {
     dir.sync_entries().unwrap();
     assert_eq!(disk.sim.counts().syncs - before, 3, "one for all partitions");
     let mut logs = disk.load(&dir, None).logs;
-    for found in &mut logs[..10] {
-        fill(&mut found.log, 100);
+    for entry in &mut logs[..10] {
+        fill(&mut entry.log, 100);
     }
     let stop = |dir: LogDir, logs: &mut Vec<LoadedLog>| {
-        let plans: Vec<_> = logs.iter_mut().map(|found| found.log.close().unwrap()).collect();
-        logs.iter_mut().zip(&plans).for_each(|(found, plan)| found.log.complete_flush(plan));
+        let plans: Vec<_> = logs.iter_mut().map(|entry| entry.log.close().unwrap()).collect();
+        logs.iter_mut().zip(&plans).for_each(|(entry, plan)| entry.log.complete_flush(plan));
         let rows: Vec<_> =
-            logs.iter().map(|found| found.log.checkpoint_row(found.partition.clone(), 0)).collect();
+            logs.iter().map(|entry| entry.log.checkpoint_row(entry.partition.clone(), 0)).collect();
         dir.close_cleanly(&plans, &rows, 7).unwrap();
     };
     stop(dir, &mut logs);
@@ -217,8 +217,8 @@ fn a_log_that_lost_its_topic_id_becomes_stray_only_if_it_was_never_flushed() {
         disk.files.write(&disk.path.join("orders-0/partition.metadata"), metadata).unwrap();
         drop(log);
         let mut loaded = disk.load(&dir, None);
-        let found = (loaded.logs.len(), loaded.deleted.len());
-        assert_eq!(found, (usize::from(is_loaded), 0), "{flushed} {metadata:?}");
+        let counts = (loaded.logs.len(), loaded.deleted.len());
+        assert_eq!(counts, (usize::from(is_loaded), 0), "{flushed} {metadata:?}");
         let names = disk.files.list(&disk.path).unwrap();
         let strays = names.iter().filter(|entry| entry.name.ends_with("-stray"));
         assert_eq!(strays.count(), usize::from(!is_loaded), "{flushed} {metadata:?}");
@@ -232,7 +232,7 @@ fn a_log_that_lost_its_topic_id_becomes_stray_only_if_it_was_never_flushed() {
 
 #[test]
 fn an_empty_log_without_a_topic_id_is_deleted_unless_kafka_wrote_it() {
-    for (records, written_by_kafka, found) in
+    for (records, written_by_kafka, counts) in
         [(0, false, (0, 1)), (0, true, (1, 0)), (3, true, (1, 0))]
     {
         let disk = TestDisk::new(small_config());
@@ -243,7 +243,7 @@ fn an_empty_log_without_a_topic_id_is_deleted_unless_kafka_wrote_it() {
         let loaded = disk.load(&dir, None);
         assert_eq!(
             (loaded.logs.len(), loaded.deleted.len()),
-            found,
+            counts,
             "{records} {written_by_kafka}"
         );
     }
