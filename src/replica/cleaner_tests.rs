@@ -1,4 +1,4 @@
-//! Which log is cleaned when, what is written down of it, and what a failure means.
+//! Tests of log selection, checkpoints and error handling in the cleaner.
 
 use super::*;
 use crate::config::{BrokerConfig, CleanerKeys};
@@ -17,14 +17,15 @@ fn keyed_batch(key: &str, value: &str) -> bytes::Bytes {
     builder.build()
 }
 
-/// Flushed segments of superseded records in both partitions, more of them in partition 1.
+/// Fills both partitions with flushed, superseded records. Partition 1 gets more of them.
 async fn node_with_dirty_logs(configs: &[(&str, &str)]) -> TestNode {
     let node = TestNode::with_topic(configs);
     for (partition, count) in [(0, 6), (1, 12)] {
-        for at in 0..count {
-            let value = format!("{at} {}", "v".repeat(500));
-            let outcome = node.produce(vec![(partition, keyed_batch("k", &value))]).await.remove(0);
-            outcome.result.expect("produced");
+        for index in 0..count {
+            let value = format!("{index} {}", "v".repeat(500));
+            let appended =
+                node.produce(vec![(partition, keyed_batch("k", &value))]).await.remove(0);
+            appended.result.expect("produced");
         }
     }
     flush(&node);
@@ -37,38 +38,38 @@ fn flush(node: &TestNode) {
     }
 }
 
-/// Offsets of the records of a partition.
+/// The offsets of all records in a partition.
 fn offsets(node: &TestNode, partition: i32) -> Vec<Offset> {
-    let look = |log: &crate::storage::Log| {
-        let (mut found, mut next) = (Vec::new(), log.start_offset());
+    let collect_offsets = |log: &crate::storage::Log| {
+        let (mut offsets, mut next) = (Vec::new(), log.start_offset());
         while next < log.end_offset() {
             let bytes = log.read(next, log.end_offset(), 1 << 20, true).unwrap().read().unwrap();
             for batch in crate::protocol::batch::batches(&bytes) {
                 let (header, batch) = batch.unwrap();
                 next = header.next_offset();
-                found.extend(records(&batch).map(|record| record.unwrap().offset));
+                offsets.extend(records(&batch).map(|record| record.unwrap().offset));
             }
         }
-        found
+        offsets
     };
-    node.partition(partition).with_log(look).unwrap()
+    node.partition(partition).with_log(collect_offsets).unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn dirty_logs_are_cleaned_and_progress_is_checkpointed() {
     let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
     let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
-    // Both are dirty as a whole: the ratio is 1.
+    // Both logs are entirely dirty, so both have a ratio of 1.
     assert!(cleaner.clean_filthiest(0) && cleaner.clean_filthiest(0));
     assert!(!cleaner.clean_filthiest(0), "nothing is left to do");
     assert_eq!((offsets(&node, 0), offsets(&node, 1)), (vec![3, 4, 5], vec![9, 10, 11]));
     let path = std::path::Path::new("/data/cleaner-offset-checkpoint");
     let text = node.env.files.read(path).unwrap();
     assert_eq!(String::from_utf8(text).unwrap(), "0\n2\nt 0 4\nt 1 10\n");
-    // A cleaner that starts anew goes on from there.
-    let again = LogCleaner::without_workers(node.replicas.clone(), default_settings());
-    assert!(!again.clean_filthiest(0));
-    drop(again);
+    // A restarted cleaner resumes from the checkpoint.
+    let restarted = LogCleaner::without_workers(node.replicas.clone(), default_settings());
+    assert!(!restarted.clean_filthiest(0));
+    drop(restarted);
     let text = node.metrics.render();
     for line in [
         "kafka_log_logcleaner_cleaner_recopy_percent 10\n",
@@ -79,7 +80,7 @@ async fn dirty_logs_are_cleaned_and_progress_is_checkpointed() {
     }
 }
 
-/// Name, configs of the topic, whether it is cleaned.
+/// The case's name, the topic's configs, and whether the log is cleaned.
 type CleaningCase = (&'static str, &'static [(&'static str, &'static str)], bool);
 
 #[tokio::test(start_paused = true)]
@@ -155,8 +156,8 @@ async fn a_recreated_topic_does_not_inherit_the_cleaner_checkpoint() {
     while cleaner.clean_filthiest(0) {}
     node.delete_topic(1);
     node.create_topic("t", 2, 2, &configs);
-    for at in 0..12 {
-        node.append(keyed_batch("k", &format!("{at} {}", "v".repeat(500)))).await;
+    for index in 0..12 {
+        node.append(keyed_batch("k", &format!("{index} {}", "v".repeat(500)))).await;
     }
     flush(&node);
     assert!(cleaner.clean_filthiest(0));
@@ -183,12 +184,12 @@ async fn workers_clean_in_the_background_and_follow_the_configuration() {
     node.env.clock.sleep(Duration::from_secs(1)).await;
     assert_eq!(cleaner.state().workers.values().filter(|worker| worker.is_running).count(), 1);
     assert!(node.metrics.render().contains("kafka_log_logcleaner_deadthreadcount 0\n"));
-    let off = LogCleaner::start(
+    let disabled = LogCleaner::start(
         node.replicas.clone(),
         CleanerKeys { enable: false, ..default_settings() },
     );
     node.env.clock.sleep(Duration::from_secs(60)).await;
-    assert!(off.state().workers.is_empty(), "log.cleaner.enable=false");
+    assert!(disabled.state().workers.is_empty(), "log.cleaner.enable=false");
 }
 
 #[tokio::test(start_paused = true)]
@@ -201,17 +202,17 @@ async fn old_files_are_removed_after_their_delay() {
     .await;
     let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
     assert!(cleaner.clean_filthiest(0) && cleaner.clean_filthiest(0));
-    let aside = || {
+    let deleted_files = || {
         let list = node.env.files.list(std::path::Path::new("/data/t-1")).unwrap();
         list.iter().filter(|entry| entry.name.ends_with(".deleted")).count()
     };
-    assert!(aside() > 0);
+    assert!(deleted_files() > 0);
     tokio::time::advance(Duration::from_millis(4_999)).await;
     node.replicas.remove_due_files();
-    assert!(aside() > 0);
+    assert!(deleted_files() > 0);
     tokio::time::advance(Duration::from_millis(1)).await;
     node.replicas.remove_due_files();
-    assert_eq!(aside(), 0);
+    assert_eq!(deleted_files(), 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! One pass of the cleaner over a partition's log, and what its failures mean.
+//! One cleaner pass over a partition's log, with its throttling and error handling.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,18 +17,19 @@ use crate::storage::{
 const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(200));
 
 impl LogCleaner {
-    /// Cleans the log; `None`: not, or not to the end.
-    pub(super) fn clean_log(&self, pick: &LogToClean) -> Option<CleanStats> {
-        let partition = &pick.partition;
-        // A start after a crash scans above the recovery points, and holes there are damage.
+    /// Compacts the log. Returns `None` if the pass failed or was aborted.
+    pub(super) fn clean_log(&self, selected: &LogToClean) -> Option<CleanStats> {
+        let partition = &selected.partition;
+        // Write the recovery points first. Crash recovery scans the log above them and would treat
+        // the offset gaps that compaction leaves as corruption.
         self.replicas.write_checkpoints();
         let seen = partition.with_state(|state, _| {
             let log = state.log.as_ref()?;
             Some((log.clean_view(), log.clean_context()))
         });
         let (view, order) = seen?;
-        let mut owner = PartitionPass { cleaner: self, partition };
-        match clean(&view, &order, &pick.cleanable, &self.limits(partition), &mut owner) {
+        let mut pass = PartitionPass { cleaner: self, partition };
+        match clean(&view, &order, &selected.cleanable, &self.limits(partition), &mut pass) {
             Ok(stats) => {
                 let (topic, index) = (&*partition.topic, partition.index);
                 tracing::debug!(topic, index, ?stats, "log compacted");
@@ -41,7 +42,7 @@ impl LogCleaner {
                 None
             }
             Err(CleanError::Disk(error)) => {
-                if owner.is_still_cleanable() {
+                if pass.is_still_cleanable() {
                     self.handle_disk_error(partition, error);
                 }
                 None
@@ -50,19 +51,19 @@ impl LogCleaner {
     }
 
     fn limits(&self, partition: &Partition) -> CleanLimits {
-        let keys = self.settings.borrow().clone();
-        let threads = i64::from(keys.threads.max(1));
-        let io_bytes = i64::from(keys.io_buffer_size) / threads / 2;
+        let settings = self.settings.borrow().clone();
+        let threads = i64::from(settings.threads.max(1));
+        let io_bytes = i64::from(settings.io_buffer_size) / threads / 2;
         CleanLimits {
-            map_bytes: u64::try_from(keys.dedupe_buffer_size / threads).unwrap_or(0),
-            load_factor: keys.io_buffer_load_factor,
+            map_bytes: u64::try_from(settings.dedupe_buffer_size / threads).unwrap_or(0),
+            load_factor: settings.io_buffer_load_factor,
             io_bytes: usize::try_from(io_bytes).unwrap_or(0),
             delete_retention_ms: partition.config.load().delete_retention_ms,
             now_ms: self.replicas.env().clock.wall_ms(),
         }
     }
 
-    /// A damaged log is given up, a failed disk goes offline, anything else is tried again.
+    /// Marks a corrupt log uncleanable and takes a failed disk offline. Other errors are retried.
     pub(super) fn handle_disk_error(&self, partition: &Partition, error: DiskError) {
         let text = error.to_string();
         if error.is_corruption() {
@@ -81,22 +82,23 @@ impl LogCleaner {
         }
     }
 
-    /// Waits as long as `log.cleaner.io.max.bytes.per.second` asks for, or a part of it.
+    /// Charges `bytes` against `log.cleaner.io.max.bytes.per.second` and returns how long to pause.
     fn throttle(&self, bytes: u64) -> Option<Duration> {
         let rate = self.settings.borrow().io_max_bytes_per_second.max(1.0);
-        let price = bytes as f64 / rate;
-        if price < 1e-9 {
+        let cost_secs = bytes as f64 / rate;
+        if cost_secs < 1e-9 {
             return None;
         }
         let now = self.replicas.env().clock.now();
-        let mut paid_until = lock(&self.throttled_until);
-        *paid_until = (*paid_until).max(now) + Duration::try_from_secs_f64(price).ok()?;
-        let owed = *paid_until - now;
-        (owed >= PAUSES.0).then_some(owed)
+        let mut throttled_until = lock(&self.throttled_until);
+        *throttled_until =
+            (*throttled_until).max(now) + Duration::try_from_secs_f64(cost_secs).ok()?;
+        let delay = *throttled_until - now;
+        (delay >= PAUSES.0).then_some(delay)
     }
 }
 
-/// The pass's way back to its partition.
+/// Connects a running pass to its partition and to the throttle.
 struct PartitionPass<'a> {
     cleaner: &'a LogCleaner,
     partition: &'a Arc<Partition>,
@@ -111,16 +113,18 @@ impl PartitionPass<'_> {
 
 impl CleanerHooks for PartitionPass<'_> {
     fn should_continue(&mut self, bytes: u64) -> bool {
-        let Some(mut owed) = self.cleaner.throttle(bytes) else { return self.is_still_cleanable() };
-        // A pass runs on a thread of the blocking pool: there it may wait for the clock.
+        let Some(mut delay) = self.cleaner.throttle(bytes) else {
+            return self.is_still_cleanable();
+        };
+        // A pass runs on the blocking pool, so it may block on the clock.
         let Ok(runtime) = tokio::runtime::Handle::try_current() else {
             return self.is_still_cleanable();
         };
         while self.is_still_cleanable() {
-            let pause = owed.min(PAUSES.1);
+            let pause = delay.min(PAUSES.1);
             runtime.block_on(self.cleaner.replicas.env().clock.sleep(pause));
-            owed = owed.saturating_sub(pause);
-            if owed.is_zero() {
+            delay = delay.saturating_sub(pause);
+            if delay.is_zero() {
                 return true;
             }
         }

@@ -1,4 +1,4 @@
-//! What the counters of topics say of good and bad requests. The figures are those of Kafka 4.4.
+//! Tests of the topic counters for valid and invalid requests. Expected values match Kafka 4.4.
 
 use bytes::Bytes;
 
@@ -12,10 +12,10 @@ fn totals(node: &TestNode) -> String {
     counted.collect::<Vec<_>>().join(", ").replace("_total", "")
 }
 
-/// A batch with one byte changed and the right checksum.
-fn batch_with_byte(at: usize, byte: u8) -> Bytes {
+/// A batch with one byte overwritten and a valid checksum.
+fn batch_with_byte(position: usize, byte: u8) -> Bytes {
     let mut bytes = batch(&["a", "b"]).to_vec();
-    bytes[at] = byte;
+    bytes[position] = byte;
     let crc = crate::protocol::batch::compute_crc(&bytes);
     bytes[17..21].copy_from_slice(&crc.to_be_bytes());
     bytes.into()
@@ -49,7 +49,7 @@ async fn a_rejected_batch_is_counted_according_to_the_check_it_failed() {
 #[tokio::test(start_paused = true)]
 async fn bytes_are_counted_as_the_producer_sent_them_whatever_the_topics_codec() {
     for codec in ["gzip", "snappy", "lz4", "zstd"] {
-        // So small a batch grows by compression.
+        // A batch this small grows when it is compressed.
         for (limit, counted) in [("200", "messagesin 1, bytesin 70"), ("70", "bytesrejected 70")] {
             let node =
                 TestNode::with_topic(&[("compression.type", codec), ("max.message.bytes", limit)]);
@@ -61,7 +61,7 @@ async fn bytes_are_counted_as_the_producer_sent_them_whatever_the_topics_codec()
 
 #[tokio::test(start_paused = true)]
 async fn fetch_counters_ignore_unknown_partitions_and_expected_errors() {
-    for (part, expected) in [
+    for (request, expected) in [
         ((7, 0, 100), ""),
         ((0, 9, 100), ", totalfetchrequests 1"),
         ((0, 0, -1), ", totalfetchrequests 1, failedfetchrequests 1"),
@@ -69,8 +69,8 @@ async fn fetch_counters_ignore_unknown_partitions_and_expected_errors() {
         let node = TestNode::with_topic(&[]);
         node.append(batch(&["a"])).await;
         let before = totals(&node);
-        node.replicas.fetch(node.fetch_params(&[part])).await;
-        assert_eq!(totals(&node), before + expected, "{part:?}");
+        node.replicas.fetch(node.fetch_params(&[request])).await;
+        assert_eq!(totals(&node), before + expected, "{request:?}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Several log directories: where logs go, moves between them, a stop at every step of one.
+//! Tests with several log directories: placement, moves, failures, and recovery from crashes.
 
 use super::*;
 use crate::env::{FileOp, Files, SimFiles};
@@ -17,7 +17,7 @@ fn name(index: i32) -> TopicPartition {
     TopicPartition::new("t", index)
 }
 
-/// What the controller makes of it.
+/// The record that the controller writes for a directory assignment.
 fn assignment_record(topic: u128, index: i32, directory: Uuid) -> MetadataRecord {
     MetadataRecord::PartitionChange(PartitionChangeRecord {
         partition_id: index,
@@ -27,13 +27,15 @@ fn assignment_record(topic: u128, index: i32, directory: Uuid) -> MetadataRecord
     })
 }
 
-/// Tells what there is to tell; the last directory told.
+/// Acts as the controller: commits all pending assignments and returns the last one's directory.
 fn commit_assignments(node: &mut TestNode) -> Option<Uuid> {
-    let all = node.replicas.pending_assignments();
+    let assignments = node.replicas.pending_assignments();
     node.apply(
-        all.iter().map(|(topic, index, dir)| assignment_record(topic.0.as_u128(), *index, *dir)),
+        assignments
+            .iter()
+            .map(|(topic, index, dir)| assignment_record(topic.0.as_u128(), *index, *dir)),
     );
-    all.last().map(|(_, _, directory)| *directory)
+    assignments.last().map(|(_, _, directory)| *directory)
 }
 
 /// Every log: (directory, partition, is future, lag).
@@ -72,8 +74,8 @@ fn values(partition: &Partition) -> Vec<String> {
 async fn new_partitions_go_to_the_directory_with_the_fewest_logs() {
     let mut node = two_dirs();
     node.create_topic("t", 1, 5, &[]);
-    let homes: Vec<_> = (0..5).map(|index| dir_index(&node, index)).collect();
-    assert_eq!(homes, [0, 1, 0, 1, 0]);
+    let dirs: Vec<_> = (0..5).map(|index| dir_index(&node, index)).collect();
+    assert_eq!(dirs, [0, 1, 0, 1, 0]);
     assert_eq!(node.replicas.pending_assignments().len(), 5);
     commit_assignments(&mut node);
     assert_eq!(node.replicas.pending_assignments(), []);
@@ -82,18 +84,18 @@ async fn new_partitions_go_to_the_directory_with_the_fewest_logs() {
 #[tokio::test(start_paused = true)]
 async fn a_directory_can_be_requested_before_the_topic_exists() {
     let mut node = two_dirs();
-    let ask = |node: &TestNode, index, path| {
+    let request_move = |node: &TestNode, index, path| {
         node.replicas.move_replica(&name(index), path).map_err(|error| error_label(&error))
     };
-    assert_eq!(ask(&node, 0, "/b"), Err("unknown"));
-    assert_eq!(ask(&node, 1, "/b"), Err("unknown"));
-    assert_eq!(ask(&node, 0, "/c"), Err("unknown dir"));
+    assert_eq!(request_move(&node, 0, "/b"), Err("unknown"));
+    assert_eq!(request_move(&node, 1, "/b"), Err("unknown"));
+    assert_eq!(request_move(&node, 0, "/c"), Err("unknown dir"));
     let long = TopicPartition::new("x".repeat(249).as_str(), 0);
-    let refused = node.replicas.move_replica(&long, "/c").map_err(|error| error_label(&error));
-    assert_eq!(refused, Err("name"));
+    let rejected = node.replicas.move_replica(&long, "/c").map_err(|error| error_label(&error));
+    assert_eq!(rejected, Err("name"));
     node.create_topic("t", 1, 3, &[]);
     assert_eq!([dir_index(&node, 0), dir_index(&node, 1), dir_index(&node, 2)], [1, 1, 0]);
-    assert_eq!(ask(&node, 0, "/b"), Ok(()));
+    assert_eq!(request_move(&node, 0, "/b"), Ok(()));
     assert!(node.replicas.moving_partitions().is_empty(), "it is there already");
 }
 
@@ -121,40 +123,40 @@ async fn a_replica_moves_while_it_is_written_to() {
     assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "the producer is known there");
     assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "and so is its last batch");
     assert_eq!(node.replicas.pending_assignments(), []);
-    let found = node.replicas.topic("t").unwrap().partition(0).unwrap();
-    assert_eq!(found.dir_index(), 1);
+    let replica = node.replicas.topic("t").unwrap().partition(0).unwrap();
+    assert_eq!(replica.dir_index(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_directory_is_reported_after_its_assignments_and_stays_offline() {
     let mut node = two_dirs();
     node.create_topic("t", 1, 2, &[]);
-    let told: Arc<Mutex<Vec<String>>> = Arc::default();
-    let (assigned, failed) = (told.clone(), told.clone());
+    let reports: Arc<Mutex<Vec<String>>> = Arc::default();
+    let (assigned, failed) = (reports.clone(), reports.clone());
     let assign: crate::replica::AssignDirsCallback = Box::new(move |replicas| {
         assigned.lock().unwrap().push(format!("{} replicas", replicas.len()));
         Box::pin(std::future::ready(true))
     });
-    let tell_failed: crate::replica::ReportFailedDirsCallback = Box::new(move |dirs| {
-        let mut told = failed.lock().unwrap();
-        told.push(format!("{} failed", dirs.len()));
-        // The first time the controller has no time.
-        let is_told = told.iter().filter(|line| line.ends_with("failed")).count() > 1;
-        Box::pin(std::future::ready(is_told))
+    let report_failed: crate::replica::ReportFailedDirsCallback = Box::new(move |dirs| {
+        let mut reports = failed.lock().unwrap();
+        reports.push(format!("{} failed", dirs.len()));
+        // The controller is unavailable the first time.
+        let is_accepted = reports.iter().filter(|line| line.ends_with("failed")).count() > 1;
+        Box::pin(std::future::ready(is_accepted))
     });
     node.replicas.take_offline(dir_index(&node, 0), "test");
-    let keeping = node.replicas.clone().run_moves(assign, tell_failed);
+    let moves = node.replicas.clone().run_moves(assign, report_failed);
     let minute = std::time::Duration::from_secs(60);
     let clock = &node.env.clock;
-    assert!(clock.timeout_at(clock.deadline_in(minute), keeping).await.is_none(), "it goes on");
-    let told = told.lock().unwrap().clone();
-    assert_eq!(told, ["2 replicas", "1 failed", "2 replicas", "1 failed"]);
+    assert!(clock.timeout_at(clock.deadline_in(minute), moves).await.is_none(), "it goes on");
+    let reports = reports.lock().unwrap().clone();
+    assert_eq!(reports, ["2 replicas", "1 failed", "2 replicas", "1 failed"]);
     node.apply([partition_change(1, 0, -1, None)]);
-    let outcomes = node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
-    let outcomes: Vec<_> = outcomes.iter().map(|outcome| summarize(outcome).0).collect();
-    assert_eq!(outcomes, ["offline", "ok"]);
-    let answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 100)])).await;
-    assert_eq!(error_label(answer.partitions[0].result.as_ref().unwrap_err()), "offline");
+    let results = node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
+    let results: Vec<_> = results.iter().map(|result| summarize(result).0).collect();
+    assert_eq!(results, ["offline", "ok"]);
+    let fetched = node.replicas.fetch(node.fetch_params(&[(0, 0, 100)])).await;
+    assert_eq!(error_label(fetched.partitions[0].result.as_ref().unwrap_err()), "offline");
 }
 
 #[tokio::test(start_paused = true)]
@@ -176,7 +178,7 @@ async fn a_cancelled_move_deletes_the_future_log() {
     );
 }
 
-/// Each change of a name on the way fails once; then the process is killed, or the power goes.
+/// Fails each file creation or rename of a move in turn, then kills the process or cuts the power.
 #[tokio::test(start_paused = true)]
 async fn a_move_survives_a_crash_at_every_step() {
     let mut swapped = 0;
@@ -244,13 +246,13 @@ async fn a_directory_that_fails_goes_offline_alone() {
     commit_assignments(&mut node);
     node.replicas.take_offline(1, "gone");
     assert_eq!(*node.failed_dirs.lock().unwrap(), [false]);
-    let outcomes = node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
-    assert_eq!(outcomes.iter().map(|it| summarize(it).0).collect::<Vec<_>>(), ["ok", "offline"]);
+    let results = node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
+    assert_eq!(results.iter().map(|it| summarize(it).0).collect::<Vec<_>>(), ["ok", "offline"]);
     let dirs = node.replicas.describe_dirs(None);
     assert_eq!(dirs.iter().map(|dir| dir.online.is_some()).collect::<Vec<_>>(), [true, false]);
-    let ask =
+    let request_move =
         |path| node.replicas.move_replica(&name(0), path).map_err(|error| error_label(&error));
-    assert_eq!((ask("/b"), ask("/a")), (Err("offline"), Ok(())));
+    assert_eq!((request_move("/b"), request_move("/a")), (Err("offline"), Ok(())));
     node.create_topic("u", 2, 2, &[]);
     let homes = [0, 1].map(|index| node.replicas.partition("u", index).unwrap().dir_index());
     assert_eq!(homes, [0, 0], "new ones go to what works");
@@ -294,8 +296,8 @@ async fn log_files(values: &[&str]) -> Vec<(String, Vec<u8>)> {
     names.map(|name| (name.clone(), node.env.files.read(&dir.join(name)).unwrap())).collect()
 }
 
-/// Records in either directory, where the image has the replica, what is served, and what becomes of
-/// the other log.
+/// The records in `/a` and in `/b`, the assigned directory, the records that are served, and the
+/// suffix that the other log is renamed to.
 type DuplicateLogCase<'a> = (&'a [&'a str], &'a [&'a str], Option<usize>, &'a [&'a str], &'a str);
 
 #[tokio::test(start_paused = true)]
@@ -310,7 +312,7 @@ async fn a_duplicate_log_is_deleted_only_if_no_records_are_lost() {
         (ABC,          &["x", "y"],   Some(0),  ABC,            "-stray"),
         (ABC,          &["x", "y"],   Some(1),  &["x", "y"],    "-stray"),
         (ABC,          ABC,           None,     ABC,            "-stray"),
-        // Made anew by a start that did not find the other.
+        // The empty log was created by a startup that did not find the other one.
         (&[],          ABC,           Some(0),  ABC,            "-delete"),
         (ABC,          &[],           None,     ABC,            "-delete"),
     ];
@@ -327,7 +329,7 @@ async fn a_duplicate_log_is_deleted_only_if_no_records_are_lost() {
         let MetadataRecord::Partition(mut record) = first_partition_record() else {
             unreachable!()
         };
-        let id = |at: usize| node.replicas.dirs[at].logs.directory_id();
+        let id = |index: usize| node.replicas.dirs[index].logs.directory_id();
         record.directories = vec![assigned.map_or(Uuid::nil(), id)];
         node.apply([topic_record(), MetadataRecord::Partition(record)]);
         let case = format!("{in_a:?} {in_b:?} {assigned:?}");
@@ -361,13 +363,13 @@ async fn a_log_assigned_to_an_unconfigured_directory_is_not_recreated() {
     }
 }
 
-/// Or its holes would pass for the torn end of a crash, and what is behind them would go.
+/// Otherwise recovery would mistake its offset gaps for a torn write and truncate the log there.
 #[test]
 fn an_invalid_setting_does_not_hide_that_a_log_is_compacted() {
-    let own = [("cleanup.policy", "compact"), ("message.format.version", "3.0-IV1")];
+    let overrides = [("cleanup.policy", "compact"), ("message.format.version", "3.0-IV1")];
     let mut image = Image::default();
     image.apply_record(&topic_record());
-    for (key, value) in own {
+    for (key, value) in overrides {
         let record = ConfigRecord {
             resource_type: 2,
             resource_name: "t".into(),

@@ -1,27 +1,28 @@
-//! Why a partition says no, by who has to act.
+//! The errors of this module, grouped by whether the client, a retry or the operator can fix them.
 
 use crate::common::{BrokerId, LeaderEpoch, Offset};
 use crate::protocol::batch::BatchError;
 use crate::storage::{DiskError, LogClientError, StorageError};
 
-/// Why a partition, or a request for one, is refused.
+/// Why an operation on a partition failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplicaError {
-    /// The client did wrong; the same request will fail again.
+    /// The request is invalid and will fail again if it is retried.
     #[error(transparent)]
     Client(#[from] ReplicaClientError),
-    /// Nobody did wrong; the same request can succeed later, here or elsewhere.
+    /// The same request may succeed later, on this broker or on another.
     #[error(transparent)]
     Retriable(#[from] RetriableReplicaError),
-    /// We failed: the log's directory does. Logged where it was taken offline.
+    /// The partition's log directory has failed. The cause was logged when it went offline.
     #[error("the partition's log is offline")]
     Offline,
-    /// What was asked for cannot be read any more; the rest of the log can. Told where it was found.
+    /// The requested records are corrupt, but the rest of the log is readable. The corruption was
+    /// logged when it was detected.
     #[error("the records are damaged on the disk")]
     Corrupt,
 }
 
-/// What a client asked that will not be done.
+/// An error caused by the client's request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReplicaClientError {
     #[error("there is no topic with this id")]
@@ -32,7 +33,7 @@ pub enum ReplicaClientError {
     InternalTopic,
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// Offsets out of range, sequences, producer epochs, segment size.
+    /// The log rejected the batch, for example for its sequence number, producer epoch or size.
     #[error(transparent)]
     Log(#[from] LogClientError),
     #[error("offset {offset} is outside {start}..={end}")]
@@ -53,15 +54,14 @@ pub enum ReplicaClientError {
     UnknownDirectory(String),
     #[error("Log directory {0} is cordoned")]
     CordonedDirectory(String),
-    /// A size that is none, in bytes.
     #[error("{0} is no size")]
     NegativeFetchSize(i32),
 }
 
-/// Why the partition cannot do it now.
+/// A temporary condition that prevents an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RetriableReplicaError {
-    /// May exist soon: clients ask for metadata and come back.
+    /// The partition may exist soon, so clients refresh their metadata and retry.
     #[error("there is no such topic or partition")]
     UnknownPartition,
     #[error("the leader is {leader:?} in epoch {epoch}")]
@@ -78,7 +78,7 @@ pub enum RetriableReplicaError {
     TimedOut,
     #[error("the high watermark has not reached the leader's own epoch")]
     OffsetNotAvailable,
-    /// Or the process is short of descriptors or memory: see [`DiskError::passes`].
+    /// A transient [`DiskError`], which does not take the directory offline.
     #[error("the disk is full, or the process short of descriptors or memory")]
     ResourceExhausted,
 }
@@ -88,7 +88,7 @@ impl ReplicaError {
         RetriableReplicaError::UnknownPartition.into()
     }
 
-    /// What a reader is told of a file that could not be read.
+    /// Converts the failure to read a segment file into the error for the reader.
     pub fn from_read_error(error: &DiskError) -> Self {
         match error.is_deleted() {
             true => ReplicaClientError::SegmentDeleted.into(),
@@ -98,7 +98,7 @@ impl ReplicaError {
         }
     }
 
-    /// Splits what storage says into the client's fault and ours.
+    /// Classifies a storage error as a client error, a transient error or a broker failure.
     pub(super) fn from_storage_error(error: StorageError) -> Self {
         match error {
             StorageError::Client(LogClientError::OffsetOutOfRange {
@@ -106,7 +106,7 @@ impl ReplicaError {
                 start,
                 end,
             }) => ReplicaClientError::OffsetOutOfRange { offset: asked, start, end }.into(),
-            StorageError::Client(fault) => ReplicaClientError::Log(fault).into(),
+            StorageError::Client(client_error) => ReplicaClientError::Log(client_error).into(),
             StorageError::Disk(error) if error.is_transient() => {
                 RetriableReplicaError::ResourceExhausted.into()
             }

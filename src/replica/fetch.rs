@@ -16,19 +16,19 @@ use crate::common::{LeaderEpoch, Offset};
 use crate::env::Instant;
 use crate::storage::{AbortedTxn, DiskError, LogSlices, ReadPlan};
 
-/// What a consumer may see.
+/// Which records a consumer may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IsolationLevel {
-    /// Up to the high watermark.
+    /// Records below the high watermark.
     ReadUncommitted,
-    /// Up to the last stable offset, with the aborted transactions named.
+    /// Records below the last stable offset. The response lists the aborted transactions.
     ReadCommitted,
 }
 
 impl IsolationLevel {
-    /// By the number of requests; `None`: Kafka knows no other either.
-    pub fn from_wire(number: i8) -> Option<Self> {
-        match number {
+    /// Decodes the `isolation_level` field. Returns `None` for a value that Kafka does not define.
+    pub fn from_wire(value: i8) -> Option<Self> {
+        match value {
             0 => Some(Self::ReadUncommitted),
             1 => Some(Self::ReadCommitted),
             _ => None,
@@ -36,7 +36,7 @@ impl IsolationLevel {
     }
 }
 
-/// A Fetch, with the partitions of its session.
+/// The parameters of a Fetch request, including the partitions implied by its session.
 pub struct FetchParams {
     pub isolation: IsolationLevel,
     pub max_wait: Duration,
@@ -47,16 +47,16 @@ pub struct FetchParams {
     pub partitions: Vec<FetchPartition>,
 }
 
-/// One partition of it.
+/// What a Fetch request asks of one partition.
 #[derive(Debug, Clone)]
 pub struct FetchPartition {
     pub topic: TopicRef,
     pub partition: i32,
     pub fetch_offset: Offset,
     pub bytes_max: i32,
-    /// `None`: the client does not know.
+    /// The leader epoch in the client's metadata, if the client sent one.
     pub current_leader_epoch: Option<LeaderEpoch>,
-    /// Of the record before `fetch_offset` (KIP-595); `None`: the client does not know.
+    /// The epoch of the record before `fetch_offset`, if the client sent one (KIP-595).
     pub last_fetched_epoch: Option<LeaderEpoch>,
 }
 
@@ -66,33 +66,33 @@ impl FetchPartition {
     }
 }
 
-/// What to answer: one entry per asked partition, in order.
+/// The result of a Fetch request: one entry per partition, in request order.
 pub struct FetchResult {
     pub partitions: Vec<FetchedPartition>,
 }
 
-/// The answer of one partition.
+/// The result of a Fetch request for one partition.
 pub struct FetchedPartition {
     pub topic: TopicRef,
     pub partition: i32,
     pub result: Result<LogReadInfo, ReplicaError>,
 }
 
-/// What there is to read; nothing of it is in memory yet.
+/// A partition's offsets and the location of the fetched records, which have not been read yet.
 #[derive(Debug)]
 pub struct LogReadInfo {
     pub high_watermark: Offset,
     pub last_stable_offset: Offset,
     pub log_start_offset: Offset,
-    /// For [`Isolation::ReadCommitted`] only.
+    /// Present for [`IsolationLevel::ReadCommitted`] only.
     pub aborted_transactions: Option<Vec<AbortedTxn>>,
-    /// The client's log left the leader's before `fetch_offset`: the largest epoch both have, and
-    /// its end (KIP-320). No records then.
+    /// Set if the client's log diverges from the leader's before `fetch_offset`: the largest common
+    /// epoch and its end offset (KIP-320). No records are returned in that case.
     pub diverging_epoch: Option<(LeaderEpoch, Offset)>,
-    /// `None`: no records. Whole batches from the one that holds `fetch_offset` on; the last one
-    /// may be cut short.
+    /// The batches, starting with the one that contains `fetch_offset`. The last one may be
+    /// truncated. `None` if there are no records.
     pub slices: Option<LogSlices>,
-    /// Further from the end than what was written lately: reading may wait for the disk.
+    /// The records are far from the log end, so they may not be in the page cache.
     pub is_cold: bool,
 }
 
@@ -103,106 +103,106 @@ impl LogReadInfo {
 }
 
 impl FetchResult {
-    /// Bytes of records in it.
+    /// The total size of the fetched records.
     pub fn size_bytes(&self) -> usize {
         let size =
-            |part: &FetchedPartition| part.result.as_ref().map_or(0, LogReadInfo::size_bytes);
+            |fetched: &FetchedPartition| fetched.result.as_ref().map_or(0, LogReadInfo::size_bytes);
         self.partitions.iter().map(size).sum()
     }
 }
 
-/// Bytes from a log's end that are taken to be in the page cache.
+/// Records within this distance of the log end are assumed to be in the page cache.
 const WARM_BYTES: u64 = 8 << 20;
 
-/// Looks of a reader, when what it found is deleted each time before it is read.
+/// How often a read is attempted if its segment keeps being deleted before it is opened.
 const READ_ATTEMPTS_MAX: usize = 4;
 
-/// One look at all partitions.
+/// The result of one pass over all partitions of a request.
 struct FetchPlan {
     result: FetchResult,
     bytes: usize,
-    /// A partition that exists says no, or the client's log left ours: it is told at once.
+    /// An existing partition returned an error or a diverging epoch, so the fetch must not wait.
     must_respond_now: bool,
-    /// Partitions that are there to wait for.
+    /// How many of the requested partitions have a local replica that the fetch could wait on.
     local_partitions: usize,
     backlog: FetchBacklog,
 }
 
-/// What partitions have, whatever the limits of the answer let through of it: a fetch that waits
-/// is judged by this, as in Kafka.
+/// The data available to a fetch, regardless of how much of it fits into the response. As in Kafka,
+/// this decides whether a waiting fetch completes.
 #[derive(Clone, Copy, Default)]
 struct FetchBacklog {
-    /// At most the partition's own limit of each.
+    /// The available bytes, with each partition capped at its own limit.
     bytes: usize,
-    /// One is read from a segment that is no longer the newest.
+    /// Some partition is being read from a segment older than the active one.
     is_behind: bool,
 }
 
-/// What may be read of a partition.
+/// How much may be read from one partition.
 #[derive(Clone, Copy)]
 struct ReadLimit {
     bytes: i32,
-    /// The first batch comes whole, whatever its size.
+    /// Return the first batch in full even if it exceeds the limit.
     min_one_batch: bool,
 }
 
-/// Who is told when a partition moves on; registered with each until dropped.
+/// A waiting fetch. It stays registered with each of its partitions until it is dropped.
 struct FetchWaiter {
     notify: Arc<Notify>,
     registrations: Vec<WaiterRegistration>,
 }
 
 impl Replicas {
-    /// Answers when `min_bytes` are there, when a partition says no, or after `max_wait`. Dropping
-    /// the future gives the waiting up.
-    pub async fn fetch(&self, mut ask: FetchParams) -> FetchResult {
-        for part in &mut ask.partitions {
-            self.refresh(&mut part.topic, ask.by_topic_id);
+    /// Completes when `min_bytes` are available, a partition returns an error, or `max_wait` has
+    /// passed. Dropping the future cancels the wait.
+    pub async fn fetch(&self, mut params: FetchParams) -> FetchResult {
+        for request in &mut params.partitions {
+            self.refresh(&mut request.topic, params.by_topic_id);
         }
-        ask.max_bytes = ask.max_bytes.min(self.fetch_bytes_max());
-        ask.min_bytes = ask.min_bytes.min(ask.max_bytes);
-        let deadline = self.env().clock.deadline_in(ask.max_wait);
-        let mut plan = self.plan_fetch(&ask, None).await;
-        if ask.by_topic_id && plan.local_partitions < ask.partitions.len() {
+        params.max_bytes = params.max_bytes.min(self.fetch_bytes_max());
+        params.min_bytes = params.min_bytes.min(params.max_bytes);
+        let deadline = self.env().clock.deadline_in(params.max_wait);
+        let mut plan = self.plan_fetch(&params, None).await;
+        if params.by_topic_id && plan.local_partitions < params.partitions.len() {
             self.reject_recreated_topics(&mut plan);
         }
-        let answer = match ask.max_wait.is_zero() || plan.is_satisfied(&ask) {
+        let result = match params.max_wait.is_zero() || plan.is_satisfied(&params) {
             true => plan.result,
             false => {
                 drop(plan);
-                self.wait_for_data(&ask, deadline).await
+                self.wait_for_data(&params, deadline).await
             }
         };
-        self.count_fetched(&answer);
-        answer
+        self.count_fetched(&result);
+        result
     }
 
-    /// A session goes on asking for a deleted topic, and is told when another one has taken its
-    /// name. That is judged as the fetch arrives only: a topic that goes while the fetch waits is
-    /// unknown, however soon its name is in use again.
+    /// Rejects topics that a session still fetches although they were deleted and recreated under
+    /// the same name. This is checked only when the request arrives: a topic that is deleted during
+    /// the wait is reported as unknown, however soon its name is reused.
     fn reject_recreated_topics(&self, plan: &mut FetchPlan) {
-        for part in &mut plan.result.partitions {
-            if let TopicRef::Known(asked) = &part.topic
-                && asked.is_deleted()
-                // While it is being deleted, the name still leads to the topic itself.
-                && self.topic(&asked.name).is_some_and(|named| named.id != asked.id)
+        for fetched in &mut plan.result.partitions {
+            if let TopicRef::Known(topic) = &fetched.topic
+                && topic.is_deleted()
+                // During the deletion, the name still resolves to the deleted topic.
+                && self.topic(&topic.name).is_some_and(|current| current.id != topic.id)
             {
-                part.result = Err(ReplicaClientError::InconsistentTopicId.into());
+                fetched.result = Err(ReplicaClientError::InconsistentTopicId.into());
                 plan.must_respond_now = true;
             }
         }
     }
 
-    async fn wait_for_data(&self, ask: &FetchParams, deadline: Instant) -> FetchResult {
-        let _counted = GaugeGuard::new(&self.waiting.fetch);
+    async fn wait_for_data(&self, params: &FetchParams, deadline: Instant) -> FetchResult {
+        let _gauge_guard = GaugeGuard::new(&self.waiting.fetch);
         let mut waiter = FetchWaiter { notify: Arc::default(), registrations: Vec::new() };
-        let mut plan = self.plan_fetch(ask, Some(&mut waiter)).await;
-        let known = plan.local_partitions;
-        while !plan.ends_wait(ask, known) {
-            // Not kept while waiting: it holds segment files.
+        let mut plan = self.plan_fetch(params, Some(&mut waiter)).await;
+        let initial_partitions = plan.local_partitions;
+        while !plan.ends_wait(params, initial_partitions) {
+            // The plan keeps segment files open, so drop it before waiting.
             drop(plan);
             let woken = self.env().clock.timeout_at(deadline, waiter.notify.notified()).await;
-            plan = self.plan_fetch(ask, None).await;
+            plan = self.plan_fetch(params, None).await;
             if woken.is_none() {
                 break;
             }
@@ -210,57 +210,62 @@ impl Replicas {
         plan.result
     }
 
+    /// Locates the records of every partition, and registers `waiter` with each if one is given.
     async fn plan_fetch(
         &self,
-        ask: &FetchParams,
+        params: &FetchParams,
         mut waiter: Option<&mut FetchWaiter>,
     ) -> FetchPlan {
         let mut plan = FetchPlan {
-            result: FetchResult { partitions: Vec::with_capacity(ask.partitions.len()) },
+            result: FetchResult { partitions: Vec::with_capacity(params.partitions.len()) },
             bytes: 0,
             must_respond_now: false,
             local_partitions: 0,
             backlog: FetchBacklog::default(),
         };
-        let mut left = ask.max_bytes;
-        for part in &ask.partitions {
-            // Thousands of partitions take milliseconds, which others' requests need not wait.
+        let mut remaining_bytes = params.max_bytes;
+        for request in &params.partitions {
+            // Thousands of partitions take milliseconds, so yield to other requests in between.
             tokio::task::coop::consume_budget().await;
-            let found = match &part.topic {
-                TopicRef::Known(topic) if !topic.is_deleted() => topic.partition(part.partition),
+            let replica = match &request.topic {
+                TopicRef::Known(topic) if !topic.is_deleted() => topic.partition(request.partition),
                 TopicRef::Known(_) | TopicRef::Name(_) => Err(ReplicaError::unknown_partition()),
                 TopicRef::Id(_) => Err(ReplicaClientError::UnknownTopicId.into()),
             };
-            let limit =
-                ReadLimit { bytes: part.bytes_max.min(left), min_one_batch: plan.bytes == 0 };
-            let outcome = match found {
+            let limit = ReadLimit {
+                bytes: request.bytes_max.min(remaining_bytes),
+                min_one_batch: plan.bytes == 0,
+            };
+            let result = match replica {
                 Ok(partition) => {
                     plan.local_partitions += 1;
                     let waiter = waiter.as_deref_mut();
-                    self.read_partition(&partition, ask, part, limit, waiter).map(
-                        |(read, ahead)| {
-                            plan.backlog.bytes += ahead.bytes;
-                            plan.backlog.is_behind |= ahead.is_behind;
+                    self.read_partition(&partition, params, request, limit, waiter).map(
+                        |(read, backlog)| {
+                            plan.backlog.bytes += backlog.bytes;
+                            plan.backlog.is_behind |= backlog.is_behind;
                             read
                         },
                     )
                 }
                 Err(error) => Err(error),
             };
-            match &outcome {
+            match &result {
                 Ok(read) => {
                     plan.bytes += read.size_bytes();
-                    left = left.saturating_sub_unsigned(read.size_bytes() as u32);
+                    remaining_bytes =
+                        remaining_bytes.saturating_sub_unsigned(read.size_bytes() as u32);
                     plan.must_respond_now |= read.diverging_epoch.is_some();
                 }
-                // Kafka waits on beside a topic it does not know.
+                // As in Kafka, an unknown topic does not stop the fetch from waiting for the
+                // others.
                 Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition))
                 | Err(ReplicaError::Client(ReplicaClientError::UnknownTopicId)) => {}
                 Err(_) => plan.must_respond_now = true,
             }
-            left = left.max(0);
-            let (topic, partition) = (part.topic.clone(), part.partition);
-            plan.result.partitions.push(FetchedPartition { topic, partition, result: outcome });
+            remaining_bytes = remaining_bytes.max(0);
+            let (topic, partition) = (request.topic.clone(), request.partition);
+            plan.result.partitions.push(FetchedPartition { topic, partition, result });
         }
         plan
     }
@@ -268,29 +273,29 @@ impl Replicas {
     fn read_partition(
         &self,
         partition: &Arc<Partition>,
-        ask: &FetchParams,
-        part: &FetchPartition,
+        params: &FetchParams,
+        request: &FetchPartition,
         limit: ReadLimit,
         mut waiter: Option<&mut FetchWaiter>,
     ) -> Result<(LogReadInfo, FetchBacklog), ReplicaError> {
         retry_if_segment_deleted(|| {
-            self.try_read_partition(partition, ask, part, limit, waiter.take())
+            self.try_read_partition(partition, params, request, limit, waiter.take())
         })
     }
 
     fn try_read_partition(
         &self,
         partition: &Arc<Partition>,
-        ask: &FetchParams,
-        part: &FetchPartition,
+        params: &FetchParams,
+        request: &FetchPartition,
         limit: ReadLimit,
         waiter: Option<&mut FetchWaiter>,
     ) -> Result<(LogReadInfo, FetchBacklog), ReplicaError> {
         let (mut read, plan) = partition.with_state(|state, _| {
-            let looked = plan_read(state, ask.isolation, part, limit)?;
+            let looked = plan_read(state, params.isolation, request, limit)?;
             if let Some(waiter) = waiter {
-                let above = |end: Offset| end.max(part.fetch_offset);
-                let wants = match ask.isolation {
+                let above = |end: Offset| end.max(request.fetch_offset);
+                let wants = match params.isolation {
                     IsolationLevel::ReadUncommitted => {
                         WaitCondition::HighWatermark { above: above(looked.0.high_watermark) }
                     }
@@ -309,30 +314,35 @@ impl Replicas {
         let bytes = usize::try_from(limit.bytes)
             .map_err(|_| ReplicaClientError::NegativeFetchSize(limit.bytes))?;
         let located = plan.locate(bytes, limit.min_one_batch);
-        let failed = |error| self.handle_read_error(partition, error);
-        let slices = located.map_err(failed)?;
+        let on_error = |error| self.handle_read_error(partition, error);
+        let slices = located.map_err(on_error)?;
         if let Some(aborted) = &mut read.aborted_transactions {
-            *aborted = plan.aborted_txns(&slices).map_err(failed)?;
+            *aborted = plan.aborted_txns(&slices).map_err(on_error)?;
         }
-        let own_limit = usize::try_from(part.bytes_max).unwrap_or(0);
-        let ahead = FetchBacklog {
-            bytes: slices.available_bytes().min(own_limit),
+        let partition_limit = usize::try_from(request.bytes_max).unwrap_or(0);
+        let backlog = FetchBacklog {
+            bytes: slices.available_bytes().min(partition_limit),
             is_behind: plan.starts_in_older_segment(),
         };
         if !slices.is_empty() {
             read.is_cold = slices.bytes_to_end() > WARM_BYTES;
             read.slices = Some(slices);
         }
-        Ok((read, ahead))
+        Ok((read, backlog))
     }
 
-    /// The records that a plan found could not be read.
-    pub fn handle_records_error(&self, part: &FetchedPartition, error: DiskError) -> ReplicaError {
-        // The files went with their topic. "Out of range" would make the consumer reset its position.
-        if matches!(&part.topic, TopicRef::Known(topic) if topic.is_deleted()) {
+    /// Handles a failure to read records that [`ReplicaReader::fetch`] had located.
+    pub fn handle_records_error(
+        &self,
+        fetched: &FetchedPartition,
+        error: DiskError,
+    ) -> ReplicaError {
+        // The files were deleted with their topic. Reporting "offset out of range" would make the
+        // consumer reset its position.
+        if matches!(&fetched.topic, TopicRef::Known(topic) if topic.is_deleted()) {
             return ReplicaError::unknown_partition();
         }
-        match self.partition(&part.topic.name(), part.partition) {
+        match self.partition(&fetched.topic.name(), fetched.partition) {
             Some(partition) => self.handle_read_error(&partition, error),
             None => ReplicaError::from_read_error(&error),
         }
@@ -343,8 +353,8 @@ impl Replicas {
         partition: &Partition,
         error: DiskError,
     ) -> ReplicaError {
-        let told = ReplicaError::from_read_error(&error);
-        if matches!(told, ReplicaError::Corrupt)
+        let replica_error = ReplicaError::from_read_error(&error);
+        if matches!(replica_error, ReplicaError::Corrupt)
             && let Some(topic) = self.topic_by_id(partition.topic_id)
         {
             topic.count_error(&self.metrics().failed_fetch_requests, 1);
@@ -352,13 +362,13 @@ impl Replicas {
         if let Some(failure) = disk_failed(&error.into()) {
             self.directory_failed(partition, &failure);
         }
-        told
+        replica_error
     }
 
-    fn count_fetched(&self, answer: &FetchResult) {
-        for part in &answer.partitions {
-            let TopicRef::Known(topic) = &part.topic else { continue };
-            match &part.result {
+    fn count_fetched(&self, result: &FetchResult) {
+        for fetched in &result.partitions {
+            let TopicRef::Known(topic) = &fetched.topic else { continue };
+            match &fetched.result {
                 Ok(read) => topic.counters.bytes_out.inc_by(read.size_bytes() as u64),
                 Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition)) => continue,
                 Err(ReplicaError::Client(ReplicaClientError::NegativeFetchSize(_))) => {
@@ -371,46 +381,49 @@ impl Replicas {
     }
 }
 
-/// Looks anew where the files that were found have been deleted before they were opened. The next
-/// look says whether the records are gone, or are in other files by now, which the cleaner or a
-/// move has written.
+/// Retries a read whose segment files were deleted before they could be opened. The next attempt
+/// finds out whether the records are gone or were rewritten by the cleaner or a directory move.
 pub(super) fn retry_if_segment_deleted<T>(
-    mut look: impl FnMut() -> Result<T, ReplicaError>,
+    mut read: impl FnMut() -> Result<T, ReplicaError>,
 ) -> Result<T, ReplicaError> {
-    let mut found = look();
+    let mut result = read();
     for _ in 1..READ_ATTEMPTS_MAX {
-        if !matches!(found, Err(ReplicaError::Client(ReplicaClientError::SegmentDeleted))) {
+        if !matches!(result, Err(ReplicaError::Client(ReplicaClientError::SegmentDeleted))) {
             break;
         }
-        found = look();
+        result = read();
     }
-    found
+    result
 }
 
 impl FetchPlan {
-    fn is_satisfied(&self, ask: &FetchParams) -> bool {
-        let wanted = usize::try_from(ask.min_bytes).unwrap_or(0);
-        self.must_respond_now || self.local_partitions == 0 || self.bytes >= wanted
+    fn is_satisfied(&self, params: &FetchParams) -> bool {
+        let min_bytes = usize::try_from(params.min_bytes).unwrap_or(0);
+        self.must_respond_now || self.local_partitions == 0 || self.bytes >= min_bytes
     }
 
-    /// - `known`: partitions that were there when the wait began.
-    fn ends_wait(&self, ask: &FetchParams, known: usize) -> bool {
-        let wanted = usize::try_from(ask.min_bytes).unwrap_or(0);
+    /// Whether a waiting fetch completes. `initial_partitions` is the value that `local_partitions`
+    /// had when the wait began.
+    fn ends_wait(&self, params: &FetchParams, initial_partitions: usize) -> bool {
+        let min_bytes = usize::try_from(params.min_bytes).unwrap_or(0);
         let FetchBacklog { bytes, is_behind } = self.backlog;
-        self.is_satisfied(ask) || self.local_partitions < known || is_behind || bytes >= wanted
+        self.is_satisfied(params)
+            || self.local_partitions < initial_partitions
+            || is_behind
+            || bytes >= min_bytes
     }
 }
 
-/// What one partition has for the client, under its lock: the answer without records, and where
-/// to look for them.
+/// Validates the fetch position under the partition's lock. Returns the partition's offsets and, if
+/// there are records to read, a plan for locating them after the lock is released.
 fn plan_read(
     state: &mut State,
     isolation: IsolationLevel,
-    part: &FetchPartition,
+    request: &FetchPartition,
     limit: ReadLimit,
 ) -> Result<(LogReadInfo, Option<ReadPlan>), ReplicaError> {
-    let (high_watermark, from) = (state.high_watermark, part.fetch_offset);
-    let log = state.fenced_log(part.current_leader_epoch)?;
+    let (high_watermark, fetch_offset) = (state.high_watermark, request.fetch_offset);
+    let log = state.fenced_log(request.current_leader_epoch)?;
     let (start, end) = (log.start_offset(), log.end_offset());
     let last_stable_offset = last_stable(log, high_watermark);
     let mut read = LogReadInfo {
@@ -422,31 +435,34 @@ fn plan_read(
         slices: None,
         is_cold: false,
     };
-    let outside = || ReplicaClientError::OffsetOutOfRange { offset: from, start, end };
-    if let Some(asked) = part.last_fetched_epoch {
-        let (epoch, epoch_end) = log.end_offset_for_epoch(asked).ok_or_else(outside)?;
-        if from < start {
-            return Err(outside().into());
+    let out_of_range = || ReplicaClientError::OffsetOutOfRange { offset: fetch_offset, start, end };
+    if let Some(last_fetched_epoch) = request.last_fetched_epoch {
+        let (epoch, epoch_end) =
+            log.end_offset_for_epoch(last_fetched_epoch).ok_or_else(out_of_range)?;
+        if fetch_offset < start {
+            return Err(out_of_range().into());
         }
-        if epoch < asked || epoch_end < from {
+        if epoch < last_fetched_epoch || epoch_end < fetch_offset {
             read.diverging_epoch = Some((epoch, epoch_end));
             return Ok((read, None));
         }
     }
-    if from < start || from > end {
-        return Err(outside().into());
+    if fetch_offset < start || fetch_offset > end {
+        return Err(out_of_range().into());
     }
-    let until = match isolation {
+    let max_offset = match isolation {
         IsolationLevel::ReadUncommitted => high_watermark,
         IsolationLevel::ReadCommitted => last_stable_offset,
     };
-    if from >= until {
+    if fetch_offset >= max_offset {
         return Ok((read, None));
     }
     let max_bytes = limit.bytes.max(0) as usize;
     let plan = match isolation {
-        IsolationLevel::ReadUncommitted => log.plan_read(from, until),
-        IsolationLevel::ReadCommitted => log.plan_read_committed(from, until, max_bytes),
+        IsolationLevel::ReadUncommitted => log.plan_read(fetch_offset, max_offset),
+        IsolationLevel::ReadCommitted => {
+            log.plan_read_committed(fetch_offset, max_offset, max_bytes)
+        }
     };
     let plan = plan.map_err(ReplicaError::from_storage_error)?;
     Ok((read, Some(plan)))

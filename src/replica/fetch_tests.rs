@@ -1,16 +1,16 @@
-//! Fetch as tables: KIP-74 limits (C011), offsets in empty answers (C013), long polls (C014).
+//! Tests of Fetch: KIP-74 limits (C011), offsets in empty responses (C013), long polls (C014).
 
 use super::*;
 use crate::replica::testing::*;
 use std::future::Future;
 
-/// Per partition: what was answered, and how many bytes.
-fn summarize_fetch(answer: &FetchResult) -> Vec<(&'static str, usize)> {
-    let told = |part: &FetchedPartition| match &part.result {
+/// The label and the number of fetched bytes of each partition.
+fn summarize_fetch(result: &FetchResult) -> Vec<(&'static str, usize)> {
+    let label = |fetched: &FetchedPartition| match &fetched.result {
         Ok(read) => ("ok", read.size_bytes()),
         Err(error) => (error_label(error), 0),
     };
-    answer.partitions.iter().map(told).collect()
+    result.partitions.iter().map(label).collect()
 }
 
 async fn node_with_records() -> (TestNode, usize) {
@@ -42,10 +42,10 @@ async fn size_limits_apply_after_the_first_batch() {
         ("empty ones first",      vec![(0, 3, 9999), (1, 0, 1)],     1 << 20,        vec![0, len]),
         ("no room at all",        vec![(0, 0, 0)],                   0,              vec![len]),
     ];
-    for (name, asked, max_bytes, bytes) in table {
-        let ask = FetchParams { max_bytes, ..node.fetch_params(&asked) };
+    for (name, requested, max_bytes, bytes) in table {
+        let params = FetchParams { max_bytes, ..node.fetch_params(&requested) };
         let expected: Vec<_> = bytes.into_iter().map(|bytes| ("ok", bytes)).collect();
-        assert_eq!(summarize_fetch(&node.replicas.fetch(ask).await), expected, "{name}");
+        assert_eq!(summarize_fetch(&node.replicas.fetch(params).await), expected, "{name}");
     }
     let negative = node.replicas.fetch(node.fetch_params(&[(0, 0, -5), (1, 0, 10)])).await;
     assert_eq!(summarize_fetch(&negative), [("size", 0), ("ok", len)]);
@@ -55,21 +55,21 @@ async fn size_limits_apply_after_the_first_batch() {
 async fn an_empty_response_still_reports_the_offsets() {
     let (node, _) = node_with_records().await;
     node.partition(0).delete_records(2).unwrap();
-    let answer = node.replicas.fetch(node.fetch_params(&[(0, 3, 1000)])).await;
-    let read = answer.partitions[0].result.as_ref().unwrap();
+    let result = node.replicas.fetch(node.fetch_params(&[(0, 3, 1000)])).await;
+    let read = result.partitions[0].result.as_ref().unwrap();
     let offsets = (read.high_watermark, read.last_stable_offset, read.log_start_offset);
     assert_eq!((offsets, read.aborted_transactions.is_none()), ((3, 3, 2), true));
     for offset in [-1, 0, 1, 4, 99] {
-        let answer = node.replicas.fetch(node.fetch_params(&[(0, offset, 1000)])).await;
-        assert_eq!(summarize_fetch(&answer), [("out of range", 0)], "{offset}");
+        let result = node.replicas.fetch(node.fetch_params(&[(0, offset, 1000)])).await;
+        assert_eq!(summarize_fetch(&result), [("out of range", 0)], "{offset}");
     }
-    let ask = FetchParams {
+    let params = FetchParams {
         isolation: IsolationLevel::ReadCommitted,
         ..node.fetch_params(&[(0, 2, 1000)])
     };
-    let answer = node.replicas.fetch(ask).await;
+    let result = node.replicas.fetch(params).await;
     assert!(
-        answer.partitions[0]
+        result.partitions[0]
             .result
             .as_ref()
             .unwrap()
@@ -86,11 +86,11 @@ async fn leader_epochs_fence_readers_and_detect_divergence() {
     node.append(batch(&["a", "b"])).await;
     node.apply([partition_change(1, 0, 1, None)]);
     node.append(batch(&["c"])).await;
-    let ask = |offset, current: Option<i32>, last: Option<i32>| {
-        let mut ask = node.fetch_params(&[(0, offset, 1000)]);
-        ask.partitions[0].current_leader_epoch = current.map(LeaderEpoch);
-        ask.partitions[0].last_fetched_epoch = last.map(LeaderEpoch);
-        ask
+    let params = |offset, current: Option<i32>, last: Option<i32>| {
+        let mut params = node.fetch_params(&[(0, offset, 1000)]);
+        params.partitions[0].current_leader_epoch = current.map(LeaderEpoch);
+        params.partitions[0].last_fetched_epoch = last.map(LeaderEpoch);
+        params
     };
     let epoch = node.partition(0).leader_epoch().0;
     assert_eq!(epoch, 1);
@@ -105,11 +105,12 @@ async fn leader_epochs_fence_readers_and_detect_divergence() {
         (3,        None,           Some(1),        "ok",            None),
         (3,        None,           Some(9),        "out of range",  None),
     ];
-    for (offset, current, last, outcome, diverging) in table {
-        let answer = node.replicas.fetch(ask(offset, current, last)).await;
-        assert_eq!(summarize_fetch(&answer)[0].0, outcome, "{offset} {current:?} {last:?}");
-        let found = answer.partitions[0].result.as_ref().ok().and_then(|read| read.diverging_epoch);
-        assert_eq!(found, diverging.map(|(epoch, end)| (LeaderEpoch(epoch), end)));
+    for (offset, current, last, expected_label, diverging) in table {
+        let result = node.replicas.fetch(params(offset, current, last)).await;
+        assert_eq!(summarize_fetch(&result)[0].0, expected_label, "{offset} {current:?} {last:?}");
+        let actual =
+            result.partitions[0].result.as_ref().ok().and_then(|read| read.diverging_epoch);
+        assert_eq!(actual, diverging.map(|(epoch, end)| (LeaderEpoch(epoch), end)));
     }
 }
 
@@ -118,41 +119,40 @@ async fn a_read_is_retried_when_its_segment_is_deleted() {
     let (node, _) = node_with_records().await;
     node.partition(0).with_state(|state, _| state.leader_log().unwrap().roll(NOW_MS).unwrap());
     node.replicas.close(7).unwrap();
-    // After a start the files of old segments are not open.
+    // After a restart, the files of old segments are not open.
     let mut node = TestNode::with_files(node.stop().await);
     node.create_topic("t", 1, 2, &[]);
     let partition = node.partition(0);
-    let mut looks = 0;
-    let found = retry_if_segment_deleted(|| {
-        looks += 1;
+    let mut attempts = 0;
+    let actual = retry_if_segment_deleted(|| {
+        attempts += 1;
         let plan = partition.with_state(|state, _| {
             let log = state.leader_log()?;
             let (start, end) = (log.start_offset(), log.end_offset());
-            let outside = ReplicaClientError::OffsetOutOfRange { offset: 0, start, end };
-            log.plan_read(0, 3).map_err(|_| ReplicaError::from(outside))
+            let out_of_range = ReplicaClientError::OffsetOutOfRange { offset: 0, start, end };
+            log.plan_read(0, 3).map_err(|_| ReplicaError::from(out_of_range))
         })?;
         partition.with_state(|state, _| {
             let log = state.leader_log()?;
-            // As retention does where `file.delete.delay.ms` is 0.
+            // Retention does the same when `file.delete.delay.ms` is 0.
             log.delete_segments_below(3).unwrap().remove().unwrap();
             Ok::<_, ReplicaError>(())
         })?;
         plan.locate(100, true).map(|_| ()).map_err(|error| ReplicaError::from_read_error(&error))
     });
-    assert_eq!((found.map_err(|error| error_label(&error)), looks), (Err("out of range"), 2));
+    assert_eq!((actual.map_err(|error| error_label(&error)), attempts), (Err("out of range"), 2));
     assert!(node.failed_dirs.lock().unwrap().is_empty());
-    let mut looks = 0;
-    let found: Result<(), _> = retry_if_segment_deleted(|| {
-        looks += 1;
+    let mut attempts = 0;
+    let actual: Result<(), _> = retry_if_segment_deleted(|| {
+        attempts += 1;
         Err(ReplicaClientError::SegmentDeleted.into())
     });
     assert_eq!(
-        (found.map_err(|error| error_label(&error)), looks),
+        (actual.map_err(|error| error_label(&error)), attempts),
         (Err("deleted"), READ_ATTEMPTS_MAX)
     );
 }
 
-/// Polls once.
 async fn poll_once<F: Future>(future: std::pin::Pin<&mut F>) -> Option<F::Output> {
     tokio::select! { biased; output = future => Some(output), () = std::future::ready(()) => None }
 }
@@ -175,13 +175,13 @@ async fn a_long_poll_ends_on_data_an_error_or_its_timeout() {
         ("unknown beside",         vec![(0, 3, 9999), (7, 0, 1)], 1,         true),
         ("nothing asked",          vec![],                        1,         false),
     ];
-    for (name, asked, min_bytes, waits) in table {
-        let ask = FetchParams { max_wait: second, min_bytes, ..node.fetch_params(&asked) };
+    for (name, requested, min_bytes, waits) in table {
+        let params = FetchParams { max_wait: second, min_bytes, ..node.fetch_params(&requested) };
         let started = node.env.clock.now();
-        let answer = node.replicas.fetch(ask).await;
+        let result = node.replicas.fetch(params).await;
         let waited = node.env.clock.now() - started;
         assert_eq!(waited >= second, waits, "{name}");
-        assert_eq!(answer.partitions.len(), asked.len());
+        assert_eq!(result.partitions.len(), requested.len());
     }
     assert_eq!(len, batch(&[&"v".repeat(1000)]).len());
 }
@@ -189,32 +189,33 @@ async fn a_long_poll_ends_on_data_an_error_or_its_timeout() {
 #[tokio::test(start_paused = true)]
 async fn a_waiting_fetch_wakes_on_append_and_deregisters_when_dropped() {
     let node = TestNode::with_topic(&[]);
-    let ask = || {
-        let asked = node.fetch_params(&[(0, 0, 9999), (1, 0, 9999)]);
-        FetchParams { max_wait: Duration::from_secs(60), min_bytes: 150, ..asked }
+    let params = || {
+        let requested = node.fetch_params(&[(0, 0, 9999), (1, 0, 9999)]);
+        FetchParams { max_wait: Duration::from_secs(60), min_bytes: 150, ..requested }
     };
-    let mut fetch = std::pin::pin!(node.replicas.fetch(ask()));
+    let mut fetch = std::pin::pin!(node.replicas.fetch(params()));
     assert!(poll_once(fetch.as_mut()).await.is_none());
     let small = batch(&["a"]);
     node.produce(vec![(1, small.clone())]).await;
     assert!(poll_once(fetch.as_mut()).await.is_none(), "not enough yet");
     node.produce(vec![(0, small.clone())]).await;
     node.produce(vec![(0, small.clone())]).await;
-    let answer = poll_once(fetch.as_mut()).await.expect("woken");
-    assert_eq!(summarize_fetch(&answer), [("ok", 2 * small.len()), ("ok", small.len())]);
+    let result = poll_once(fetch.as_mut()).await.expect("woken");
+    assert_eq!(summarize_fetch(&result), [("ok", 2 * small.len()), ("ok", small.len())]);
     for index in [0, 1] {
         assert!(node.partition(index).with_state(|state, _| state.waiters.is_empty()));
     }
     {
-        let ask = FetchParams { min_bytes: 99_999, ..ask() };
-        let mut dropped = Box::pin(node.replicas.fetch(ask));
+        let params = FetchParams { min_bytes: 99_999, ..params() };
+        let mut dropped = Box::pin(node.replicas.fetch(params));
         assert!(poll_once(dropped.as_mut()).await.is_none());
         assert!(!node.partition(0).with_state(|state, _| state.waiters.is_empty()));
     }
     assert!(node.partition(0).with_state(|state, _| state.waiters.is_empty()));
 }
 
-/// Partition, offset, largest size; then min bytes, max bytes, and whether it waits.
+/// The case's name, its (partition, offset, limit) triples, min bytes, max bytes, and whether the
+/// fetch waits.
 type LongPollCase<'a> = (&'a str, Vec<(i32, i64, i32)>, i32, i32, bool);
 
 #[tokio::test(start_paused = true)]
@@ -236,11 +237,11 @@ async fn a_long_poll_does_not_wait_when_the_consumer_has_a_backlog() {
         (&old,  ("the newest segment",          vec![(0, 2, 9999)],                99_999,    1 << 20,     true)),
         (&old,  ("an older one, nothing fits",  vec![(0, 2, 9999), (0, 0, 1)],     99_999,    1 << 20,     false)),
     ];
-    for (node, (name, asked, min_bytes, max_bytes, waits)) in table {
-        let ask =
-            FetchParams { max_wait: second, min_bytes, max_bytes, ..node.fetch_params(&asked) };
+    for (node, (name, requested, min_bytes, max_bytes, waits)) in table {
+        let params =
+            FetchParams { max_wait: second, min_bytes, max_bytes, ..node.fetch_params(&requested) };
         let started = node.env.clock.now();
-        node.replicas.fetch(ask).await;
+        node.replicas.fetch(params).await;
         assert_eq!(node.env.clock.now() - started >= second, waits, "{name}");
     }
 }
@@ -250,32 +251,33 @@ async fn a_waiting_fetch_completes_when_one_of_its_topics_is_deleted() {
     let mut node = TestNode::with_topic(&[]);
     node.create_topic("u", 2, 1, &[]);
     let replicas = node.replicas.clone();
-    let mut ask =
+    let mut params =
         FetchParams { max_wait: Duration::from_secs(60), ..node.fetch_params(&[(0, 0, 9999)]) };
-    ask.partitions
-        .push(FetchPartition { topic: replicas.resolve_name("u"), ..ask.partitions[0].clone() });
-    let mut fetch = std::pin::pin!(replicas.fetch(ask));
+    params
+        .partitions
+        .push(FetchPartition { topic: replicas.resolve_name("u"), ..params.partitions[0].clone() });
+    let mut fetch = std::pin::pin!(replicas.fetch(params));
     assert!(poll_once(fetch.as_mut()).await.is_none());
     node.delete_topic(2);
-    let answer = poll_once(fetch.as_mut()).await.expect("told at once");
-    assert_eq!(summarize_fetch(&answer), [("ok", 0), ("unknown", 0)]);
+    let result = poll_once(fetch.as_mut()).await.expect("told at once");
+    assert_eq!(summarize_fetch(&result), [("ok", 0), ("unknown", 0)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_waiting_fetch_completes_when_its_topic_is_deleted() {
-    for (by_topic_id, is_made_again) in [(false, false), (false, true), (true, false), (true, true)]
+    for (by_topic_id, is_recreated) in [(false, false), (false, true), (true, false), (true, true)]
     {
         let mut node = TestNode::with_topic(&[]);
         let (replicas, max_wait) = (node.replicas.clone(), Duration::from_secs(60));
-        let ask = FetchParams { max_wait, by_topic_id, ..node.fetch_params(&[(0, 0, 9999)]) };
-        let mut fetch = std::pin::pin!(replicas.fetch(ask));
+        let params = FetchParams { max_wait, by_topic_id, ..node.fetch_params(&[(0, 0, 9999)]) };
+        let mut fetch = std::pin::pin!(replicas.fetch(params));
         assert!(poll_once(fetch.as_mut()).await.is_none());
         node.delete_topic(1);
-        if is_made_again {
+        if is_recreated {
             node.create_topic("t", 2, 1, &[]);
         }
-        let answer = poll_once(fetch.as_mut()).await.expect("told at once");
-        assert_eq!(summarize_fetch(&answer), [("unknown", 0)], "{by_topic_id} {is_made_again}");
+        let result = poll_once(fetch.as_mut()).await.expect("told at once");
+        assert_eq!(summarize_fetch(&result), [("unknown", 0)], "{by_topic_id} {is_recreated}");
     }
 }
 
@@ -284,8 +286,8 @@ async fn a_topic_in_the_middle_of_its_deletion_is_unknown() {
     let node = TestNode::with_topic(&[]);
     node.replicas.topic("t").unwrap().mark_deleted();
     for by_topic_id in [false, true] {
-        let ask = FetchParams { by_topic_id, ..node.fetch_params(&[(0, 0, 9999)]) };
-        assert_eq!(summarize_fetch(&node.replicas.fetch(ask).await), [("unknown", 0)]);
+        let params = FetchParams { by_topic_id, ..node.fetch_params(&[(0, 0, 9999)]) };
+        assert_eq!(summarize_fetch(&node.replicas.fetch(params).await), [("unknown", 0)]);
     }
 }
 
@@ -295,28 +297,28 @@ async fn a_recreated_topic_is_found_by_name_but_not_by_its_old_id() {
     let old = node.fetch_params(&[(0, 0, 9999)]).partitions;
     node.delete_topic(1);
     node.create_topic("t", 2, 1, &[]);
-    let sent_anew = node.replicas.resolve_id(old[0].topic.id());
-    let anew = vec![FetchPartition { topic: sent_anew, ..old[0].clone() }];
-    let ask = FetchParams { by_topic_id: true, partitions: anew, ..node.fetch_params(&[]) };
-    assert_eq!(summarize_fetch(&node.replicas.fetch(ask).await), [("unknown id", 0)]);
-    for (by_topic_id, outcome) in [(false, "ok"), (true, "inconsistent id")] {
-        let ask = FetchParams { by_topic_id, partitions: old.clone(), ..node.fetch_params(&[]) };
-        assert_eq!(summarize_fetch(&node.replicas.fetch(ask).await), [(outcome, 0)]);
+    let by_old_id = node.replicas.resolve_id(old[0].topic.id());
+    let resent = vec![FetchPartition { topic: by_old_id, ..old[0].clone() }];
+    let params = FetchParams { by_topic_id: true, partitions: resent, ..node.fetch_params(&[]) };
+    assert_eq!(summarize_fetch(&node.replicas.fetch(params).await), [("unknown id", 0)]);
+    for (by_topic_id, expected_label) in [(false, "ok"), (true, "inconsistent id")] {
+        let params = FetchParams { by_topic_id, partitions: old.clone(), ..node.fetch_params(&[]) };
+        assert_eq!(summarize_fetch(&node.replicas.fetch(params).await), [(expected_label, 0)]);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_deleted_during_a_read_is_unknown_rather_than_out_of_range() {
     let (mut node, _) = node_with_records().await;
-    let answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 9999)])).await;
-    let told = |node: &TestNode| {
+    let result = node.replicas.fetch(node.fetch_params(&[(0, 0, 9999)])).await;
+    let label = |node: &TestNode| {
         let source = std::io::ErrorKind::NotFound.into();
         let error = DiskError { operation: "use", path: "segment".into(), source };
-        error_label(&node.replicas.handle_records_error(&answer.partitions[0], error))
+        error_label(&node.replicas.handle_records_error(&result.partitions[0], error))
     };
-    assert_eq!(told(&node), "deleted", "retention took them");
+    assert_eq!(label(&node), "deleted", "retention took them");
     node.delete_topic(1);
-    assert_eq!(told(&node), "unknown");
+    assert_eq!(label(&node), "unknown");
     node.create_topic("t", 2, 1, &[]);
-    assert_eq!(told(&node), "unknown");
+    assert_eq!(label(&node), "unknown");
 }

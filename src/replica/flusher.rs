@@ -1,5 +1,7 @@
-//! Makes logs durable while appends go on: one thread per log directory, which takes up whatever
-//! has gathered while it was busy (group commit). Where there are no threads a task does it.
+//! Flushes logs in the background while appends continue.
+//!
+//! Each log directory has one flusher thread, which flushes everything that was queued while it was
+//! busy in one go (group commit). The simulation has no threads and uses a task instead.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -13,25 +15,25 @@ use crate::env::{Clock, Env, Files, Instant};
 use crate::storage::{DiskError, FlushPlan, run_flush_plans};
 use crate::telemetry::Metrics;
 
-/// How soon a flush is tried again that a full disk or a shortage has stopped.
+/// The delay before a flush is retried after a full disk or another resource shortage.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Called with the partition whose flush failed; its directory goes offline.
+/// Called for a partition whose flush failed, to take its directory offline.
 pub(super) type FlushFailureCallback = Box<dyn Fn(&Arc<Partition>, &DiskError) + Send + Sync>;
 
-/// Up to where a log is to be flushed.
+/// How much of a log to flush. A greater scope includes a lesser one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FlushScope {
-    /// Sealed segments only: one was just rolled.
+    /// Everything before the active segment. This follows each segment roll.
     SealedSegments,
-    /// All that is appended.
+    /// Everything appended so far.
     WholeLog,
 }
 
-/// A log that waits to be flushed.
+/// A partition that is queued for flushing.
 pub(super) type PendingFlush = (Arc<Partition>, FlushScope);
 
-/// The queue of one directory's thread. The thread ends with the last handle.
+/// The handle to one directory's flusher. Dropping it stops the thread.
 pub(super) struct Flusher(Arc<FlusherInner>);
 
 #[derive(Default)]
@@ -42,67 +44,69 @@ struct FlusherInner {
     timer: Option<FlushTimer>,
 }
 
-/// Tells the operator how many flushes there are and how long they take.
+/// Records the number and duration of flushes in the metrics.
 pub(super) struct FlushTimer {
     pub clock: Clock,
     pub metrics: Arc<Metrics>,
 }
 
 impl FlushTimer {
-    /// Logs that are flushed together have each waited for all of them.
-    fn record(&self, begun: Instant, logs: usize) {
+    /// Logs that are flushed together are each charged the duration of the whole group.
+    fn record(&self, started_at: Instant, logs: usize) {
         let now = self.clock.now();
         self.metrics.flushes.inc_by(logs as u64);
-        self.metrics.flush_time.record(now - begun, logs as u64, now.0);
+        self.metrics.flush_time.record(now - started_at, logs as u64, now.0);
     }
 }
 
 #[derive(Default)]
 struct FlushQueue {
-    /// A partition waits once.
+    /// At most one entry per partition.
     pending: BTreeMap<(TopicId, i32), PendingFlush>,
     is_closed: bool,
 }
 
 impl FlushQueue {
-    fn add(&mut self, partition: &Arc<Partition>, until: FlushScope) {
+    fn add(&mut self, partition: &Arc<Partition>, scope: FlushScope) {
         let key = (partition.topic_id, partition.index);
-        let wanted = self.pending.entry(key).or_insert_with(|| (partition.clone(), until));
-        // Another replica of that name is one that has left.
-        wanted.0.clone_from(partition);
-        wanted.1 = wanted.1.max(until);
+        let pending = self.pending.entry(key).or_insert_with(|| (partition.clone(), scope));
+        // If the entry holds another replica of this partition, that replica has been removed.
+        pending.0.clone_from(partition);
+        pending.1 = pending.1.max(scope);
     }
 
-    fn requeue(&mut self, stopped: Vec<PendingFlush>) {
-        for (partition, until) in stopped {
+    fn requeue(&mut self, deferred: Vec<PendingFlush>) {
+        for (partition, scope) in deferred {
             let key = (partition.topic_id, partition.index);
-            let wanted = self.pending.entry(key).or_insert((partition, until));
-            wanted.1 = wanted.1.max(until);
+            let pending = self.pending.entry(key).or_insert((partition, scope));
+            pending.1 = pending.1.max(scope);
         }
     }
 }
 
 impl Flusher {
-    /// Where the system starts no thread for it, the flushes take turns on the blocking pool.
+    /// Starts the flusher thread, or falls back to the blocking pool if no thread can be spawned.
     pub fn start(env: &Env, on_failure: FlushFailureCallback, timer: FlushTimer) -> Self {
-        let shared = FlusherInner { timer: Some(timer), ..FlusherInner::default() };
-        let (shared, on_failure) = (Arc::new(shared), Arc::new(on_failure));
+        let inner = FlusherInner { timer: Some(timer), ..FlusherInner::default() };
+        let (inner, on_failure) = (Arc::new(inner), Arc::new(on_failure));
         let started = env.tasks.has_threads() && {
-            let (inner, files, failed) = (shared.clone(), env.files.clone(), on_failure.clone());
-            let started =
-                env.tasks.spawn_thread("flusher", move || run_as_thread(&inner, &files, &failed));
+            let (for_thread, files, callback) =
+                (inner.clone(), env.files.clone(), on_failure.clone());
+            let started = env
+                .tasks
+                .spawn_thread("flusher", move || run_as_thread(&for_thread, &files, &callback));
             if let Err(error) = &started {
                 tracing::warn!(%error, "no thread of its own for flushes, they may take longer");
             }
             started.is_ok()
         };
         if !started {
-            env.tasks.spawn_data(run_as_task(shared.clone(), env.clone(), on_failure));
+            env.tasks.spawn_data(run_as_task(inner.clone(), env.clone(), on_failure));
         }
-        Self(shared)
+        Self(inner)
     }
 
-    /// Without a thread: what is asked for waits for [`Flusher::run_once`].
+    /// A flusher without a thread, which flushes only in [`Flusher::run_once`].
     #[cfg(test)]
     pub fn manual() -> Self {
         Self(Arc::new(FlusherInner::default()))
@@ -110,15 +114,15 @@ impl Flusher {
 
     #[cfg(test)]
     pub fn run_once(&self, files: &Files, on_failure: &FlushFailureCallback) {
-        let waiting = std::mem::take(&mut lock(&self.0.queue).pending);
-        let stopped =
-            flush_together(files, &waiting.into_values().collect::<Vec<_>>(), on_failure, None);
-        lock(&self.0.queue).requeue(stopped);
+        let pending = std::mem::take(&mut lock(&self.0.queue).pending);
+        let deferred =
+            flush_together(files, &pending.into_values().collect::<Vec<_>>(), on_failure, None);
+        lock(&self.0.queue).requeue(deferred);
     }
 
-    /// Flushes `partition` soon, up to where it has come then.
-    pub fn schedule(&self, partition: &Arc<Partition>, until: FlushScope) {
-        lock(&self.0.queue).add(partition, until);
+    /// Queues a flush. It also covers records that are appended before the flush begins.
+    pub fn schedule(&self, partition: &Arc<Partition>, scope: FlushScope) {
+        lock(&self.0.queue).add(partition, scope);
         self.0.wake();
     }
 }
@@ -137,112 +141,114 @@ impl FlusherInner {
     }
 }
 
-fn run_as_thread(shared: &FlusherInner, files: &Files, on_failure: &FlushFailureCallback) {
+fn run_as_thread(inner: &FlusherInner, files: &Files, on_failure: &FlushFailureCallback) {
     loop {
         let batch: Vec<PendingFlush> = {
-            let mut queue = lock(&shared.queue);
+            let mut queue = lock(&inner.queue);
             while queue.pending.is_empty() {
                 if queue.is_closed {
                     return;
                 }
-                queue = shared.wake_thread.wait(queue).unwrap_or_else(PoisonError::into_inner);
+                queue = inner.wake_thread.wait(queue).unwrap_or_else(PoisonError::into_inner);
             }
             std::mem::take(&mut queue.pending).into_values().collect()
         };
-        let stopped = flush_together(files, &batch, on_failure, shared.timer.as_ref());
-        if stopped.is_empty() {
+        let deferred = flush_together(files, &batch, on_failure, inner.timer.as_ref());
+        if deferred.is_empty() {
             continue;
         }
-        let mut queue = lock(&shared.queue);
-        queue.requeue(stopped);
+        let mut queue = lock(&inner.queue);
+        queue.requeue(deferred);
         if queue.is_closed {
             return;
         }
-        let waited = shared.wake_thread.wait_timeout(queue, RETRY_BACKOFF);
+        let waited = inner.wake_thread.wait_timeout(queue, RETRY_BACKOFF);
         drop(waited.unwrap_or_else(PoisonError::into_inner));
     }
 }
 
-async fn run_as_task(shared: Arc<FlusherInner>, env: Env, on_failure: Arc<FlushFailureCallback>) {
+async fn run_as_task(inner: Arc<FlusherInner>, env: Env, on_failure: Arc<FlushFailureCallback>) {
     loop {
-        shared.wake_task.notified().await;
-        let (waiting, closed) = {
-            let mut queue = lock(&shared.queue);
+        inner.wake_task.notified().await;
+        let (pending, is_closed) = {
+            let mut queue = lock(&inner.queue);
             (std::mem::take(&mut queue.pending), queue.is_closed)
         };
         let (files, on_failure) = (env.files.clone(), on_failure.clone());
-        let (batch, inner) = (waiting.into_values().collect::<Vec<_>>(), shared.clone());
-        let work = move || flush_together(&files, &batch, &on_failure, inner.timer.as_ref());
-        let stopped = match env.tasks.has_threads() {
+        let (batch, for_work) = (pending.into_values().collect::<Vec<_>>(), inner.clone());
+        let work = move || flush_together(&files, &batch, &on_failure, for_work.timer.as_ref());
+        let deferred = match env.tasks.has_threads() {
             true => env.tasks.spawn_blocking(work).await.unwrap_or_default(),
             false => work(),
         };
-        if closed {
+        if is_closed {
             return;
         }
-        if !stopped.is_empty() {
-            lock(&shared.queue).requeue(stopped);
+        if !deferred.is_empty() {
+            lock(&inner.queue).requeue(deferred);
             env.clock.sleep(RETRY_BACKOFF).await;
-            shared.wake_task.notify_one();
+            inner.wake_task.notify_one();
         }
     }
 }
 
-/// Flushes all that is wanted together and moves the high watermarks on. Returns what a full disk or
-/// a shortage has stopped: it is to be tried again. (No fsync that failed passes for that.)
+/// Flushes partitions of one directory together and advances their high watermarks.
+///
+/// Returns the flushes to retry because of a full disk or another resource shortage. A failed fsync
+/// is never retried.
 pub(super) fn flush_together(
     files: &Files,
-    wanted: &[PendingFlush],
+    pending: &[PendingFlush],
     on_failure: &FlushFailureCallback,
     timer: Option<&FlushTimer>,
 ) -> Vec<PendingFlush> {
-    let mut stopped = Vec::new();
-    let mut planned: Vec<&PendingFlush> = Vec::with_capacity(wanted.len());
-    let mut plans: Vec<FlushPlan> = Vec::with_capacity(wanted.len());
-    for one in wanted {
-        let (partition, until) = one;
-        match partition.plan_flush(*until) {
+    let mut deferred = Vec::new();
+    let mut planned: Vec<&PendingFlush> = Vec::with_capacity(pending.len());
+    let mut plans: Vec<FlushPlan> = Vec::with_capacity(pending.len());
+    for flush in pending {
+        let (partition, scope) = flush;
+        match partition.plan_flush(*scope) {
             Ok(Some(plan)) => {
-                planned.push(one);
+                planned.push(flush);
                 plans.push(plan);
             }
             Ok(None) => {}
-            Err(error) if error.is_transient() => stopped.push((partition.clone(), *until)),
+            Err(error) if error.is_transient() => deferred.push((partition.clone(), *scope)),
             Err(error) => on_failure(partition, &error),
         }
     }
     let planned = planned.into_iter().zip(&plans);
     let timing = timer.filter(|_| !plans.is_empty()).map(|timer| (timer, timer.clock.now()));
-    let outcome = run_flush_plans(files, &plans);
-    if let Some((timer, begun)) = timing {
-        timer.record(begun, plans.len());
+    let result = run_flush_plans(files, &plans);
+    if let Some((timer, started_at)) = timing {
+        timer.record(started_at, plans.len());
     }
-    match outcome {
+    match result {
         Ok(()) => planned.for_each(|((partition, _), plan)| partition.complete_flush(plan)),
         Err(error) if error.is_transient() => {
-            stopped.extend(planned.map(|((partition, until), plan)| {
+            deferred.extend(planned.map(|((partition, scope), plan)| {
                 partition.abort_flush(plan);
-                (partition.clone(), *until)
+                (partition.clone(), *scope)
             }))
         }
-        // Which of them failed does not matter: they share a directory.
+        // The logs share a directory, so it does not matter which of them failed.
         Err(error) => planned.for_each(|((partition, _), _)| on_failure(partition, &error)),
     }
-    stopped
+    deferred
 }
 
 impl Partition {
-    fn plan_flush(&self, until: FlushScope) -> Result<Option<FlushPlan>, DiskError> {
+    fn plan_flush(&self, scope: FlushScope) -> Result<Option<FlushPlan>, DiskError> {
         self.with_state(|state, _| {
             let Some(log) = &mut state.log else { return Ok(None) };
-            let until = match until {
+            let scope = match scope {
                 FlushScope::SealedSegments => log.active_base_offset(),
                 FlushScope::WholeLog => {
                     state.unflushed_records = 0;
                     log.end_offset()
                 }
             };
-            log.plan_flush(until).map(|plan| (!plan.is_empty()).then_some(plan))
+            log.plan_flush(scope).map(|plan| (!plan.is_empty()).then_some(plan))
         })
     }
 

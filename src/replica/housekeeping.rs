@@ -16,10 +16,10 @@ use crate::storage::{CheckpointRow, DeletedLog, DeletedSegments, Log, SegmentInf
 /// Files that could not be removed for a shortage are tried again after this.
 const REMOVE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// How often each kind of work is due.
+/// How often each housekeeping task runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HousekeepingIntervals {
-    /// `log.initial.task.delay.ms`: before the first retention and flush.
+    /// `log.initial.task.delay.ms`: the delay before the first retention check and flush.
     pub initial_delay: Duration,
     /// `log.retention.check.interval.ms`
     pub retention: Duration,
@@ -27,11 +27,11 @@ pub struct HousekeepingIntervals {
     pub checkpoints: Duration,
     /// `producer.id.expiration.check.interval.ms`
     pub producer_expiration: Duration,
-    /// `log.flush.scheduler.interval.ms`; `None`: never.
+    /// `log.flush.scheduler.interval.ms`. `None` disables flushing by age.
     pub flush: Option<Duration>,
 }
 
-/// When each kind of work is due next.
+/// When each housekeeping task is next due.
 struct HousekeepingSchedule {
     intervals: HousekeepingIntervals,
     retention: Instant,
@@ -42,14 +42,14 @@ struct HousekeepingSchedule {
 }
 
 impl HousekeepingSchedule {
-    fn new(every: HousekeepingIntervals, start: Instant) -> Self {
-        let after_delay = start + every.initial_delay;
+    fn new(intervals: HousekeepingIntervals, start: Instant) -> Self {
+        let after_delay = start + intervals.initial_delay;
         Self {
-            intervals: every,
+            intervals,
             retention: after_delay,
-            checkpoints: start + every.checkpoints,
-            producer_expiration: start + every.producer_expiration,
-            flush: every.flush.map(|_| after_delay),
+            checkpoints: start + intervals.checkpoints,
+            producer_expiration: start + intervals.producer_expiration,
+            flush: intervals.flush.map(|_| after_delay),
             last_flush_round: start,
         }
     }
@@ -59,24 +59,23 @@ impl HousekeepingSchedule {
         self.flush.map_or(next, |flush| next.min(flush))
     }
 
-    /// What is due now; each is due again an interval later.
+    /// Returns the tasks that are due and reschedules each of them one interval later.
     fn take_due(&mut self, now: Instant) -> DueTasks {
-        let due = |at: &mut Instant, interval: Duration| {
-            let is_due = *at <= now;
+        let due = |deadline: &mut Instant, interval: Duration| {
+            let is_due = *deadline <= now;
             if is_due {
-                *at = now + interval;
+                *deadline = now + interval;
             }
             is_due
         };
-        let every = self.intervals;
-        let flush = self.flush.as_mut().zip(every.flush);
+        let intervals = self.intervals;
+        let flush = self.flush.as_mut().zip(intervals.flush);
         DueTasks {
-            retention: due(&mut self.retention, every.retention),
-            checkpoints: due(&mut self.checkpoints, every.checkpoints),
-            producer_expiration: due(&mut self.producer_expiration, every.producer_expiration),
-            flush: flush.is_some_and(|(at, interval)| due(at, interval)).then(|| FlushRound {
-                previous: std::mem::replace(&mut self.last_flush_round, now),
-                now,
+            retention: due(&mut self.retention, intervals.retention),
+            checkpoints: due(&mut self.checkpoints, intervals.checkpoints),
+            producer_expiration: due(&mut self.producer_expiration, intervals.producer_expiration),
+            flush: flush.is_some_and(|(deadline, interval)| due(deadline, interval)).then(|| {
+                FlushRound { previous: std::mem::replace(&mut self.last_flush_round, now), now }
             }),
         }
     }
@@ -84,9 +83,9 @@ impl HousekeepingSchedule {
 
 impl Replicas {
     /// Runs until dropped.
-    pub async fn run_housekeeping(self: Arc<Self>, every: HousekeepingIntervals) {
+    pub async fn run_housekeeping(self: Arc<Self>, intervals: HousekeepingIntervals) {
         let clock = self.env().clock.clone();
-        let mut schedule = HousekeepingSchedule::new(every, clock.now());
+        let mut schedule = HousekeepingSchedule::new(intervals, clock.now());
         loop {
             let next = self
                 .next_removal()
@@ -210,7 +209,7 @@ impl Replicas {
     }
 }
 
-/// What is due.
+/// The tasks to run in one round of housekeeping.
 #[derive(Clone, Copy)]
 struct DueTasks {
     retention: bool,
@@ -219,7 +218,7 @@ struct DueTasks {
     flush: Option<FlushRound>,
 }
 
-/// When the logs are looked through for `flush.ms`, and when they were before.
+/// The times of the current and the previous check of `flush.ms`.
 #[derive(Clone, Copy)]
 struct FlushRound {
     previous: Instant,
@@ -268,9 +267,11 @@ impl Partition {
     }
 }
 
-/// Segments that end at or below the result may go, all from the oldest on and never one that is
-/// not committed: those below the log start, but not the active one; with the policy `delete` then
-/// those over the size, then those too old, the active one too (the second value).
+/// Computes which segments retention may delete: those that end at or below the returned offset.
+/// The returned flag says whether they include the active segment.
+///
+/// Sealed segments below the log start offset are always deletable. With `cleanup.policy=delete`,
+/// so are the oldest committed segments that exceed `retention.bytes` and then `retention.ms`.
 fn deletable_until(
     log: &Log,
     high_watermark: Offset,
@@ -279,29 +280,31 @@ fn deletable_until(
 ) -> Result<(Offset, bool), StorageError> {
     let segments = log.segments();
     let mut until = log.start_offset();
-    let below = segments.partition_point(|s| !s.is_active && s.next_base_offset <= until);
-    let committed = |segment: &&SegmentInfo| segment.next_base_offset <= high_watermark;
-    let mut left = segments[below..].iter().take_while(committed).peekable();
+    let first_live = segments.partition_point(|s| !s.is_active && s.next_base_offset <= until);
+    let is_committed = |segment: &&SegmentInfo| segment.next_base_offset <= high_watermark;
+    let mut candidates = segments[first_live..].iter().take_while(is_committed).peekable();
     if !config.cleanup_policy.delete || config.retains_all_records() {
         return Ok((until, false));
     }
-    let mut active_too = false;
-    if let Ok(most) = u64::try_from(config.retention_bytes) {
-        let size_bytes: u64 = segments[below..].iter().map(|segment| segment.size_bytes).sum();
-        let mut too_much = size_bytes.saturating_sub(most);
-        while let Some(over) = left.next_if(|segment| segment.size_bytes <= too_much) {
-            too_much -= over.size_bytes;
-            (until, active_too) = (over.next_base_offset, over.is_active);
+    let mut includes_active = false;
+    if let Ok(retention_bytes) = u64::try_from(config.retention_bytes) {
+        let size_bytes: u64 = segments[first_live..].iter().map(|segment| segment.size_bytes).sum();
+        let mut excess_bytes = size_bytes.saturating_sub(retention_bytes);
+        while let Some(oldest) = candidates.next_if(|segment| segment.size_bytes <= excess_bytes) {
+            excess_bytes -= oldest.size_bytes;
+            (until, includes_active) = (oldest.next_base_offset, oldest.is_active);
         }
     }
     if config.retention_ms >= 0 {
-        for segment in left {
+        for segment in candidates {
             let newest = log.segment_largest_timestamp(segment.base_offset)?;
-            if newest.is_none_or(|at| now_ms.saturating_sub(at) <= config.retention_ms) {
+            if newest
+                .is_none_or(|newest_ms| now_ms.saturating_sub(newest_ms) <= config.retention_ms)
+            {
                 break;
             }
-            (until, active_too) = (segment.next_base_offset, segment.is_active);
+            (until, includes_active) = (segment.next_base_offset, segment.is_active);
         }
     }
-    Ok((until, active_too))
+    Ok((until, includes_active))
 }

@@ -1,4 +1,4 @@
-//! A partition as the journal of a coordinator's machine.
+//! [`PartitionJournal`]: a partition of an internal topic as the [`Journal`] of a coordinator.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::protocol::batch::{
 };
 use crate::storage::{Log, LogAppendInfo, LogClientError, StorageError};
 
-/// The journal of the machine that lives on one partition; its runtime is the only writer.
+/// The journal of one coordinator shard. The shard's runtime is the partition's only writer.
 pub struct PartitionJournal {
     replicas: Arc<Replicas>,
     partition: Arc<Partition>,
@@ -31,7 +31,7 @@ impl PartitionJournal {
         Self { replicas, partition, compression: Compression::None }
     }
 
-    /// Compresses what is appended, but for markers, which Kafka never compresses.
+    /// Compresses appended batches, except for markers, which Kafka never compresses.
     #[must_use]
     pub fn with_compression(self, compression: Compression) -> Self {
         Self { compression, ..self }
@@ -126,10 +126,11 @@ impl Journal for PartitionJournal {
         let bytes_max = bytes_max.min(self.replicas.config.memory.journal_read_bytes);
         let mut from = from;
         loop {
-            let (found, next) = self.read_from(from, bytes_max)?;
-            // A stretch without entries (compacted, or control records only) is not the end.
-            if !found.is_empty() || next == from {
-                return Ok(found);
+            let (entries, next) = self.read_from(from, bytes_max)?;
+            // A range without entries (compacted away, or only control records) is not the end of
+            // the log.
+            if !entries.is_empty() || next == from {
+                return Ok(entries);
             }
             from = next;
         }
@@ -137,7 +138,8 @@ impl Journal for PartitionJournal {
 }
 
 impl PartitionJournal {
-    /// Entries from `from` on, and where the next ones start: at `from` itself at the end.
+    /// Reads entries starting at `from`. Also returns the offset at which to continue, which equals
+    /// `from` at the end of the log.
     fn read_from(
         &self,
         from: Offset,
@@ -181,9 +183,10 @@ fn append(
     }
 }
 
+/// Extracts the errors that reject one producer's write and leave the journal usable.
 fn producer_error(error: &StorageError) -> Option<JournalProducerError> {
-    let StorageError::Client(fault) = error else { return None };
-    match fault {
+    let StorageError::Client(client_error) = error else { return None };
+    match client_error {
         LogClientError::StaleEpoch { .. } => Some(JournalProducerError::StaleEpoch),
         LogClientError::StaleCoordinator { .. } => {
             Some(JournalProducerError::StaleCoordinatorEpoch)
@@ -218,8 +221,8 @@ fn encode_batch(
     builder.build_checked()
 }
 
-/// The records of whole batches in `bytes` from offset `from` on, and the offset after the last
-/// batch; one cut short is left out.
+/// Decodes the records at or after offset `from`, ignoring a partial batch at the end of `bytes`.
+/// Also returns the offset that follows the last complete batch.
 fn decode_entries(bytes: &Bytes, from: Offset) -> Result<(Vec<JournalEntry>, Offset), BatchError> {
     let (mut entries, mut next) = (Vec::new(), from);
     for batch in batches(bytes) {
@@ -237,7 +240,7 @@ fn decode_entries(bytes: &Bytes, from: Offset) -> Result<(Vec<JournalEntry>, Off
     Ok((entries, next))
 }
 
-/// `None`: a control record that ends no transaction.
+/// Returns `None` for a control record that is not a transaction marker.
 fn entry_kind(
     header: &BatchHeader,
     key: &Option<Bytes>,

@@ -1,4 +1,4 @@
-//! A partition as a journal: what goes in comes out, and only its leader writes.
+//! Tests of [`PartitionJournal`]: round trips, leadership and producer validation.
 
 use super::*;
 use crate::common::{ProducerEpoch, ProducerId, TxnEnd};
@@ -19,9 +19,9 @@ async fn batches_of_every_kind_are_read_back_in_place() {
     let node = TestNode::with_topic(&[]);
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
     let (producer_id, producer_epoch) = (ProducerId(5), ProducerEpoch(0));
-    let proof = VerificationGuard::NotRequired;
+    let guard = VerificationGuard::NotRequired;
     let transactional =
-        AppendMode::Transactional { producer_id, producer_epoch, verification_guard: proof };
+        AppendMode::Transactional { producer_id, producer_epoch, verification_guard: guard };
     let (commit, coordinator_epoch, transaction_version) = (true, 3, 0);
     let marker = AppendMode::Marker(TxnEnd {
         producer_id,
@@ -37,7 +37,7 @@ async fn batches_of_every_kind_are_read_back_in_place() {
     let end = JournalBatch { mode: marker, records: Vec::new(), timestamp_ms: NOW_MS };
     assert_eq!(journal.append(0, 3, end), Ok(4));
     assert_eq!(*journal.committed().borrow(), 4);
-    let entry = |at, kind, record| JournalEntry { position: Position(at), kind, record };
+    let entry = |offset, kind, record| JournalEntry { position: Position(offset), kind, record };
     let all = [
         entry(0, EntryKind::Plain, Some(record("a"))),
         entry(1, EntryKind::Plain, Some(record(""))),
@@ -93,11 +93,11 @@ async fn a_journal_waits_for_its_followers_and_needs_enough_of_them() {
 async fn a_rejected_producer_write_leaves_the_journal_unchanged() {
     let node = TestNode::with_topic(&[]);
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
-    let write = |epoch: i16, proof| JournalBatch {
+    let write = |epoch: i16, guard| JournalBatch {
         mode: AppendMode::Transactional {
             producer_id: ProducerId(5),
             producer_epoch: ProducerEpoch(epoch),
-            verification_guard: proof,
+            verification_guard: guard,
         },
         records: vec![record("a")],
         timestamp_ms: NOW_MS,
@@ -113,25 +113,25 @@ async fn a_rejected_producer_write_leaves_the_journal_unchanged() {
         records: Vec::new(),
         timestamp_ms: NOW_MS,
     };
-    let refused = |fault| Err(JournalError::ProducerRejected(fault));
-    let nobody_asked = write(1, VerificationGuard::Required(Some(1)));
-    assert_eq!(journal.append(0, 0, nobody_asked), refused(JournalProducerError::NoTransaction));
+    let rejected = |error| Err(JournalError::ProducerRejected(error));
+    let unverified = write(1, VerificationGuard::Required(Some(1)));
+    assert_eq!(journal.append(0, 0, unverified), rejected(JournalProducerError::NoTransaction));
     assert_eq!(journal.append(0, 0, write(1, VerificationGuard::NotRequired)), Ok(1));
     assert_eq!(
         journal.append(0, 1, write(1, VerificationGuard::Required(None))),
         Ok(2),
         "it is open"
     );
-    assert_eq!(journal.append(0, 2, end(1, 0)), refused(JournalProducerError::StaleEpoch), "late");
+    assert_eq!(journal.append(0, 2, end(1, 0)), rejected(JournalProducerError::StaleEpoch), "late");
     assert_eq!(journal.append(0, 2, end(2, 4)), Ok(3));
     assert_eq!(journal.append(0, 3, end(2, 4)), Ok(4), "said twice");
     assert_eq!(
         journal.append(0, 4, end(3, 3)),
-        refused(JournalProducerError::StaleCoordinatorEpoch)
+        rejected(JournalProducerError::StaleCoordinatorEpoch)
     );
     assert_eq!(
         journal.append(0, 4, write(1, VerificationGuard::NotRequired)),
-        refused(JournalProducerError::StaleEpoch)
+        rejected(JournalProducerError::StaleEpoch)
     );
     assert_eq!(journal.end_offset(), 4);
 }

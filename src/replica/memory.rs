@@ -1,18 +1,19 @@
-//! The limits of the replicas that a memory ceiling lowers.
+//! The limits of this module that depend on the node's memory ceiling.
 
-/// The default is for a node without a ceiling.
+/// Memory limits for serving Produce and Fetch. The defaults apply to a node without a ceiling.
 #[derive(Debug, Clone, Copy)]
 pub struct ReplicaMemoryLimits {
-    /// What records that were copied for unsent answers may take together.
+    /// The total size of the records that may be held in memory for unsent Fetch responses.
     pub copied_bytes: usize,
-    /// The partitions of all fetch sessions.
+    /// The total number of partitions in all fetch sessions. `None` means unlimited.
     pub session_partitions: Option<usize>,
-    /// Batches that are checked on the blocking pool at a time. Each takes a core, and with zstd a
-    /// window of up to 128 MB.
+    /// How many batches may be validated on the blocking pool at once. Each occupies a core and,
+    /// with zstd, a window of up to 128 MB.
     pub heavy_checks: usize,
     /// The highest level at which the broker itself compresses with zstd.
     pub zstd_level: i32,
-    /// One read of a coordinator's partition. A hundred of them are loaded side by side.
+    /// The size of one read from a coordinator's partition. A hundred of these partitions load
+    /// concurrently.
     pub journal_read_bytes: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Questions about offsets of a partition, and DeleteRecords.
+//! Offset queries on a partition (ListOffsets, OffsetForLeaderEpoch), and DeleteRecords.
 
 use std::sync::Arc;
 
@@ -9,49 +9,51 @@ use super::replicas::Replicas;
 use crate::common::{LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerId};
 use crate::storage::{ProducerEntry, TimestampAndOffset, TimestampSearch};
 
-/// What ListOffsets asks for, by the number on the wire.
+/// The offset that a ListOffsets request asks for. The numbers are its `timestamp` field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetSpec {
-    /// -1
+    /// -1: the high watermark, or the last stable offset for a read-committed consumer.
     Latest,
-    /// -2
+    /// -2: the log start offset.
     Earliest,
     /// -3: the first record with the largest timestamp (KIP-734).
     MaxTimestamp,
-    /// -4: the first on local disk (KIP-405).
+    /// -4: the first offset on local disk (KIP-405).
     EarliestLocal,
-    /// -5: the last in remote storage (KIP-1005).
+    /// -5: the last offset in remote storage (KIP-1005).
     LatestTiered,
-    /// -6: the first not yet in remote storage (KIP-1023).
+    /// -6: the first offset not yet in remote storage (KIP-1023).
     EarliestPendingUpload,
     /// ≥ 0: the first record with at least this timestamp, in milliseconds.
     AtOrAfter(i64),
 }
 
 impl OffsetSpec {
+    /// Decodes the `timestamp` field. The caller checks that the request version supports it.
+    ///
     /// # Errors
-    /// [`Refusal::Lookup`] for another number; which version knows which is not looked at.
-    pub fn from_wire(number: i64) -> Result<Self, ReplicaError> {
-        Ok(match number {
+    /// [`ReplicaClientError::UnsupportedOffsetSpec`] for an undefined negative value.
+    pub fn from_wire(timestamp: i64) -> Result<Self, ReplicaError> {
+        Ok(match timestamp {
             -1 => Self::Latest,
             -2 => Self::Earliest,
             -3 => Self::MaxTimestamp,
             -4 => Self::EarliestLocal,
             -5 => Self::LatestTiered,
             -6 => Self::EarliestPendingUpload,
-            0.. => Self::AtOrAfter(number),
-            _ => return Err(ReplicaClientError::UnsupportedOffsetSpec(number).into()),
+            0.. => Self::AtOrAfter(timestamp),
+            _ => return Err(ReplicaClientError::UnsupportedOffsetSpec(timestamp).into()),
         })
     }
 }
 
-/// Where a lookup led; -1 everywhere when nowhere.
+/// The result of an offset lookup. All fields are -1 if no offset matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListedOffset {
     pub offset: Offset,
-    /// Of the record, for lookups by time.
+    /// The record's timestamp. Only lookups by timestamp set it.
     pub timestamp: i64,
-    /// The epoch that wrote the record; the current one for [`Lookup::Latest`].
+    /// The leader epoch of the record, or the current epoch for [`OffsetSpec::Latest`].
     pub leader_epoch: LeaderEpoch,
 }
 
@@ -60,14 +62,14 @@ impl ListedOffset {
         Self { offset: NO_OFFSET, timestamp: NO_TIMESTAMP, leader_epoch: LeaderEpoch::NONE };
 }
 
-/// What a look under the lock gave: the answer, or a search to be done without it.
+/// The part of a lookup that can be done under the partition's lock.
 enum OffsetLookup {
     Resolved(ListedOffset),
-    /// Plan, the first offset that may not be told, whether the high watermark lags.
+    /// A search through files. Offsets from `max_offset` on are not visible to the client.
     Search(TimestampSearch, Offset, bool),
 }
 
-/// One partition of a ListOffsets.
+/// One partition of a ListOffsets request.
 pub struct ListOffsetParams {
     pub partition: Arc<Partition>,
     pub spec: OffsetSpec,
@@ -76,107 +78,120 @@ pub struct ListOffsetParams {
 }
 
 impl Replicas {
-    /// Answers ListOffsets: an outcome for each partition, in order. Lookups by time read files,
-    /// the first one after a start the time index of every segment, so the disk readers do them.
-    /// A request without any is answered at its first poll.
+    /// Serves ListOffsets and returns one result per partition, in request order.
+    ///
+    /// Lookups by timestamp run on the disk readers, because they read files (after startup, the
+    /// time index of every segment). A request without such lookups completes on its first poll.
     pub async fn list_offsets(
         &self,
-        asks: Vec<ListOffsetParams>,
+        requests: Vec<ListOffsetParams>,
     ) -> Vec<Result<ListedOffset, ReplicaError>> {
-        let is_by_time = |ask: &ListOffsetParams| {
-            matches!(ask.spec, OffsetSpec::MaxTimestamp | OffsetSpec::AtOrAfter(_))
+        let is_by_time = |request: &ListOffsetParams| {
+            matches!(request.spec, OffsetSpec::MaxTimestamp | OffsetSpec::AtOrAfter(_))
         };
-        let (count, reads_files) = (asks.len(), asks.iter().any(is_by_time));
-        let one = |ask: ListOffsetParams| {
-            ask.partition.list_offset(ask.spec, ask.isolation, ask.current_leader_epoch)
+        let (count, reads_files) = (requests.len(), requests.iter().any(is_by_time));
+        let list_one = |request: ListOffsetParams| {
+            request.partition.list_offset(
+                request.spec,
+                request.isolation,
+                request.current_leader_epoch,
+            )
         };
-        let all = move || asks.into_iter().map(one).collect();
+        let list_all = move || requests.into_iter().map(list_one).collect();
         if !reads_files {
-            return all();
+            return list_all();
         }
-        let given_up = || (0..count).map(|_| Err(ReplicaError::Offline)).collect();
-        self.disk_readers.run(all).await.unwrap_or_else(given_up)
+        let fail_all = || (0..count).map(|_| Err(ReplicaError::Offline)).collect();
+        self.disk_readers.run(list_all).await.unwrap_or_else(fail_all)
     }
 }
 
 impl Partition {
-    /// Answers ListOffsets of a consumer; by time it may wait for the disk.
+    /// Looks up an offset for a consumer. A lookup by timestamp may block on the disk.
     ///
     /// # Errors
-    /// The leader's refusals; [`NotNow::OffsetNotAvailable`] while a new leader does not know yet
-    /// what is committed.
+    /// Leadership and epoch errors, and [`RetriableReplicaError::OffsetNotAvailable`] until the
+    /// high watermark of a new leader has reached the start of its epoch.
     fn list_offset(
         &self,
-        lookup: OffsetSpec,
+        spec: OffsetSpec,
         isolation: IsolationLevel,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<ListedOffset, ReplicaError> {
-        retry_if_segment_deleted(|| self.try_list_offset(lookup, isolation, current_leader_epoch))
+        retry_if_segment_deleted(|| self.try_list_offset(spec, isolation, current_leader_epoch))
     }
 
     fn try_list_offset(
         &self,
-        lookup: OffsetSpec,
+        spec: OffsetSpec,
         isolation: IsolationLevel,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<ListedOffset, ReplicaError> {
-        let looked = self.with_state(|state, _| -> Result<OffsetLookup, ReplicaError> {
+        let lookup = self.with_state(|state, _| -> Result<OffsetLookup, ReplicaError> {
             let (high_watermark, epoch) = (state.high_watermark, state.role.epoch);
-            let lagging = state.epoch_start > high_watermark;
+            let is_lagging = state.epoch_start > high_watermark;
             let log = state.fenced_log(current_leader_epoch)?;
-            let until = match isolation {
+            let max_offset = match isolation {
                 IsolationLevel::ReadUncommitted => high_watermark,
                 IsolationLevel::ReadCommitted => last_stable(log, high_watermark),
             };
-            let plain = |offset, leader_epoch| ListedOffset {
+            let without_timestamp = |offset, leader_epoch| ListedOffset {
                 offset,
                 timestamp: NO_TIMESTAMP,
                 leader_epoch,
             };
-            Ok(OffsetLookup::Resolved(match lookup {
-                OffsetSpec::Latest if lagging => {
+            Ok(OffsetLookup::Resolved(match spec {
+                OffsetSpec::Latest if is_lagging => {
                     return Err(RetriableReplicaError::OffsetNotAvailable.into());
                 }
-                OffsetSpec::Latest => plain(until, epoch),
+                OffsetSpec::Latest => without_timestamp(max_offset, epoch),
                 OffsetSpec::Earliest | OffsetSpec::EarliestLocal => {
                     let offset = log.start_offset();
-                    plain(offset, log.epoch_for_offset(offset).unwrap_or(LeaderEpoch::NONE))
+                    without_timestamp(
+                        offset,
+                        log.epoch_for_offset(offset).unwrap_or(LeaderEpoch::NONE),
+                    )
                 }
                 OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => ListedOffset::NONE,
                 OffsetSpec::MaxTimestamp => {
-                    return Ok(OffsetLookup::Search(log.plan_max_timestamp(), until, lagging));
+                    return Ok(OffsetLookup::Search(
+                        log.plan_max_timestamp(),
+                        max_offset,
+                        is_lagging,
+                    ));
                 }
                 OffsetSpec::AtOrAfter(timestamp) => {
                     return Ok(OffsetLookup::Search(
                         log.plan_timestamp_search(timestamp),
-                        until,
-                        lagging,
+                        max_offset,
+                        is_lagging,
                     ));
                 }
             }))
         })?;
-        let (plan, until, lagging) = match looked {
-            OffsetLookup::Resolved(found) => return Ok(found),
-            OffsetLookup::Search(plan, until, lagging) => (plan, until, lagging),
+        let (plan, max_offset, is_lagging) = match lookup {
+            OffsetLookup::Resolved(listed) => return Ok(listed),
+            OffsetLookup::Search(plan, max_offset, is_lagging) => (plan, max_offset, is_lagging),
         };
-        let found = match lookup {
+        let listed = match spec {
             OffsetSpec::MaxTimestamp => plan.find_max(),
             _ => plan.first_at_or_after(),
         };
-        match found.map_err(|error| ReplicaError::from_read_error(&error))? {
-            Some(TimestampAndOffset { offset, timestamp, leader_epoch }) if offset < until => {
+        match listed.map_err(|error| ReplicaError::from_read_error(&error))? {
+            Some(TimestampAndOffset { offset, timestamp, leader_epoch }) if offset < max_offset => {
                 Ok(ListedOffset { offset, timestamp, leader_epoch })
             }
-            _ if lagging => Err(RetriableReplicaError::OffsetNotAvailable.into()),
+            _ if is_lagging => Err(RetriableReplicaError::OffsetNotAvailable.into()),
             _ => Ok(ListedOffset::NONE),
         }
     }
 
-    /// Moves the log start to `before` (-1: the high watermark); returns the low watermark. The
-    /// segments below it go later.
+    /// Advances the log start offset to `before` (-1 means the high watermark) and returns the low
+    /// watermark. Retention deletes the segments below it later.
     ///
     /// # Errors
-    /// [`Refusal::NotDeletable`], [`Refusal::OutOfRange`], the leader's refusals.
+    /// [`ReplicaClientError::NotDeletable`], [`ReplicaClientError::OffsetOutOfRange`], or a
+    /// leadership error.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ReplicaError> {
         let config = self.config.load();
         self.with_state(|state, _| {
@@ -197,11 +212,11 @@ impl Partition {
         })
     }
 
-    /// Where `epoch` ends here (KIP-320): the largest epoch ≤ it that is known, and the first
-    /// offset after it. `None`: no such epoch.
+    /// Returns the largest known epoch that is at most `epoch`, with its end offset (KIP-320), or
+    /// `None` if there is no such epoch.
     ///
     /// # Errors
-    /// The leader's refusals.
+    /// Leadership and epoch errors.
     pub fn offset_for_leader_epoch(
         &self,
         epoch: LeaderEpoch,
@@ -212,14 +227,14 @@ impl Partition {
         })
     }
 
-    /// The producers that are known here, by id.
+    /// The state of every producer that the leader's log tracks.
     ///
     /// # Errors
-    /// The leader's refusals.
+    /// Fails if this broker is not the leader or the log is offline.
     pub fn active_producers(&self) -> Result<Vec<(ProducerId, ProducerEntry)>, ReplicaError> {
         self.with_state(|state, _| {
-            let all = state.leader_log()?.producers().iter();
-            Ok(all.map(|(id, producer)| (id, producer.clone())).collect())
+            let producers = state.leader_log()?.producers().iter();
+            Ok(producers.map(|(id, producer)| (id, producer.clone())).collect())
         })
     }
 }

@@ -1,14 +1,14 @@
-//! ListOffsets (C020, C022, C024), DeleteRecords and OffsetForLeaderEpoch (C098) as tables.
+//! Tests of ListOffsets (C020, C022, C024), DeleteRecords and OffsetForLeaderEpoch (C098).
 
 use super::*;
 use crate::protocol::batch::{BatchBuilder, Codec, Compression};
 use crate::replica::testing::*;
 
 fn find(node: &TestNode, number: i64) -> (Offset, i64) {
-    let lookup = OffsetSpec::from_wire(number).unwrap();
-    let found =
-        node.partition(0).list_offset(lookup, IsolationLevel::ReadUncommitted, None).unwrap();
-    (found.offset, found.timestamp)
+    let spec = OffsetSpec::from_wire(number).unwrap();
+    let listed =
+        node.partition(0).list_offset(spec, IsolationLevel::ReadUncommitted, None).unwrap();
+    (listed.offset, listed.timestamp)
 }
 
 #[tokio::test(start_paused = true)]
@@ -18,10 +18,10 @@ async fn a_timestamp_finds_the_first_record_at_or_after_it() {
     node.append(timestamped_batch(&[(t + 2, "a"), (t + 4, "b")])).await;
     node.append(timestamped_batch(&[(t + 6, "c"), (t + 8, "d")])).await;
     let expected = [0, 0, 1, 1, 2, 2, 3, 3];
-    for (at, offset) in expected.into_iter().enumerate() {
-        let asked = t + 1 + at as i64;
+    for (index, offset) in expected.into_iter().enumerate() {
+        let target = t + 1 + index as i64;
         let stamp = t + 2 * (offset + 1);
-        assert_eq!(find(&node, asked), (offset, stamp), "{at}");
+        assert_eq!(find(&node, target), (offset, stamp), "{index}");
     }
     assert_eq!(find(&node, t + 9), (-1, -1));
     assert_eq!(find(&node, -3), (3, t + 8));
@@ -42,9 +42,9 @@ async fn unordered_and_compressed_records_are_found_by_their_own_time() {
         node.append(sent.into()).await;
         #[rustfmt::skip]
         let table = [(6, (0, 10)), (11, (2, 20)), (20, (2, 20)), (21, (-1, -1)), (0, (0, 10))];
-        for (asked, (offset, stamp)) in table {
+        for (target, (offset, stamp)) in table {
             let stamp = if stamp < 0 { stamp } else { NOW_MS + stamp };
-            assert_eq!(find(&node, NOW_MS + asked), (offset, stamp), "{asked} {codec:?}");
+            assert_eq!(find(&node, NOW_MS + target), (offset, stamp), "{target} {codec:?}");
         }
         assert_eq!(find(&node, -3), (2, NOW_MS + 20));
     }
@@ -65,10 +65,10 @@ async fn special_lookups_of_an_empty_a_full_and_a_trimmed_log() {
     #[rustfmt::skip]
     let trimmed = [(-1, (10, 1)), (-2, (4, 0)), (-4, (4, 0)), (-5, (-1, -1)), (-6, (-1, -1)), (0, (4, 0))];
     for (number, (offset, epoch)) in trimmed {
-        let lookup = OffsetSpec::from_wire(number).unwrap();
+        let spec = OffsetSpec::from_wire(number).unwrap();
         let isolation = IsolationLevel::ReadCommitted;
-        let found = node.partition(0).list_offset(lookup, isolation, None).unwrap();
-        assert_eq!((found.offset, found.leader_epoch.0), (offset, epoch), "trimmed, {number}");
+        let listed = node.partition(0).list_offset(spec, isolation, None).unwrap();
+        assert_eq!((listed.offset, listed.leader_epoch.0), (offset, epoch), "trimmed, {number}");
     }
     assert!(OffsetSpec::from_wire(-7).is_err());
 }
@@ -77,14 +77,14 @@ async fn special_lookups_of_an_empty_a_full_and_a_trimmed_log() {
 async fn lookups_are_fenced_by_epoch_and_unavailable_while_the_high_watermark_lags() {
     let mut node = TestNode::with_topic(&[]);
     node.apply([partition_record(1, 2, 1, &[1, 2])]);
-    let ask = node.produce_params(1, vec![(2, batch(&["a"]))]);
-    let _ = node.replicas.produce(ask).await;
+    let params = node.produce_params(1, vec![(2, batch(&["a"]))]);
+    let _ = node.replicas.produce(params).await;
     node.apply([partition_change(1, 2, 1, None)]);
-    let list = |partition: i32, lookup, epoch: Option<i32>| {
+    let list = |partition: i32, spec, epoch: Option<i32>| {
         let partition = node.partition(partition);
         let epoch = epoch.map(LeaderEpoch);
-        let found = partition.list_offset(lookup, IsolationLevel::ReadUncommitted, epoch);
-        found.map_or_else(|error| error_label(&error), |_| "ok")
+        let listed = partition.list_offset(spec, IsolationLevel::ReadUncommitted, epoch);
+        listed.map_or_else(|error| error_label(&error), |_| "ok")
     };
     #[rustfmt::skip]
     let table = [
@@ -96,8 +96,8 @@ async fn lookups_are_fenced_by_epoch_and_unavailable_while_the_high_watermark_la
         (2,           OffsetSpec::AtOrAfter(0),    None,    "not available"),
         (2,           OffsetSpec::Earliest,        None,    "ok"),
     ];
-    for (partition, lookup, epoch, answer) in table {
-        assert_eq!(list(partition, lookup, epoch), answer, "{partition} {lookup:?} {epoch:?}");
+    for (partition, spec, epoch, expected) in table {
+        assert_eq!(list(partition, spec, epoch), expected, "{partition} {spec:?} {epoch:?}");
     }
 }
 
@@ -107,16 +107,16 @@ async fn delete_records_only_advances_the_log_start_up_to_the_high_watermark() {
     node.append(batch(&["a"; 5])).await;
     #[rustfmt::skip]
     let table = [(3, Ok(3)), (1, Ok(3)), (6, Err("out of range")), (-2, Err("out of range")), (-1, Ok(5))];
-    for (before, answer) in table {
-        let got = node.partition(0).delete_records(before).map_err(|error| error_label(&error));
-        assert_eq!(got, answer, "{before}");
+    for (before, expected) in table {
+        let actual = node.partition(0).delete_records(before).map_err(|error| error_label(&error));
+        assert_eq!(actual, expected, "{before}");
     }
-    for (policy, answer) in
+    for (policy, expected) in
         [("compact", Err("not deletable")), ("compact,delete", Ok(5)), ("", Ok(5))]
     {
         node.apply([config_record("t", "cleanup.policy", Some(policy))]);
-        let got = node.partition(0).delete_records(5).map_err(|error| error_label(&error));
-        assert_eq!(got, answer, "`{policy}`");
+        let actual = node.partition(0).delete_records(5).map_err(|error| error_label(&error));
+        assert_eq!(actual, expected, "`{policy}`");
     }
 }
 
@@ -126,10 +126,13 @@ async fn an_epoch_ends_where_the_next_begins() {
     node.append(batch(&["a"; 10])).await;
     node.apply([partition_change(1, 0, 1, None)]);
     node.append(batch(&["b"; 5])).await;
-    let ask = |epoch, current: Option<i32>| {
+    let epoch_end = |epoch, current: Option<i32>| {
         let partition = node.partition(0);
-        let found = partition.offset_for_leader_epoch(LeaderEpoch(epoch), current.map(LeaderEpoch));
-        found.map(|end| end.map(|(epoch, end)| (epoch.0, end))).map_err(|error| error_label(&error))
+        let listed =
+            partition.offset_for_leader_epoch(LeaderEpoch(epoch), current.map(LeaderEpoch));
+        listed
+            .map(|end| end.map(|(epoch, end)| (epoch.0, end)))
+            .map_err(|error| error_label(&error))
     };
     #[rustfmt::skip]
     let table = [
@@ -141,8 +144,8 @@ async fn an_epoch_ends_where_the_next_begins() {
         (1,       Some(1),  Ok(Some((1, 15)))),
         (1,       Some(2),  Err("unknown epoch")),
     ];
-    for (epoch, current, answer) in table {
-        assert_eq!(ask(epoch, current), answer, "{epoch} {current:?}");
+    for (epoch, current, expected) in table {
+        assert_eq!(epoch_end(epoch, current), expected, "{epoch} {current:?}");
     }
 }
 
@@ -159,22 +162,23 @@ fn only_timestamp_lookups_run_on_another_thread() {
             (&[-3], false, &[1]),
             (&[-1, 0, NOW_MS + 2], false, &[2, 0, -1]),
         ];
-        for (numbers, is_at_once, expected) in table {
-            // The only other thread is kept busy, so that what is left to it cannot be done yet.
+        for (numbers, is_immediate, expected) in table {
+            // Block the only other thread, so that offloaded lookups cannot complete yet.
             let (release, held) = std::sync::mpsc::channel::<()>();
             node.env.tasks.spawn_blocking(move || held.recv());
-            let asks = numbers.iter().map(|number| ListOffsetParams {
+            let requests = numbers.iter().map(|number| ListOffsetParams {
                 partition: node.partition(0),
                 spec: OffsetSpec::from_wire(*number).unwrap(),
                 isolation: IsolationLevel::ReadUncommitted,
                 current_leader_epoch: None,
             });
-            let mut listing = std::pin::pin!(node.replicas.list_offsets(asks.collect()));
+            let mut listing = std::pin::pin!(node.replicas.list_offsets(requests.collect()));
             let first = listing.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-            assert_eq!(first.is_ready(), is_at_once, "{numbers:?}");
+            assert_eq!(first.is_ready(), is_immediate, "{numbers:?}");
             drop(release);
-            let found = if let Poll::Ready(found) = first { found } else { listing.await };
-            let offsets: Vec<Offset> = found.into_iter().map(|one| one.unwrap().offset).collect();
+            let listed = if let Poll::Ready(listed) = first { listed } else { listing.await };
+            let offsets: Vec<Offset> =
+                listed.into_iter().map(|result| result.unwrap().offset).collect();
             assert_eq!(offsets, expected, "{numbers:?}");
         }
     });

@@ -20,28 +20,28 @@ use crate::protocol::batch::{
     check_with_budget, extract_single_batch,
 };
 
-/// So much work of the codecs counts as one step of a task, of which tokio allows 128 in a row.
+/// The amount of codec work that is charged as one unit of tokio's cooperative budget. A task
+/// yields after 128 units.
 const STEP_WORK_BYTES: usize = 128 << 10;
 
-/// A Produce request.
+/// The parameters of a Produce request.
 pub struct ProduceParams {
-    /// As sent: -1 all in-sync replicas, 1 the leader, 0 nobody answers.
+    /// The unvalidated `acks` field: -1 waits for the ISR, 1 for the leader, and 0 for nothing.
     pub acks: i16,
     pub timeout: Duration,
     pub version: i16,
-    /// The client may write to internal topics.
     pub internal_topics_allowed: bool,
     pub partitions: Vec<PartitionAppend>,
 }
 
-/// One partition of it.
+/// The records that a Produce request carries for one partition.
 pub struct PartitionAppend {
-    /// `Err`: answered as it is.
+    /// The resolved topic, or the error to return for this partition.
     pub topic: Result<Arc<Topic>, ReplicaError>,
     pub partition: i32,
-    /// As sent; empty for null.
+    /// The unvalidated records. A null field on the wire is empty here.
     pub records: Bytes,
-    /// Of a transactional batch.
+    /// The result of transaction verification, for a transactional batch (KIP-890).
     pub verification_guard: VerificationGuard,
 }
 
@@ -68,11 +68,11 @@ impl PartitionAppendResult {
     }
 }
 
-/// A Produce whose appends are done.
+/// The state of a Produce request after all of its appends.
 pub enum ProduceResult {
-    /// One outcome per asked partition, in order.
+    /// One result per partition, in request order.
     Complete(Vec<PartitionAppendResult>),
-    /// Some partitions are not acknowledged yet; the next request may start.
+    /// Some appends still await acknowledgement. The connection may start its next request.
     Delayed(DelayedProduce),
 }
 
@@ -360,7 +360,8 @@ impl State {
     }
 }
 
-/// Alerts watch the count of failures, so Kafka leaves out what is usual or has a metric of its own.
+/// Whether the error counts as a failed Produce request. Operators alert on that metric, so Kafka
+/// excludes routine errors and those that have a metric of their own.
 fn counts_as_failure(error: &ReplicaError) -> bool {
     match error {
         ReplicaError::Client(ReplicaClientError::Batch(error)) => {
@@ -374,8 +375,8 @@ fn counts_as_failure(error: &ReplicaError) -> bool {
     }
 }
 
-fn exceeds_segment_size(fault: &crate::storage::LogClientError) -> bool {
-    matches!(fault, crate::storage::LogClientError::BatchExceedsSegment { .. })
+fn exceeds_segment_size(error: &crate::storage::LogClientError) -> bool {
+    matches!(error, crate::storage::LogClientError::BatchExceedsSegment { .. })
 }
 
 /// Kafka tells the log start of some refusals only.
@@ -387,7 +388,7 @@ fn reject_batch(error: &BatchError, log_start_offset: Offset) -> PartitionAppend
     PartitionAppendResult::rejected(error.clone(), told)
 }
 
-/// What the topic asks of a batch.
+/// The validation rules that the topic's config imposes on a batch.
 fn batch_rules(config: &TopicConfig, memory: &ReplicaMemoryLimits, now_ms: i64) -> BatchRules {
     BatchRules {
         max_bytes: usize::try_from(config.max_message_bytes).unwrap_or(0),
@@ -408,6 +409,7 @@ fn log_append_time(config: &TopicConfig, now_ms: i64) -> Option<i64> {
     (config.message_timestamp_type == TimestampType::LogAppendTime).then_some(now_ms)
 }
 
+/// The codec that batches are stored with, or `None` to retain the producer's.
 fn target_codec(config: &TopicConfig, memory: &ReplicaMemoryLimits) -> Option<Codec> {
     let (compression, level) = match config.compression_type {
         CompressionType::Producer => return None,

@@ -1,4 +1,4 @@
-//! Produce as tables: what is answered, in which order rules hold, when it is acknowledged.
+//! Tests of Produce: results, the order of validation, and when appends are acknowledged.
 
 use super::*;
 use crate::replica::flusher::Flusher;
@@ -14,9 +14,9 @@ async fn each_partition_is_validated_in_kafkas_order() {
     let mut corrupt = good().to_vec();
     corrupt[70] ^= 1;
     let large = batch(&[&"x".repeat(300)]);
-    let (mut headless, mut based) = (good().to_vec(), good().to_vec());
-    headless[16] = 1;
-    based[7] = 9;
+    let (mut old_magic, mut nonzero_base) = (good().to_vec(), good().to_vec());
+    old_magic[16] = 1;
+    nonzero_base[7] = 9;
     #[rustfmt::skip]
     let table = [
         // name           partition  acks  records         outcome       base  log start
@@ -25,20 +25,20 @@ async fn each_partition_is_validated_in_kafkas_order() {
         ("unknown first", 7,         2,    Bytes::new(),   "unknown",    -1,   -1),
         ("no batch",      0,         2,    Bytes::new(),   "invalid",    -1,   -1),
         ("acks",          0,         2,    good(),         "acks",       -1,   -1),
-        ("magic 1",       0,         -1,   headless.into(), "invalid",   -1,   -1),
-        ("base offset",   0,         -1,   based.into(),   "invalid",    -1,   1),
+        ("magic 1",       0,         -1,   old_magic.into(), "invalid",   -1,   -1),
+        ("base offset",   0,         -1,   nonzero_base.into(),   "invalid",    -1,   1),
         ("corrupt",       0,         -1,   corrupt.into(), "corrupt",    -1,   -1),
         ("too large",     0,         -1,   large,          "too large",  -1,   -1),
         ("still good",    0,         1,    good(),         "ok",         3,    1),
         ("unanswered",    0,         0,    good(),         "ok",         5,    1),
     ];
-    for (name, partition, acks, records, outcome, base, log_start) in table {
-        let ask = node.produce_params(acks, vec![(partition, records)]);
-        let ProduceResult::Complete(outcomes) = node.replicas.produce(ask).await else {
+    for (name, partition, acks, records, label, base, log_start) in table {
+        let params = node.produce_params(acks, vec![(partition, records)]);
+        let ProduceResult::Complete(results) = node.replicas.produce(params).await else {
             panic!("{name}")
         };
-        let got = (summarize(&outcomes[0]), outcomes[0].log_start_offset);
-        assert_eq!(got, ((outcome, base), log_start), "{name}");
+        let actual = (summarize(&results[0]), results[0].log_start_offset);
+        assert_eq!(actual, ((label, base), log_start), "{name}");
     }
     node.apply([config_record("t", "max.message.bytes", None)]);
     assert_eq!(node.append(batch(&[&"x".repeat(300)])).await, 7, "a changed limit holds at once");
@@ -49,13 +49,13 @@ async fn a_corrupt_batch_fails_its_partition_and_an_unreadable_one_the_request()
     let node = TestNode::with_topic(&[]);
     let mut wrong = batch(&["a"]).to_vec();
     wrong[60] = 9;
-    let outcomes = node.produce(vec![(0, wrong.into()), (1, batch(&["b"]))]).await;
-    assert_eq!(outcomes.iter().map(summarize).collect::<Vec<_>>(), [("corrupt", -1), ("ok", 0)]);
-    let mut noise = batch(&["a"]).to_vec();
-    noise[16] = 3;
-    let outcomes = node.produce(vec![(0, noise.into()), (1, batch(&["b"]))]).await;
-    let refused = [("unreadable", -1), ("unreadable", -1)];
-    assert_eq!(outcomes.iter().map(summarize).collect::<Vec<_>>(), refused);
+    let results = node.produce(vec![(0, wrong.into()), (1, batch(&["b"]))]).await;
+    assert_eq!(results.iter().map(summarize).collect::<Vec<_>>(), [("corrupt", -1), ("ok", 0)]);
+    let mut unreadable = batch(&["a"]).to_vec();
+    unreadable[16] = 3;
+    let results = node.produce(vec![(0, unreadable.into()), (1, batch(&["b"]))]).await;
+    let rejected = [("unreadable", -1), ("unreadable", -1)];
+    assert_eq!(results.iter().map(summarize).collect::<Vec<_>>(), rejected);
     assert_eq!(node.partition(1).offsets().unwrap().log_end, 1);
 }
 
@@ -77,9 +77,9 @@ async fn retries_and_epochs_of_idempotent_producers_c001_c003() {
         (idempotent_batch(9, 0, 6, 1),      "stale epoch",   -1),
         (idempotent_batch(8, 0, 42, 1),     "ok",            7),
     ];
-    for (at, (records, outcome, base)) in table.into_iter().enumerate() {
-        let outcomes = node.produce(vec![(0, records)]).await;
-        assert_eq!(summarize(&outcomes[0]), (outcome, base), "row {at}");
+    for (index, (records, label, base)) in table.into_iter().enumerate() {
+        let results = node.produce(vec![(0, records)]).await;
+        assert_eq!(summarize(&results[0]), (label, base), "row {index}");
     }
     assert_eq!(node.partition(0).offsets().unwrap().log_end, 8);
 }
@@ -88,14 +88,11 @@ async fn retries_and_epochs_of_idempotent_producers_c001_c003() {
 async fn log_append_time_is_stored_and_returned() {
     let node = TestNode::with_topic(&[("message.timestamp.type", "LogAppendTime")]);
     tokio::time::advance(Duration::from_secs(3)).await;
-    let outcomes = node.produce(vec![(0, timestamped_batch(&[(5, "a"), (6, "b")]))]).await;
-    assert_eq!(
-        (summarize(&outcomes[0]), outcomes[0].log_append_time_ms),
-        (("ok", 0), NOW_MS + 3000)
-    );
-    let answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 1000)])).await;
+    let results = node.produce(vec![(0, timestamped_batch(&[(5, "a"), (6, "b")]))]).await;
+    assert_eq!((summarize(&results[0]), results[0].log_append_time_ms), (("ok", 0), NOW_MS + 3000));
+    let fetched = node.replicas.fetch(node.fetch_params(&[(0, 0, 1000)])).await;
     let read =
-        answer.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
+        fetched.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
     let records: Result<Vec<_>, _> = batch::records(&read).collect();
     let stamps: Vec<i64> = records.unwrap().iter().map(|record| record.timestamp).collect();
     assert_eq!(stamps, [NOW_MS + 3000; 2]);
@@ -108,41 +105,47 @@ async fn min_insync_replicas_is_enforced_up_to_the_replication_factor() {
     let mut node = TestNode::with_topic(&[("min.insync.replicas", "2")]);
     assert_eq!(node.append(batch(&["alone"])).await, 0, "one replica is all there is");
     node.apply([partition_record(1, 2, 1, &[1, 2])]);
-    let ask = |acks| node.produce_params(acks, vec![(2, batch(&["a"]))]);
-    let ProduceResult::Delayed(wait) = node.replicas.produce(ask(-1)).await else {
+    let params = |acks| node.produce_params(acks, vec![(2, batch(&["a"]))]);
+    let ProduceResult::Delayed(delayed) = node.replicas.produce(params(-1)).await else {
         panic!("follower")
     };
-    assert_eq!(summarize(&wait.wait().await[0]), ("timed out", 0));
-    let ProduceResult::Complete(done) = node.replicas.produce(ask(1)).await else {
+    assert_eq!(summarize(&delayed.wait().await[0]), ("timed out", 0));
+    let ProduceResult::Complete(results) = node.replicas.produce(params(1)).await else {
         panic!("leader only")
     };
-    assert_eq!(summarize(&done[0]), ("ok", 1));
-    let ProduceResult::Delayed(wait) = node.replicas.produce(ask(-1)).await else {
+    assert_eq!(summarize(&results[0]), ("ok", 1));
+    let ProduceResult::Delayed(delayed) = node.replicas.produce(params(-1)).await else {
         panic!("follower")
     };
     node.apply([partition_change(1, 2, -2, Some(&[1]))]);
-    let ProduceResult::Complete(few) =
+    let ProduceResult::Complete(rejected) =
         node.replicas.produce(node.produce_params(-1, vec![(2, batch(&["a"]))])).await
     else {
         panic!("refused at once")
     };
-    assert_eq!(summarize(&few[0]), ("few replicas", -1));
-    assert_eq!(summarize(&wait.wait().await[0]), ("timed out", 2), "below min ISR nothing commits");
+    assert_eq!(summarize(&rejected[0]), ("few replicas", -1));
+    assert_eq!(
+        summarize(&delayed.wait().await[0]),
+        ("timed out", 2),
+        "below min ISR nothing commits"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_leadership_ends_the_wait_for_acknowledgement() {
     let mut node = TestNode::with_topic(&[]);
     node.apply([partition_record(1, 2, 1, &[1, 2])]);
-    let ask = node.produce_params(-1, vec![(2, batch(&["a"])), (0, batch(&["b"]))]);
-    let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else { panic!("waits") };
+    let params = node.produce_params(-1, vec![(2, batch(&["a"])), (0, batch(&["b"]))]);
+    let ProduceResult::Delayed(delayed) = node.replicas.produce(params).await else {
+        panic!("waits")
+    };
     let started = node.env.clock.now();
     node.apply([partition_change(1, 2, 2, None)]);
-    let outcomes = wait.wait().await;
-    assert_eq!(outcomes.iter().map(summarize).collect::<Vec<_>>(), [("not leader", 0), ("ok", 0)]);
+    let results = delayed.wait().await;
+    assert_eq!(results.iter().map(summarize).collect::<Vec<_>>(), [("not leader", 0), ("ok", 0)]);
     assert_eq!(node.env.clock.now(), started);
-    let outcomes = node.produce(vec![(2, batch(&["c"]))]).await;
-    assert_eq!(summarize(&outcomes[0]), ("not leader", -1));
+    let results = node.produce(vec![(2, batch(&["c"]))]).await;
+    assert_eq!(summarize(&results[0]), ("not leader", -1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,14 +154,14 @@ async fn with_flush_messages_one_nothing_is_acknowledged_before_it_is_durable() 
     let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
     for acks in [1, -1] {
         let before = node.partition(0).offsets().unwrap();
-        let ask = node.produce_params(acks, vec![(0, batch(&["a"]))]);
-        let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else {
+        let params = node.produce_params(acks, vec![(0, batch(&["a"]))]);
+        let ProduceResult::Delayed(delayed) = node.replicas.produce(params).await else {
             panic!("acks={acks}: waits for the disk")
         };
         let high_watermark = node.partition(0).offsets().unwrap().high_watermark;
         assert_eq!(high_watermark, before.high_watermark);
         flusher.run_once(&node.env.files, &node.replicas.on_failure());
-        assert_eq!(summarize(&wait.wait().await[0]), ("ok", before.log_end), "acks={acks}");
+        assert_eq!(summarize(&delayed.wait().await[0]), ("ok", before.log_end), "acks={acks}");
         let now = node.partition(0).offsets().unwrap();
         assert_eq!(now.high_watermark, before.log_end + 1);
     }
@@ -169,21 +172,21 @@ async fn the_timeout_of_a_producer_is_for_replicas_and_not_for_the_disk() {
     let node = TestNode::with_topic(&[("flush.messages", "1")]);
     let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
     for acks in [1, -1] {
-        let ask = node.produce_params(acks, vec![(0, batch(&["a"]))]);
-        let ask = ProduceParams { timeout: Duration::ZERO, ..ask };
-        let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else {
+        let params = node.produce_params(acks, vec![(0, batch(&["a"]))]);
+        let params = ProduceParams { timeout: Duration::ZERO, ..params };
+        let ProduceResult::Delayed(delayed) = node.replicas.produce(params).await else {
             panic!("acks={acks}: waits for the disk")
         };
         let flush = async {
             node.env.clock.sleep(Duration::from_secs(3)).await;
             flusher.run_once(&node.env.files, &node.replicas.on_failure());
         };
-        let (outcomes, ()) = tokio::join!(wait.wait(), flush);
-        assert_eq!(summarize(&outcomes[0]).0, "ok", "acks={acks}");
+        let (results, ()) = tokio::join!(delayed.wait(), flush);
+        assert_eq!(summarize(&results[0]).0, "ok", "acks={acks}");
     }
 }
 
-/// Two records of `t`, and a start after a kill.
+/// Appends two records to `t`, kills the node, and restarts it with `flush.messages=1`.
 async fn restart_with_unflushed_records() -> TestNode {
     let node = TestNode::with_topic(&[]);
     node.append(batch(&["a", "b"])).await;
@@ -213,15 +216,17 @@ async fn recovered_records_are_flushed_before_the_ports_open() {
 async fn a_flush_on_a_full_disk_is_retried_and_takes_nothing_offline() {
     let node = TestNode::with_topic(&[("flush.messages", "1")]);
     let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
-    let ask = node.produce_params(-1, vec![(0, batch(&["a"]))]);
-    let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else { panic!("waits") };
+    let params = node.produce_params(-1, vec![(0, batch(&["a"]))]);
+    let ProduceResult::Delayed(delayed) = node.replicas.produce(params).await else {
+        panic!("waits")
+    };
     let crate::env::Files::Sim(disk) = &node.env.files else { panic!("simulated") };
     disk.inject_fault(crate::env::FileOp::Write, 0, 28);
     for high_watermark in [0, 1] {
         flusher.run_once(&node.env.files, &node.replicas.on_failure());
         assert_eq!(node.partition(0).offsets().unwrap().high_watermark, high_watermark);
     }
-    assert_eq!(summarize(&wait.wait().await[0]), ("ok", 0));
+    assert_eq!(summarize(&delayed.wait().await[0]), ("ok", 0));
     assert!(node.failed_dirs.lock().unwrap().is_empty());
 }
 
@@ -242,22 +247,22 @@ async fn internal_topics_are_closed_to_producers() {
     let mut node = TestNode::new();
     node.create_topic("__consumer_offsets", 5, 1, &[]);
     let topic = node.replicas.topic("__consumer_offsets").unwrap();
-    for (internal_allowed, word) in [(false, "internal"), (true, "ok")] {
-        let part = PartitionAppend {
+    for (internal_allowed, label) in [(false, "internal"), (true, "ok")] {
+        let append = PartitionAppend {
             topic: Ok(topic.clone()),
             partition: 0,
             records: batch(&["a"]),
             verification_guard: crate::common::VerificationGuard::NotRequired,
         };
-        let ask = ProduceParams {
+        let params = ProduceParams {
             internal_topics_allowed: internal_allowed,
-            partitions: vec![part],
+            partitions: vec![append],
             ..node.produce_params(1, vec![])
         };
-        let ProduceResult::Complete(done) = node.replicas.produce(ask).await else {
+        let ProduceResult::Complete(results) = node.replicas.produce(params).await else {
             panic!("done")
         };
-        assert_eq!(summarize(&done[0]).0, word);
+        assert_eq!(summarize(&results[0]).0, label);
     }
 }
 
@@ -268,16 +273,19 @@ async fn a_heavy_batch_is_validated_on_another_thread_and_stored_as_sent() {
         batch::BatchBuilder::new(0).codec(Codec::with_default_level(Compression::Zstd));
     builder.push(NOW_MS, None, Some(&vec![0; CheckBudget::PER_REQUEST.work_bytes]), &[]);
     let sent = builder.build();
-    let turns = &node.replicas.heavy_checks;
-    let taken = turns.try_acquire_many(turns.available_permits() as u32).unwrap();
-    let mut put = std::pin::pin!(node.append(sent.clone()));
+    let semaphore = &node.replicas.heavy_checks;
+    let permits = semaphore.try_acquire_many(semaphore.available_permits() as u32).unwrap();
+    let mut append = std::pin::pin!(node.append(sent.clone()));
     let clock = &node.replicas.env().clock;
-    assert_eq!(clock.timeout_at(clock.deadline_in(Duration::from_secs(1)), &mut put).await, None);
-    drop(taken);
-    assert_eq!(put.await, 0);
-    let answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 1)])).await;
+    assert_eq!(
+        clock.timeout_at(clock.deadline_in(Duration::from_secs(1)), &mut append).await,
+        None
+    );
+    drop(permits);
+    assert_eq!(append.await, 0);
+    let fetched = node.replicas.fetch(node.fetch_params(&[(0, 0, 1)])).await;
     let read =
-        answer.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
+        fetched.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
     assert_eq!(read[batch::HEADER_BYTES..], sent[batch::HEADER_BYTES..]);
 }
 
@@ -286,7 +294,7 @@ proptest! {
         rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::with_cases(64)
     })]
 
-    /// Offsets are given once, in order, without holes, whatever is refused in between.
+    /// Offsets are assigned once, in order and without gaps, even when batches are rejected.
     #[test]
     fn offsets_are_dense(steps in proptest::collection::vec((0_i32..2, 1_usize..4, any::<bool>()), 1..30)) {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -294,19 +302,19 @@ proptest! {
         runtime.block_on(async {
             let node = TestNode::with_topic(&[]);
             let mut ends = [0, 0];
-            for (partition, count, whole) in steps {
+            for (partition, count, is_valid) in steps {
                 let mut records = batch(&vec!["v"; count]).to_vec();
-                if !whole {
+                if !is_valid {
                     records[65] ^= 0xff;
                 }
-                let outcome = node.produce(vec![(partition, records.into())]).await.remove(0);
+                let appended = node.produce(vec![(partition, records.into())]).await.remove(0);
                 let end = &mut ends[partition as usize];
-                match outcome.result {
+                match appended.result {
                     Ok(()) => {
-                        assert_eq!(outcome.base_offset, *end);
+                        assert_eq!(appended.base_offset, *end);
                         *end += count as i64;
                     }
-                    Err(_) => assert!(!whole),
+                    Err(_) => assert!(!is_valid),
                 }
                 let offsets = node.partition(partition).offsets().unwrap();
                 assert_eq!((offsets.log_end, offsets.high_watermark), (*end, *end));

@@ -1,4 +1,4 @@
-//! Replicas against the image: topics come and go, survive a restart, fail with their directory.
+//! Tests of the replica lifecycle: topic creation and deletion, restarts and directory failures.
 
 use super::*;
 use crate::common::NO_TIMESTAMP;
@@ -30,12 +30,12 @@ async fn a_recreated_topic_starts_empty() {
 async fn a_remote_partition_is_rejected_with_not_leader() {
     let mut node = TestNode::with_topic(&[]);
     node.apply([partition_record(1, 2, 9, &[9])]);
-    let answer = |index| {
+    let lookup_error = |index| {
         let topic = node.replicas.topic("t").unwrap();
         topic.partition(index).err().map(|error| error_label(&error))
     };
     assert_eq!(
-        [answer(0), answer(2), answer(3), answer(-1)],
+        [lookup_error(0), lookup_error(2), lookup_error(3), lookup_error(-1)],
         [None, Some("not leader"), Some("unknown"), Some("unknown")]
     );
 }
@@ -79,17 +79,17 @@ async fn a_failed_directory_takes_its_partitions_offline_and_is_reported_once() 
     node.replicas.take_offline(0, "test");
     node.replicas.take_offline(0, "test");
     assert_eq!(*node.failed_dirs.lock().unwrap(), [true], "the last one, and once");
-    let outcome = node.produce(vec![(0, batch(&["b"]))]).await.remove(0);
-    assert_eq!(summarize(&outcome), ("offline", -1));
-    let answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 100)])).await;
-    assert_eq!(error_label(answer.partitions[0].result.as_ref().unwrap_err()), "offline");
+    let result = node.produce(vec![(0, batch(&["b"]))]).await.remove(0);
+    assert_eq!(summarize(&result), ("offline", -1));
+    let fetched = node.replicas.fetch(node.fetch_params(&[(0, 0, 100)])).await;
+    assert_eq!(error_label(fetched.partitions[0].result.as_ref().unwrap_err()), "offline");
     assert!(node.replicas.online_directory_ids().is_empty());
     node.create_topic("later", 5, 1, &[]);
     let later = node.replicas.partition("later", 0).unwrap();
     assert_eq!(error_label(&later.offsets().unwrap_err()), "offline");
 }
 
-/// Name, configs of the topic, milliseconds later, log start then.
+/// The case's name, the topic's configs, the elapsed milliseconds, and the expected log start.
 type RetentionCase = (&'static str, &'static [(&'static str, &'static str)], i64, i64);
 
 #[tokio::test(start_paused = true)]
@@ -106,7 +106,7 @@ async fn retention_by_time_and_size_follows_the_config() {
         ("at the size",     &[("retention.bytes", "3500"), ("retention.ms", "-1")], day_ms,    0),
         ("compacted",       &[("cleanup.policy", "compact")],                      8 * day_ms, 0),
         ("no policy",       &[("cleanup.policy", "")],                             8 * day_ms, 0),
-        // What Kafka 3 kept beside it does not take a limit away, and what cannot be read stops all.
+        // Obsolete Kafka 3 settings do not affect the others. An invalid value stops retention.
         ("of Kafka 3",      &[("retention.ms", "-1"), ("message.format.version", "3.0")], 8 * day_ms, 0),
         ("of Kafka 3, too", &[("segment.bytes", "14"), ("retention.ms", "-1")],    8 * day_ms, 0),
         ("not readable",    &[("retention.ms", "a week")],                         8 * day_ms, 0),
@@ -155,7 +155,7 @@ async fn housekeeping_begins_after_its_delay_and_removes_files_when_they_are_due
     for _ in 0..6 {
         node.append(batch(&[&"v".repeat(500)])).await;
     }
-    let every = HousekeepingIntervals {
+    let intervals = HousekeepingIntervals {
         initial_delay: Duration::from_secs(10),
         retention: Duration::from_secs(300),
         checkpoints: Duration::from_secs(60),
@@ -163,11 +163,11 @@ async fn housekeeping_begins_after_its_delay_and_removes_files_when_they_are_due
         flush: None,
     };
     let files = node.env.files.clone();
-    let waiting = || {
+    let deleted_files = || {
         let names = files.list(std::path::Path::new("/data/t-0")).unwrap();
         names.iter().filter(|entry| entry.name.ends_with(".log.deleted")).count()
     };
-    let house = node.env.tasks.spawn_data(node.replicas.clone().run_housekeeping(every));
+    let housekeeping = node.env.tasks.spawn_data(node.replicas.clone().run_housekeeping(intervals));
     #[rustfmt::skip]
     let table = [
         // seconds later  log start  files that wait
@@ -179,9 +179,9 @@ async fn housekeeping_begins_after_its_delay_and_removes_files_when_they_are_due
     for (seconds, start, deleted) in table {
         node.env.clock.sleep(Duration::from_secs(seconds)).await;
         let offsets = node.partition(0).offsets().unwrap();
-        assert_eq!((offsets.log_start, waiting()), (start, deleted), "{seconds} s later");
+        assert_eq!((offsets.log_start, deleted_files()), (start, deleted), "{seconds} s later");
     }
-    house.abort();
+    housekeeping.abort();
 }
 
 #[tokio::test(start_paused = true)]
@@ -204,7 +204,7 @@ async fn segments_below_the_log_start_are_deleted_under_every_policy() {
 async fn housekeeping_writes_checkpoints_and_removes_deleted_logs_in_time() {
     let mut node = TestNode::with_topic(&[("file.delete.delay.ms", "60000")]);
     node.append(batch(&["a"])).await;
-    let every = HousekeepingIntervals {
+    let intervals = HousekeepingIntervals {
         initial_delay: Duration::from_secs(30),
         retention: Duration::from_secs(300),
         checkpoints: Duration::from_secs(5),
@@ -217,7 +217,7 @@ async fn housekeeping_writes_checkpoints_and_removes_deleted_logs_in_time() {
         let names = files.list(std::path::Path::new("/data")).unwrap();
         names.iter().any(|entry| entry.name.ends_with("-delete"))
     };
-    let house = node.env.tasks.spawn_data(node.replicas.clone().run_housekeeping(every));
+    let housekeeping = node.env.tasks.spawn_data(node.replicas.clone().run_housekeeping(intervals));
     node.env.clock.sleep(Duration::from_secs(6)).await;
     assert!(files.exists(&path("replication-offset-checkpoint")));
     node.delete_topic(1);
@@ -225,7 +225,7 @@ async fn housekeeping_writes_checkpoints_and_removes_deleted_logs_in_time() {
     assert!(has_deleted());
     node.env.clock.sleep(Duration::from_secs(60)).await;
     assert!(!has_deleted());
-    house.abort();
+    housekeeping.abort();
 }
 
 #[tokio::test(start_paused = true)]
@@ -248,8 +248,8 @@ async fn futures_can_move_between_threads() {
     let node = TestNode::with_topic(&[]);
     let _ = is_send(node.replicas.fetch(node.fetch_params(&[]))).await;
     let produced = is_send(node.replicas.produce(node.produce_params(-1, vec![]))).await;
-    let ProduceResult::Complete(done) = is_send(produced) else { panic!("nothing to wait for") };
-    assert!(done.is_empty());
+    let ProduceResult::Complete(results) = is_send(produced) else { panic!("nothing to wait for") };
+    assert!(results.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,7 @@
-//! From what a fetch found to what is sent: records stay in their files, and little of them is held
-//! in memory however much is asked for. What nobody has seen since the start is looked at first.
+//! Prepares the records that a fetch has located for sending (D7 in ARCHITECTURE.md).
+//!
+//! Records stay in their segment files and are sent from there, so a response holds little memory
+//! however large it is. Batches that have not been read since startup are verified first.
 
 use std::sync::Arc;
 
@@ -10,76 +12,80 @@ use crate::env::{DiskReaders, FileSlice};
 use crate::protocol::wire::ResponseRecords;
 use crate::storage::{DiskError, LogSlices};
 
-/// Fewer bytes are copied: one piece more to send costs more than that.
+/// Smaller slices are copied, which is cheaper than sending another chunk from a file.
 const SENDFILE_BYTES_MIN: usize = 16 << 10;
-/// An answer holds no more copies than that.
+/// The limit on the bytes copied into memory for one response.
 const COPIED_BYTES_MAX: usize = 1 << 20;
-/// Looked at in one turn, before other fetches get theirs.
+/// How much a fetch verifies before it yields the disk reader to other fetches.
 const VERIFY_CHUNK_BYTES: usize = 1 << 20;
 
 impl Replicas {
-    /// The records of each part, in order; a part whose records cannot be read is refused.
-    pub async fn prepare_records(&self, answer: &mut FetchResult) -> Vec<ResponseRecords> {
-        if answer.partitions.iter().filter_map(log_slices).any(LogSlices::is_unverified) {
-            self.verify_checksums(answer).await;
+    /// Returns the records of each partition, in order. If a partition's records cannot be read,
+    /// its entry in `result` is replaced with the error.
+    pub async fn prepare_records(&self, result: &mut FetchResult) -> Vec<ResponseRecords> {
+        if result.partitions.iter().filter_map(log_slices).any(LogSlices::is_unverified) {
+            self.verify_checksums(result).await;
         }
-        let (readers, mut room) = (&self.disk_readers, COPIED_BYTES_MAX);
-        let (mut all, mut has_any) = (Vec::with_capacity(answer.partitions.len()), false);
-        for part in &mut answer.partitions {
-            let Ok(LogReadInfo { slices: Some(slices), is_cold, .. }) = &part.result else {
-                all.push(ResponseRecords::default());
+        let (readers, mut copy_budget) = (&self.disk_readers, COPIED_BYTES_MAX);
+        let (mut records, mut has_records) = (Vec::with_capacity(result.partitions.len()), false);
+        for fetched in &mut result.partitions {
+            let Ok(LogReadInfo { slices: Some(slices), is_cold, .. }) = &fetched.result else {
+                records.push(ResponseRecords::default());
                 continue;
             };
-            let stored = match slices.file_slice() {
+            let prepared = match slices.file_slice() {
                 Some(slice) => {
-                    copy_if_small(readers, slices, (slice, *is_cold), &mut room).map(Some)
+                    copy_if_small(readers, slices, (slice, *is_cold), &mut copy_budget).map(Some)
                 }
-                None => copy_on_disk_reader(readers, slices.clone(), &mut room).await,
+                None => copy_on_disk_reader(readers, slices.clone(), &mut copy_budget).await,
             };
-            match stored {
-                Ok(Some(stored)) => {
-                    has_any = true;
-                    all.push(stored);
+            match prepared {
+                Ok(Some(prepared)) => {
+                    has_records = true;
+                    records.push(prepared);
                     continue;
                 }
-                // Left out; in a session it comes first the next time.
-                Ok(None) if has_any => part.result.iter_mut().for_each(|read| read.slices = None),
-                Ok(None) => part.result = Err(RetriableReplicaError::ResourceExhausted.into()),
-                Err(error) => part.result = Err(self.handle_records_error(part, error)),
+                // Omit the records. A session will serve this partition first next time.
+                Ok(None) if has_records => {
+                    fetched.result.iter_mut().for_each(|read| read.slices = None)
+                }
+                Ok(None) => fetched.result = Err(RetriableReplicaError::ResourceExhausted.into()),
+                Err(error) => fetched.result = Err(self.handle_records_error(fetched, error)),
             }
-            all.push(ResponseRecords::default());
+            records.push(ResponseRecords::default());
         }
-        all
+        records
     }
 
-    /// Has the batches looked at that nobody has seen since the start; what is damaged is left out.
-    async fn verify_checksums(&self, answer: &mut FetchResult) {
-        let new = |(at, part)| {
-            let slices = log_slices(part).filter(|slices| slices.is_unverified())?;
-            Some((at, slices.clone()))
+    /// Verifies the batches that have not been read since startup. Each slice is truncated before
+    /// its first corrupt batch.
+    async fn verify_checksums(&self, result: &mut FetchResult) {
+        let unverified = |(index, fetched)| {
+            let slices = log_slices(fetched).filter(|slices| slices.is_unverified())?;
+            Some((index, slices.clone()))
         };
-        let new: Vec<(usize, LogSlices)> =
-            answer.partitions.iter().enumerate().filter_map(new).collect();
-        let mut new = new.into_iter().peekable();
-        while new.peek().is_some() {
-            let mut left = VERIFY_CHUNK_BYTES;
-            let (mut places, mut turn) = (Vec::new(), Vec::new());
-            while let Some((at, slices)) = new.next_if(|_| left > 0) {
-                left = left.saturating_sub(slices.size_bytes());
-                places.push(at);
-                turn.push(slices);
+        let unverified: Vec<(usize, LogSlices)> =
+            result.partitions.iter().enumerate().filter_map(unverified).collect();
+        let mut unverified = unverified.into_iter().peekable();
+        while unverified.peek().is_some() {
+            let mut remaining_bytes = VERIFY_CHUNK_BYTES;
+            let (mut indexes, mut chunk) = (Vec::new(), Vec::new());
+            while let Some((index, slices)) = unverified.next_if(|_| remaining_bytes > 0) {
+                remaining_bytes = remaining_bytes.saturating_sub(slices.size_bytes());
+                indexes.push(index);
+                chunk.push(slices);
             }
-            let look = move || turn.into_iter().map(LogSlices::verify).collect::<Vec<_>>();
-            let mut looked = self.disk_readers.run(look).await.unwrap_or_default().into_iter();
-            for at in places {
-                let part = &mut answer.partitions[at];
-                let found = match looked.next() {
-                    Some(found) => found.map_err(|error| self.handle_records_error(part, error)),
+            let verify = move || chunk.into_iter().map(LogSlices::verify).collect::<Vec<_>>();
+            let mut verified = self.disk_readers.run(verify).await.unwrap_or_default().into_iter();
+            for index in indexes {
+                let fetched = &mut result.partitions[index];
+                let valid = match verified.next() {
+                    Some(valid) => valid.map_err(|error| self.handle_records_error(fetched, error)),
                     None => Err(ReplicaError::Offline),
                 };
-                match (found, &mut part.result) {
+                match (valid, &mut fetched.result) {
                     (Ok(slices), Ok(read)) => read.slices = Some(slices),
-                    (Err(error), outcome) => *outcome = Err(error),
+                    (Err(error), slot) => *slot = Err(error),
                     (Ok(_), Err(_)) => {}
                 }
             }
@@ -87,45 +93,47 @@ impl Replicas {
     }
 }
 
-fn log_slices(part: &FetchedPartition) -> Option<&LogSlices> {
-    part.result.as_ref().ok()?.slices.as_ref()
+fn log_slices(fetched: &FetchedPartition) -> Option<&LogSlices> {
+    fetched.result.as_ref().ok()?.slices.as_ref()
 }
 
-/// - `room`: what the answer may still copy.
+/// Copies a small, cached slice into memory if `copy_budget` allows it. Any other slice is left in
+/// its file.
 fn copy_if_small(
     readers: &Arc<DiskReaders>,
     slices: &LogSlices,
     (slice, is_cold): (FileSlice, bool),
-    room: &mut usize,
+    copy_budget: &mut usize,
 ) -> Result<ResponseRecords, DiskError> {
     let size_bytes = slice.size_bytes;
     if size_bytes < SENDFILE_BYTES_MIN
-        && size_bytes <= *room
+        && size_bytes <= *copy_budget
         && (!is_cold || slice.is_cached() == Some(true))
-        && let Some(kept) = readers.try_reserve(size_bytes)
+        && let Some(reservation) = readers.try_reserve(size_bytes)
     {
-        *room -= size_bytes;
-        return Ok(ResponseRecords::InMemory(kept.attach(slices.read()?)));
+        *copy_budget -= size_bytes;
+        return Ok(ResponseRecords::InMemory(reservation.attach(slices.read()?)));
     }
     Ok(ResponseRecords::InFile(FileSlice { is_cold, readers: Some(readers.clone()), ..slice }))
 }
 
-/// Of a segment that cannot be held open until a slow client has taken it all; `None`: not now.
-/// - `room`: as for [`stored`]; the first one comes, whatever its size.
+/// Copies records from a segment that cannot be held open until a slow client has received them.
+/// Returns `None` if that is not possible right now. The first copy of a response may exceed
+/// `copy_budget`.
 async fn copy_on_disk_reader(
     readers: &Arc<DiskReaders>,
     slices: LogSlices,
-    room: &mut usize,
+    copy_budget: &mut usize,
 ) -> Result<Option<ResponseRecords>, DiskError> {
     let size_bytes = slices.size_bytes();
-    let fits = size_bytes <= *room || *room == COPIED_BYTES_MAX;
-    let Some(kept) = fits.then(|| readers.try_reserve(size_bytes)).flatten() else {
+    let fits = size_bytes <= *copy_budget || *copy_budget == COPIED_BYTES_MAX;
+    let Some(reservation) = fits.then(|| readers.try_reserve(size_bytes)).flatten() else {
         return Ok(None);
     };
-    *room = room.saturating_sub(size_bytes);
+    *copy_budget = copy_budget.saturating_sub(size_bytes);
     match readers.run(move || slices.read()).await {
         Some(Err(error)) if !error.is_shortage() && !error.is_deleted() => Err(error),
-        Some(Ok(read)) => Ok(Some(ResponseRecords::InMemory(kept.attach(read)))),
+        Some(Ok(read)) => Ok(Some(ResponseRecords::InMemory(reservation.attach(read)))),
         Some(Err(_)) | None => Ok(None),
     }
 }

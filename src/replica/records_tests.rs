@@ -1,4 +1,4 @@
-//! What answers that nobody takes hold of memory, in numbers, and what they are made of.
+//! Tests of how much memory unsent Fetch responses hold, and of checksum verification.
 
 use std::path::Path;
 
@@ -11,12 +11,12 @@ use crate::replica::testing::*;
 use crate::replica::{FetchParams, LogCleaner};
 use crate::storage::LogDirOptions;
 
-/// Of the whole node, however many answers wait.
+/// The limit for the whole node, however many responses are unsent.
 const HELD_BYTES_MAX: usize = 16 << 20;
 
 type FetchedRecords = Vec<Result<ResponseRecords, &'static str>>;
 
-/// After a clean stop, so that nobody has looked at anything.
+/// Restarts the node after a clean shutdown, which leaves all batches unverified.
 async fn restart(node: TestNode, configs: &[(&str, &str)]) -> TestNode {
     node.replicas.close(7).unwrap();
     let mut node = TestNode::with_files(node.stop().await);
@@ -24,26 +24,28 @@ async fn restart(node: TestNode, configs: &[(&str, &str)]) -> TestNode {
     node
 }
 
-async fn fetch_records(node: &TestNode, parts: &[(i32, Offset, i32)]) -> FetchedRecords {
-    let mut answer =
-        node.replicas.fetch(FetchParams { max_bytes: 50 << 20, ..node.fetch_params(parts) }).await;
-    let records = node.replicas.prepare_records(&mut answer).await;
-    let told = |(part, stored): (FetchedPartition, ResponseRecords)| match part.result {
+async fn fetch_records(node: &TestNode, partitions: &[(i32, Offset, i32)]) -> FetchedRecords {
+    let mut response = node
+        .replicas
+        .fetch(FetchParams { max_bytes: 50 << 20, ..node.fetch_params(partitions) })
+        .await;
+    let records = node.replicas.prepare_records(&mut response).await;
+    let to_result = |(fetched, stored): (FetchedPartition, ResponseRecords)| match fetched.result {
         Ok(_) => Ok(stored),
         Err(error) => Err(error_label(&error)),
     };
-    answer.partitions.into_iter().zip(records).map(told).collect()
+    response.partitions.into_iter().zip(records).map(to_result).collect()
 }
 
-fn bytes_in_memory(answers: &[FetchedRecords]) -> usize {
-    let held = |stored: &Result<ResponseRecords, _>| match stored {
+fn bytes_in_memory(responses: &[FetchedRecords]) -> usize {
+    let held_bytes = |stored: &Result<ResponseRecords, _>| match stored {
         Ok(ResponseRecords::InMemory(bytes)) => bytes.len(),
         _ => 0,
     };
-    answers.iter().flatten().map(held).sum()
+    responses.iter().flatten().map(held_bytes).sum()
 }
 
-/// As the client gets it.
+/// The bytes that the client would receive.
 fn read_bytes(stored: &ResponseRecords) -> Vec<u8> {
     match stored {
         ResponseRecords::InMemory(bytes) => bytes.to_vec(),
@@ -68,9 +70,9 @@ fn offsets(stored: &ResponseRecords) -> Vec<Offset> {
 async fn node_with_records(count: usize, value_bytes: usize) -> TestNode {
     let node = TestNode::with_topic(&[]);
     let batch = batch(&[&"v".repeat(value_bytes)]);
-    for at in 0..count {
-        let outcome = node.produce(vec![(at as i32 % 2, batch.clone())]).await.remove(0);
-        outcome.result.unwrap();
+    for index in 0..count {
+        let result = node.produce(vec![(index as i32 % 2, batch.clone())]).await.remove(0);
+        result.result.unwrap();
     }
     node
 }
@@ -78,19 +80,21 @@ async fn node_with_records(count: usize, value_bytes: usize) -> TestNode {
 #[tokio::test]
 async fn large_responses_hold_no_memory_even_for_unverified_records() {
     let mut node = node_with_records(40, 100_000).await;
-    for what in ["written now", "after a restart"] {
-        let mut answers = Vec::new();
+    for case in ["written now", "after a restart"] {
+        let mut responses = Vec::new();
         for reader in 0..200 {
             let from = reader % 10;
-            answers.push(fetch_records(&node, &[(0, from, 1 << 20), (1, from, 1 << 20)]).await);
-            let last =
-                answers[answers.len() - 1].iter().map(|part| offsets(part.as_ref().unwrap()));
+            responses.push(fetch_records(&node, &[(0, from, 1 << 20), (1, from, 1 << 20)]).await);
+            let last = responses[responses.len() - 1]
+                .iter()
+                .map(|fetched| offsets(fetched.as_ref().unwrap()));
             assert!(
-                last.into_iter().all(|offsets| offsets[..5] == [0, 1, 2, 3, 4].map(|at| from + at))
+                last.into_iter()
+                    .all(|offsets| offsets[..5] == [0, 1, 2, 3, 4].map(|index| from + index))
             );
         }
-        assert_eq!(bytes_in_memory(&answers), 0, "{what}");
-        drop(answers);
+        assert_eq!(bytes_in_memory(&responses), 0, "{case}");
+        drop(responses);
         node = restart(node, &[]).await;
     }
 }
@@ -100,35 +104,36 @@ async fn small_responses_are_copied_up_to_the_node_wide_limit() {
     let node = restart(node_with_records(20, 1000).await, &[]).await;
     let whole = offsets(fetch_records(&node, &[(0, 0, 12_000)]).await[0].as_ref().unwrap());
     for _ in 0..2 {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for _ in 0..3_000 {
-            answers.push(fetch_records(&node, &[(0, 0, 12_000)]).await);
+            responses.push(fetch_records(&node, &[(0, 0, 12_000)]).await);
         }
-        assert!((HELD_BYTES_MAX / 2..=HELD_BYTES_MAX).contains(&bytes_in_memory(&answers)));
-        let all_are_whole = |answer: &FetchedRecords| offsets(answer[0].as_ref().unwrap()) == whole;
-        assert!(answers.iter().all(all_are_whole), "nobody fails, nobody gets less");
-        // Once they are sent there is room again.
+        assert!((HELD_BYTES_MAX / 2..=HELD_BYTES_MAX).contains(&bytes_in_memory(&responses)));
+        let all_are_whole =
+            |response: &FetchedRecords| offsets(response[0].as_ref().unwrap()) == whole;
+        assert!(responses.iter().all(all_are_whole), "nobody fails, nobody gets less");
+        // Dropping the responses frees their memory for the second iteration.
     }
 }
 
 #[tokio::test]
 async fn a_response_with_many_small_partitions_copies_at_most_a_megabyte() {
     let node = node_with_records(20, 1000).await;
-    let mut answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 10_000)])).await;
-    let part = answer.partitions.remove(0);
-    let read = part.result.unwrap();
+    let mut response = node.replicas.fetch(node.fetch_params(&[(0, 0, 10_000)])).await;
+    let fetched = response.partitions.remove(0);
+    let read = fetched.result.unwrap();
     for _ in 0..500 {
-        let outcome =
+        let result =
             Ok(LogReadInfo { slices: read.slices.clone(), aborted_transactions: None, ..read });
-        answer.partitions.push(FetchedPartition {
-            topic: part.topic.clone(),
+        response.partitions.push(FetchedPartition {
+            topic: fetched.topic.clone(),
             partition: 0,
-            result: outcome,
+            result,
         });
     }
-    let records = node.replicas.prepare_records(&mut answer).await;
-    let held = bytes_in_memory(&[records.into_iter().map(Ok).collect()]);
-    assert!((COPIED_BYTES_MAX * 9 / 10..=COPIED_BYTES_MAX).contains(&held), "{held}");
+    let records = node.replicas.prepare_records(&mut response).await;
+    let held_bytes = bytes_in_memory(&[records.into_iter().map(Ok).collect()]);
+    assert!((COPIED_BYTES_MAX * 9 / 10..=COPIED_BYTES_MAX).contains(&held_bytes), "{held_bytes}");
 }
 
 #[tokio::test]
@@ -137,38 +142,41 @@ async fn records_are_copied_when_slow_readers_hold_all_descriptors() {
     let files = Files::Sim(Default::default());
     let mut node = TestNode::with_options(files, &["/data"], &[], &options);
     node.create_topic("t", 1, 2, &[]);
-    for at in 0..20 {
-        let outcome = node.produce(vec![(at % 2, batch(&[&"v".repeat(30_000)]))]).await.remove(0);
-        outcome.result.unwrap();
+    for index in 0..20 {
+        let result = node.produce(vec![(index % 2, batch(&[&"v".repeat(30_000)]))]).await.remove(0);
+        result.result.unwrap();
     }
     let in_file = |stored: &ResponseRecords| matches!(stored, ResponseRecords::InFile(_));
     let slow = fetch_records(&node, &[(0, 0, 1 << 20)]).await;
     assert!(in_file(slow[0].as_ref().unwrap()));
     let mut next = 0;
     while next < 10 {
-        let answer = fetch_records(&node, &[(1, next, 1 << 20), (0, next, 1 << 20)]).await;
-        assert!(in_file(answer[1].as_ref().unwrap()), "it is open anyway");
-        let stored = answer[0].as_ref().unwrap();
+        let response = fetch_records(&node, &[(1, next, 1 << 20), (0, next, 1 << 20)]).await;
+        assert!(in_file(response[1].as_ref().unwrap()), "it is open anyway");
+        let stored = response[0].as_ref().unwrap();
         let read = offsets(stored);
         assert!(!in_file(stored) && (1..=2).contains(&read.len()) && read[0] == next, "{read:?}");
         next += read.len() as Offset;
     }
-    let mut answer = node.replicas.fetch(node.fetch_params(&[(1, 0, 40_000)])).await;
-    let part = answer.partitions.remove(0);
-    let read = part.result.unwrap();
+    let mut response = node.replicas.fetch(node.fetch_params(&[(1, 0, 40_000)])).await;
+    let fetched = response.partitions.remove(0);
+    let read = fetched.result.unwrap();
     for _ in 0..100 {
-        let outcome =
+        let result =
             Ok(LogReadInfo { slices: read.slices.clone(), aborted_transactions: None, ..read });
-        answer.partitions.push(FetchedPartition {
-            topic: part.topic.clone(),
+        response.partitions.push(FetchedPartition {
+            topic: fetched.topic.clone(),
             partition: 1,
-            result: outcome,
+            result,
         });
     }
-    let records = node.replicas.prepare_records(&mut answer).await;
-    let held = bytes_in_memory(&[records.into_iter().map(Ok).collect()]);
-    assert!((COPIED_BYTES_MAX * 9 / 10..=COPIED_BYTES_MAX).contains(&held), "{held}");
-    assert!(answer.partitions.iter().all(|part| part.result.is_ok()), "the others come next time");
+    let records = node.replicas.prepare_records(&mut response).await;
+    let held_bytes = bytes_in_memory(&[records.into_iter().map(Ok).collect()]);
+    assert!((COPIED_BYTES_MAX * 9 / 10..=COPIED_BYTES_MAX).contains(&held_bytes), "{held_bytes}");
+    assert!(
+        response.partitions.iter().all(|fetched| fetched.result.is_ok()),
+        "the others come next time"
+    );
     drop(slow);
     assert!(in_file(fetch_records(&node, &[(1, 0, 1 << 20)]).await[0].as_ref().unwrap()));
 }
@@ -188,9 +196,9 @@ async fn a_compacted_topic_is_also_served_from_its_files() {
     assert!(cleaner.clean_filthiest(0));
     drop(cleaner);
     let node = restart(node, &configs).await;
-    let answers = [fetch_records(&node, &[(0, 0, 1 << 20)]).await];
-    assert!(offsets(answers[0][0].as_ref().unwrap())[0] > 0, "the first ones were superseded");
-    assert_eq!(bytes_in_memory(&answers), 0);
+    let responses = [fetch_records(&node, &[(0, 0, 1 << 20)]).await];
+    assert!(offsets(responses[0][0].as_ref().unwrap())[0] > 0, "the first ones were superseded");
+    assert_eq!(bytes_in_memory(&responses), 0);
 }
 
 #[tokio::test]
@@ -206,14 +214,18 @@ async fn a_corrupt_batch_ends_the_read_of_its_partition_only() {
     let mut node = TestNode::with_files(files);
     node.create_topic("t", 1, 2, &[]);
     for _ in 0..2 {
-        let answer = fetch_records(&node, &[(0, 1, 1 << 20), (1, 1, 1 << 20)]).await;
-        assert_eq!(offsets(answer[0].as_ref().unwrap()), [1, 2, 3]);
-        assert_eq!(offsets(answer[1].as_ref().unwrap()), (1..10).collect::<Vec<_>>());
-        let answer =
+        let response = fetch_records(&node, &[(0, 1, 1 << 20), (1, 1, 1 << 20)]).await;
+        assert_eq!(offsets(response[0].as_ref().unwrap()), [1, 2, 3]);
+        assert_eq!(offsets(response[1].as_ref().unwrap()), (1..10).collect::<Vec<_>>());
+        let response =
             fetch_records(&node, &[(0, 4, 1 << 20), (0, 5, 1 << 20), (1, 4, 1 << 20)]).await;
-        assert_eq!(answer[0], Err("damaged"));
-        assert_eq!(offsets(answer[1].as_ref().unwrap()), [5, 6, 7, 8, 9], "behind it all is well");
-        assert_eq!(offsets(answer[2].as_ref().unwrap()), (4..10).collect::<Vec<_>>());
+        assert_eq!(response[0], Err("damaged"));
+        assert_eq!(
+            offsets(response[1].as_ref().unwrap()),
+            [5, 6, 7, 8, 9],
+            "behind it all is well"
+        );
+        assert_eq!(offsets(response[2].as_ref().unwrap()), (4..10).collect::<Vec<_>>());
     }
     assert!(node.metrics.render().contains("failedfetchrequests_total{topic=\"t\"} 2\n"));
 }

@@ -1,5 +1,7 @@
-//! Incremental fetch sessions (KIP-227): what a client asks of each partition and was told last,
-//! kept between its requests, so that both sides name only what changed. One cache per node.
+//! Incremental fetch sessions (KIP-227).
+//!
+//! A session caches each partition's fetch parameters and the offsets last sent to the client, so
+//! that requests and responses need to list only the partitions that changed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,17 +15,19 @@ use super::topics::TopicRef;
 use crate::common::{Offset, TopicId, TopicName};
 use crate::env::{Instant, Random};
 
-/// A session is safe from being evicted by others' while it is used at least this often, and
-/// never safe before it is this old (`min.incremental.fetch.session.eviction.ms`).
+/// A session that is unused for this long can be evicted by any new session. An active session that
+/// is older than this can be evicted by a more valuable one. Kafka calls it
+/// `min.incremental.fetch.session.eviction.ms`.
 const EVICTION_AGE: Duration = Duration::from_secs(120);
-/// A client that names no session.
+/// The session id of a request or response without a session.
 pub const NO_SESSION: i32 = 0;
-/// Opens a session, or closes the named one and opens another.
+/// The epoch that creates a session, after closing the one that the request names, if any.
 const INITIAL_EPOCH: i32 = 0;
-/// Closes the named session, if any, and opens none.
+/// The epoch that closes the session that the request names, if any, without creating one.
 const FINAL_EPOCH: i32 = -1;
 
-/// Why a whole Fetch is refused. The client fetches without the session and gets a new one.
+/// An error that fails the whole Fetch request. The client recovers with a full fetch, which
+/// creates a new session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FetchSessionError {
     #[error("fetch session {id} is not known here")]
@@ -34,27 +38,28 @@ pub enum FetchSessionError {
     TopicIdMismatch { id: i32 },
 }
 
-/// What a Fetch says of its session.
+/// The session-related fields of a Fetch request.
 pub struct FetchSessionParams {
     pub id: i32,
     pub epoch: i32,
-    /// v13 and later: the session is by topic id.
+    /// Topics are named by id (v13 and later).
     pub by_topic_id: bool,
-    /// A follower's session may push out consumers'.
+    /// The request comes from a follower, whose session may evict those of consumers.
     pub privileged: bool,
-    /// Added or changed partitions; all of them where no session exists.
+    /// The added or changed partitions, or all partitions in a full fetch.
     pub partitions: Vec<FetchPartition>,
     pub forgotten: Vec<(TopicRef, i32)>,
 }
 
-/// The partitions to fetch now, and how to answer.
+/// A request merged with its session.
 pub struct FetchContext {
     /// All partitions, in the order to serve them.
     pub partitions: Vec<FetchPartition>,
     pub ticket: SessionTicket,
 }
 
-/// What [`Sessions::close`] needs of [`Sessions::open`].
+/// Carries a request's session from [`FetchSessionCache::begin_fetch`] to
+/// [`FetchSessionCache::finish_fetch`].
 pub struct SessionTicket(FetchKind);
 
 enum FetchKind {
@@ -64,7 +69,7 @@ enum FetchKind {
 }
 
 impl SessionTicket {
-    /// The answer names changed partitions only.
+    /// Whether the response lists only the partitions that changed.
     pub fn is_incremental(&self) -> bool {
         matches!(self.0, FetchKind::Incremental { .. })
     }
@@ -89,17 +94,18 @@ struct FetchSession {
     id: i32,
     by_topic_id: bool,
     privileged: bool,
-    /// Of the next request.
+    /// The epoch that the next request must carry.
     epoch: i32,
     created: Instant,
     last_used: Instant,
-    /// In the order to serve; who got data goes to the back.
+    /// The partitions in serving order. One that returned records moves to the back, for fairness.
     partitions: BTreeMap<u64, CachedPartition>,
+    /// Each partition's key in `partitions`.
     positions: HashMap<PartitionKey, u64, ahash::RandomState>,
     next_position: u64,
 }
 
-/// One partition of a session.
+/// One partition of a session, with the offsets that were last sent to the client.
 struct CachedPartition {
     request: FetchPartition,
     high_watermark: Offset,
@@ -107,16 +113,17 @@ struct CachedPartition {
 }
 
 impl FetchSession {
-    fn add(&mut self, asked: FetchPartition, told: Option<&FetchedPartition>) {
-        let key = partition_key(&asked.topic, asked.partition, self.by_topic_id);
-        if let Some(cached) = self.positions.get(&key).and_then(|at| self.partitions.get_mut(at)) {
-            cached.request = asked;
+    fn add(&mut self, request: FetchPartition, fetched: Option<&FetchedPartition>) {
+        let key = partition_key(&request.topic, request.partition, self.by_topic_id);
+        if let Some(cached) =
+            self.positions.get(&key).and_then(|position| self.partitions.get_mut(position))
+        {
+            cached.request = request;
             return;
         }
-        let mut cached =
-            CachedPartition { request: asked, high_watermark: -1, log_start_offset: -1 };
-        if let Some(told) = told {
-            cached.update_response_state(told);
+        let mut cached = CachedPartition { request, high_watermark: -1, log_start_offset: -1 };
+        if let Some(fetched) = fetched {
+            cached.update_response_state(fetched);
         }
         self.positions.insert(key, self.next_position);
         self.partitions.insert(self.next_position, cached);
@@ -124,8 +131,8 @@ impl FetchSession {
     }
 
     fn forget(&mut self, key: &PartitionKey) {
-        if let Some(place) = self.positions.remove(key) {
-            self.partitions.remove(&place);
+        if let Some(position) = self.positions.remove(key) {
+            self.partitions.remove(&position);
         }
     }
 
@@ -133,8 +140,8 @@ impl FetchSession {
         self.epoch = next_epoch(self.epoch);
     }
 
-    fn move_to_back(&mut self, place: u64) {
-        let Some(cached) = self.partitions.remove(&place) else { return };
+    fn move_to_back(&mut self, position: u64) {
+        let Some(cached) = self.partitions.remove(&position) else { return };
         let key = partition_key(&cached.request.topic, cached.request.partition, self.by_topic_id);
         self.positions.insert(key, self.next_position);
         self.partitions.insert(self.next_position, cached);
@@ -143,10 +150,10 @@ impl FetchSession {
 }
 
 impl CachedPartition {
-    /// Whether the client must be told, and takes down that it is.
-    fn update_response_state(&mut self, now: &FetchedPartition) -> bool {
-        let Ok(read) = &now.result else {
-            // When the error goes the partition is told again, changed or not.
+    /// Stores the offsets in `fetched` and returns whether the response must include the partition.
+    fn update_response_state(&mut self, fetched: &FetchedPartition) -> bool {
+        let Ok(read) = &fetched.result else {
+            // Make sure the partition is sent again once the error clears, even if unchanged.
             self.high_watermark = -1;
             return true;
         };
@@ -162,7 +169,7 @@ fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }
 
-/// All sessions of a node; at most [`Sessions::new`]'s `slots`.
+/// All fetch sessions of a broker.
 pub struct FetchSessionCache {
     slots: usize,
     partitions_max: Option<usize>,
@@ -173,8 +180,7 @@ pub struct FetchSessionCache {
 }
 
 impl FetchSessionCache {
-    /// - `slots`: `max.incremental.fetch.session.cache.slots`.
-    /// - `evicted`: counts sessions that lost their place.
+    /// `slots` is `max.incremental.fetch.session.cache.slots`, and `evicted` counts evictions.
     pub fn new(slots: usize, random: Random, evicted: IntCounter) -> Self {
         let seeds = [random.next_u64(), random.next_u64(), random.next_u64(), random.next_u64()];
         let hasher = ahash::RandomState::with_seeds(seeds[0], seeds[1], seeds[2], seeds[3]);
@@ -182,13 +188,13 @@ impl FetchSessionCache {
         Self { slots, partitions_max: None, random, hasher, evicted, by_id }
     }
 
-    /// Limits the partitions of all sessions together. Clients above that fetch without a session.
+    /// Limits the total number of cached partitions. Beyond it, clients fetch without a session.
     #[must_use]
     pub fn with_partitions_max(self, partitions_max: Option<usize>) -> Self {
         Self { partitions_max, ..self }
     }
 
-    /// Whether `count` more partitions fit, if need be in the place of sessions that nobody uses.
+    /// Returns whether `count` more partitions fit, after evicting stale sessions if necessary.
     fn reserve_partitions(&self, by_id: &mut SessionsById, count: usize, now: Instant) -> bool {
         let Some(max) = self.partitions_max else { return true };
         if count_partitions(by_id) + count <= max {
@@ -199,36 +205,36 @@ impl FetchSessionCache {
         count_partitions(by_id) + count <= max
     }
 
-    /// Sessions now.
+    /// The number of sessions.
     pub fn count(&self) -> usize {
         lock(&self.by_id).len()
     }
 
-    /// Partitions in all sessions.
+    /// The number of partitions in all sessions.
     pub fn partition_count(&self) -> usize {
         count_partitions(&lock(&self.by_id))
     }
 
-    /// Takes the request into its session and says what to fetch.
+    /// Applies the request to its session and returns the partitions to fetch.
     ///
     /// # Errors
-    /// [`SessionError`]: for the whole request; the session stays as it was, unless it has grown
-    /// too large.
+    /// [`FetchSessionError`]. The session is left unchanged, except that it is evicted if it has
+    /// outgrown the partition limit.
     pub fn begin_fetch(
         &self,
-        ask: FetchSessionParams,
+        params: FetchSessionParams,
         now: Instant,
     ) -> Result<FetchContext, FetchSessionError> {
-        let FetchSessionParams { id, epoch, by_topic_id, privileged, partitions: parts, forgotten } =
-            ask;
+        let FetchSessionParams { id, epoch, by_topic_id, privileged, partitions, forgotten } =
+            params;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             lock(&self.by_id).remove(&id);
             let kind = match epoch {
                 FINAL_EPOCH => FetchKind::Sessionless,
                 _ => FetchKind::Full { by_topic_id, privileged },
             };
-            let parts = deduplicate(parts, by_topic_id, &self.hasher);
-            return Ok(FetchContext { partitions: parts, ticket: SessionTicket(kind) });
+            let partitions = deduplicate(partitions, by_topic_id, &self.hasher);
+            return Ok(FetchContext { partitions, ticket: SessionTicket(kind) });
         }
         let mut by_id = lock(&self.by_id);
         let shared = by_id.get(&id).cloned().ok_or(FetchSessionError::NotFound { id })?;
@@ -244,50 +250,49 @@ impl FetchSessionCache {
             return Err(FetchSessionError::TopicIdMismatch { id });
         }
         let size_before = session.partitions.len();
-        parts.iter().for_each(|part| session.add(part.clone(), None));
+        partitions.iter().for_each(|request| session.add(request.clone(), None));
         for (topic, partition) in &forgotten {
             session.forget(&partition_key(topic, *partition, by_topic_id));
         }
         if session.partitions.is_empty() {
             by_id.remove(&id);
             drop(session);
-            // Named and forgotten in one request: they are answered, as in Kafka.
-            let parts = deduplicate(parts, by_topic_id, &self.hasher);
-            return Ok(FetchContext {
-                partitions: parts,
-                ticket: SessionTicket(FetchKind::Sessionless),
-            });
+            // As in Kafka, partitions that one request both adds and forgets are still served.
+            let partitions = deduplicate(partitions, by_topic_id, &self.hasher);
+            return Ok(FetchContext { partitions, ticket: SessionTicket(FetchKind::Sessionless) });
         }
         session.last_used = now;
         session.bump_epoch();
         let epoch = session.epoch;
-        let parts: Vec<_> =
+        let partitions: Vec<_> =
             session.partitions.values().map(|cached| cached.request.clone()).collect();
         drop(session);
-        if parts.len() > size_before && !self.reserve_partitions(&mut by_id, 0, now) {
+        if partitions.len() > size_before && !self.reserve_partitions(&mut by_id, 0, now) {
             by_id.remove(&id);
             self.evicted.inc();
             return Err(FetchSessionError::NotFound { id });
         }
         let ticket = SessionTicket(FetchKind::Incremental { session: shared, epoch });
-        Ok(FetchContext { partitions: parts, ticket })
+        Ok(FetchContext { partitions, ticket })
     }
 
-    /// Cuts `answer` to what the client must be told, and gives the session id to answer with.
+    /// Removes unchanged partitions from an incremental `result`, or creates the session for a full
+    /// fetch. Returns the session id for the response.
     ///
     /// # Errors
-    /// [`SessionError::Epoch`]: another request took the session on meanwhile.
+    /// [`FetchSessionError::InvalidEpoch`] if another request has advanced the session in the
+    /// meantime.
     pub fn finish_fetch(
         &self,
         ticket: SessionTicket,
-        answer: &mut FetchResult,
-        asked: Vec<FetchPartition>,
+        result: &mut FetchResult,
+        requested: Vec<FetchPartition>,
         now: Instant,
     ) -> Result<i32, FetchSessionError> {
         match ticket.0 {
             FetchKind::Sessionless => Ok(NO_SESSION),
             FetchKind::Full { by_topic_id, privileged } => {
-                Ok(self.create(by_topic_id, privileged, asked, &answer.partitions, now))
+                Ok(self.create(by_topic_id, privileged, requested, &result.partitions, now))
             }
             FetchKind::Incremental { session, epoch } => {
                 let mut session = lock(&session);
@@ -295,7 +300,7 @@ impl FetchSessionCache {
                     let (id, expected) = (session.id, session.epoch);
                     return Err(FetchSessionError::InvalidEpoch { id, asked: epoch, expected });
                 }
-                retain_changed(&mut session, &mut answer.partitions);
+                retain_changed(&mut session, &mut result.partitions);
                 Ok(session.id)
             }
         }
@@ -305,16 +310,16 @@ impl FetchSessionCache {
         &self,
         by_topic_id: bool,
         privileged: bool,
-        asked: Vec<FetchPartition>,
-        told: &[FetchedPartition],
+        requested: Vec<FetchPartition>,
+        fetched: &[FetchedPartition],
         now: Instant,
     ) -> i32 {
         let mut by_id = lock(&self.by_id);
-        if !self.reserve_partitions(&mut by_id, asked.len(), now) {
+        if !self.reserve_partitions(&mut by_id, requested.len(), now) {
             return NO_SESSION;
         }
         if by_id.len() >= self.slots {
-            if !evict(&mut by_id, privileged, asked.len(), now) {
+            if !evict(&mut by_id, privileged, requested.len(), now) {
                 return NO_SESSION;
             }
             self.evicted.inc();
@@ -336,56 +341,59 @@ impl FetchSessionCache {
             positions: HashMap::with_hasher(self.hasher.clone()),
             next_position: 0,
         };
-        for (asked, told) in asked.into_iter().zip(told) {
-            session.add(asked, Some(told));
+        for (requested, fetched) in requested.into_iter().zip(fetched) {
+            session.add(requested, Some(fetched));
         }
         by_id.insert(id, Arc::new(Mutex::new(session)));
         id
     }
 }
 
-/// Partitions named twice count once, in the first place and as asked last (as Kafka's map does).
+/// As in Kafka, a repeated partition keeps its first position and its last parameters.
 fn deduplicate(
-    parts: Vec<FetchPartition>,
+    partitions: Vec<FetchPartition>,
     by_topic_id: bool,
     hasher: &ahash::RandomState,
 ) -> Vec<FetchPartition> {
-    let repeats = |at: usize| parts[..at].iter().any(|earlier| earlier.is_same(&parts[at]));
-    if parts.len() <= 8 && !(1..parts.len()).any(repeats) {
-        return parts;
+    let repeats = |index: usize| {
+        partitions[..index].iter().any(|earlier| earlier.is_same(&partitions[index]))
+    };
+    if partitions.len() <= 8 && !(1..partitions.len()).any(repeats) {
+        return partitions;
     }
-    let mut seen = HashMap::with_capacity_and_hasher(parts.len(), hasher.clone());
-    let mut kept: Vec<FetchPartition> = Vec::with_capacity(parts.len());
-    for part in parts {
-        let at = *seen
-            .entry(partition_key(&part.topic, part.partition, by_topic_id))
-            .or_insert(kept.len());
-        match kept.get_mut(at) {
-            Some(earlier) => *earlier = part,
-            None => kept.push(part),
+    let mut indexes = HashMap::with_capacity_and_hasher(partitions.len(), hasher.clone());
+    let mut unique: Vec<FetchPartition> = Vec::with_capacity(partitions.len());
+    for request in partitions {
+        let index = *indexes
+            .entry(partition_key(&request.topic, request.partition, by_topic_id))
+            .or_insert(unique.len());
+        match unique.get_mut(index) {
+            Some(earlier) => *earlier = request,
+            None => unique.push(request),
         }
     }
-    kept
+    unique
 }
 
-/// Keeps of `parts` (one per partition of the session, in its order) what the client must be
-/// told.
-fn retain_changed(session: &mut FetchSession, parts: &mut Vec<FetchedPartition>) {
-    let places: Vec<u64> = session.partitions.keys().copied().collect();
-    let mut at = 0;
-    let mut data = Vec::new();
-    parts.retain(|part| {
-        let place = places.get(at).copied();
-        at += 1;
-        let Some(cached) = place.and_then(|place| session.partitions.get_mut(&place)) else {
+/// Retains the partitions that the response must include. `partitions` has one entry per partition
+/// of the session, in the session's order.
+fn retain_changed(session: &mut FetchSession, partitions: &mut Vec<FetchedPartition>) {
+    let positions: Vec<u64> = session.partitions.keys().copied().collect();
+    let mut index = 0;
+    let mut with_records = Vec::new();
+    partitions.retain(|fetched| {
+        let position = positions.get(index).copied();
+        index += 1;
+        let Some(cached) = position.and_then(|position| session.partitions.get_mut(&position))
+        else {
             return true;
         };
-        if part.result.as_ref().is_ok_and(|read| read.size_bytes() > 0) {
-            data.extend(place);
+        if fetched.result.as_ref().is_ok_and(|read| read.size_bytes() > 0) {
+            with_records.extend(position);
         }
-        cached.update_response_state(part)
+        cached.update_response_state(fetched)
     });
-    data.into_iter().for_each(|place| session.move_to_back(place));
+    with_records.into_iter().for_each(|position| session.move_to_back(position));
 }
 
 type SessionsById = HashMap<i32, Arc<Mutex<FetchSession>>, ahash::RandomState>;
@@ -394,25 +402,25 @@ fn count_partitions(by_id: &SessionsById) -> usize {
     by_id.values().map(|session| lock(session).partitions.len()).sum()
 }
 
-/// Makes room for a new session by closing an older one: one that nobody used for long, else the
-/// least valuable of those that may go, if the new one is worth more.
+/// Tries to free a slot for a new session. Evicts a stale session if there is one, and otherwise
+/// the least valuable evictable session, provided that the new one is more valuable.
 fn evict(by_id: &mut SessionsById, privileged: bool, size: usize, now: Instant) -> bool {
     let mut stalest: Option<(Instant, i32)> = None;
     let mut cheapest: Option<(bool, usize, i32)> = None;
     for (id, session) in by_id.iter() {
         let session = lock(session);
         stalest = stalest.into_iter().chain([(session.last_used, *id)]).min();
-        // As old as when it was used last, as in Kafka.
+        // As in Kafka, a session's age is measured at its last use.
         let is_old = session.last_used - session.created > EVICTION_AGE;
-        let may_go = is_old || (privileged && !session.privileged);
-        if may_go {
-            let worth = (session.privileged, session.partitions.len(), *id);
-            cheapest = cheapest.into_iter().chain([worth]).min();
+        let is_evictable = is_old || (privileged && !session.privileged);
+        if is_evictable {
+            let value = (session.privileged, session.partitions.len(), *id);
+            cheapest = cheapest.into_iter().chain([value]).min();
         }
     }
     let victim = match (stalest, cheapest) {
-        (Some((used, id)), _) if now - used > EVICTION_AGE => id,
-        (_, Some(worth)) if (privileged, size, 0) >= worth => worth.2,
+        (Some((last_used, id)), _) if now - last_used > EVICTION_AGE => id,
+        (_, Some(value)) if (privileged, size, 0) >= value => value.2,
         _ => return false,
     };
     by_id.remove(&victim);
@@ -420,7 +428,7 @@ fn evict(by_id: &mut SessionsById, privileged: bool, size: usize, now: Instant) 
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A session holds nothing that half a change could break.
+    // Poisoning is ignored: a partial update cannot leave a session unusable.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

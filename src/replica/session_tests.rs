@@ -1,4 +1,4 @@
-//! KIP-227 as tables (C016).
+//! Tests of incremental fetch sessions (KIP-227, C016).
 
 use super::*;
 use crate::replica::error::ReplicaError;
@@ -24,18 +24,18 @@ fn fetch_partition(partition: i32, fetch_offset: Offset) -> FetchPartition {
     }
 }
 
-fn session_params(id: i32, epoch: i32, parts: &[i32]) -> FetchSessionParams {
+fn session_params(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionParams {
     FetchSessionParams {
         id,
         epoch,
         by_topic_id: false,
         privileged: false,
-        partitions: parts.iter().map(|partition| fetch_partition(*partition, 0)).collect(),
+        partitions: partitions.iter().map(|partition| fetch_partition(*partition, 0)).collect(),
         forgotten: Vec::new(),
     }
 }
 
-/// What a partition without data says.
+/// The read result of a partition without new records.
 fn empty_read(
     high_watermark: Offset,
     log_start_offset: Offset,
@@ -51,33 +51,34 @@ fn empty_read(
     })
 }
 
-/// What each partition says.
+/// Supplies the read result for each partition index.
 type PartitionReader<'a> = dyn Fn(i32) -> Result<LogReadInfo, ReplicaError> + 'a;
 type SessionFetchResult = Result<(i32, Vec<i32>), FetchSessionError>;
 
-/// Answers a request, each partition as `tell` says; gives the session id and who was told.
+/// Serves a request from `read`. Returns the session id and the partitions in the response.
 fn serve_fetch(
     sessions: &FetchSessionCache,
-    ask: FetchSessionParams,
+    params: FetchSessionParams,
     now: Instant,
-    tell: impl Fn(i32) -> Result<LogReadInfo, ReplicaError>,
+    read: impl Fn(i32) -> Result<LogReadInfo, ReplicaError>,
 ) -> SessionFetchResult {
-    let FetchContext { partitions: parts, ticket } = sessions.begin_fetch(ask, now)?;
-    let fetched = |part: &FetchPartition| FetchedPartition {
-        topic: part.topic.clone(),
-        partition: part.partition,
-        result: tell(part.partition),
+    let FetchContext { partitions, ticket } = sessions.begin_fetch(params, now)?;
+    let fetched = |request: &FetchPartition| FetchedPartition {
+        topic: request.topic.clone(),
+        partition: request.partition,
+        result: read(request.partition),
     };
-    let mut answer = FetchResult { partitions: parts.iter().map(fetched).collect() };
-    let id = sessions.finish_fetch(ticket, &mut answer, parts, now)?;
-    Ok((id, answer.partitions.iter().map(|part| part.partition).collect()))
+    let mut result = FetchResult { partitions: partitions.iter().map(fetched).collect() };
+    let id = sessions.finish_fetch(ticket, &mut result, partitions, now)?;
+    Ok((id, result.partitions.iter().map(|request| request.partition).collect()))
 }
 
 #[test]
 fn a_sessionless_fetch_returns_all_partitions_and_caches_nothing() {
     let sessions = sessions(10);
-    let told = serve_fetch(&sessions, session_params(0, -1, &[0, 1]), at(0), |_| empty_read(5, 0));
-    assert_eq!((told, sessions.count()), (Ok((NO_SESSION, vec![0, 1])), 0));
+    let response =
+        serve_fetch(&sessions, session_params(0, -1, &[0, 1]), at(0), |_| empty_read(5, 0));
+    assert_eq!((response, sessions.count()), (Ok((NO_SESSION, vec![0, 1])), 0));
 }
 
 #[test]
@@ -91,7 +92,9 @@ fn a_session_returns_only_changes_and_rejects_wrong_epochs() {
     let moved = |partition: i32| empty_read(if partition == 1 { 6 } else { 5 }, 0);
     let failed = |partition: i32| if partition == 0 { unknown() } else { empty_read(6, 0) };
     let trimmed = |_| empty_read(6, 3);
-    let wrong = |asked, expected| Err(FetchSessionError::InvalidEpoch { id, asked, expected });
+    let wrong = |requested, expected| {
+        Err(FetchSessionError::InvalidEpoch { id, asked: requested, expected })
+    };
     #[rustfmt::skip]
     let table: [(&str, i32, &PartitionReader<'_>, SessionFetchResult); 9] = [
         ("idle",                  1, &|_| empty_read(5, 0), Ok((id, vec![]))),
@@ -104,10 +107,10 @@ fn a_session_returns_only_changes_and_rejects_wrong_epochs() {
         ("log start moved",       6, &trimmed,        Ok((id, vec![0, 1]))),
         ("nothing new",           7, &trimmed,        Ok((id, vec![]))),
     ];
-    for (name, epoch, tell, told) in table {
+    for (name, epoch, read, response) in table {
         assert_eq!(
-            serve_fetch(&sessions, session_params(id, epoch, &[]), at(1), tell),
-            told,
+            serve_fetch(&sessions, session_params(id, epoch, &[]), at(1), read),
+            response,
             "{name}"
         );
     }
@@ -116,43 +119,43 @@ fn a_session_returns_only_changes_and_rejects_wrong_epochs() {
 #[test]
 fn partitions_join_change_and_leave_a_session() {
     let sessions = sessions(10);
-    let tell = |_| empty_read(5, 0);
-    let (id, _) = serve_fetch(&sessions, session_params(0, 0, &[0]), at(0), tell).unwrap();
-    assert_eq!(serve_fetch(&sessions, session_params(id, 1, &[2]), at(0), tell), Ok((id, vec![2])));
+    let read = |_| empty_read(5, 0);
+    let (id, _) = serve_fetch(&sessions, session_params(0, 0, &[0]), at(0), read).unwrap();
+    assert_eq!(serve_fetch(&sessions, session_params(id, 1, &[2]), at(0), read), Ok((id, vec![2])));
     let mut forget = session_params(id, 2, &[]);
     forget.forgotten = vec![(TopicRef::Name("t".into()), 0)];
     let fetching = sessions.begin_fetch(forget, at(0)).unwrap();
     assert_eq!(fetching.partitions.iter().map(|p| p.partition).collect::<Vec<_>>(), [2]);
     let mut all = session_params(id, 3, &[5]);
     all.forgotten = vec![(TopicRef::Name("t".into()), 2), (TopicRef::Name("t".into()), 5)];
-    assert_eq!(serve_fetch(&sessions, all, at(0), tell), Ok((NO_SESSION, vec![5])));
-    let gone = Err(FetchSessionError::NotFound { id });
-    assert_eq!(serve_fetch(&sessions, session_params(id, 4, &[]), at(0), tell), gone);
+    assert_eq!(serve_fetch(&sessions, all, at(0), read), Ok((NO_SESSION, vec![5])));
+    let not_found = Err(FetchSessionError::NotFound { id });
+    assert_eq!(serve_fetch(&sessions, session_params(id, 4, &[]), at(0), read), not_found);
 }
 
 #[test]
 fn a_session_can_be_closed_or_replaced_but_not_switched_to_topic_ids() {
     let sessions = sessions(10);
-    let tell = |_| empty_read(5, 0);
-    let (id, _) = serve_fetch(&sessions, session_params(0, 0, &[0]), at(0), tell).unwrap();
+    let read = |_| empty_read(5, 0);
+    let (id, _) = serve_fetch(&sessions, session_params(0, 0, &[0]), at(0), read).unwrap();
     let by_id = FetchSessionParams { by_topic_id: true, ..session_params(id, 1, &[]) };
     assert_eq!(
-        serve_fetch(&sessions, by_id, at(0), tell),
+        serve_fetch(&sessions, by_id, at(0), read),
         Err(FetchSessionError::TopicIdMismatch { id })
     );
-    let (next, _) = serve_fetch(&sessions, session_params(id, 0, &[0]), at(0), tell).unwrap();
+    let (next, _) = serve_fetch(&sessions, session_params(id, 0, &[0]), at(0), read).unwrap();
     assert_ne!(next, id);
-    let gone = Err(FetchSessionError::NotFound { id });
-    assert_eq!(serve_fetch(&sessions, session_params(id, 1, &[]), at(0), tell), gone);
-    let closed = serve_fetch(&sessions, session_params(next, -1, &[0]), at(0), tell);
+    let not_found = Err(FetchSessionError::NotFound { id });
+    assert_eq!(serve_fetch(&sessions, session_params(id, 1, &[]), at(0), read), not_found);
+    let closed = serve_fetch(&sessions, session_params(next, -1, &[0]), at(0), read);
     assert_eq!((closed, sessions.count()), (Ok((NO_SESSION, vec![0])), 0));
     let never = Err(FetchSessionError::NotFound { id: 0 });
-    assert_eq!(serve_fetch(&sessions, session_params(0, 5, &[]), at(0), tell), never);
+    assert_eq!(serve_fetch(&sessions, session_params(0, 5, &[]), at(0), read), never);
 }
 
 #[test]
 fn a_full_cache_evicts_stale_or_less_valuable_sessions() {
-    let tell = |_| empty_read(5, 0);
+    let read = |_| empty_read(5, 0);
     #[rustfmt::skip]
     let table = [
         // newcomer at s  used last at s  privileged  size  gets a place
@@ -164,16 +167,16 @@ fn a_full_cache_evicts_stale_or_less_valuable_sessions() {
         (121,             119,            false,      9,    false), // was young when last used
         (10,              0,              true,       1,    true),  // followers go first
     ];
-    for (now, used, privileged, size, place) in table {
+    for (now, used, privileged, size, gets_slot) in table {
         let sessions = sessions(1);
-        let (id, _) = serve_fetch(&sessions, session_params(0, 0, &[0, 1]), at(0), tell).unwrap();
-        serve_fetch(&sessions, session_params(id, 1, &[]), at(used), tell).unwrap();
-        let parts: Vec<i32> = (0..size).collect();
-        let newcomer = FetchSessionParams { privileged, ..session_params(0, 0, &parts) };
-        let (new, _) = serve_fetch(&sessions, newcomer, at(now), tell).unwrap();
-        assert_eq!(new != NO_SESSION, place, "at {now}, used {used}, {privileged}, {size}");
-        let old_is_there = sessions.begin_fetch(session_params(id, 2, &[]), at(now)).is_ok();
-        assert_eq!(old_is_there, !place);
+        let (id, _) = serve_fetch(&sessions, session_params(0, 0, &[0, 1]), at(0), read).unwrap();
+        serve_fetch(&sessions, session_params(id, 1, &[]), at(used), read).unwrap();
+        let partitions: Vec<i32> = (0..size).collect();
+        let newcomer = FetchSessionParams { privileged, ..session_params(0, 0, &partitions) };
+        let (new, _) = serve_fetch(&sessions, newcomer, at(now), read).unwrap();
+        assert_eq!(new != NO_SESSION, gets_slot, "at {now}, used {used}, {privileged}, {size}");
+        let old_survives = sessions.begin_fetch(session_params(id, 2, &[]), at(now)).is_ok();
+        assert_eq!(old_survives, !gets_slot);
     }
 }
 
@@ -182,15 +185,15 @@ fn the_last_entry_of_a_duplicate_partition_wins() {
     let sessions = sessions(1);
     let mut twice = session_params(0, -1, &[1, 2]);
     twice.partitions.push(fetch_partition(1, 77));
-    let parts = sessions.begin_fetch(twice, at(0)).unwrap().partitions;
-    let named: Vec<_> = parts.iter().map(|p| (p.partition, p.fetch_offset)).collect();
+    let partitions = sessions.begin_fetch(twice, at(0)).unwrap().partitions;
+    let named: Vec<_> = partitions.iter().map(|p| (p.partition, p.fetch_offset)).collect();
     assert_eq!(named, [(1, 77), (2, 0)]);
 }
 
 #[test]
 fn sessions_together_hold_no_more_partitions_than_their_limit() {
     let sessions = sessions(10).with_partitions_max(Some(3));
-    let fetch = |ask, seconds| serve_fetch(&sessions, ask, at(seconds), |_| empty_read(5, 0));
+    let fetch = |params, seconds| serve_fetch(&sessions, params, at(seconds), |_| empty_read(5, 0));
     fetch(session_params(0, 0, &[0, 1]), 0).unwrap();
     assert_eq!(fetch(session_params(0, 0, &[0, 1]), 0), Ok((NO_SESSION, vec![0, 1])));
     let (id, _) = fetch(session_params(0, 0, &[0]), 0).unwrap();

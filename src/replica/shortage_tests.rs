@@ -1,5 +1,5 @@
-//! A node that runs out of descriptors or memory for a moment: clients are told to come back, what
-//! was put off is done later, and no directory goes offline.
+//! Tests of a temporary shortage of descriptors or memory: clients get retriable errors, deferred
+//! work is retried, and no directory goes offline.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use crate::machine::{AppendMode, Journal, JournalBatch, JournalRecord};
 
 const EMFILE: i32 = 24;
 const ENOMEM: i32 = 12;
-/// More in a row than anybody tries again by himself.
+/// More consecutive faults than any internal retry loop absorbs.
 const CONSECUTIVE_FAULTS: u64 = 4;
 
-/// With one topic `t`.
+/// A node with topic `t` whose background work has finished, so that it cannot consume a fault.
 async fn idle_node(configs: &[(&str, &str)]) -> TestNode {
     let node = TestNode::with_topic(configs);
     settle(&node).await;
@@ -34,8 +34,8 @@ fn sim_disk(node: &TestNode) -> SimFiles {
     disk.clone()
 }
 
-fn inject_consecutive_faults(disk: &SimFiles, on: FileOp, spare: u64, errno: i32) {
-    (0..CONSECUTIVE_FAULTS).for_each(|_| disk.inject_fault(on, spare, errno));
+fn inject_consecutive_faults(disk: &SimFiles, on: FileOp, skipped_calls: u64, errno: i32) {
+    (0..CONSECUTIVE_FAULTS).for_each(|_| disk.inject_fault(on, skipped_calls, errno));
 }
 
 #[tokio::test(start_paused = true)]
@@ -57,68 +57,68 @@ async fn clients_get_a_retriable_error_and_nothing_goes_offline() {
     node.create_topic("t", 1, 2, &[]);
     settle(&node).await;
     inject_consecutive_faults(&sim_disk(&node), FileOp::Open, 0, EMFILE);
-    let mut told = Vec::new();
+    let mut labels = Vec::new();
     for _ in 0..CONSECUTIVE_FAULTS {
-        let mut answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 1_000)])).await;
-        node.replicas.prepare_records(&mut answer).await;
-        told.push(match &answer.partitions[0].result {
+        let mut fetched = node.replicas.fetch(node.fetch_params(&[(0, 0, 1_000)])).await;
+        node.replicas.prepare_records(&mut fetched).await;
+        labels.push(match &fetched.partitions[0].result {
             Ok(read) if read.size_bytes() > 0 => "read",
             Ok(_) => "nothing",
             Err(error) => error_label(error),
         });
     }
-    assert_eq!((told[0], *told.last().unwrap()), ("full", "read"), "{told:?}");
+    assert_eq!((labels[0], *labels.last().unwrap()), ("full", "read"), "{labels:?}");
     assert!(node.failed_dirs.lock().unwrap().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_flush_that_fails_at_any_call_is_retried_and_acknowledged_later() {
-    let mut put_off = 0;
-    for spare in 0..12 {
+    let mut attempts = 0;
+    for skipped_calls in 0..12 {
         let node = idle_node(&[("flush.messages", "1"), ("internal.segment.bytes", "1200")]).await;
         let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
         let value = "v".repeat(500);
-        let mut waits = Vec::new();
+        let mut pending = Vec::new();
         for _ in 0..5 {
-            let ask = node.produce_params(-1, vec![(0, batch(&[&value]))]);
-            let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else {
+            let params = node.produce_params(-1, vec![(0, batch(&[&value]))]);
+            let ProduceResult::Delayed(delayed) = node.replicas.produce(params).await else {
                 panic!("waits")
             };
-            waits.push(wait);
+            pending.push(delayed);
         }
-        inject_consecutive_faults(&sim_disk(&node), FileOp::Open, spare, EMFILE);
+        inject_consecutive_faults(&sim_disk(&node), FileOp::Open, skipped_calls, EMFILE);
         while node.partition(0).offsets().unwrap().high_watermark < 5 {
             flusher.run_once(&node.env.files, &node.replicas.on_failure());
-            put_off += 1;
-            assert!(put_off < 100, "never flushed");
+            attempts += 1;
+            assert!(attempts < 100, "never flushed");
         }
-        for (at, wait) in waits.into_iter().enumerate() {
-            assert_eq!(summarize(&wait.wait().await[0]), ("ok", at as i64));
+        for (index, delayed) in pending.into_iter().enumerate() {
+            assert_eq!(summarize(&delayed.wait().await[0]), ("ok", index as i64));
         }
-        assert!(node.failed_dirs.lock().unwrap().is_empty(), "call {spare}");
-        sim_disk(&node).crash(spare);
+        assert!(node.failed_dirs.lock().unwrap().is_empty(), "call {skipped_calls}");
+        sim_disk(&node).crash(skipped_calls);
         drop(node);
     }
-    assert!(put_off > 12, "no flush was put off");
+    assert!(attempts > 12, "no flush was put off");
 }
 
 #[tokio::test(start_paused = true)]
 async fn records_dropped_by_a_failed_fsync_are_never_acknowledged() {
-    // EIO, ENOSPC of a thin volume, EDQUOT of a server, ENOMEM, EINTR.
+    // EIO, ENOSPC (thin volume), EDQUOT (file server), ENOMEM and EINTR.
     for errno in [5, 28, 122, ENOMEM, 4] {
         let node = idle_node(&[("flush.messages", "1")]).await;
         let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
-        let ask = node.produce_params(-1, vec![(0, batch(&["a"]))]);
-        let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else {
+        let params = node.produce_params(-1, vec![(0, batch(&["a"]))]);
+        let ProduceResult::Delayed(delayed) = node.replicas.produce(params).await else {
             panic!("waits")
         };
         sim_disk(&node).inject_fault(FileOp::SyncData, 0, errno);
-        // The second fsync succeeds, and knows nothing of what the first one dropped.
+        // The second fsync would succeed, although the first one dropped the dirty pages.
         for _ in 0..2 {
             flusher.schedule(&node.partition(0), FlushScope::WholeLog);
             flusher.run_once(&node.env.files, &node.replicas.on_failure());
         }
-        assert_eq!(summarize(&wait.wait().await[0]).0, "offline", "{errno}");
+        assert_eq!(summarize(&delayed.wait().await[0]).0, "offline", "{errno}");
         assert_eq!(*node.failed_dirs.lock().unwrap(), [true], "{errno}");
     }
 }
@@ -128,27 +128,27 @@ async fn housekeeping_recovers_from_a_shortage_at_any_call() {
     for (on, errno) in
         [(FileOp::Open, EMFILE), (FileOp::Write, ENOMEM), (FileOp::DirChange, ENOMEM)]
     {
-        for spare in 0..12 {
+        for skipped_calls in 0..12 {
             let configs = [("internal.segment.bytes", "1200"), ("retention.bytes", "1500")];
             let node = idle_node(&configs).await;
             for _ in 0..8 {
                 node.append(batch(&[&"v".repeat(500)])).await;
             }
-            inject_consecutive_faults(&sim_disk(&node), on, spare, errno);
+            inject_consecutive_faults(&sim_disk(&node), on, skipped_calls, errno);
             for _ in 0..6 {
                 node.replicas.write_checkpoints();
                 node.replicas.delete_old_segments(NOW_MS);
                 node.env.clock.sleep(Duration::from_secs(61)).await;
                 node.replicas.remove_due_files();
             }
-            let what = format!("{on:?}, call {spare}");
-            assert!(node.failed_dirs.lock().unwrap().is_empty(), "{what}");
-            assert!(node.partition(0).offsets().unwrap().log_start > 0, "{what}: all is kept");
-            // No fault that is still to come meets the look.
+            let case = format!("{on:?}, call {skipped_calls}");
+            assert!(node.failed_dirs.lock().unwrap().is_empty(), "{case}");
+            assert!(node.partition(0).offsets().unwrap().log_start > 0, "{case}: all is kept");
+            // Clear the remaining faults so that listing the directory succeeds.
             sim_disk(&node).kill();
-            let left = node.env.files.list("/data/t-0".as_ref()).unwrap();
-            let deleted: Vec<_> = left.iter().filter(|e| e.name.ends_with(".deleted")).collect();
-            assert!(on == FileOp::DirChange || deleted.is_empty(), "{what}: {deleted:?}");
+            let entries = node.env.files.list("/data/t-0".as_ref()).unwrap();
+            let deleted: Vec<_> = entries.iter().filter(|e| e.name.ends_with(".deleted")).collect();
+            assert!(on == FileOp::DirChange || deleted.is_empty(), "{case}: {deleted:?}");
         }
     }
 }
@@ -163,23 +163,23 @@ async fn a_journal_append_succeeds_after_a_shortage() {
         records: vec![JournalRecord { key: Some("k".into()), value: Some("v".into()) }],
         timestamp_ms: NOW_MS,
     };
-    let refused =
+    let rejected =
         (0..CONSECUTIVE_FAULTS).take_while(|_| journal.append(0, 0, batch()).is_err()).count();
-    assert!(refused > 0, "no append met it");
+    assert!(rejected > 0, "no append met it");
     assert_eq!(journal.check_ready(), Ok(()));
     assert_eq!(journal.end_offset(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_long_shortage_during_topic_creation_takes_nothing_offline() {
-    for spare in 0..12 {
+    for skipped_calls in 0..12 {
         let mut node = TestNode::new();
-        (0..20).for_each(|_| sim_disk(&node).inject_fault(FileOp::Open, spare, EMFILE));
+        (0..20).for_each(|_| sim_disk(&node).inject_fault(FileOp::Open, skipped_calls, EMFILE));
         node.create_topic("t", 1, 1, &[]);
         settle(&node).await;
         (0..20).for_each(|_| node.replicas.create_missing_logs());
-        assert!(node.failed_dirs.lock().unwrap().is_empty(), "call {spare}");
-        assert!(node.partition(0).offsets().is_ok(), "call {spare}");
+        assert!(node.failed_dirs.lock().unwrap().is_empty(), "call {skipped_calls}");
+        assert!(node.partition(0).offsets().is_ok(), "call {skipped_calls}");
     }
 }
 
@@ -197,15 +197,15 @@ async fn a_recreated_topic_is_empty_even_if_deleting_the_old_log_failed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_directory_does_not_prevent_the_clean_shutdown_of_others() {
-    for spare in 0..10 {
+    for skipped_calls in 0..10 {
         let mut node = TestNode::with_dirs(Files::Sim(SimFiles::default()), &["/a", "/b"]);
         node.create_topic("t", 1, 2, &[]);
         node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
         settle(&node).await;
-        sim_disk(&node).inject_fault(FileOp::Write, spare, 28);
-        assert!(node.replicas.close(7).unwrap_err().is_full(), "call {spare}");
+        sim_disk(&node).inject_fault(FileOp::Write, skipped_calls, 28);
+        assert!(node.replicas.close(7).unwrap_err().is_full(), "call {skipped_calls}");
         let marks = ["/a/.kafka_cleanshutdown", "/b/.kafka_cleanshutdown"];
         let [a, b] = marks.map(|mark| node.env.files.exists(mark.as_ref()));
-        assert_ne!(a, b, "call {spare}");
+        assert_ne!(a, b, "call {skipped_calls}");
     }
 }

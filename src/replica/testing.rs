@@ -1,4 +1,4 @@
-//! A node's replicas over simulated files, led by hand-made images.
+//! Test fixtures: a broker's replicas on simulated files, driven by hand-built metadata records.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -32,30 +32,29 @@ pub struct TestNode {
 }
 
 impl TestNode {
-    /// With one empty directory.
+    /// A node with one empty log directory.
     pub fn new() -> Self {
         Self::with_files(Files::Sim(Default::default()))
     }
 
-    /// With the directory that `files` hold.
+    /// A node with the log directory `/data` in `files`.
     pub fn with_files(files: Files) -> Self {
         Self::with_dirs(files, &["/data"])
     }
 
-    /// With these directories, of those that `files` hold.
     pub fn with_dirs(files: Files, paths: &[&str]) -> Self {
         Self::with_unopened_dirs(files, paths, &[])
     }
 
-    /// With others that could not be opened.
-    pub fn with_unopened_dirs(files: Files, paths: &[&str], dead: &[&str]) -> Self {
-        Self::with_options(files, paths, dead, &LogDirOptions::default())
+    /// A node that also has configured directories that it failed to open.
+    pub fn with_unopened_dirs(files: Files, paths: &[&str], unopened: &[&str]) -> Self {
+        Self::with_options(files, paths, unopened, &LogDirOptions::default())
     }
 
     pub fn with_options(
         files: Files,
         paths: &[&str],
-        dead: &[&str],
+        unopened: &[&str],
         options: &LogDirOptions,
     ) -> Self {
         let env = Env {
@@ -88,7 +87,7 @@ impl TestNode {
                 },
                 producer_expiration_ms: 86_400_000,
             },
-            unopened_dirs: dead.iter().map(|path| (*path).to_owned()).collect(),
+            unopened_dirs: unopened.iter().map(|path| (*path).to_owned()).collect(),
             on_dir_failed: Box::new(move |_, last| failed.lock().unwrap().push(last)),
         };
         let metrics = Arc::new(Metrics::new());
@@ -98,14 +97,14 @@ impl TestNode {
         Self { replicas, env, metrics, failed_dirs, image: Arc::default() }
     }
 
-    /// With one topic `t` of two partitions, led here in epoch 0.
+    /// A node that leads both partitions of topic `t` in epoch 0.
     pub fn with_topic(configs: &[(&str, &str)]) -> Self {
         let mut node = Self::new();
         node.create_topic("t", 1, 2, configs);
         node
     }
 
-    /// Lets go of the directory, once background work has.
+    /// Waits for background work, then drops the node without a clean shutdown.
     pub async fn stop(self) -> Files {
         while Arc::strong_count(&self.replicas) > 1 {
             tokio::task::yield_now().await;
@@ -146,18 +145,18 @@ impl TestNode {
         self.replicas.partition("t", index).unwrap()
     }
 
-    /// Produces to `t` with acks=all and waits for the outcomes.
-    pub async fn produce(&self, parts: Vec<(i32, Bytes)>) -> Vec<PartitionAppendResult> {
-        match self.replicas.produce(self.produce_params(-1, parts)).await {
-            ProduceResult::Complete(outcomes) => outcomes,
+    /// Produces to `t` with acks=all and waits for the results.
+    pub async fn produce(&self, partitions: Vec<(i32, Bytes)>) -> Vec<PartitionAppendResult> {
+        match self.replicas.produce(self.produce_params(-1, partitions)).await {
+            ProduceResult::Complete(results) => results,
             ProduceResult::Delayed(wait) => wait.wait().await,
         }
     }
 
-    pub fn produce_params(&self, acks: i16, parts: Vec<(i32, Bytes)>) -> ProduceParams {
+    pub fn produce_params(&self, acks: i16, partitions: Vec<(i32, Bytes)>) -> ProduceParams {
         let topic = || self.replicas.topic("t").ok_or_else(ReplicaError::unknown_partition);
         let proof = crate::common::VerificationGuard::NotRequired;
-        let part = |(partition, records)| PartitionAppend {
+        let to_append = |(partition, records)| PartitionAppend {
             topic: topic(),
             partition,
             records,
@@ -168,38 +167,39 @@ impl TestNode {
             timeout: Duration::from_secs(5),
             version: 9,
             internal_topics_allowed: false,
-            partitions: parts.into_iter().map(part).collect(),
+            partitions: partitions.into_iter().map(to_append).collect(),
         }
     }
 
-    /// Produces one batch to partition 0, which must succeed; its base offset.
+    /// Produces one batch to partition 0 and returns its base offset. Panics on failure.
     pub async fn append(&self, batch: Bytes) -> Offset {
-        let outcome = self.produce(vec![(0, batch)]).await.remove(0);
-        outcome.result.expect("produced");
-        outcome.base_offset
+        let result = self.produce(vec![(0, batch)]).await.remove(0);
+        result.result.expect("produced");
+        result.base_offset
     }
 
-    pub fn fetch_params(&self, parts: &[(i32, Offset, i32)]) -> FetchParams {
-        let asked = |(partition, fetch_offset, bytes_max): &(i32, Offset, i32)| FetchPartition {
-            topic: self.replicas.resolve_name("t"),
-            partition: *partition,
-            fetch_offset: *fetch_offset,
-            bytes_max: *bytes_max,
-            current_leader_epoch: None,
-            last_fetched_epoch: None,
-        };
+    pub fn fetch_params(&self, partitions: &[(i32, Offset, i32)]) -> FetchParams {
+        let to_request =
+            |(partition, fetch_offset, bytes_max): &(i32, Offset, i32)| FetchPartition {
+                topic: self.replicas.resolve_name("t"),
+                partition: *partition,
+                fetch_offset: *fetch_offset,
+                bytes_max: *bytes_max,
+                current_leader_epoch: None,
+                last_fetched_epoch: None,
+            };
         FetchParams {
             isolation: IsolationLevel::ReadUncommitted,
             max_wait: Duration::ZERO,
             min_bytes: 1,
             max_bytes: 1 << 20,
             by_topic_id: false,
-            partitions: parts.iter().map(asked).collect(),
+            partitions: partitions.iter().map(to_request).collect(),
         }
     }
 }
 
-/// Partition `index` of the topic, with its leader and ISR; all of the ISR are replicas.
+/// A record that creates a partition whose replicas are all in sync.
 pub fn partition_record(topic: u128, index: i32, leader: i32, isr: &[i32]) -> MetadataRecord {
     MetadataRecord::Partition(PartitionRecord {
         partition_id: index,
@@ -214,7 +214,7 @@ pub fn partition_record(topic: u128, index: i32, leader: i32, isr: &[i32]) -> Me
     })
 }
 
-/// Another leader (-2: the same), which makes a new epoch, and another ISR.
+/// A record that changes the leader and the ISR. Any leader but -2 (unchanged) bumps the epoch.
 pub fn partition_change(
     topic: u128,
     index: i32,
@@ -239,7 +239,7 @@ pub fn config_record(topic: &str, key: &str, value: Option<&str>) -> MetadataRec
     })
 }
 
-/// A batch of records with these values, stamped now.
+/// A batch with these values and the timestamp [`NOW_MS`].
 pub fn batch(values: &[&str]) -> Bytes {
     timestamped_batch(&values.iter().map(|value| (NOW_MS, *value)).collect::<Vec<_>>())
 }
@@ -252,7 +252,7 @@ pub fn timestamped_batch(records: &[(i64, &str)]) -> Bytes {
     builder.build()
 }
 
-/// `count` records of a producer.
+/// A batch of `count` records from an idempotent producer.
 pub fn idempotent_batch(id: i64, epoch: i16, base_sequence: i32, count: i32) -> Bytes {
     let producer = BatchProducer {
         id: ProducerId(id),
@@ -267,9 +267,9 @@ pub fn idempotent_batch(id: i64, epoch: i16, base_sequence: i32, count: i32) -> 
     builder.build()
 }
 
-/// One word for an outcome, and the base offset where there is one.
-pub fn summarize(outcome: &PartitionAppendResult) -> (&'static str, Offset) {
-    (outcome.result.as_ref().map_or_else(error_label, |()| "ok"), outcome.base_offset)
+/// The label and the base offset of a result, for comparison in tables.
+pub fn summarize(result: &PartitionAppendResult) -> (&'static str, Offset) {
+    (result.result.as_ref().map_or_else(error_label, |()| "ok"), result.base_offset)
 }
 
 pub fn error_label(error: &ReplicaError) -> &'static str {
@@ -278,7 +278,7 @@ pub fn error_label(error: &ReplicaError) -> &'static str {
     match error {
         ReplicaError::Offline => "offline",
         ReplicaError::Corrupt => "damaged",
-        ReplicaError::Retriable(not_now) => match not_now {
+        ReplicaError::Retriable(retriable) => match retriable {
             RetriableReplicaError::UnknownPartition => "unknown",
             RetriableReplicaError::NotLeader { .. } => "not leader",
             RetriableReplicaError::FencedLeaderEpoch { .. } => "fenced epoch",
@@ -289,7 +289,7 @@ pub fn error_label(error: &ReplicaError) -> &'static str {
             RetriableReplicaError::OffsetNotAvailable => "not available",
             RetriableReplicaError::ResourceExhausted => "full",
         },
-        ReplicaError::Client(refusal) => match refusal {
+        ReplicaError::Client(client_error) => match client_error {
             ReplicaClientError::UnknownTopicId => "unknown id",
             ReplicaClientError::InconsistentTopicId => "inconsistent id",
             ReplicaClientError::InvalidRequiredAcks(_) => "acks",
@@ -317,7 +317,7 @@ pub fn error_label(error: &ReplicaError) -> &'static str {
     }
 }
 
-/// Topic ids by name, to see which topic a name means now.
+/// The topic id that each name currently resolves to.
 pub fn topic_ids(replicas: &Replicas, names: &[&str]) -> BTreeMap<String, Option<TopicId>> {
     let id = |name: &&str| ((*name).to_owned(), replicas.topic(name).map(|topic| topic.id));
     names.iter().map(id).collect()

@@ -1,5 +1,4 @@
-//! The topics of the cluster as this node's replicas see them: by name and by id, each with its
-//! partitions here and elsewhere. Read by every request without a lock.
+//! A topic as this broker sees it: its config, its counters, and where its partitions are hosted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +13,7 @@ use crate::protocol::batch::CheckedBatch;
 use crate::telemetry::{Metrics, TopicCounter};
 use prometheus::IntCounter;
 
-/// A topic of the image.
+/// A topic in the metadata image. Requests read it without taking a lock.
 pub struct Topic {
     pub name: TopicName,
     pub id: TopicId,
@@ -25,18 +24,18 @@ pub struct Topic {
     is_deleted: AtomicBool,
 }
 
-/// One partition of a topic.
+/// Where one partition of a topic is hosted.
 #[derive(Clone)]
 pub(super) enum PartitionSlot {
     Local(Arc<Partition>),
-    /// No replica on this node.
+    /// This broker has no replica of the partition.
     Remote {
         leader: Option<BrokerId>,
         epoch: LeaderEpoch,
     },
 }
 
-/// Handles taken once per topic.
+/// The counters that every request updates, cached to avoid a label lookup per request.
 pub(super) struct TopicCounters {
     pub messages_in: IntCounter,
     pub bytes_in: IntCounter,
@@ -76,10 +75,11 @@ impl Topic {
         Self { name, id, is_internal, config, counters, slots, is_deleted: gone }
     }
 
-    /// The partition's replica on this node, leading or not.
+    /// The local replica of a partition, whether or not it is the leader.
     ///
     /// # Errors
-    /// [`NotNow::UnknownPartition`], [`NotNow::NotLeader`] when it has none here.
+    /// [`RetriableReplicaError::UnknownPartition`] if the partition does not exist, and
+    /// [`RetriableReplicaError::NotLeader`] if this broker has no replica of it.
     pub fn partition(&self, index: i32) -> Result<Arc<Partition>, ReplicaError> {
         let slots = self.slots.load();
         match usize::try_from(index).ok().and_then(|index| slots.get(index)) {
@@ -91,18 +91,17 @@ impl Topic {
         }
     }
 
-    /// The topic's config now.
     pub fn config(&self) -> Arc<TopicConfig> {
         self.config.load_full()
     }
 
-    /// It was deleted; a topic of the same name is another one.
+    /// Whether the topic was deleted. Recreating it under the same name yields a new `Topic`.
     pub fn is_deleted(&self) -> bool {
         self.is_deleted.load(Ordering::Acquire)
     }
 
-    /// Counts what is too rare to keep a handle for. That makes the series, so it is dropped again
-    /// if the topic was deleted meanwhile.
+    /// Increments a counter that is used too rarely to be cached. The lookup creates the topic's
+    /// series, so the series is removed again if the topic has been deleted in the meantime.
     #[cold]
     pub(super) fn count_error(&self, counter: &TopicCounter, amount: u64) {
         counter.for_topic(&self.name).inc_by(amount);
@@ -123,13 +122,12 @@ impl Topic {
         self.slots.store(Arc::new(slots));
     }
 
-    /// Replicas on this node.
     pub(super) fn local_partitions(&self) -> Vec<Arc<Partition>> {
-        let here = |slot: &PartitionSlot| match slot {
+        let as_local = |slot: &PartitionSlot| match slot {
             PartitionSlot::Local(partition) => Some(partition.clone()),
             PartitionSlot::Remote { .. } => None,
         };
-        self.slots.load().iter().filter_map(here).collect()
+        self.slots.load().iter().filter_map(as_local).collect()
     }
 }
 
@@ -139,17 +137,18 @@ impl std::fmt::Debug for Topic {
     }
 }
 
-/// A topic as a request names it.
+/// A topic named in a request, which may not exist.
 #[derive(Debug, Clone)]
 pub enum TopicRef {
     Known(Arc<Topic>),
-    /// Not known when last looked for.
+    /// No topic had this name at the last lookup.
     Name(TopicName),
+    /// No topic had this id at the last lookup.
     Id(TopicId),
 }
 
 impl TopicRef {
-    /// Empty for a topic known by id only, which does not exist.
+    /// The topic's name, or the empty string for an unresolved id.
     pub fn name(&self) -> TopicName {
         match self {
             Self::Known(topic) => topic.name.clone(),
@@ -158,7 +157,7 @@ impl TopicRef {
         }
     }
 
-    /// Null for a topic known by name only, which does not exist.
+    /// The topic's id, or [`TopicId::NONE`] for an unresolved name.
     pub fn id(&self) -> TopicId {
         match self {
             Self::Known(topic) => topic.id,

@@ -1,5 +1,7 @@
-//! Who waits for a partition to move on. A waiter belongs to the partition and is registered
-//! under its lock; wake-ups are collected under the lock and sent after it.
+//! Requests that wait for a partition's offsets to advance. This replaces Kafka's purgatories.
+//!
+//! A waiter registers under the partition's lock, so it cannot miss an update. Wakeups are
+//! collected under the lock and sent after it is released.
 
 use std::sync::Arc;
 
@@ -8,7 +10,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::common::Offset;
 
-/// What a waiter waits for: an end to move beyond an offset.
+/// Which offset a waiter watches, and the value that the offset must exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WaitCondition {
     HighWatermark {
@@ -17,13 +19,13 @@ pub(super) enum WaitCondition {
     LastStable {
         above: Offset,
     },
-    /// Durable on this node's disk, replicated or not.
+    /// The records are durable on this broker's disk, whether or not they are replicated.
     Durable {
         above: Offset,
     },
 }
 
-/// Where a partition's ends are.
+/// The current values of the offsets that a [`WaitCondition`] can watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Watermarks {
     pub high_watermark: Offset,
@@ -32,16 +34,16 @@ pub(super) struct Watermarks {
 }
 
 impl WaitCondition {
-    fn is_met(self, ends: &Watermarks) -> bool {
+    fn is_met(self, watermarks: &Watermarks) -> bool {
         match self {
-            Self::HighWatermark { above } => ends.high_watermark > above,
-            Self::LastStable { above } => ends.last_stable > above,
-            Self::Durable { above } => ends.durable > above,
+            Self::HighWatermark { above } => watermarks.high_watermark > above,
+            Self::LastStable { above } => watermarks.last_stable > above,
+            Self::Durable { above } => watermarks.durable > above,
         }
     }
 }
 
-/// Waiters of one partition.
+/// The waiters of one partition.
 #[derive(Default)]
 pub(super) struct Waiters(Slab<(WaitCondition, Arc<Notify>)>);
 
@@ -50,32 +52,33 @@ impl Waiters {
         self.0.is_empty()
     }
 
-    /// The key is for [`Waiters::remove`]; a waiter that was woken stays until then.
-    pub fn add(&mut self, wants: WaitCondition, notify: Arc<Notify>) -> usize {
-        self.0.insert((wants, notify))
+    /// Returns the key for [`Waiters::remove`]. Waking a waiter does not remove it.
+    pub fn add(&mut self, condition: WaitCondition, notify: Arc<Notify>) -> usize {
+        self.0.insert((condition, notify))
     }
 
     pub fn remove(&mut self, key: usize) {
         self.0.try_remove(key);
     }
 
-    pub fn wake_satisfied(&self, ends: &Watermarks, wakes: &mut PendingWakeups) {
-        for (_, (wants, notify)) in &self.0 {
-            if wants.is_met(ends) {
-                wakes.notify(notify.clone());
+    pub fn wake_satisfied(&self, watermarks: &Watermarks, wakeups: &mut PendingWakeups) {
+        for (_, (condition, notify)) in &self.0 {
+            if condition.is_met(watermarks) {
+                wakeups.notify(notify.clone());
             }
         }
     }
 
-    /// Something happened that every waiter must look at: the leadership went, the log failed.
-    pub fn wake_all(&self, wakes: &mut PendingWakeups) {
-        self.0.iter().for_each(|(_, (_, notify))| wakes.notify(notify.clone()));
+    /// Wakes every waiter regardless of its condition, after the loss of the leadership or the log.
+    pub fn wake_all(&self, wakeups: &mut PendingWakeups) {
+        self.0.iter().for_each(|(_, (_, notify))| wakeups.notify(notify.clone()));
     }
 }
 
-/// Wake-ups on their way out of a partition's lock.
+/// Wakeups collected under a partition's lock, to be sent once it is released.
 #[derive(Default)]
 pub(super) struct PendingWakeups {
+    /// Stored separately so that waking a single waiter does not allocate.
     first: Option<Arc<Notify>>,
     rest: Vec<Arc<Notify>>,
     committed: Option<(watch::Sender<Offset>, Offset)>,
@@ -89,21 +92,22 @@ impl PendingWakeups {
         }
     }
 
-    /// Tells a journal's followers of its committed offset.
+    /// Queues a new committed offset for the coordinator that uses the partition as its journal.
     pub fn notify_committed(&mut self, sender: watch::Sender<Offset>, offset: Offset) {
         self.committed = Some((sender, offset));
     }
 
-    /// Sends them; no lock may be held.
+    /// Sends the wakeups. The caller must not hold the partition's lock.
     pub fn send(self) {
         if let Some((sender, offset)) = self.committed {
-            // Two threads may come here in the other order than they left the lock.
-            sender.send_if_modified(|now| {
-                let ahead = offset > *now;
-                if ahead {
-                    *now = offset;
+            // Threads can arrive here in a different order than they released the lock, so a lower
+            // offset must not overwrite a higher one.
+            sender.send_if_modified(|current| {
+                let is_ahead = offset > *current;
+                if is_ahead {
+                    *current = offset;
                 }
-                ahead
+                is_ahead
             });
         }
         self.first.into_iter().chain(self.rest).for_each(|notify| notify.notify_one());
