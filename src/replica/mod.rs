@@ -9,34 +9,51 @@
 //! replica lives; only [`Partition`] moves it.
 //! Locks: a machine's runtime before a partition; never two partitions; never an await under one.
 
+#[path = "produce/acks.rs"]
 mod acks;
+#[path = "cleaner/mod.rs"]
 mod cleaner;
+#[path = "cleaner/pass.rs"]
 mod cleaning;
 #[cfg(test)]
 mod counters_tests;
+#[path = "log_dirs/directories.rs"]
 mod directories;
 mod directory_settings;
 mod error;
+#[path = "fetch/planner.rs"]
 mod fetch;
+#[path = "log_dirs/flusher.rs"]
 mod flusher;
 mod gauges;
 mod housekeeping;
+#[path = "produce/journal.rs"]
 mod journal;
 mod memory;
+#[path = "log_dirs/moves.rs"]
 mod moves;
+#[path = "partition/offsets.rs"]
 mod offsets;
+#[path = "partition/mod.rs"]
 mod partition;
+#[path = "produce/client.rs"]
 mod produce;
+#[path = "topics/lifecycle.rs"]
 mod publish;
+#[path = "fetch/records.rs"]
 mod records;
 mod replicas;
+#[path = "fetch/session.rs"]
 mod session;
 #[cfg(test)]
 mod shortage_tests;
 #[cfg(test)]
 mod testing;
+#[path = "topics/topic.rs"]
 mod topics;
+#[path = "produce/transactions.rs"]
 mod transactions;
+#[path = "partition/waiters.rs"]
 mod waiters;
 
 pub use acks::DelayedProduce;

@@ -469,5 +469,5 @@ fn plan_read(
 }
 
 #[cfg(test)]
-#[path = "fetch_tests.rs"]
+#[path = "planner_tests.rs"]
 mod tests;

@@ -411,5 +411,5 @@ fn contains_last_batch_of(kept: &Log, log: &Log) -> bool {
 }
 
 #[cfg(test)]
-#[path = "directories_tests.rs"]
+#[path = "tests.rs"]
 mod tests;

@@ -396,5 +396,5 @@ impl LogCleaner {
 }
 
 #[cfg(test)]
-#[path = "cleaner_tests.rs"]
+#[path = "tests.rs"]
 mod tests;

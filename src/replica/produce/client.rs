@@ -425,5 +425,5 @@ fn target_codec(config: &TopicConfig, memory: &ReplicaMemoryLimits) -> Option<Co
 }
 
 #[cfg(test)]
-#[path = "produce_tests.rs"]
+#[path = "client_tests.rs"]
 mod tests;

@@ -352,5 +352,5 @@ pub(super) fn log_config(config: &TopicConfig) -> LogConfig {
 }
 
 #[cfg(test)]
-#[path = "publish_tests.rs"]
+#[path = "lifecycle_tests.rs"]
 mod tests;
