@@ -262,7 +262,6 @@ fn replica_client_code(refusal: &ReplicaClientError) -> ErrorCode {
         }
         ReplicaClientError::NotDeletable => ErrorCode::PolicyViolation,
         ReplicaClientError::UnsupportedOffsetSpec(_) => ErrorCode::UnsupportedVersion,
-        ReplicaClientError::DuplicatePartition(_) => ErrorCode::InvalidRequest,
         ReplicaClientError::NegativeFetchSize(_) => ErrorCode::UnknownServerError,
         ReplicaClientError::NameTooLong => ErrorCode::InvalidTopicException,
         ReplicaClientError::CordonedDirectory(_) => ErrorCode::InvalidReplicaAssignment,

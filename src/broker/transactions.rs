@@ -132,7 +132,7 @@ fn begin_verification(
         base_sequence: target.base_sequence,
         bumps_epoch: writer.enrollment == PartitionEnrollment::Implicit,
     };
-    let guard = broker.replicas.begin_verification(&target.partition, batch);
+    let guard = broker.replicas.writer.begin_verification(&target.partition, batch);
     guard.unwrap_or(VerificationGuard::Required(None))
 }
 

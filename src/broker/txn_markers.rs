@@ -42,7 +42,7 @@ impl LocalMarkerWriter {
                 codes[index] = ErrorCode::UnknownServerError;
                 continue;
             }
-            let replica = self.replicas.partition(&partition.topic, partition.partition);
+            let replica = self.replicas.topics.partition(&partition.topic, partition.partition);
             if *partition.topic == *GROUP_TOPIC && replica.is_some() {
                 offset_writes
                     .push((index, self.write_offsets_marker(partition.partition, marker, timeout)));
@@ -54,7 +54,7 @@ impl LocalMarkerWriter {
             }
         }
         let (indexes, replica_writes): (Vec<usize>, Vec<_>) = replica_writes.into_iter().unzip();
-        let outcomes = self.replicas.write_markers(replica_writes, timeout).await;
+        let outcomes = self.replicas.writer.write_markers(replica_writes, timeout).await;
         for (index, outcome) in indexes.into_iter().zip(outcomes) {
             codes[index] =
                 outcome.result.as_ref().err().map_or(ErrorCode::None, border::replica_code);

@@ -108,8 +108,8 @@ fn journal_provider(
 ) -> JournalProvider {
     let replicas = replicas.clone();
     Box::new(move |index| {
-        let partition = replicas.partition(topic, index)?;
-        let journal = PartitionJournal::new(replicas.clone(), partition);
+        let partition = replicas.topics.partition(topic, index)?;
+        let journal = PartitionJournal::new(replicas.writer.clone(), partition);
         Some(Arc::new(journal.with_compression(compression)) as Arc<dyn Journal>)
     })
 }

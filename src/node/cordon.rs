@@ -21,7 +21,8 @@ pub async fn start_reporting(broker: &Arc<Broker>) {
 }
 
 async fn report(broker: &Broker) {
-    let (image, cordoned) = (broker.publisher.image(), broker.replicas.cordoned_directory_ids());
+    let (image, cordoned) =
+        (broker.publisher.image(), broker.replicas.log_dirs.cordoned_directory_ids());
     let Some(registration) = image.broker(broker.id) else { return };
     let registered = registration.cordoned_log_dirs.as_deref().unwrap_or_default();
     if registered == cordoned || !supports_cordons(&image) {

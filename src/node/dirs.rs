@@ -14,7 +14,9 @@ use crate::controller::{AssignDirectoriesParams, ControllerHandle, FailDirectori
 use crate::env::{Env, Files, Tasks};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
-use crate::replica::{AssignDirsCallback, Replicas, ReplicasConfig, ReportFailedDirsCallback};
+use crate::replica::{
+    AssignDirsCallback, Replicas, ReplicasConfig, ReportFailedDirsCallback, is_assigned_directory,
+};
 use crate::storage::{LockedDir, LogDir, LogDirOptions, LogDirOwner, StorageError};
 use crate::telemetry::Metrics;
 
@@ -164,7 +166,7 @@ impl LockedDirs {
                     known.extend(partition.directories.iter().copied());
                 }
             }
-            known.retain(|id| Replicas::is_assigned_directory(*id));
+            known.retain(|id| is_assigned_directory(*id));
         }
         // If another directory is offline, a killed startup may have formatted this one without
         // registering it.
@@ -347,7 +349,7 @@ pub fn run_directory_tasks(
     broker: BrokerId,
 ) -> impl Future<Output = ()> + use<> {
     let report_failures = failure_reporter(controller.clone(), broker);
-    replicas.run_moves(assignment_reporter(controller.clone(), broker), report_failures)
+    replicas.mover.clone().run(assignment_reporter(controller.clone(), broker), report_failures)
 }
 
 /// Reports to the controller which directories hold this broker's replicas.

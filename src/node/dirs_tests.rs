@@ -102,7 +102,7 @@ impl TestHost {
 }
 
 fn end_offset(node: &Node, partition: i32) -> Option<Offset> {
-    let partition = node.broker.replicas.partition("t", partition)?;
+    let partition = node.broker.replicas.topics.partition("t", partition)?;
     partition.offsets().ok().map(|offsets| offsets.log_end)
 }
 

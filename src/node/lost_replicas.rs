@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::common::{BrokerId, TopicPartition};
 use crate::protocol::records::metadata::MetadataRecord;
-use crate::replica::Replicas;
+use crate::replica::{LOST_DIRECTORY_ID, is_assigned_directory};
 use crate::storage::LogDirSummary;
 
 /// Assigns the replicas of `node` to the lost directory if their logs are in none of `dirs` and
@@ -43,11 +43,11 @@ pub fn mark_lost_replicas(
                 let (Some(index), Some(topic)) = (index, topic) else { continue };
                 let name = TopicPartition::new(&**topic, partition.partition_id);
                 partition.directories.resize(partition.replicas.len(), Uuid::nil());
-                let is_known = Replicas::is_assigned_directory(partition.directories[index]);
+                let is_known = is_assigned_directory(partition.directories[index]);
                 if !is_known
                     && !dirs.iter().any(|(_, inspection)| inspection.partitions.contains(&name))
                 {
-                    partition.directories[index] = Replicas::LOST_DIRECTORY_ID;
+                    partition.directories[index] = LOST_DIRECTORY_ID;
                 }
             }
             _ => {}

@@ -129,12 +129,12 @@ impl Node {
         drop(image);
         let coordinators =
             Coordinators::new(&env, &live_config, &headroom, &metadata, (&metrics, &replicas));
-        let cleaner = LogCleaner::start(replicas.clone(), budget.cleaner_config(&config));
+        let cleaner = LogCleaner::start(&env, &metrics, &replicas, budget.cleaner_config(&config));
         let port_changes =
             subscribe(&live_config, &metadata, (&replicas, cleaner), &coordinators, budget);
         if !metadata.is_fresh {
             registration.previous_broker_epoch =
-                last_epoch.filter(|_| replicas.had_clean_shutdown()).unwrap_or(-1);
+                last_epoch.filter(|_| replicas.log_dirs.had_clean_shutdown()).unwrap_or(-1);
             let registered = metadata.handle.submit(registration).await?;
             registered.map_err(NodeError::Register)?;
         }
@@ -219,7 +219,7 @@ impl Node {
         self.metadata.controller.stop();
         let epoch = self.broker.image().broker(self.broker.id).map_or(-1, |node| node.epoch);
         let replicas = self.broker.replicas.clone();
-        let closed = self.env.tasks.spawn_blocking(move || replicas.close(epoch)).await;
+        let closed = self.env.tasks.spawn_blocking(move || replicas.lifecycle.close(epoch)).await;
         self.metadata.quorum.shutdown().await?;
         if let Ok(closed) = closed {
             closed.map_err(|error| NodeError::Storage(error.into()))?;
@@ -235,9 +235,12 @@ impl Node {
 
 async fn start_housekeeping(broker: &Arc<Broker>) {
     let Broker { env, replicas, .. } = &**broker;
-    replicas.flush_recovered_logs().await;
+    replicas.log_dirs.flush_recovered_logs().await;
     env.tasks.spawn_data(
-        replicas.clone().run_housekeeping(housekeeping_intervals(&broker.config.load())),
+        replicas
+            .housekeeper
+            .clone()
+            .run_housekeeping(housekeeping_intervals(&broker.config.load())),
     );
     env.tasks.spawn_data(dirs::run_directory_tasks(
         replicas.clone(),
@@ -263,18 +266,22 @@ fn subscribe(
     });
     let configured = replicas.clone();
     reconfiguration.subscribe(Reconfigurable::TopicDefaults, move |changed| {
-        configured.set_topic_defaults(changed.config.topic_defaults.clone(), changed.image);
+        configured
+            .lifecycle
+            .set_topic_defaults(changed.config.topic_defaults.clone(), changed.image);
     });
     let configured = replicas.clone();
     reconfiguration.subscribe(Reconfigurable::Directories, move |changed| {
-        configured.configure_directories(settings::directory_settings(changed.config));
+        configured.log_dirs.configure(settings::directory_settings(changed.config));
     });
     let port_changes = Arc::new(Notify::new());
     let ports = port_changes.clone();
     reconfiguration.subscribe(Reconfigurable::SocketServer, move |_| ports.notify_one());
     reconfiguration.begin(&metadata.publisher);
     let following = replicas.clone();
-    metadata.publisher.subscribe(move |delta: &MetadataDelta| following.apply_delta(delta));
+    metadata
+        .publisher
+        .subscribe(move |delta: &MetadataDelta| following.lifecycle.apply_delta(delta));
     metadata.publisher.subscribe((*coordinators.groups).clone());
     metadata.publisher.subscribe((*coordinators.txns).clone());
     port_changes

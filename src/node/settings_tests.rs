@@ -197,7 +197,8 @@ async fn create(node: &Node, topic: &str) -> Result<(), String> {
 
 /// For each directory, whether it is cordoned and how many logs it has.
 fn directories(node: &Node) -> Vec<(bool, usize)> {
-    let dirs = node.broker.replicas.describe_dirs(None).into_iter().filter_map(|dir| dir.online);
+    let dirs =
+        node.broker.replicas.log_dirs.describe(None).into_iter().filter_map(|dir| dir.online);
     dirs.map(|dir| (dir.is_cordoned, dir.logs.len())).collect()
 }
 
@@ -208,7 +209,7 @@ fn a_cordoned_directory_takes_no_new_replica() {
         set(node, key, "/a").await.unwrap();
         create(node, "u:3").await.unwrap();
         assert_eq!(directories(node), [(true, 2), (false, 5)]);
-        let moved = node.broker.replicas.move_replica(&TopicPartition::new("u", 0), "/a");
+        let moved = node.broker.replicas.lifecycle.move_replica(&TopicPartition::new("u", 0), "/a");
         assert!(moved.unwrap_err().to_string().contains("cordoned"));
         set(node, key, "*").await.unwrap();
         assert!(create(node, "v").await.unwrap_err().contains("cordoned"));
@@ -232,7 +233,11 @@ fn a_move_keeps_its_throttle_until_that_is_lifted() {
         with_node(&[], async |node| {
             produce(node, 0, 1_000).await;
             set(node, key, rate).await.unwrap();
-            node.broker.replicas.move_replica(&TopicPartition::new("t", 0), "/b").unwrap();
+            node.broker
+                .replicas
+                .lifecycle
+                .move_replica(&TopicPartition::new("t", 0), "/b")
+                .unwrap();
             pause(node, 60).await;
             assert_eq!(directories(node), [(false, 2), (false, 3)], "it is in both");
             set(node, key, "1000000").await.unwrap();
@@ -251,7 +256,8 @@ fn a_log_is_synced_as_often_as_flush_ms_says() {
             ("log.flush.interval.ms", flush_ms),
         ];
         with_node(&settings, async |node| {
-            let (partition, mut syncs) = (node.broker.replicas.partition("t", 0).unwrap(), 0);
+            let (partition, mut syncs) =
+                (node.broker.replicas.topics.partition("t", 0).unwrap(), 0);
             // Half-way between two rounds.
             node.env.clock.sleep(Duration::from_millis(500)).await;
             for _ in 0..60 {

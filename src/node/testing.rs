@@ -100,7 +100,8 @@ pub async fn produce(node: &Node, partition: i32, count: usize) {
     }
     let mut batch = BatchBuilder::new(0);
     (0..count).for_each(|_| batch.push(NOW_MS, None, Some(b"value"), &[]));
-    let (topic, records) = (node.broker.replicas.topic("t").expect("there"), batch.build());
+    let (topic, records) =
+        (node.broker.replicas.topics.by_name("t").expect("there"), batch.build());
     let append = PartitionAppend {
         topic: Ok(topic),
         partition,
@@ -114,7 +115,7 @@ pub async fn produce(node: &Node, partition: i32, count: usize) {
         internal_topics_allowed: false,
         partitions: vec![append],
     };
-    let outcomes = match node.broker.replicas.produce(params).await {
+    let outcomes = match node.broker.replicas.writer.produce(params).await {
         ProduceResult::Complete(outcomes) => outcomes,
         ProduceResult::Delayed(wait) => wait.wait().await,
     };

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::testing::*;
+use crate::replica::testing::*;
 
 /// The broker's totals that are not zero.
 fn totals(node: &TestNode) -> String {
@@ -41,7 +41,11 @@ async fn a_rejected_batch_is_counted_according_to_the_check_it_failed() {
     ];
     for (name, partition, acks, records, expected) in table {
         let node = TestNode::with_topic(&[]);
-        let _ = node.replicas.produce(node.produce_params(acks, vec![(partition, records)])).await;
+        let _ = node
+            .replicas
+            .writer
+            .produce(node.produce_params(acks, vec![(partition, records)]))
+            .await;
         assert_eq!(totals(&node), expected, "{name}");
     }
 }
@@ -69,7 +73,7 @@ async fn fetch_counters_ignore_unknown_partitions_and_expected_errors() {
         let node = TestNode::with_topic(&[]);
         node.append(batch(&["a"])).await;
         let before = totals(&node);
-        node.replicas.fetch(node.fetch_params(&[request])).await;
+        node.replicas.reader.fetch(node.fetch_params(&[request])).await;
         assert_eq!(totals(&node), before + expected, "{request:?}");
     }
 }
@@ -77,7 +81,7 @@ async fn fetch_counters_ignore_unknown_partitions_and_expected_errors() {
 #[tokio::test(start_paused = true)]
 async fn a_late_error_does_not_recreate_the_series_of_a_deleted_topic() {
     let mut node = TestNode::with_topic(&[]);
-    let topic = node.replicas.topic("t").unwrap();
+    let topic = node.replicas.topics.by_name("t").unwrap();
     node.delete_topic(1);
     topic.count_error(&node.metrics.failed_fetch_requests, 1);
     assert_eq!(totals(&node), "failedfetchrequests 1");

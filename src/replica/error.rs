@@ -5,7 +5,7 @@ use crate::protocol::batch::BatchError;
 use crate::storage::{DiskError, LogClientError, StorageError};
 
 /// Why an operation on a partition failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub enum ReplicaError {
     /// The request is invalid and will fail again if it is retried.
     #[error(transparent)]
@@ -18,7 +18,7 @@ pub enum ReplicaError {
     Offline,
     /// The requested records are corrupt, but the rest of the log is readable. The corruption was
     /// logged when it was detected.
-    #[error("the records are damaged on the disk")]
+    #[error("the records are corrupt on disk")]
     Corrupt,
 }
 
@@ -27,9 +27,9 @@ pub enum ReplicaError {
 pub enum ReplicaClientError {
     #[error("there is no topic with this id")]
     UnknownTopicId,
-    #[error("acks={0} is none of -1, 0, 1")]
+    #[error("acks={0} is invalid; use -1, 0 or 1")]
     InvalidRequiredAcks(i16),
-    #[error("an internal topic is written by its coordinator only")]
+    #[error("clients may not write to an internal topic")]
     InternalTopic,
     #[error(transparent)]
     Batch(#[from] BatchError),
@@ -38,23 +38,21 @@ pub enum ReplicaClientError {
     Log(#[from] LogClientError),
     #[error("offset {offset} is outside {start}..={end}")]
     OffsetOutOfRange { offset: Offset, start: Offset, end: Offset },
-    #[error("the topic of this name has another id now")]
+    #[error("the topic was recreated and has a different id")]
     InconsistentTopicId,
-    #[error("the records were deleted while they were looked for")]
+    #[error("the records were deleted during the read")]
     SegmentDeleted,
     #[error("records of a compacted topic cannot be deleted")]
     NotDeletable,
-    #[error("this lookup is not supported for offset {0}")]
+    #[error("timestamp {0} is not a supported offset lookup")]
     UnsupportedOffsetSpec(i64),
-    #[error("the request may not name partition {0} twice")]
-    DuplicatePartition(i32),
     #[error("the topic's name is too long for a move between log directories")]
     NameTooLong,
     #[error("`{0}` is not one of this node's log directories")]
     UnknownDirectory(String),
     #[error("Log directory {0} is cordoned")]
     CordonedDirectory(String),
-    #[error("{0} is no size")]
+    #[error("the fetch size of {0} bytes is negative")]
     NegativeFetchSize(i32),
 }
 
@@ -66,20 +64,20 @@ pub enum RetriableReplicaError {
     UnknownPartition,
     #[error("the leader is {leader:?} in epoch {epoch}")]
     NotLeader { leader: Option<BrokerId>, epoch: LeaderEpoch },
-    #[error("the request knows leader epoch {asked}, the current one is {current}")]
-    FencedLeaderEpoch { asked: LeaderEpoch, current: LeaderEpoch },
-    #[error("the request knows leader epoch {asked}, this replica only {current}")]
-    UnknownLeaderEpoch { asked: LeaderEpoch, current: LeaderEpoch },
+    #[error("the request's leader epoch {requested} is older than the current epoch {current}")]
+    FencedLeaderEpoch { requested: LeaderEpoch, current: LeaderEpoch },
+    #[error("the request's leader epoch {requested} is newer than the current epoch {current}")]
+    UnknownLeaderEpoch { requested: LeaderEpoch, current: LeaderEpoch },
     #[error("{in_sync} replicas are in sync, {needed} are needed")]
     NotEnoughReplicas { in_sync: usize, needed: usize },
-    #[error("written, but only {in_sync} of {needed} replicas needed are in sync now")]
+    #[error("the batch was written, but only {in_sync} of {needed} required replicas are in sync")]
     NotEnoughReplicasAfterAppend { in_sync: usize, needed: usize },
-    #[error("not acknowledged in time")]
+    #[error("the batch was not acknowledged in time")]
     TimedOut,
     #[error("the high watermark has not reached the leader's own epoch")]
     OffsetNotAvailable,
     /// A transient [`DiskError`], which does not take the directory offline.
-    #[error("the disk is full, or the process short of descriptors or memory")]
+    #[error("the disk is full, or the process is out of descriptors or memory")]
     ResourceExhausted,
 }
 

@@ -1,80 +1,75 @@
-//! The replicas on this node: who may append, what is committed, who reads what, who waits.
-//! Lives here: [`Partition`] (log, leadership, in-sync replicas, high watermark, waiters),
-//! [`Replicas`] (all of them, following the metadata image), Produce, Fetch and its sessions,
-//! lookups of offsets, verification and markers of transactions, DeleteRecords, retention, the
-//! [`Cleaner`], [`PartitionJournal`] for coordinators.
-//! May not live here: request and response types of the wire, Kafka error codes (`broker::border`
-//! maps [`ReplicaError`]), files (`storage` has them), who leads (the image says it).
-//! Invariant: an offset below a high watermark never changes and is never lost while an in-sync
-//! replica lives; only [`Partition`] moves it.
-//! Locks: a machine's runtime before a partition; never two partitions; never an await under one.
+//! The partition replicas that this broker hosts (Kafka: `ReplicaManager` and `LogManager`).
+//!
+//! [`Replicas::open`] builds the components below, and callers use the one they need directly.
+//!
+//! | Path | Main type | Job |
+//! |---|---|---|
+//! | `partition/` | [`Partition`] | one replica: log, leadership, high watermark, waiters |
+//! | `topics/` | `TopicTable` | lock-free lookup of topics and partitions |
+//! | `topics/` | [`ReplicaLifecycle`] | applies metadata changes to the table and the replicas |
+//! | `log_dirs/` | `LogDirectories` | log placement, flushing, checkpoints, disk failures |
+//! | `log_dirs/` | `ReplicaMover` | moves replicas between directories |
+//! | `produce/` | `ReplicaWriter` | Produce, transaction markers, coordinator journals |
+//! | `fetch/` | `ReplicaReader` | Fetch and ListOffsets |
+//! | `fetch/` | `FetchSessionCache` | incremental fetch sessions |
+//! | `cleaner/` | [`LogCleaner`] | schedules compaction |
+//! | `housekeeping.rs` | `Housekeeper` | periodic retention, checkpoints and flushes |
+//!
+//! # Invariants
+//! - A record below the high watermark never changes, and is not lost while an in-sync replica
+//!   survives. Only [`Partition`] advances the high watermark.
+//! - A coordinator's `Runtime` lock and the lock of [`ReplicaLifecycle`] are taken before a
+//!   partition's lock. No code holds two partition locks, or holds one across an `await`.
+//!
+//! # Out of scope
+//! Wire types and Kafka error codes (`broker` maps [`ReplicaError`] to them), file formats
+//! (`storage`), and leader election (the metadata image names the leader).
 
-#[path = "produce/acks.rs"]
-mod acks;
-#[path = "cleaner/mod.rs"]
 mod cleaner;
-#[path = "cleaner/pass.rs"]
-mod cleaning;
 #[cfg(test)]
 mod counters_tests;
-#[path = "log_dirs/directories.rs"]
-mod directories;
-mod directory_settings;
 mod error;
-#[path = "fetch/planner.rs"]
 mod fetch;
-#[path = "log_dirs/flusher.rs"]
-mod flusher;
 mod gauges;
 mod housekeeping;
-#[path = "produce/journal.rs"]
-mod journal;
+mod log_dirs;
 mod memory;
-#[path = "log_dirs/moves.rs"]
-mod moves;
-#[path = "partition/offsets.rs"]
-mod offsets;
-#[path = "partition/mod.rs"]
 mod partition;
-#[path = "produce/client.rs"]
 mod produce;
-#[path = "topics/lifecycle.rs"]
-mod publish;
-#[path = "fetch/records.rs"]
-mod records;
 mod replicas;
-#[path = "fetch/session.rs"]
-mod session;
 #[cfg(test)]
 mod shortage_tests;
 #[cfg(test)]
 mod testing;
-#[path = "topics/topic.rs"]
 mod topics;
-#[path = "produce/transactions.rs"]
-mod transactions;
-#[path = "partition/waiters.rs"]
-mod waiters;
 
-pub use acks::DelayedProduce;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 pub use cleaner::LogCleaner;
-pub use directories::{LogDescription, LogDirDescription, OnlineDirDescription};
-pub use directory_settings::DirectorySettings;
 pub use error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 pub use fetch::{
-    FetchParams, FetchPartition, FetchResult, FetchedPartition, IsolationLevel, LogReadInfo,
+    FetchParams, FetchPartition, FetchResult, FetchSessionError, FetchSessionParams,
+    FetchedPartition, ListOffsetParams,
 };
+pub use gauges::count_partitions_with_late_transactions;
 pub use housekeeping::HousekeepingIntervals;
-pub use journal::PartitionJournal;
-pub use memory::ReplicaMemoryLimits;
-pub use moves::{AssignDirsCallback, DirAssignment, ReportFailedDirsCallback};
-pub use offsets::{ListOffsetParams, ListedOffset, OffsetSpec};
-pub use partition::{Partition, PartitionOffsets};
-pub use produce::{PartitionAppend, PartitionAppendResult, ProduceParams, ProduceResult};
-pub use replicas::{DirFailureCallback, Replicas, ReplicasConfig};
-pub use session::{
-    FetchContext, FetchSessionCache, FetchSessionError, FetchSessionParams, NO_SESSION,
-    SessionTicket,
+pub use log_dirs::{
+    AssignDirsCallback, DirectorySettings, LOST_DIRECTORY_ID, LogDirDescription,
+    ReportFailedDirsCallback, is_assigned_directory,
 };
+pub use memory::ReplicaMemoryLimits;
+pub use partition::{
+    IsolationLevel, ListedOffset, LogDescription, LogReadInfo, OffsetSpec, Partition,
+    VerificationParams,
+};
+pub use produce::{
+    PartitionAppend, PartitionAppendResult, PartitionJournal, ProduceParams, ProduceResult,
+};
+pub use replicas::{Replicas, ReplicasConfig};
 pub use topics::{Topic, TopicRef};
-pub use transactions::VerificationParams;
+
+/// Locks `mutex` and ignores poisoning. Use it only for data that a panic cannot leave
+/// inconsistent.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,14 +1,13 @@
 //! Tests of a temporary shortage of descriptors or memory: clients get retriable errors, deferred
 //! work is retried, and no directory goes offline.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use super::flusher::{FlushScope, Flusher};
-use super::produce::ProduceResult;
-use super::testing::*;
+use super::partition::FlushScope;
+use super::produce::{PartitionJournal, ProduceResult};
 use crate::env::{FileOp, Files, SimFiles};
 use crate::machine::{AppendMode, Journal, JournalBatch, JournalRecord};
+use crate::replica::testing::*;
 
 const EMFILE: i32 = 24;
 const ENOMEM: i32 = 12;
@@ -18,15 +17,8 @@ const CONSECUTIVE_FAULTS: u64 = 4;
 /// A node with topic `t` whose background work has finished, so that it cannot consume a fault.
 async fn idle_node(configs: &[(&str, &str)]) -> TestNode {
     let node = TestNode::with_topic(configs);
-    settle(&node).await;
+    node.wait_until_idle().await;
     node
-}
-
-/// Waits for what the node does in the background, or that would meet the faults.
-async fn settle(node: &TestNode) {
-    while Arc::strong_count(&node.replicas) > 1 {
-        tokio::task::yield_now().await;
-    }
 }
 
 fn sim_disk(node: &TestNode) -> SimFiles {
@@ -55,12 +47,12 @@ async fn clients_get_a_retriable_error_and_nothing_goes_offline() {
     node.append(batch(&["a"])).await;
     let mut node = TestNode::with_files(node.stop().await);
     node.create_topic("t", 1, 2, &[]);
-    settle(&node).await;
+    node.wait_until_idle().await;
     inject_consecutive_faults(&sim_disk(&node), FileOp::Open, 0, EMFILE);
     let mut labels = Vec::new();
     for _ in 0..CONSECUTIVE_FAULTS {
-        let mut fetched = node.replicas.fetch(node.fetch_params(&[(0, 0, 1_000)])).await;
-        node.replicas.prepare_records(&mut fetched).await;
+        let mut fetched = node.replicas.reader.fetch(node.fetch_params(&[(0, 0, 1_000)])).await;
+        node.replicas.reader.prepare_records(&mut fetched).await;
         labels.push(match &fetched.partitions[0].result {
             Ok(read) if read.size_bytes() > 0 => "read",
             Ok(_) => "nothing",
@@ -76,19 +68,19 @@ async fn a_flush_that_fails_at_any_call_is_retried_and_acknowledged_later() {
     let mut attempts = 0;
     for skipped_calls in 0..12 {
         let node = idle_node(&[("flush.messages", "1"), ("internal.segment.bytes", "1200")]).await;
-        let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
+        node.use_manual_flusher();
         let value = "v".repeat(500);
         let mut pending = Vec::new();
         for _ in 0..5 {
             let params = node.produce_params(-1, vec![(0, batch(&[&value]))]);
-            let ProduceResult::Delayed(delayed) = node.replicas.produce(params).await else {
+            let ProduceResult::Delayed(delayed) = node.replicas.writer.produce(params).await else {
                 panic!("waits")
             };
             pending.push(delayed);
         }
         inject_consecutive_faults(&sim_disk(&node), FileOp::Open, skipped_calls, EMFILE);
         while node.partition(0).offsets().unwrap().high_watermark < 5 {
-            flusher.run_once(&node.env.files, &node.replicas.on_failure());
+            node.run_flusher();
             attempts += 1;
             assert!(attempts < 100, "never flushed");
         }
@@ -107,16 +99,16 @@ async fn records_dropped_by_a_failed_fsync_are_never_acknowledged() {
     // EIO, ENOSPC (thin volume), EDQUOT (file server), ENOMEM and EINTR.
     for errno in [5, 28, 122, ENOMEM, 4] {
         let node = idle_node(&[("flush.messages", "1")]).await;
-        let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
+        node.use_manual_flusher();
         let params = node.produce_params(-1, vec![(0, batch(&["a"]))]);
-        let ProduceResult::Delayed(delayed) = node.replicas.produce(params).await else {
+        let ProduceResult::Delayed(delayed) = node.replicas.writer.produce(params).await else {
             panic!("waits")
         };
         sim_disk(&node).inject_fault(FileOp::SyncData, 0, errno);
         // The second fsync would succeed, although the first one dropped the dirty pages.
         for _ in 0..2 {
-            flusher.schedule(&node.partition(0), FlushScope::WholeLog);
-            flusher.run_once(&node.env.files, &node.replicas.on_failure());
+            node.replicas.log_dirs.schedule_flush(&node.partition(0), FlushScope::WholeLog);
+            node.run_flusher();
         }
         assert_eq!(summarize(&delayed.wait().await[0]).0, "offline", "{errno}");
         assert_eq!(*node.failed_dirs.lock().unwrap(), [true], "{errno}");
@@ -136,10 +128,10 @@ async fn housekeeping_recovers_from_a_shortage_at_any_call() {
             }
             inject_consecutive_faults(&sim_disk(&node), on, skipped_calls, errno);
             for _ in 0..6 {
-                node.replicas.write_checkpoints();
-                node.replicas.delete_old_segments(NOW_MS);
+                node.replicas.log_dirs.write_checkpoints();
+                node.replicas.housekeeper.delete_old_segments(NOW_MS);
                 node.env.clock.sleep(Duration::from_secs(61)).await;
-                node.replicas.remove_due_files();
+                node.replicas.log_dirs.remove_due_files();
             }
             let case = format!("{on:?}, call {skipped_calls}");
             assert!(node.failed_dirs.lock().unwrap().is_empty(), "{case}");
@@ -156,7 +148,7 @@ async fn housekeeping_recovers_from_a_shortage_at_any_call() {
 #[tokio::test(start_paused = true)]
 async fn a_journal_append_succeeds_after_a_shortage() {
     let node = idle_node(&[]).await;
-    let journal = super::PartitionJournal::new(node.replicas.clone(), node.partition(0));
+    let journal = PartitionJournal::new(node.replicas.writer.clone(), node.partition(0));
     inject_consecutive_faults(&sim_disk(&node), FileOp::Open, 0, EMFILE);
     let batch = || JournalBatch {
         mode: AppendMode::Plain,
@@ -176,8 +168,8 @@ async fn a_long_shortage_during_topic_creation_takes_nothing_offline() {
         let mut node = TestNode::new();
         (0..20).for_each(|_| sim_disk(&node).inject_fault(FileOp::Open, skipped_calls, EMFILE));
         node.create_topic("t", 1, 1, &[]);
-        settle(&node).await;
-        (0..20).for_each(|_| node.replicas.create_missing_logs());
+        node.wait_until_idle().await;
+        (0..20).for_each(|_| node.replicas.lifecycle.create_missing_logs());
         assert!(node.failed_dirs.lock().unwrap().is_empty(), "call {skipped_calls}");
         assert!(node.partition(0).offsets().is_ok(), "call {skipped_calls}");
     }
@@ -201,9 +193,9 @@ async fn a_full_directory_does_not_prevent_the_clean_shutdown_of_others() {
         let mut node = TestNode::with_dirs(Files::Sim(SimFiles::default()), &["/a", "/b"]);
         node.create_topic("t", 1, 2, &[]);
         node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
-        settle(&node).await;
+        node.wait_until_idle().await;
         sim_disk(&node).inject_fault(FileOp::Write, skipped_calls, 28);
-        assert!(node.replicas.close(7).unwrap_err().is_full(), "call {skipped_calls}");
+        assert!(node.replicas.lifecycle.close(7).unwrap_err().is_full(), "call {skipped_calls}");
         let marks = ["/a/.kafka_cleanshutdown", "/b/.kafka_cleanshutdown"];
         let [a, b] = marks.map(|mark| node.env.files.exists(mark.as_ref()));
         assert_ne!(a, b, "call {skipped_calls}");

@@ -7,18 +7,27 @@ use std::time::Duration;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::*;
-use crate::common::{BrokerId, Offset, ProducerEpoch, ProducerId, TopicId};
-use crate::config::TopicConfig;
+use super::cleaner::LogCleaner;
+use super::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
+use super::fetch::{FetchParams, FetchPartition};
+use super::log_dirs::{DirectorySettings, Flusher};
+use super::memory::ReplicaMemoryLimits;
+use super::partition::{IsolationLevel, Partition};
+use super::produce::{PartitionAppend, PartitionAppendResult, ProduceParams};
+use super::replicas::{Replicas, ReplicasConfig};
+use crate::common::{
+    BrokerId, Offset, ProducerEpoch, ProducerId, Quota, TopicId, VerificationGuard,
+};
+use crate::config::{BrokerConfig, TopicConfig};
 use crate::env::{Clock, Env, Files, Net, Random, Tasks};
 use crate::machine::Position;
 use crate::metadata::{Image, MetadataDelta};
-use crate::protocol::batch::{BatchBuilder, BatchProducer};
+use crate::protocol::batch::{BatchBuilder, BatchError, BatchProducer};
 use crate::protocol::records::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord,
     TopicRecord,
 };
-use crate::storage::{LogDir, LogDirOptions, LogDirOwner};
+use crate::storage::{LogClientError, LogDir, LogDirOptions, LogDirOwner};
 use crate::telemetry::Metrics;
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
@@ -29,6 +38,8 @@ pub struct TestNode {
     pub metrics: Arc<Metrics>,
     pub failed_dirs: Arc<Mutex<Vec<bool>>>,
     image: Arc<Image>,
+    /// The number of references to the log directories while no background work is running.
+    idle_references: usize,
 }
 
 impl TestNode {
@@ -81,10 +92,7 @@ impl TestNode {
             session_slots: 10,
             directories: DirectorySettings {
                 cordoned: Vec::new(),
-                move_quota: crate::common::Quota {
-                    per_second: f64::MAX,
-                    burst: Duration::from_secs(1),
-                },
+                move_quota: Quota { per_second: f64::MAX, burst: Duration::from_secs(1) },
                 producer_expiration_ms: 86_400_000,
             },
             unopened_dirs: unopened.iter().map(|path| (*path).to_owned()).collect(),
@@ -94,7 +102,8 @@ impl TestNode {
         let image = Image::default();
         let opened = Replicas::open(config, env.clone(), metrics.clone(), dirs, Some(7), &image);
         let replicas = opened.unwrap();
-        Self { replicas, env, metrics, failed_dirs, image: Arc::default() }
+        let idle_references = Arc::strong_count(&replicas.log_dirs);
+        Self { replicas, env, metrics, failed_dirs, idle_references, image: Arc::default() }
     }
 
     /// A node that leads both partitions of topic `t` in epoch 0.
@@ -106,10 +115,35 @@ impl TestNode {
 
     /// Waits for background work, then drops the node without a clean shutdown.
     pub async fn stop(self) -> Files {
-        while Arc::strong_count(&self.replicas) > 1 {
+        self.wait_until_idle().await;
+        self.env.files.clone()
+    }
+
+    /// Waits for background work. Any [`LogCleaner`] must have been dropped.
+    pub async fn wait_until_idle(&self) {
+        while Arc::strong_count(&self.replicas.log_dirs) > self.idle_references {
             tokio::task::yield_now().await;
         }
-        self.env.files.clone()
+    }
+
+    /// Makes the first directory flush only in [`Self::run_flusher`]. Call it before any flush.
+    pub fn use_manual_flusher(&self) -> &Flusher {
+        self.replicas.log_dirs.opened()[0].flusher_or_init(Flusher::manual)
+    }
+
+    pub fn run_flusher(&self) {
+        let on_failure = self.replicas.log_dirs.flush_failure_callback();
+        self.use_manual_flusher().run_once(&self.env.files, &on_failure);
+    }
+
+    pub fn online_directory_ids(&self) -> Vec<Uuid> {
+        self.replicas.log_dirs.directory_ids_where(|dir| !dir.is_offline())
+    }
+
+    /// A cleaner with default settings whose passes the test runs by itself.
+    pub fn manual_cleaner(&self) -> Arc<LogCleaner> {
+        let settings = BrokerConfig::default().cleaner;
+        LogCleaner::without_workers(&self.env, &self.metrics, &self.replicas, settings)
     }
 
     pub fn apply(&mut self, records: impl IntoIterator<Item = MetadataRecord>) {
@@ -118,7 +152,7 @@ impl TestNode {
             after.apply(&record, Position(after.end_offset));
         }
         let delta = MetadataDelta::between(self.image.clone(), Arc::new(after));
-        self.replicas.apply_delta(&delta);
+        self.replicas.lifecycle.apply_delta(&delta);
         self.image = delta.after;
     }
 
@@ -142,25 +176,23 @@ impl TestNode {
     }
 
     pub fn partition(&self, index: i32) -> Arc<Partition> {
-        self.replicas.partition("t", index).unwrap()
+        self.replicas.topics.partition("t", index).unwrap()
     }
 
     /// Produces to `t` with acks=all and waits for the results.
     pub async fn produce(&self, partitions: Vec<(i32, Bytes)>) -> Vec<PartitionAppendResult> {
-        match self.replicas.produce(self.produce_params(-1, partitions)).await {
-            ProduceResult::Complete(results) => results,
-            ProduceResult::Delayed(wait) => wait.wait().await,
-        }
+        self.replicas.writer.produce(self.produce_params(-1, partitions)).await.wait().await
     }
 
     pub fn produce_params(&self, acks: i16, partitions: Vec<(i32, Bytes)>) -> ProduceParams {
-        let topic = || self.replicas.topic("t").ok_or_else(ReplicaError::unknown_partition);
-        let proof = crate::common::VerificationGuard::NotRequired;
+        let topic =
+            || self.replicas.topics.by_name("t").ok_or_else(ReplicaError::unknown_partition);
+        let verification_guard = VerificationGuard::NotRequired;
         let to_append = |(partition, records)| PartitionAppend {
             topic: topic(),
             partition,
             records,
-            verification_guard: proof,
+            verification_guard,
         };
         ProduceParams {
             acks,
@@ -181,7 +213,7 @@ impl TestNode {
     pub fn fetch_params(&self, partitions: &[(i32, Offset, i32)]) -> FetchParams {
         let to_request =
             |(partition, fetch_offset, bytes_max): &(i32, Offset, i32)| FetchPartition {
-                topic: self.replicas.resolve_name("t"),
+                topic: self.replicas.topics.resolve_name("t"),
                 partition: *partition,
                 fetch_offset: *fetch_offset,
                 bytes_max: *bytes_max,
@@ -273,11 +305,9 @@ pub fn summarize(result: &PartitionAppendResult) -> (&'static str, Offset) {
 }
 
 pub fn error_label(error: &ReplicaError) -> &'static str {
-    use crate::protocol::batch::BatchError;
-    use crate::storage::LogClientError;
     match error {
         ReplicaError::Offline => "offline",
-        ReplicaError::Corrupt => "damaged",
+        ReplicaError::Corrupt => "corrupt on disk",
         ReplicaError::Retriable(retriable) => match retriable {
             RetriableReplicaError::UnknownPartition => "unknown",
             RetriableReplicaError::NotLeader { .. } => "not leader",
@@ -307,7 +337,6 @@ pub fn error_label(error: &ReplicaError) -> &'static str {
             ReplicaClientError::OffsetOutOfRange { .. } => "out of range",
             ReplicaClientError::NotDeletable => "not deletable",
             ReplicaClientError::UnsupportedOffsetSpec(_) => "lookup",
-            ReplicaClientError::DuplicatePartition(_) => "twice",
             ReplicaClientError::NegativeFetchSize(_) => "size",
             ReplicaClientError::SegmentDeleted => "deleted",
             ReplicaClientError::NameTooLong => "name",
@@ -319,6 +348,7 @@ pub fn error_label(error: &ReplicaError) -> &'static str {
 
 /// The topic id that each name currently resolves to.
 pub fn topic_ids(replicas: &Replicas, names: &[&str]) -> BTreeMap<String, Option<TopicId>> {
-    let id = |name: &&str| ((*name).to_owned(), replicas.topic(name).map(|topic| topic.id));
+    let id =
+        |name: &&str| ((*name).to_owned(), replicas.topics.by_name(name).map(|topic| topic.id));
     names.iter().map(id).collect()
 }

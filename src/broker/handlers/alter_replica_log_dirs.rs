@@ -40,7 +40,8 @@ impl Handler for Api {
         let replicas = broker.replicas.clone();
         let task = broker.env.tasks.spawn_blocking(move || {
             let start_move = |((topic, index), path): ((TopicName, i32), String)| {
-                let outcome = replicas.move_replica(&TopicPartition::new(&**topic, index), &path);
+                let outcome =
+                    replicas.lifecycle.move_replica(&TopicPartition::new(&**topic, index), &path);
                 let code = outcome.err().map_or(ErrorCode::None, |error| border::move_code(&error));
                 (topic, index, code)
             };

@@ -67,6 +67,7 @@ fn delete_records(
     }
     let partition = broker
         .replicas
+        .topics
         .partition(topic, partition)
         .ok_or(RetriableReplicaError::UnknownPartition.into());
     let deleted = partition.and_then(|partition| partition.delete_records(before));

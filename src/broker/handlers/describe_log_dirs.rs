@@ -37,7 +37,8 @@ impl Handler for Api {
             all.collect()
         });
         let replicas = broker.replicas.clone();
-        let task = broker.env.tasks.spawn_blocking(move || replicas.describe_dirs(filter.as_ref()));
+        let task =
+            broker.env.tasks.spawn_blocking(move || replicas.log_dirs.describe(filter.as_ref()));
         let dirs = match task.await {
             Ok(dirs) => dirs,
             Err(error) => std::panic::resume_unwind(error.into_panic()),

@@ -74,7 +74,7 @@ fn describe_partition(
     topic: &str,
     response: PartitionResponse,
 ) -> PartitionResponse {
-    let partition = broker.replicas.partition(topic, response.partition_index);
+    let partition = broker.replicas.topics.partition(topic, response.partition_index);
     let partition = partition.ok_or(RetriableReplicaError::UnknownPartition.into());
     match partition.and_then(|partition| partition.active_producers()) {
         Ok(active) => {

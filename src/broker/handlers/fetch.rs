@@ -43,7 +43,7 @@ impl Handler for Api {
             }
             _ => None,
         };
-        let sessions = broker.replicas.sessions();
+        let sessions = &broker.replicas.fetch_sessions;
         let opened =
             sessions.begin_fetch(session_params(broker, request, version), broker.env.clock.now());
         let fetching = match opened {
@@ -55,7 +55,7 @@ impl Handler for Api {
         if permit.as_ref().is_some_and(|permit| !permit.may_wait) {
             params.max_wait = Duration::ZERO;
         }
-        let mut result = broker.replicas.fetch(params).await;
+        let mut result = broker.replicas.reader.fetch(params).await;
         if is_follower(request) {
             reject_follower(broker, &mut result);
         }
@@ -64,7 +64,7 @@ impl Handler for Api {
             Ok(session_id) => session_id,
             Err(error) => return error_response(border::fetch_session_code(&error)),
         };
-        let records = broker.replicas.prepare_records(&mut result).await;
+        let records = broker.replicas.reader.prepare_records(&mut result).await;
         to_response(broker, call, result, records, session_id)
     }
 }
@@ -96,7 +96,7 @@ fn is_follower(request: &FetchRequest) -> bool {
 /// Partitions have no followers, so a fetch that claims to come from one is rejected.
 fn reject_follower(broker: &Broker, result: &mut FetchResult) {
     for part in result.partitions.iter_mut().filter(|part| part.result.is_ok()) {
-        let partition = broker.replicas.partition(&part.topic.name(), part.partition);
+        let partition = broker.replicas.topics.partition(&part.topic.name(), part.partition);
         let epoch = partition.map_or(LeaderEpoch::NONE, |partition| partition.leader_epoch());
         part.result =
             Err(RetriableReplicaError::NotLeader { leader: Some(broker.id), epoch }.into());
@@ -107,9 +107,9 @@ fn session_params(broker: &Broker, request: &FetchRequest, version: i16) -> Fetc
     let by_topic_id = version >= 13;
     let topic = |name: &str, id: uuid::Uuid| {
         if by_topic_id {
-            broker.replicas.resolve_id(TopicId(id))
+            broker.replicas.topics.resolve_id(TopicId(id))
         } else {
-            broker.replicas.resolve_name(name)
+            broker.replicas.topics.resolve_name(name)
         }
     };
     let mut parts = Vec::with_capacity(request.topics.len());

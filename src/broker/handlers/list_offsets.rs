@@ -55,7 +55,7 @@ impl Handler for Api {
             ListOffsetsTopicResponse { name: name.clone(), partitions: partitions.collect() }
         });
         let mut topics: Vec<_> = topics.collect();
-        let result = broker.replicas.list_offsets(lookups).await;
+        let result = broker.replicas.reader.list_offsets(lookups).await;
         // The partitions without an error so far are those that were looked up, in the same order.
         let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
         let requested =
@@ -96,7 +96,7 @@ fn to_params(
     let unknown =
         || border::list_offsets_code(&RetriableReplicaError::UnknownPartition.into(), version);
     let partition =
-        broker.replicas.partition(topic, requested.partition_index).ok_or_else(unknown)?;
+        broker.replicas.topics.partition(topic, requested.partition_index).ok_or_else(unknown)?;
     Ok(ListOffsetParams { partition, spec: lookup, isolation, current_leader_epoch: epoch })
 }
 

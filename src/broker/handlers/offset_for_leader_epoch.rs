@@ -50,6 +50,7 @@ fn epoch_end_offset(
     let current = current_epoch(requested.current_leader_epoch);
     let partition = broker
         .replicas
+        .topics
         .partition(topic, requested.partition)
         .ok_or(RetriableReplicaError::UnknownPartition.into());
     let result = partition.and_then(|partition| {

@@ -56,7 +56,7 @@ pub async fn serve(broker: &Arc<Broker>, incoming: IncomingRequest) -> RequestPr
             }
         },
     };
-    match broker.replicas.produce(to_params(broker, &call, &enrollments)).await {
+    match broker.replicas.writer.produce(to_params(broker, &call, &enrollments)).await {
         ProduceResult::Complete(outcomes) => {
             RequestProgress::Done(to_reply(broker, &call, &enrollments, outcomes))
         }
@@ -176,10 +176,14 @@ fn find_topic(
     version: i16,
 ) -> Result<Arc<crate::replica::Topic>, ReplicaError> {
     if version >= 13 {
-        let topic = broker.replicas.topic_by_id(TopicId(data.topic_id));
+        let topic = broker.replicas.topics.by_id(TopicId(data.topic_id));
         topic.ok_or(ReplicaClientError::UnknownTopicId.into())
     } else {
-        broker.replicas.topic(&data.name).ok_or(RetriableReplicaError::UnknownPartition.into())
+        broker
+            .replicas
+            .topics
+            .by_name(&data.name)
+            .ok_or(RetriableReplicaError::UnknownPartition.into())
     }
 }
 
@@ -284,7 +288,7 @@ fn topic_name(broker: &Broker, topic: &TopicProduceData, version: i16) -> String
     if version < 13 {
         return topic.name.to_string();
     }
-    let known = broker.replicas.topic_by_id(TopicId(topic.topic_id));
+    let known = broker.replicas.topics.by_id(TopicId(topic.topic_id));
     known.map(|topic| topic.name.to_string()).unwrap_or_default()
 }
 

@@ -68,8 +68,11 @@ async fn enroll_offsets_partition(
     version: i16,
 ) -> Result<OffsetTransaction, TxnCoordinatorError> {
     let index = broker.groups.coordinator_partition(&request.group_id);
-    let partition =
-        broker.replicas.partition(GROUP_TOPIC, index).ok_or(RetriableTxnError::NotCoordinator)?;
+    let partition = broker
+        .replicas
+        .topics
+        .partition(GROUP_TOPIC, index)
+        .ok_or(RetriableTxnError::NotCoordinator)?;
     let (producer_id, producer_epoch) =
         (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
     let writer = TransactionalWriter {

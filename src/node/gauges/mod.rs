@@ -11,6 +11,7 @@ use crate::broker::Broker;
 use crate::common::BrokerId;
 use crate::metadata::{Image, MetadataDelta, PartitionRegistration};
 use crate::net::MemoryPool;
+use crate::replica::count_partitions_with_late_transactions;
 use crate::telemetry::{Metrics, MetricsPage, ScrapedMetric};
 
 /// The values of Kafka's `BrokerState` metric.
@@ -39,7 +40,9 @@ pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBo
         page.put(ScrapedMetric::StartTime, started_ms as f64 / 1e3);
         page.put(ScrapedMetric::RequestMemory, frames.used_bytes());
         let timeout_ms = broker.config.load().txn.max_timeout_ms;
-        let late = broker.replicas.partitions_with_late_transactions(timeout_ms);
+        let now_ms = broker.env.clock.wall_ms();
+        let late =
+            count_partitions_with_late_transactions(&broker.replicas.topics, timeout_ms, now_ms);
         page.put(ScrapedMetric::LateTransactions, late);
         measure_cluster(page, &broker.publisher.image(), id);
         measure_quorum(page, &broker);

@@ -7,32 +7,41 @@
 //! A pass takes the partition's lock only to list the segments and to swap in the cleaned ones. A
 //! batch with a bad checksum is never compacted: its log is marked uncleanable instead.
 
+mod pass;
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::flusher::FlushScope;
-use super::partition::{Partition, last_stable};
-use super::replicas::{Replicas, lock};
 use crate::common::{Offset, TopicId, TopicPartition};
 use crate::config::CleanerKeys;
-use crate::env::Instant;
+use crate::env::{Env, Instant};
+use crate::replica::lock;
+use crate::replica::log_dirs::{LogDirectories, ManagedLogDir};
+use crate::replica::partition::{FlushScope, Partition};
+use crate::replica::replicas::Replicas;
+use crate::replica::topics::TopicTable;
 use crate::storage::{CleanBounds, CleanStats, CleanView, CleanableRange, DiskError};
-use crate::telemetry::RateLimit;
+use crate::telemetry::{Metrics, RateLimit};
 
 /// Limits a warning that every pass could repeat to one line per interval.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs `log.cleaner.threads` workers, each of which compacts one log at a time.
 pub struct LogCleaner {
-    pub(super) replicas: Arc<Replicas>,
-    pub(super) settings: watch::Sender<CleanerKeys>,
+    env: Env,
+    metrics: Arc<Metrics>,
+    topics: Arc<TopicTable>,
+    log_dirs: Arc<LogDirectories>,
+    settings: watch::Sender<CleanerKeys>,
     state: Mutex<CleanerState>,
     /// The time at which the I/O of all workers so far is back within the configured rate.
-    pub(super) throttled_until: Mutex<Instant>,
-    pub(super) warnings: RateLimit,
+    throttled_until: Mutex<Instant>,
+    warnings: RateLimit,
 }
 
 #[derive(Default)]
@@ -63,29 +72,38 @@ struct CleanerWorker {
 }
 
 /// A log selected for cleaning, with its cleanable range.
-pub(super) struct LogToClean {
-    pub partition: Arc<Partition>,
-    pub cleanable: CleanableRange,
+struct LogToClean {
+    partition: Arc<Partition>,
+    cleanable: CleanableRange,
     /// The longest time by which any candidate log exceeds its `max.compaction.lag.ms`.
-    pub overdue_ms: i64,
+    overdue_ms: i64,
 }
 
 impl LogCleaner {
     /// Starts the workers in the background, unless `log.cleaner.enable` is false.
-    pub fn start(replicas: Arc<Replicas>, settings: CleanerKeys) -> Arc<Self> {
-        let cleaner = Self::without_workers(replicas, settings);
+    pub fn start(
+        env: &Env,
+        metrics: &Arc<Metrics>,
+        replicas: &Replicas,
+        settings: CleanerKeys,
+    ) -> Arc<Self> {
+        let cleaner = Self::without_workers(env, metrics, replicas, settings);
         if cleaner.settings.borrow().enable {
-            let tasks = &cleaner.replicas.env().tasks;
-            tasks.spawn_data(cleaner.clone().supervise_workers());
+            env.tasks.spawn_data(cleaner.clone().supervise_workers());
         }
         cleaner
     }
 
     /// Loads the checkpoints and registers the gauges, but starts no workers.
-    pub(super) fn without_workers(replicas: Arc<Replicas>, settings: CleanerKeys) -> Arc<Self> {
-        let read_checkpoints = |dir: &super::replicas::Dir| {
-            let offsets = dir.logs.read_cleaner_checkpoint().unwrap_or_else(|error| {
-                tracing::warn!(%error, "all compacted logs are looked through again");
+    pub(super) fn without_workers(
+        env: &Env,
+        metrics: &Arc<Metrics>,
+        replicas: &Replicas,
+        settings: CleanerKeys,
+    ) -> Arc<Self> {
+        let read_checkpoints = |dir: &ManagedLogDir| {
+            let offsets = dir.storage().read_cleaner_checkpoint().unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot read the cleaner checkpoint, logs are cleaned again");
                 BTreeMap::new()
             });
             let row = |(name, first_dirty_offset)| {
@@ -94,8 +112,8 @@ impl LogCleaner {
             offsets.into_iter().map(row).collect()
         };
         let state = CleanerState {
-            checkpoints: replicas.dirs.iter().map(read_checkpoints).collect(),
-            last_run: replicas.env().clock.now(),
+            checkpoints: replicas.log_dirs.opened().iter().map(read_checkpoints).collect(),
+            last_run: env.clock.now(),
             ..CleanerState::default()
         };
         let cleaner = Arc::new(Self {
@@ -103,10 +121,13 @@ impl LogCleaner {
             state: Mutex::new(state),
             throttled_until: Mutex::default(),
             warnings: RateLimit::once_per(WARN_INTERVAL),
-            replicas,
+            env: env.clone(),
+            metrics: metrics.clone(),
+            topics: replicas.topics.clone(),
+            log_dirs: replicas.log_dirs.clone(),
         });
         let weak: Weak<Self> = Arc::downgrade(&cleaner);
-        cleaner.replicas.metrics().on_scrape(move |_| {
+        metrics.on_scrape(move |_| {
             if let Some(cleaner) = weak.upgrade() {
                 cleaner.update_gauges();
             }
@@ -132,7 +153,7 @@ impl LogCleaner {
                 let mut state = self.state();
                 let worker = state.workers.entry(worker_id).or_default();
                 if !std::mem::replace(&mut worker.is_running, true) {
-                    self.replicas.env().tasks.spawn_data(self.clone().run_worker(worker_id));
+                    self.env.tasks.spawn_data(self.clone().run_worker(worker_id));
                 }
             }
             if settings.changed().await.is_err() {
@@ -142,7 +163,7 @@ impl LogCleaner {
     }
 
     async fn run_worker(self: Arc<Self>, worker_id: usize) {
-        let (clock, tasks) = (self.replicas.env().clock.clone(), self.replicas.env().tasks.clone());
+        let Env { clock, tasks, .. } = &self.env;
         let mut settings = self.settings.subscribe();
         let mut cleaned = false;
         loop {
@@ -175,15 +196,17 @@ impl LogCleaner {
     pub(super) fn clean_filthiest(&self, worker_id: usize) -> bool {
         self.remove_deleted_partitions();
         let Some(selected) = self.select_filthiest(worker_id) else { return false };
-        let started_at = self.replicas.env().clock.now();
+        let started_at = self.env.clock.now();
         let stats = self.clean_log(&selected);
-        let elapsed = self.replicas.env().clock.now() - started_at;
+        let elapsed = self.env.clock.now() - started_at;
         let mut state = self.state();
         state.in_progress.remove(&selected.partition.name());
         let worker = state.workers.entry(worker_id).or_default();
         worker.partition = None;
         let Some(stats) = stats else { return false };
-        (worker.stats, worker.elapsed, worker.overdue_ms) = (stats, elapsed, selected.overdue_ms);
+        worker.stats = stats;
+        worker.elapsed = elapsed;
+        worker.overdue_ms = selected.overdue_ms;
         true
     }
 
@@ -200,11 +223,13 @@ impl LogCleaner {
     /// Claims the log with the highest dirty ratio among those that exceed their topic's
     /// `min.cleanable.dirty.ratio` or `max.compaction.lag.ms`.
     fn select_filthiest(&self, worker_id: usize) -> Option<LogToClean> {
-        let now_ms = self.replicas.env().clock.wall_ms();
-        let (mut best, mut max_dirty, mut overdue_ms) = (None::<LogToClean>, 0_f64, 0);
-        for partition in self.replicas.partitions() {
-            let config = partition.config.load();
-            let is_offline = self.replicas.is_offline(partition.dir_index());
+        let now_ms = self.env.clock.wall_ms();
+        let mut best = None::<LogToClean>;
+        let mut max_dirty = 0_f64;
+        let mut overdue_ms = 0;
+        for partition in self.topics.local_partitions() {
+            let config = partition.config();
+            let is_offline = self.log_dirs.is_offline(partition.dir_index());
             if !config.is_compacted() || is_offline || !self.is_eligible(&partition) {
                 continue;
             }
@@ -219,7 +244,7 @@ impl LogCleaner {
             }
         }
         let mut state = self.state();
-        state.last_run = self.replicas.env().clock.now();
+        state.last_run = self.env.clock.now();
         state.max_dirty_ratio = max_dirty;
         let selected = LogToClean { overdue_ms, ..best? };
         if !state.in_progress.insert(selected.partition.name()) {
@@ -230,7 +255,8 @@ impl LogCleaner {
     }
 
     fn is_eligible(&self, partition: &Partition) -> bool {
-        let (state, name) = (self.state(), partition.name());
+        let state = self.state();
+        let name = partition.name();
         let is_uncleanable =
             state.uncleanable.get(&name).is_some_and(|id| *id == partition.topic_id);
         !is_uncleanable && !state.in_progress.contains(&name)
@@ -242,7 +268,7 @@ impl LogCleaner {
         match measured {
             Ok(cleanable) => {
                 if cleanable.awaits_flush {
-                    self.replicas.schedule_flush(partition, FlushScope::SealedSegments);
+                    self.log_dirs.schedule_flush(partition, FlushScope::SealedSegments);
                 }
                 Some(cleanable)
             }
@@ -260,11 +286,7 @@ impl LogCleaner {
         partition: &Partition,
         now_ms: i64,
     ) -> Option<(CleanView, Result<CleanableRange, DiskError>)> {
-        let (view, last_stable_offset) = partition.with_state(|state, _| {
-            let high_watermark = state.high_watermark;
-            let log = state.log.as_mut().filter(|_| state.future.is_none())?;
-            Some((log.clean_view(), last_stable(log, high_watermark)))
-        })?;
+        let (view, last_stable_offset) = partition.clean_view()?;
         let measured = view.cleanable_range(&self.bounds(partition, last_stable_offset, now_ms));
         Some((view, measured))
     }
@@ -275,7 +297,7 @@ impl LogCleaner {
         last_stable_offset: Offset,
         now_ms: i64,
     ) -> CleanBounds {
-        let config = partition.config.load();
+        let config = partition.config();
         let state = self.state();
         let checkpoint = state.checkpoints[partition.dir_index()].get(&partition.name());
         // Ignore the checkpoint of a deleted topic that had the same name.
@@ -291,23 +313,28 @@ impl LogCleaner {
     }
 
     fn handle_measure_error(&self, partition: &Arc<Partition>, view: &CleanView, error: DiskError) {
-        let current = partition
-            .with_state(|state, _| state.log.as_ref().is_some_and(|log| view.is_current(log)));
+        let is_current = partition.with_log(|log| view.is_current(log)).unwrap_or(false);
         // If the view is stale, the error only means that retention has deleted a segment.
-        if current {
+        if is_current {
             self.handle_disk_error(partition, error);
         }
     }
 
     /// Excludes the partition from cleaning until it is deleted or the broker restarts.
-    pub(super) fn mark_uncleanable(&self, partition: &Partition, error: &str) {
-        let (topic, index) = (&*partition.topic, partition.index);
-        tracing::error!(topic, index, error, "log cannot be compacted, it stays as it is");
+    fn mark_uncleanable(&self, partition: &Partition, error: &str) {
+        let topic = &*partition.topic;
+        let index = partition.index;
+        tracing::error!(
+            topic,
+            index,
+            error,
+            "log cannot be compacted and is skipped until a restart"
+        );
         self.state().uncleanable.insert(partition.name(), partition.topic_id);
     }
 
     /// Records how far the log is compacted, in memory and in the checkpoint file.
-    pub(super) fn update_checkpoint(&self, partition: &Partition, first_dirty_offset: Offset) {
+    fn update_checkpoint(&self, partition: &Partition, first_dirty_offset: Offset) {
         let dir = partition.dir_index();
         let topic_id = Some(partition.topic_id);
         let rows: BTreeMap<TopicPartition, Offset> = {
@@ -319,7 +346,7 @@ impl LogCleaner {
                 .map(|(name, c)| (name.clone(), c.first_dirty_offset))
                 .collect()
         };
-        if let Err(error) = self.replicas.dirs[dir].logs.write_cleaner_checkpoint(&rows) {
+        if let Err(error) = self.log_dirs.opened()[dir].storage().write_cleaner_checkpoint(&rows) {
             self.handle_disk_error(partition, error);
         }
     }
@@ -328,7 +355,7 @@ impl LogCleaner {
     fn remove_deleted_partitions(&self) {
         let mut state = self.state();
         let locate = |name: &TopicPartition| {
-            let partition = self.replicas.partition(&name.topic, name.partition);
+            let partition = self.topics.partition(&name.topic, name.partition);
             partition.map(|partition| (partition.dir_index(), partition.topic_id))
         };
         state
@@ -346,7 +373,7 @@ impl LogCleaner {
     }
 
     fn update_gauges(&self) {
-        let (metrics, env) = (self.replicas.metrics(), self.replicas.env());
+        let Self { metrics, env, .. } = self;
         let uncleanable: Vec<TopicPartition> = {
             let state = self.state();
             let workers = || state.workers.values();
@@ -368,17 +395,18 @@ impl LogCleaner {
             state.uncleanable.keys().cloned().collect()
         };
         let now_ms = env.clock.wall_ms();
-        for (dir_index, dir) in self.replicas.dirs.iter().enumerate() {
-            let (mut count, mut bytes) = (0, 0);
+        for (dir_index, dir) in self.log_dirs.opened().iter().enumerate() {
+            let mut count = 0;
+            let mut bytes = 0;
             for name in &uncleanable {
-                let partition = self.replicas.partition(&name.topic, name.partition);
+                let partition = self.topics.partition(&name.topic, name.partition);
                 let Some(partition) = partition.filter(|p| p.dir_index() == dir_index) else {
                     continue;
                 };
                 count += 1;
                 bytes += self.cleanable_bytes(&partition, now_ms);
             }
-            let label = dir.logs.path().display().to_string();
+            let label = dir.storage().path().display().to_string();
             metrics.uncleanable_partitions.with_label_values(&[&label]).set(count);
             metrics.uncleanable_bytes.with_label_values(&[&label]).set(bytes);
         }
@@ -394,7 +422,3 @@ impl LogCleaner {
         lock(&self.state)
     }
 }
-
-#[cfg(test)]
-#[path = "tests.rs"]
-mod tests;

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cleaner::{LogCleaner, LogToClean};
-use super::housekeeping::DeletedFiles;
-use super::partition::{Partition, disk_failed};
-use super::replicas::lock;
+use super::{LogCleaner, LogToClean};
+use crate::replica::lock;
+use crate::replica::log_dirs::DeletedFiles;
+use crate::replica::partition::Partition;
 use crate::storage::{
-    CleanError, CleanLimits, CleanStats, CleanedSegment, CleanerHooks, DiskError, StorageError,
-    clean,
+    CleanError, CleanLimits, CleanStats, CleanedSegment, CleanerHooks, DiskError, clean,
 };
 
-/// Pauses for `log.cleaner.io.max.bytes.per.second` are no shorter, and none is longer, so that a
-/// pass that is called off ends.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(200));
+/// Throttle delays accumulate until they reach this length.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// Longer delays are split up, so that an aborted pass ends promptly.
+const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 impl LogCleaner {
     /// Compacts the log. Returns `None` if the pass failed or was aborted.
@@ -22,16 +22,14 @@ impl LogCleaner {
         let partition = &selected.partition;
         // Write the recovery points first. Crash recovery scans the log above them and would treat
         // the offset gaps that compaction leaves as corruption.
-        self.replicas.write_checkpoints();
-        let seen = partition.with_state(|state, _| {
-            let log = state.log.as_ref()?;
-            Some((log.clean_view(), log.clean_context()))
-        });
-        let (view, order) = seen?;
+        self.log_dirs.write_checkpoints();
+        let (view, context) =
+            partition.with_log(|log| (log.clean_view(), log.clean_context())).ok()?;
         let mut pass = PartitionPass { cleaner: self, partition };
-        match clean(&view, &order, &selected.cleanable, &self.limits(partition), &mut pass) {
+        match clean(&view, &context, &selected.cleanable, &self.limits(partition), &mut pass) {
             Ok(stats) => {
-                let (topic, index) = (&*partition.topic, partition.index);
+                let topic = &*partition.topic;
+                let index = partition.index;
                 tracing::debug!(topic, index, ?stats, "log compacted");
                 self.update_checkpoint(partition, stats.clean_until);
                 Some(stats)
@@ -42,7 +40,7 @@ impl LogCleaner {
                 None
             }
             Err(CleanError::Disk(error)) => {
-                if pass.is_still_cleanable() {
+                if partition.is_cleanable() {
                     self.handle_disk_error(partition, error);
                 }
                 None
@@ -58,8 +56,8 @@ impl LogCleaner {
             map_bytes: u64::try_from(settings.dedupe_buffer_size / threads).unwrap_or(0),
             load_factor: settings.io_buffer_load_factor,
             io_bytes: usize::try_from(io_bytes).unwrap_or(0),
-            delete_retention_ms: partition.config.load().delete_retention_ms,
-            now_ms: self.replicas.env().clock.wall_ms(),
+            delete_retention_ms: partition.config().delete_retention_ms,
+            now_ms: self.env.clock.wall_ms(),
         }
     }
 
@@ -67,18 +65,18 @@ impl LogCleaner {
     pub(super) fn handle_disk_error(&self, partition: &Partition, error: DiskError) {
         let text = error.to_string();
         if error.is_corruption() {
-            return self.mark_uncleanable(partition, &text);
-        }
-        match disk_failed(&StorageError::Disk(error)) {
-            Some(text) => self.replicas.directory_failed(partition, &text),
-            None => self.warn(&text),
+            self.mark_uncleanable(partition, &text);
+        } else if error.fails_directory() {
+            self.log_dirs.take_offline(partition.dir_index(), &text);
+        } else {
+            self.warn(&text);
         }
     }
 
     fn warn(&self, error: &str) {
-        let now = self.replicas.env().clock.now();
+        let now = self.env.clock.now();
         if let Some(suppressed) = self.warnings.try_acquire(now.0) {
-            tracing::warn!(error, suppressed, "a log was not compacted, it is tried again");
+            tracing::warn!(error, suppressed, "log compaction failed and will be retried");
         }
     }
 
@@ -89,12 +87,12 @@ impl LogCleaner {
         if cost_secs < 1e-9 {
             return None;
         }
-        let now = self.replicas.env().clock.now();
+        let now = self.env.clock.now();
         let mut throttled_until = lock(&self.throttled_until);
         *throttled_until =
             (*throttled_until).max(now) + Duration::try_from_secs_f64(cost_secs).ok()?;
         let delay = *throttled_until - now;
-        (delay >= PAUSES.0).then_some(delay)
+        (delay >= PAUSE_MIN).then_some(delay)
     }
 }
 
@@ -104,25 +102,18 @@ struct PartitionPass<'a> {
     partition: &'a Arc<Partition>,
 }
 
-impl PartitionPass<'_> {
-    fn is_still_cleanable(&self) -> bool {
-        self.partition.config.load().is_compacted()
-            && self.partition.with_state(|state, _| state.log.is_some() && state.future.is_none())
-    }
-}
-
 impl CleanerHooks for PartitionPass<'_> {
     fn should_continue(&mut self, bytes: u64) -> bool {
         let Some(mut delay) = self.cleaner.throttle(bytes) else {
-            return self.is_still_cleanable();
+            return self.partition.is_cleanable();
         };
         // A pass runs on the blocking pool, so it may block on the clock.
         let Ok(runtime) = tokio::runtime::Handle::try_current() else {
-            return self.is_still_cleanable();
+            return self.partition.is_cleanable();
         };
-        while self.is_still_cleanable() {
-            let pause = delay.min(PAUSES.1);
-            runtime.block_on(self.cleaner.replicas.env().clock.sleep(pause));
+        while self.partition.is_cleanable() {
+            let pause = delay.min(PAUSE_MAX);
+            runtime.block_on(self.cleaner.env.clock.sleep(pause));
             delay = delay.saturating_sub(pause);
             if delay.is_zero() {
                 return true;
@@ -132,15 +123,10 @@ impl CleanerHooks for PartitionPass<'_> {
     }
 
     fn swap_in(&mut self, cleaned: &CleanedSegment) -> Result<bool, DiskError> {
-        let swapped = self.partition.with_state(|state, _| {
-            // A move goes by the segments as it found them.
-            let log = state.log.as_mut().filter(|_| state.future.is_none());
-            log.map_or(Ok(None), |log| log.swap_in(cleaned))
-        })?;
-        let Some(old) = swapped else { return Ok(false) };
-        let delay_ms = self.partition.config.load().file_delete_delay_ms;
-        let replicas = &self.cleaner.replicas;
-        replicas.schedule_removal(
+        let Some(old) = self.partition.swap_in_cleaned(cleaned)? else { return Ok(false) };
+        let delay_ms = self.partition.config().file_delete_delay_ms;
+        let log_dirs = &self.cleaner.log_dirs;
+        log_dirs.schedule_removal(
             self.partition.dir_index(),
             delay_ms,
             DeletedFiles::Segments(old),

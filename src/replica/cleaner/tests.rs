@@ -1,7 +1,7 @@
 //! Tests of log selection, checkpoints and error handling in the cleaner.
 
 use super::*;
-use crate::config::{BrokerConfig, CleanerKeys};
+use crate::config::BrokerConfig;
 use crate::protocol::batch::{BatchBuilder, records};
 use crate::replica::testing::*;
 
@@ -33,15 +33,16 @@ async fn node_with_dirty_logs(configs: &[(&str, &str)]) -> TestNode {
 }
 
 fn flush(node: &TestNode) {
-    for partition in node.replicas.partitions() {
-        partition.with_state(|state, _| state.log.as_mut().unwrap().flush().unwrap());
+    for partition in node.replicas.topics.local_partitions() {
+        partition.with_log_mut(|log| log.flush().unwrap());
     }
 }
 
 /// The offsets of all records in a partition.
 fn offsets(node: &TestNode, partition: i32) -> Vec<Offset> {
     let collect_offsets = |log: &crate::storage::Log| {
-        let (mut offsets, mut next) = (Vec::new(), log.start_offset());
+        let mut offsets = Vec::new();
+        let mut next = log.start_offset();
         while next < log.end_offset() {
             let bytes = log.read(next, log.end_offset(), 1 << 20, true).unwrap().read().unwrap();
             for batch in crate::protocol::batch::batches(&bytes) {
@@ -58,7 +59,7 @@ fn offsets(node: &TestNode, partition: i32) -> Vec<Offset> {
 #[tokio::test(start_paused = true)]
 async fn dirty_logs_are_cleaned_and_progress_is_checkpointed() {
     let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
-    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
+    let cleaner = node.manual_cleaner();
     // Both logs are entirely dirty, so both have a ratio of 1.
     assert!(cleaner.clean_filthiest(0) && cleaner.clean_filthiest(0));
     assert!(!cleaner.clean_filthiest(0), "nothing is left to do");
@@ -67,7 +68,7 @@ async fn dirty_logs_are_cleaned_and_progress_is_checkpointed() {
     let text = node.env.files.read(path).unwrap();
     assert_eq!(String::from_utf8(text).unwrap(), "0\n2\nt 0 4\nt 1 10\n");
     // A restarted cleaner resumes from the checkpoint.
-    let restarted = LogCleaner::without_workers(node.replicas.clone(), default_settings());
+    let restarted = node.manual_cleaner();
     assert!(!restarted.clean_filthiest(0));
     drop(restarted);
     let text = node.metrics.render();
@@ -99,7 +100,7 @@ async fn dirty_ratio_lag_and_policy_decide_whether_a_log_is_cleaned() {
         let configs: Vec<_> = std::iter::once(&SMALL_SEGMENTS).chain(configs).copied().collect();
         let node = node_with_dirty_logs(&configs).await;
         tokio::time::advance(Duration::from_secs(30)).await;
-        let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
+        let cleaner = node.manual_cleaner();
         assert_eq!(cleaner.clean_filthiest(0), cleaned, "{name}");
     }
 }
@@ -111,7 +112,7 @@ async fn a_corrupt_log_is_marked_uncleanable_and_others_are_still_cleaned() {
     let mut bytes = node.env.files.read(path).unwrap();
     bytes[700] ^= 1;
     node.env.files.write(path, &bytes).unwrap();
-    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
+    let cleaner = node.manual_cleaner();
     let cleaned = (0..4).filter(|_| cleaner.clean_filthiest(0)).count();
     assert_eq!(cleaned, 1, "partition 0");
     assert_eq!(offsets(&node, 0), [3, 4, 5]);
@@ -130,8 +131,8 @@ async fn a_corrupt_log_is_marked_uncleanable_and_others_are_still_cleaned() {
 async fn a_full_disk_defers_cleaning_and_a_failed_disk_goes_offline() {
     let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
     let crate::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
-    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
-    node.replicas.write_checkpoints();
+    let cleaner = node.manual_cleaner();
+    node.replicas.log_dirs.write_checkpoints();
     let before = offsets(&node, 1);
     sim.inject_fault(crate::env::FileOp::Write, 0, 28);
     assert!(!cleaner.clean_filthiest(0));
@@ -141,8 +142,8 @@ async fn a_full_disk_defers_cleaning_and_a_failed_disk_goes_offline() {
     assert_eq!(offsets(&node, 1), [9, 10, 11]);
     let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
     let crate::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
-    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
-    node.replicas.write_checkpoints();
+    let cleaner = node.manual_cleaner();
+    node.replicas.log_dirs.write_checkpoints();
     sim.inject_fault(crate::env::FileOp::Sync, 0, 5);
     assert!(!cleaner.clean_filthiest(0));
     assert_eq!(*node.failed_dirs.lock().unwrap(), [true]);
@@ -152,7 +153,7 @@ async fn a_full_disk_defers_cleaning_and_a_failed_disk_goes_offline() {
 async fn a_recreated_topic_does_not_inherit_the_cleaner_checkpoint() {
     let configs = [SMALL_SEGMENTS, ("cleanup.policy", "compact")];
     let mut node = node_with_dirty_logs(&configs).await;
-    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
+    let cleaner = node.manual_cleaner();
     while cleaner.clean_filthiest(0) {}
     node.delete_topic(1);
     node.create_topic("t", 2, 2, &configs);
@@ -167,7 +168,7 @@ async fn a_recreated_topic_does_not_inherit_the_cleaner_checkpoint() {
 #[tokio::test(start_paused = true)]
 async fn workers_clean_in_the_background_and_follow_the_configuration() {
     let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
-    let cleaner = LogCleaner::start(node.replicas.clone(), default_settings());
+    let cleaner = LogCleaner::start(&node.env, &node.metrics, &node.replicas, default_settings());
     let cleaned = || offsets(&node, 0).len() + offsets(&node, 1).len() == 6;
     node.env.clock.sleep(Duration::from_millis(14_900)).await;
     assert!(!cleaned(), "the pause comes first");
@@ -185,7 +186,9 @@ async fn workers_clean_in_the_background_and_follow_the_configuration() {
     assert_eq!(cleaner.state().workers.values().filter(|worker| worker.is_running).count(), 1);
     assert!(node.metrics.render().contains("kafka_log_logcleaner_deadthreadcount 0\n"));
     let disabled = LogCleaner::start(
-        node.replicas.clone(),
+        &node.env,
+        &node.metrics,
+        &node.replicas,
         CleanerKeys { enable: false, ..default_settings() },
     );
     node.env.clock.sleep(Duration::from_secs(60)).await;
@@ -200,7 +203,7 @@ async fn old_files_are_removed_after_their_delay() {
         ("file.delete.delay.ms", "5000"),
     ])
     .await;
-    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
+    let cleaner = node.manual_cleaner();
     assert!(cleaner.clean_filthiest(0) && cleaner.clean_filthiest(0));
     let deleted_files = || {
         let list = node.env.files.list(std::path::Path::new("/data/t-1")).unwrap();
@@ -208,10 +211,10 @@ async fn old_files_are_removed_after_their_delay() {
     };
     assert!(deleted_files() > 0);
     tokio::time::advance(Duration::from_millis(4_999)).await;
-    node.replicas.remove_due_files();
+    node.replicas.log_dirs.remove_due_files();
     assert!(deleted_files() > 0);
     tokio::time::advance(Duration::from_millis(1)).await;
-    node.replicas.remove_due_files();
+    node.replicas.log_dirs.remove_due_files();
     assert_eq!(deleted_files(), 0);
 }
 
@@ -219,7 +222,7 @@ async fn old_files_are_removed_after_their_delay() {
 async fn an_invalid_compaction_setting_suspends_compaction() {
     let configs = [SMALL_SEGMENTS, ("cleanup.policy", "compact"), ("delete.retention.ms", "a day")];
     let mut node = node_with_dirty_logs(&configs).await;
-    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
+    let cleaner = node.manual_cleaner();
     assert!(!cleaner.clean_filthiest(0));
     node.apply([config_record("t", "delete.retention.ms", Some("1"))]);
     assert!(cleaner.clean_filthiest(0), "it can be read now");

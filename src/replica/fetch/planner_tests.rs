@@ -1,8 +1,9 @@
 //! Tests of Fetch: KIP-74 limits (C011), offsets in empty responses (C013), long polls (C014).
 
 use super::*;
+use crate::replica::partition::READ_ATTEMPTS_MAX;
 use crate::replica::testing::*;
-use std::future::Future;
+use crate::storage::DiskError;
 
 /// The label and the number of fetched bytes of each partition.
 fn summarize_fetch(result: &FetchResult) -> Vec<(&'static str, usize)> {
@@ -45,9 +46,9 @@ async fn size_limits_apply_after_the_first_batch() {
     for (name, requested, max_bytes, bytes) in table {
         let params = FetchParams { max_bytes, ..node.fetch_params(&requested) };
         let expected: Vec<_> = bytes.into_iter().map(|bytes| ("ok", bytes)).collect();
-        assert_eq!(summarize_fetch(&node.replicas.fetch(params).await), expected, "{name}");
+        assert_eq!(summarize_fetch(&node.replicas.reader.fetch(params).await), expected, "{name}");
     }
-    let negative = node.replicas.fetch(node.fetch_params(&[(0, 0, -5), (1, 0, 10)])).await;
+    let negative = node.replicas.reader.fetch(node.fetch_params(&[(0, 0, -5), (1, 0, 10)])).await;
     assert_eq!(summarize_fetch(&negative), [("size", 0), ("ok", len)]);
 }
 
@@ -55,19 +56,19 @@ async fn size_limits_apply_after_the_first_batch() {
 async fn an_empty_response_still_reports_the_offsets() {
     let (node, _) = node_with_records().await;
     node.partition(0).delete_records(2).unwrap();
-    let result = node.replicas.fetch(node.fetch_params(&[(0, 3, 1000)])).await;
+    let result = node.replicas.reader.fetch(node.fetch_params(&[(0, 3, 1000)])).await;
     let read = result.partitions[0].result.as_ref().unwrap();
     let offsets = (read.high_watermark, read.last_stable_offset, read.log_start_offset);
     assert_eq!((offsets, read.aborted_transactions.is_none()), ((3, 3, 2), true));
     for offset in [-1, 0, 1, 4, 99] {
-        let result = node.replicas.fetch(node.fetch_params(&[(0, offset, 1000)])).await;
+        let result = node.replicas.reader.fetch(node.fetch_params(&[(0, offset, 1000)])).await;
         assert_eq!(summarize_fetch(&result), [("out of range", 0)], "{offset}");
     }
     let params = FetchParams {
         isolation: IsolationLevel::ReadCommitted,
         ..node.fetch_params(&[(0, 2, 1000)])
     };
-    let result = node.replicas.fetch(params).await;
+    let result = node.replicas.reader.fetch(params).await;
     assert!(
         result.partitions[0]
             .result
@@ -106,7 +107,7 @@ async fn leader_epochs_fence_readers_and_detect_divergence() {
         (3,        None,           Some(9),        "out of range",  None),
     ];
     for (offset, current, last, expected_label, diverging) in table {
-        let result = node.replicas.fetch(params(offset, current, last)).await;
+        let result = node.replicas.reader.fetch(params(offset, current, last)).await;
         assert_eq!(summarize_fetch(&result)[0].0, expected_label, "{offset} {current:?} {last:?}");
         let actual =
             result.partitions[0].result.as_ref().ok().and_then(|read| read.diverging_epoch);
@@ -117,8 +118,8 @@ async fn leader_epochs_fence_readers_and_detect_divergence() {
 #[tokio::test(start_paused = true)]
 async fn a_read_is_retried_when_its_segment_is_deleted() {
     let (node, _) = node_with_records().await;
-    node.partition(0).with_state(|state, _| state.leader_log().unwrap().roll(NOW_MS).unwrap());
-    node.replicas.close(7).unwrap();
+    node.partition(0).with_log_mut(|log| log.roll(NOW_MS).unwrap());
+    node.replicas.lifecycle.close(7).unwrap();
     // After a restart, the files of old segments are not open.
     let mut node = TestNode::with_files(node.stop().await);
     node.create_topic("t", 1, 2, &[]);
@@ -126,18 +127,16 @@ async fn a_read_is_retried_when_its_segment_is_deleted() {
     let mut attempts = 0;
     let actual = retry_if_segment_deleted(|| {
         attempts += 1;
-        let plan = partition.with_state(|state, _| {
-            let log = state.leader_log()?;
-            let (start, end) = (log.start_offset(), log.end_offset());
+        let plan = partition.with_log_mut(|log| {
+            let start = log.start_offset();
+            let end = log.end_offset();
             let out_of_range = ReplicaClientError::OffsetOutOfRange { offset: 0, start, end };
             log.plan_read(0, 3).map_err(|_| ReplicaError::from(out_of_range))
         })?;
-        partition.with_state(|state, _| {
-            let log = state.leader_log()?;
+        partition.with_log_mut(|log| {
             // Retention does the same when `file.delete.delay.ms` is 0.
             log.delete_segments_below(3).unwrap().remove().unwrap();
-            Ok::<_, ReplicaError>(())
-        })?;
+        });
         plan.locate(100, true).map(|_| ()).map_err(|error| ReplicaError::from_read_error(&error))
     });
     assert_eq!((actual.map_err(|error| error_label(&error)), attempts), (Err("out of range"), 2));
@@ -178,7 +177,7 @@ async fn a_long_poll_ends_on_data_an_error_or_its_timeout() {
     for (name, requested, min_bytes, waits) in table {
         let params = FetchParams { max_wait: second, min_bytes, ..node.fetch_params(&requested) };
         let started = node.env.clock.now();
-        let result = node.replicas.fetch(params).await;
+        let result = node.replicas.reader.fetch(params).await;
         let waited = node.env.clock.now() - started;
         assert_eq!(waited >= second, waits, "{name}");
         assert_eq!(result.partitions.len(), requested.len());
@@ -193,7 +192,7 @@ async fn a_waiting_fetch_wakes_on_append_and_deregisters_when_dropped() {
         let requested = node.fetch_params(&[(0, 0, 9999), (1, 0, 9999)]);
         FetchParams { max_wait: Duration::from_secs(60), min_bytes: 150, ..requested }
     };
-    let mut fetch = std::pin::pin!(node.replicas.fetch(params()));
+    let mut fetch = std::pin::pin!(node.replicas.reader.fetch(params()));
     assert!(poll_once(fetch.as_mut()).await.is_none());
     let small = batch(&["a"]);
     node.produce(vec![(1, small.clone())]).await;
@@ -203,15 +202,15 @@ async fn a_waiting_fetch_wakes_on_append_and_deregisters_when_dropped() {
     let result = poll_once(fetch.as_mut()).await.expect("woken");
     assert_eq!(summarize_fetch(&result), [("ok", 2 * small.len()), ("ok", small.len())]);
     for index in [0, 1] {
-        assert!(node.partition(index).with_state(|state, _| state.waiters.is_empty()));
+        assert!(!node.partition(index).has_waiters());
     }
     {
         let params = FetchParams { min_bytes: 99_999, ..params() };
-        let mut dropped = Box::pin(node.replicas.fetch(params));
+        let mut dropped = Box::pin(node.replicas.reader.fetch(params));
         assert!(poll_once(dropped.as_mut()).await.is_none());
-        assert!(!node.partition(0).with_state(|state, _| state.waiters.is_empty()));
+        assert!(node.partition(0).has_waiters());
     }
-    assert!(node.partition(0).with_state(|state, _| state.waiters.is_empty()));
+    assert!(!node.partition(0).has_waiters());
 }
 
 /// The case's name, its (partition, offset, limit) triples, min bytes, max bytes, and whether the
@@ -241,7 +240,7 @@ async fn a_long_poll_does_not_wait_when_the_consumer_has_a_backlog() {
         let params =
             FetchParams { max_wait: second, min_bytes, max_bytes, ..node.fetch_params(&requested) };
         let started = node.env.clock.now();
-        node.replicas.fetch(params).await;
+        node.replicas.reader.fetch(params).await;
         assert_eq!(node.env.clock.now() - started >= second, waits, "{name}");
     }
 }
@@ -253,10 +252,11 @@ async fn a_waiting_fetch_completes_when_one_of_its_topics_is_deleted() {
     let replicas = node.replicas.clone();
     let mut params =
         FetchParams { max_wait: Duration::from_secs(60), ..node.fetch_params(&[(0, 0, 9999)]) };
-    params
-        .partitions
-        .push(FetchPartition { topic: replicas.resolve_name("u"), ..params.partitions[0].clone() });
-    let mut fetch = std::pin::pin!(replicas.fetch(params));
+    params.partitions.push(FetchPartition {
+        topic: replicas.topics.resolve_name("u"),
+        ..params.partitions[0].clone()
+    });
+    let mut fetch = std::pin::pin!(replicas.reader.fetch(params));
     assert!(poll_once(fetch.as_mut()).await.is_none());
     node.delete_topic(2);
     let result = poll_once(fetch.as_mut()).await.expect("told at once");
@@ -268,9 +268,10 @@ async fn a_waiting_fetch_completes_when_its_topic_is_deleted() {
     for (by_topic_id, is_recreated) in [(false, false), (false, true), (true, false), (true, true)]
     {
         let mut node = TestNode::with_topic(&[]);
-        let (replicas, max_wait) = (node.replicas.clone(), Duration::from_secs(60));
+        let replicas = node.replicas.clone();
+        let max_wait = Duration::from_secs(60);
         let params = FetchParams { max_wait, by_topic_id, ..node.fetch_params(&[(0, 0, 9999)]) };
-        let mut fetch = std::pin::pin!(replicas.fetch(params));
+        let mut fetch = std::pin::pin!(replicas.reader.fetch(params));
         assert!(poll_once(fetch.as_mut()).await.is_none());
         node.delete_topic(1);
         if is_recreated {
@@ -284,10 +285,10 @@ async fn a_waiting_fetch_completes_when_its_topic_is_deleted() {
 #[tokio::test(start_paused = true)]
 async fn a_topic_in_the_middle_of_its_deletion_is_unknown() {
     let node = TestNode::with_topic(&[]);
-    node.replicas.topic("t").unwrap().mark_deleted();
+    node.replicas.topics.by_name("t").unwrap().mark_deleted();
     for by_topic_id in [false, true] {
         let params = FetchParams { by_topic_id, ..node.fetch_params(&[(0, 0, 9999)]) };
-        assert_eq!(summarize_fetch(&node.replicas.fetch(params).await), [("unknown", 0)]);
+        assert_eq!(summarize_fetch(&node.replicas.reader.fetch(params).await), [("unknown", 0)]);
     }
 }
 
@@ -297,24 +298,27 @@ async fn a_recreated_topic_is_found_by_name_but_not_by_its_old_id() {
     let old = node.fetch_params(&[(0, 0, 9999)]).partitions;
     node.delete_topic(1);
     node.create_topic("t", 2, 1, &[]);
-    let by_old_id = node.replicas.resolve_id(old[0].topic.id());
+    let by_old_id = node.replicas.topics.resolve_id(old[0].topic.id());
     let resent = vec![FetchPartition { topic: by_old_id, ..old[0].clone() }];
     let params = FetchParams { by_topic_id: true, partitions: resent, ..node.fetch_params(&[]) };
-    assert_eq!(summarize_fetch(&node.replicas.fetch(params).await), [("unknown id", 0)]);
+    assert_eq!(summarize_fetch(&node.replicas.reader.fetch(params).await), [("unknown id", 0)]);
     for (by_topic_id, expected_label) in [(false, "ok"), (true, "inconsistent id")] {
         let params = FetchParams { by_topic_id, partitions: old.clone(), ..node.fetch_params(&[]) };
-        assert_eq!(summarize_fetch(&node.replicas.fetch(params).await), [(expected_label, 0)]);
+        assert_eq!(
+            summarize_fetch(&node.replicas.reader.fetch(params).await),
+            [(expected_label, 0)]
+        );
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_deleted_during_a_read_is_unknown_rather_than_out_of_range() {
     let (mut node, _) = node_with_records().await;
-    let result = node.replicas.fetch(node.fetch_params(&[(0, 0, 9999)])).await;
+    let result = node.replicas.reader.fetch(node.fetch_params(&[(0, 0, 9999)])).await;
     let label = |node: &TestNode| {
         let source = std::io::ErrorKind::NotFound.into();
         let error = DiskError { operation: "use", path: "segment".into(), source };
-        error_label(&node.replicas.handle_records_error(&result.partitions[0], error))
+        error_label(&node.replicas.reader.handle_records_error(&result.partitions[0], error))
     };
     assert_eq!(label(&node), "deleted", "retention took them");
     node.delete_topic(1);

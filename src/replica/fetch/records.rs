@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
-use super::error::{ReplicaError, RetriableReplicaError};
-use super::fetch::{FetchResult, FetchedPartition, LogReadInfo};
-use super::replicas::Replicas;
+use super::ReplicaReader;
+use super::planner::{FetchResult, FetchedPartition};
 use crate::env::{DiskReaders, FileSlice};
 use crate::protocol::wire::ResponseRecords;
+use crate::replica::error::{ReplicaError, RetriableReplicaError};
+use crate::replica::partition::LogReadInfo;
 use crate::storage::{DiskError, LogSlices};
 
 /// Smaller slices are copied, which is cheaper than sending another chunk from a file.
@@ -19,15 +20,17 @@ const COPIED_BYTES_MAX: usize = 1 << 20;
 /// How much a fetch verifies before it yields the disk reader to other fetches.
 const VERIFY_CHUNK_BYTES: usize = 1 << 20;
 
-impl Replicas {
+impl ReplicaReader {
     /// Returns the records of each partition, in order. If a partition's records cannot be read,
     /// its entry in `result` is replaced with the error.
     pub async fn prepare_records(&self, result: &mut FetchResult) -> Vec<ResponseRecords> {
         if result.partitions.iter().filter_map(log_slices).any(LogSlices::is_unverified) {
             self.verify_checksums(result).await;
         }
-        let (readers, mut copy_budget) = (&self.disk_readers, COPIED_BYTES_MAX);
-        let (mut records, mut has_records) = (Vec::with_capacity(result.partitions.len()), false);
+        let readers = &self.disk_readers;
+        let mut copy_budget = COPIED_BYTES_MAX;
+        let mut records = Vec::with_capacity(result.partitions.len());
+        let mut has_records = false;
         for fetched in &mut result.partitions {
             let Ok(LogReadInfo { slices: Some(slices), is_cold, .. }) = &fetched.result else {
                 records.push(ResponseRecords::default());
@@ -35,7 +38,7 @@ impl Replicas {
             };
             let prepared = match slices.file_slice() {
                 Some(slice) => {
-                    copy_if_small(readers, slices, (slice, *is_cold), &mut copy_budget).map(Some)
+                    copy_if_small(readers, slices, slice, *is_cold, &mut copy_budget).map(Some)
                 }
                 None => copy_on_disk_reader(readers, slices.clone(), &mut copy_budget).await,
             };
@@ -69,7 +72,8 @@ impl Replicas {
         let mut unverified = unverified.into_iter().peekable();
         while unverified.peek().is_some() {
             let mut remaining_bytes = VERIFY_CHUNK_BYTES;
-            let (mut indexes, mut chunk) = (Vec::new(), Vec::new());
+            let mut indexes = Vec::new();
+            let mut chunk = Vec::new();
             while let Some((index, slices)) = unverified.next_if(|_| remaining_bytes > 0) {
                 remaining_bytes = remaining_bytes.saturating_sub(slices.size_bytes());
                 indexes.push(index);
@@ -102,7 +106,8 @@ fn log_slices(fetched: &FetchedPartition) -> Option<&LogSlices> {
 fn copy_if_small(
     readers: &Arc<DiskReaders>,
     slices: &LogSlices,
-    (slice, is_cold): (FileSlice, bool),
+    slice: FileSlice,
+    is_cold: bool,
     copy_budget: &mut usize,
 ) -> Result<ResponseRecords, DiskError> {
     let size_bytes = slice.size_bytes;

@@ -4,11 +4,10 @@ use std::path::Path;
 
 use super::*;
 use crate::common::Offset;
-use crate::config::BrokerConfig;
 use crate::env::Files;
 use crate::protocol::batch::{batches, records};
+use crate::replica::fetch::planner::FetchParams;
 use crate::replica::testing::*;
-use crate::replica::{FetchParams, LogCleaner};
 use crate::storage::LogDirOptions;
 
 /// The limit for the whole node, however many responses are unsent.
@@ -18,7 +17,7 @@ type FetchedRecords = Vec<Result<ResponseRecords, &'static str>>;
 
 /// Restarts the node after a clean shutdown, which leaves all batches unverified.
 async fn restart(node: TestNode, configs: &[(&str, &str)]) -> TestNode {
-    node.replicas.close(7).unwrap();
+    node.replicas.lifecycle.close(7).unwrap();
     let mut node = TestNode::with_files(node.stop().await);
     node.create_topic("t", 1, 2, configs);
     node
@@ -27,9 +26,10 @@ async fn restart(node: TestNode, configs: &[(&str, &str)]) -> TestNode {
 async fn fetch_records(node: &TestNode, partitions: &[(i32, Offset, i32)]) -> FetchedRecords {
     let mut response = node
         .replicas
+        .reader
         .fetch(FetchParams { max_bytes: 50 << 20, ..node.fetch_params(partitions) })
         .await;
-    let records = node.replicas.prepare_records(&mut response).await;
+    let records = node.replicas.reader.prepare_records(&mut response).await;
     let to_result = |(fetched, stored): (FetchedPartition, ResponseRecords)| match fetched.result {
         Ok(_) => Ok(stored),
         Err(error) => Err(error_label(&error)),
@@ -119,7 +119,7 @@ async fn small_responses_are_copied_up_to_the_node_wide_limit() {
 #[tokio::test]
 async fn a_response_with_many_small_partitions_copies_at_most_a_megabyte() {
     let node = node_with_records(20, 1000).await;
-    let mut response = node.replicas.fetch(node.fetch_params(&[(0, 0, 10_000)])).await;
+    let mut response = node.replicas.reader.fetch(node.fetch_params(&[(0, 0, 10_000)])).await;
     let fetched = response.partitions.remove(0);
     let read = fetched.result.unwrap();
     for _ in 0..500 {
@@ -131,7 +131,7 @@ async fn a_response_with_many_small_partitions_copies_at_most_a_megabyte() {
             result,
         });
     }
-    let records = node.replicas.prepare_records(&mut response).await;
+    let records = node.replicas.reader.prepare_records(&mut response).await;
     let held_bytes = bytes_in_memory(&[records.into_iter().map(Ok).collect()]);
     assert!((COPIED_BYTES_MAX * 9 / 10..=COPIED_BYTES_MAX).contains(&held_bytes), "{held_bytes}");
 }
@@ -158,7 +158,7 @@ async fn records_are_copied_when_slow_readers_hold_all_descriptors() {
         assert!(!in_file(stored) && (1..=2).contains(&read.len()) && read[0] == next, "{read:?}");
         next += read.len() as Offset;
     }
-    let mut response = node.replicas.fetch(node.fetch_params(&[(1, 0, 40_000)])).await;
+    let mut response = node.replicas.reader.fetch(node.fetch_params(&[(1, 0, 40_000)])).await;
     let fetched = response.partitions.remove(0);
     let read = fetched.result.unwrap();
     for _ in 0..100 {
@@ -170,7 +170,7 @@ async fn records_are_copied_when_slow_readers_hold_all_descriptors() {
             result,
         });
     }
-    let records = node.replicas.prepare_records(&mut response).await;
+    let records = node.replicas.reader.prepare_records(&mut response).await;
     let held_bytes = bytes_in_memory(&[records.into_iter().map(Ok).collect()]);
     assert!((COPIED_BYTES_MAX * 9 / 10..=COPIED_BYTES_MAX).contains(&held_bytes), "{held_bytes}");
     assert!(
@@ -188,11 +188,10 @@ async fn a_compacted_topic_is_also_served_from_its_files() {
     for _ in 0..10 {
         node.append(batch(&[&"v".repeat(40_000)])).await;
     }
-    for partition in node.replicas.partitions() {
-        partition.with_state(|state, _| state.log.as_mut().unwrap().flush().unwrap());
+    for partition in node.replicas.topics.local_partitions() {
+        partition.with_log_mut(|log| log.flush().unwrap());
     }
-    let cleaner =
-        LogCleaner::without_workers(node.replicas.clone(), BrokerConfig::default().cleaner);
+    let cleaner = node.manual_cleaner();
     assert!(cleaner.clean_filthiest(0));
     drop(cleaner);
     let node = restart(node, &configs).await;
@@ -204,7 +203,7 @@ async fn a_compacted_topic_is_also_served_from_its_files() {
 #[tokio::test]
 async fn a_corrupt_batch_ends_the_read_of_its_partition_only() {
     let node = node_with_records(20, 30_000).await;
-    node.replicas.close(7).unwrap();
+    node.replicas.lifecycle.close(7).unwrap();
     let files = node.stop().await;
     let path = Path::new("/data/t-0/00000000000000000000.log");
     let mut log = files.read(path).unwrap();
@@ -219,7 +218,7 @@ async fn a_corrupt_batch_ends_the_read_of_its_partition_only() {
         assert_eq!(offsets(response[1].as_ref().unwrap()), (1..10).collect::<Vec<_>>());
         let response =
             fetch_records(&node, &[(0, 4, 1 << 20), (0, 5, 1 << 20), (1, 4, 1 << 20)]).await;
-        assert_eq!(response[0], Err("damaged"));
+        assert_eq!(response[0], Err("corrupt on disk"));
         assert_eq!(
             offsets(response[1].as_ref().unwrap()),
             [5, 6, 7, 8, 9],

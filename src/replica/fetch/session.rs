@@ -4,16 +4,17 @@
 //! that requests and responses need to list only the partitions that changed.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use hashbrown::HashMap;
 use prometheus::IntCounter;
 
-use super::fetch::{FetchPartition, FetchResult, FetchedPartition};
-use super::topics::TopicRef;
+use super::planner::{FetchPartition, FetchResult, FetchedPartition};
 use crate::common::{Offset, TopicId, TopicName};
 use crate::env::{Instant, Random};
+use crate::replica::lock;
+use crate::replica::topics::TopicRef;
 
 /// A session that is unused for this long can be evicted by any new session. An active session that
 /// is older than this can be evicted by a more valuable one. Kafka calls it
@@ -30,11 +31,11 @@ const FINAL_EPOCH: i32 = -1;
 /// creates a new session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FetchSessionError {
-    #[error("fetch session {id} is not known here")]
+    #[error("fetch session {id} does not exist")]
     NotFound { id: i32 },
-    #[error("fetch session {id} is at epoch {expected}, not {asked}")]
-    InvalidEpoch { id: i32, asked: i32, expected: i32 },
-    #[error("fetch session {id} names topics in the other way")]
+    #[error("fetch session {id} is at epoch {expected}, not {requested}")]
+    InvalidEpoch { id: i32, requested: i32, expected: i32 },
+    #[error("fetch session {id} cannot switch between topic names and topic ids")]
     TopicIdMismatch { id: i32 },
 }
 
@@ -242,7 +243,7 @@ impl FetchSessionCache {
         if session.epoch != epoch {
             return Err(FetchSessionError::InvalidEpoch {
                 id,
-                asked: epoch,
+                requested: epoch,
                 expected: session.epoch,
             });
         }
@@ -297,8 +298,9 @@ impl FetchSessionCache {
             FetchKind::Incremental { session, epoch } => {
                 let mut session = lock(&session);
                 if session.epoch != epoch {
-                    let (id, expected) = (session.id, session.epoch);
-                    return Err(FetchSessionError::InvalidEpoch { id, asked: epoch, expected });
+                    let id = session.id;
+                    let expected = session.epoch;
+                    return Err(FetchSessionError::InvalidEpoch { id, requested: epoch, expected });
                 }
                 retain_changed(&mut session, &mut result.partitions);
                 Ok(session.id)
@@ -425,11 +427,6 @@ fn evict(by_id: &mut SessionsById, privileged: bool, size: usize, now: Instant) 
     };
     by_id.remove(&victim);
     true
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Poisoning is ignored: a partial update cannot leave a session unusable.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

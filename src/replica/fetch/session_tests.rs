@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::replica::error::ReplicaError;
-use crate::replica::fetch::LogReadInfo;
+use crate::replica::partition::LogReadInfo;
 
 fn sessions(slots: usize) -> FetchSessionCache {
     let evicted = crate::telemetry::Metrics::new().fetch_sessions_evicted;
@@ -92,9 +92,8 @@ fn a_session_returns_only_changes_and_rejects_wrong_epochs() {
     let moved = |partition: i32| empty_read(if partition == 1 { 6 } else { 5 }, 0);
     let failed = |partition: i32| if partition == 0 { unknown() } else { empty_read(6, 0) };
     let trimmed = |_| empty_read(6, 3);
-    let wrong = |requested, expected| {
-        Err(FetchSessionError::InvalidEpoch { id, asked: requested, expected })
-    };
+    let wrong =
+        |requested, expected| Err(FetchSessionError::InvalidEpoch { id, requested, expected });
     #[rustfmt::skip]
     let table: [(&str, i32, &PartitionReader<'_>, SessionFetchResult); 9] = [
         ("idle",                  1, &|_| empty_read(5, 0), Ok((id, vec![]))),

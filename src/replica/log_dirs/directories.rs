@@ -1,183 +1,55 @@
-//! The node's log directories (JBOD): which log is in which, which one a new log goes to, what
-//! clients are told of them.
+//! [`LogDirectories`]: disk operations across all directories, and the handling of their errors.
+//!
+//! Any method that handles an error may lock every partition, so the caller must not hold a
+//! partition's lock.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::collections::{BTreeMap, HashSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 use uuid::Uuid;
 
-use super::housekeeping::DeletedFiles;
-use super::replicas::{Dir, OwnedLog, Replicas, ReplicasConfig, lock};
-use super::topics::Topic;
-use crate::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid};
-use crate::config::TopicConfig;
-use crate::env::{DiskSpace, Env};
-use crate::metadata::Image;
-use crate::protocol::batch::BatchHeader;
-use crate::storage::{DiskError, LoadLogsParams, LoadedLog, Log, LogConfig, LogDir, StorageError};
+use super::directory::{DeletedFiles, ManagedLogDir};
+use super::flusher::{FlushFailureCallback, FlushTimer, Flusher, PendingFlush, flush_together};
+use super::load::LoadedDirectories;
+use crate::common::{Quota, TopicId, TopicPartition};
+use crate::env::{DiskSpace, Env, Instant};
+use crate::replica::partition::{FlushScope, LogDescription, Partition, SharedLogConfig};
+use crate::replica::topics::TopicTable;
+use crate::storage::{DiskError, Log, StorageError};
+use crate::telemetry::{Metrics, RateLimit};
 
-/// The directory of a replica whose log may lie in one that is offline since the start.
+/// The directory index of a replica whose log may be in a directory that is missing or offline.
 pub(super) const NO_DIR: usize = usize::MAX;
 
-/// Kafka keeps the first ids for directories that nobody knows (`DirectoryId`).
-const RESERVED: u128 = 100;
+/// Limits the warning about transient errors, which a full disk causes for every partition.
+const TRANSIENT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What no replica has taken yet.
-#[derive(Default)]
-pub(super) struct Unclaimed {
-    /// A directory that this node had when it stopped is not here: a log may be in it that is in no
-    /// other.
-    pub is_short: bool,
-    /// Logs found on disk that no topic of the image has claimed.
-    pub found: HashMap<TopicPartition, Vec<Found>>,
-    /// Directories asked for before the partition was there.
-    pub preferred: HashMap<TopicPartition, usize>,
+/// Called with the path of a failed directory, and with whether it was the last one online.
+pub type DirFailureCallback = Box<dyn Fn(&Path, bool) + Send + Sync>;
+
+/// The directory settings that can change at runtime.
+#[derive(Debug, Clone, PartialEq)]
+pub struct DirectorySettings {
+    /// `cordoned.log.dirs`, as they are written in `log.dirs`.
+    pub cordoned: Vec<PathBuf>,
+    /// `replica.alter.log.dirs.io.max.bytes.per.second`
+    pub move_quota: Quota,
+    /// `producer.id.expiration.ms`
+    pub producer_expiration_ms: i64,
 }
 
-/// A log on disk.
-pub(super) struct Found {
-    pub dir: usize,
-    pub is_future: bool,
-    pub topic_id: Option<TopicId>,
-    pub log: OwnedLog,
-    pub high_watermark: Offset,
-}
-
-/// The logs of one replica.
-pub(super) struct Claimed {
-    pub log: Option<Found>,
-    pub future: Option<Found>,
-}
-
-/// All directories with what is in them.
-pub(super) struct Opened {
-    pub dirs: Vec<Dir>,
-    pub unclaimed: Unclaimed,
-    pub is_clean: bool,
-    /// Paths of those whose logs could not be read.
-    pub dead: Vec<String>,
-}
-
-/// Opens all logs in `dirs`. A directory that fails is left out while another one works.
-pub(super) fn open(
-    env: &Env,
-    (config, image): (&ReplicasConfig, &Image),
-    dirs: Vec<LogDir>,
-    last_broker_epoch: Option<i64>,
-) -> Result<Opened, StorageError> {
-    let (mut unclaimed, mut is_clean) = (Unclaimed::default(), true);
-    let (mut opened, mut dead, mut failed) = (Vec::with_capacity(dirs.len()), Vec::new(), None);
-    for logs in dirs {
-        let cells = Mutex::new(HashMap::new());
-        let cell = |name: &TopicPartition| {
-            let of_topic = initial_log_config(&config.topic_defaults, image, name);
-            let cell = Arc::new(ArcSwap::from_pointee(of_topic));
-            lock(&cells).insert(name.clone(), cell.clone());
-            cell
-        };
-        let absolute = env.files.absolute(logs.path());
-        let path = absolute.as_deref().unwrap_or(logs.path()).display().to_string();
-        let now_ms = env.clock.wall_ms();
-        let threads = config.recovery_threads;
-        let loading = LoadLogsParams { last_broker_epoch, now_ms, threads, config: &cell };
-        logs.set_producer_expiration(config.directories.producer_expiration_ms);
-        let found = match logs.load(&loading) {
-            Ok(found) => found,
-            Err(StorageError::Disk(error)) if !error.is_shortage() => {
-                tracing::error!(dir = path, %error, "log directory offline");
-                dead.push(path);
-                failed = Some(error);
-                continue;
-            }
-            Err(error) => return Err(error),
-        };
-        is_clean &= found.had_clean_shutdown;
-        let held = AtomicUsize::new(found.logs.len());
-        let mut cells = lock(&cells);
-        for LoadedLog { partition, topic_id, log, high_watermark, is_future } in found.logs {
-            let log = OwnedLog { log, config: cells.remove(&partition).unwrap_or_default() };
-            let dir = opened.len();
-            let found = Found { dir, is_future, topic_id, log, high_watermark };
-            unclaimed.found.entry(partition).or_default().push(found);
-        }
-        drop(cells);
-        let deleted = found
-            .deleted
-            .into_iter()
-            .map(|log| (env.clock.now(), DeletedFiles::Log(log)))
-            .collect();
-        opened.push(Dir {
-            logs,
-            path,
-            held,
-            offline: AtomicBool::new(false),
-            flusher: OnceLock::new(),
-            deleted: Mutex::new(deleted),
-        });
-    }
-    if let Some(error) = failed.filter(|_| opened.is_empty()) {
-        return Err(error.into());
-    }
-    let ids: Vec<Uuid> = opened.iter().map(|dir| dir.logs.directory_id()).collect();
-    let had = image.broker(config.broker_id).map_or(&[] as &[Uuid], |node| &node.log_dirs);
-    unclaimed.is_short = had.iter().any(|id| !ids.contains(id));
-    report_missing_dirs((config.broker_id, image), &ids, &unclaimed);
-    Ok(Opened { dirs: opened, unclaimed, is_clean, dead })
-}
-
-/// Names the directories that are not here though partitions are in them.
-fn report_missing_dirs((node, image): (BrokerId, &Image), here: &[Uuid], unclaimed: &Unclaimed) {
-    let mut missing: BTreeMap<Uuid, Vec<TopicPartition>> = BTreeMap::new();
-    for topic in image.topics().iter() {
-        for (index, partition) in &topic.partitions {
-            let directory = partition.replica_directory(node);
-            if !Replicas::is_assigned_directory(directory) || here.contains(&directory) {
-                continue;
-            }
-            let name = TopicPartition { topic: topic.name.clone(), partition: *index };
-            if !unclaimed.found.contains_key(&name) {
-                missing.entry(directory).or_default().push(name);
-            }
-        }
-    }
-    for (directory, partitions) in missing {
-        let (count, first) = (partitions.len(), &partitions[0]);
-        if directory == Replicas::LOST_DIRECTORY_ID {
-            // Kafka before 3.7 says of no log where it is. One that it had still to make, when it was
-            // killed, is nowhere either.
-            tracing::error!(
-                partitions = count, %first,
-                "partitions have their logs in no directory of `log.dirs` and are offline; if Kafka had no \
-                 other directory they were never written to: delete their topics and make them again"
-            );
-            continue;
-        }
-        tracing::error!(
-            directory.id = format_uuid(directory), partitions = count, %first,
-            "a log directory is missing, what is in it is offline until `log.dirs` has it again"
-        );
-    }
-}
-
-/// What a log is opened with, before the image is followed. Of an unknown topic holes in the offsets
-/// may be compaction's.
-fn initial_log_config(defaults: &TopicConfig, image: &Image, name: &TopicPartition) -> LogConfig {
-    let own = image.topic_configs(&name.topic).map(|own| own.iter());
-    let own = own.into_iter().flatten().map(|(key, value)| (&**key, &**value));
-    let mut opening = super::publish::log_config(&defaults.with_stored(own));
-    opening.compacted |= image.topic(&name.topic).is_none();
-    opening
-}
-
-/// What clients are told of one directory.
+/// One directory in a DescribeLogDirs response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDirDescription {
-    /// Absolute.
+    /// The absolute path.
     pub path: String,
-    /// `None`: offline.
+    /// `None` if the directory is offline.
     pub online: Option<OnlineDirDescription>,
 }
 
@@ -185,231 +57,393 @@ pub struct LogDirDescription {
 pub struct OnlineDirDescription {
     pub space: DiskSpace,
     pub is_cordoned: bool,
-    /// By partition.
+    /// Sorted by partition.
     pub logs: Vec<LogDescription>,
 }
 
-/// One log in a directory.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LogDescription {
-    pub partition: TopicPartition,
-    pub size_bytes: u64,
-    /// Of a future log: behind the current one. Of a current one: behind the high watermark.
-    pub offset_lag: Offset,
-    pub is_future: bool,
+/// All log directories of a broker (Kafka: `LogManager`).
+pub struct LogDirectories {
+    env: Env,
+    metrics: Arc<Metrics>,
+    topics: Arc<TopicTable>,
+    dirs: Vec<ManagedLogDir>,
+    unopened_paths: Vec<String>,
+    had_clean_shutdown: bool,
+    settings: ArcSwap<DirectorySettings>,
+    on_dir_failed: DirFailureCallback,
+    /// Partition directories were created or renamed since the last sync was scheduled.
+    has_unsynced_entries: AtomicBool,
+    removal_scheduled: Notify,
+    placement_changed: Notify,
+    transient_warnings: RateLimit,
 }
 
-impl Replicas {
-    /// Id of a directory that holds a log and is gone, and nobody knows which it is.
-    pub const LOST_DIRECTORY_ID: Uuid = Uuid::from_u128(2);
-
-    /// Whether the image says with this id that a replica has a log in some directory; otherwise none
-    /// was assigned yet, or not told.
-    pub fn is_assigned_directory(directory: Uuid) -> bool {
-        directory == Self::LOST_DIRECTORY_ID || directory.as_u128() >= RESERVED
+/// Lookup, settings and placement.
+impl LogDirectories {
+    pub(in crate::replica) fn new(
+        env: &Env,
+        metrics: &Arc<Metrics>,
+        topics: &Arc<TopicTable>,
+        loaded: LoadedDirectories,
+        settings: DirectorySettings,
+        on_dir_failed: DirFailureCallback,
+    ) -> Arc<Self> {
+        metrics.log_dirs_offline.set(loaded.unopened_paths.len() as i64);
+        Arc::new(Self {
+            env: env.clone(),
+            metrics: metrics.clone(),
+            topics: topics.clone(),
+            dirs: loaded.dirs,
+            unopened_paths: loaded.unopened_paths,
+            had_clean_shutdown: loaded.had_clean_shutdown,
+            settings: ArcSwap::from_pointee(settings),
+            on_dir_failed,
+            has_unsynced_entries: AtomicBool::new(false),
+            removal_scheduled: Notify::new(),
+            placement_changed: Notify::new(),
+            transient_warnings: RateLimit::once_per(TRANSIENT_WARNING_INTERVAL),
+        })
     }
 
-    /// Sizes and lags of the logs of these partitions in all directories; `None`: of all.
-    /// Looks at the file systems: blocks.
-    pub fn describe_dirs(&self, only: Option<&HashSet<TopicPartition>>) -> Vec<LogDirDescription> {
-        let mut logs: Vec<Vec<LogDescription>> = vec![Vec::new(); self.dirs.len()];
-        for partition in self.partitions() {
-            let name = partition.name();
-            if only.is_some_and(|only| !only.contains(&name)) {
-                continue;
-            }
-            partition.with_state(|state, _| {
-                let Some(log) = &state.log else { return };
-                let end = log.end_offset();
-                logs[partition.dir_index()].push(LogDescription {
-                    partition: name.clone(),
-                    size_bytes: log.size_bytes(),
-                    offset_lag: (state.high_watermark - end).max(0),
-                    is_future: false,
-                });
-                if let Some(future) = &state.future {
-                    logs[future.dir].push(LogDescription {
-                        partition: name,
-                        size_bytes: future.log.size_bytes(),
-                        offset_lag: end - future.log.end_offset(),
-                        is_future: true,
-                    });
-                }
-            });
+    /// Whether every configured directory was opened and had this broker's clean-shutdown marker.
+    pub fn had_clean_shutdown(&self) -> bool {
+        self.had_clean_shutdown
+    }
+
+    /// The directories that were opened at startup, including those that have failed since.
+    pub(in crate::replica) fn opened(&self) -> &[ManagedLogDir] {
+        &self.dirs
+    }
+
+    /// Returns `None` for [`NO_DIR`].
+    pub(in crate::replica) fn get(&self, dir_index: usize) -> Option<&ManagedLogDir> {
+        self.dirs.get(dir_index)
+    }
+
+    /// The absolute paths of the configured directories that could not be opened or loaded.
+    pub(in crate::replica) fn unopened_paths(&self) -> &[String] {
+        &self.unopened_paths
+    }
+
+    pub(super) fn index_of(&self, id: Uuid) -> Option<usize> {
+        self.dirs.iter().position(|dir| dir.id() == id)
+    }
+
+    pub(in crate::replica) fn directory_ids_where(
+        &self,
+        predicate: impl Fn(&ManagedLogDir) -> bool,
+    ) -> Vec<Uuid> {
+        self.dirs.iter().filter(|dir| predicate(dir)).map(ManagedLogDir::id).collect()
+    }
+
+    pub(in crate::replica) fn settings(&self) -> Arc<DirectorySettings> {
+        self.settings.load_full()
+    }
+
+    pub fn configure(&self, settings: DirectorySettings) {
+        for dir in &self.dirs {
+            dir.storage().set_producer_expiration(settings.producer_expiration_ms);
         }
-        let living = self.dirs.iter().enumerate().zip(logs).map(|((at, dir), mut logs)| {
-            logs.sort_by(|a, b| a.partition.cmp(&b.partition));
-            let path = dir.path.clone();
-            if self.is_offline(at) {
-                return LogDirDescription { path, online: None };
-            }
-            match self.env().files.disk_space(dir.logs.path()) {
-                Ok(space) => LogDirDescription {
-                    path,
-                    online: Some(OnlineDirDescription {
-                        space,
-                        is_cordoned: self.is_cordoned(at),
-                        logs,
-                    }),
-                },
-                Err(source) => {
-                    let error =
-                        DiskError { operation: "measure", path: path.clone().into(), source };
-                    self.handle_dir_error(at, &error);
-                    LogDirDescription { path, online: None }
-                }
-            }
-        });
-        let dead = self.config.unopened_dirs.iter().cloned();
-        living.chain(dead.map(|path| LogDirDescription { path, online: None })).collect()
+        self.settings.store(Arc::new(settings));
+        // A throttled move may be able to resume sooner under the new quota.
+        self.notify_placement_changed();
     }
 
-    pub(super) fn is_offline(&self, dir: usize) -> bool {
-        self.dirs.get(dir).is_none_or(|dir| dir.offline.load(Ordering::Acquire))
+    /// The ids of the directories that accept no new replicas.
+    pub fn cordoned_directory_ids(&self) -> Vec<Uuid> {
+        self.directory_ids_where(|dir| self.is_cordoned(dir))
     }
 
-    pub(super) fn has_offline_dirs(&self) -> bool {
-        !self.config.unopened_dirs.is_empty()
-            || (0..self.dirs.len()).any(|dir| self.is_offline(dir))
+    pub(super) fn is_cordoned(&self, dir: &ManagedLogDir) -> bool {
+        self.settings.load().cordoned.iter().any(|path| path == dir.storage().path())
     }
 
-    fn dir_with_id(&self, id: Uuid) -> Option<usize> {
-        self.dirs.iter().position(|dir| dir.logs.directory_id() == id)
-    }
-
-    /// Whether a replica without a log here may have one in a directory that does not work, or is
-    /// not in the configuration.
-    pub(super) fn may_be_offline(&self, assigned: Uuid, is_short: bool, is_start: bool) -> bool {
-        match self.dir_with_id(assigned) {
-            Some(dir) => self.is_offline(dir),
-            None if Self::is_assigned_directory(assigned) => true,
-            // Nobody was told yet where it is, if it is not new.
-            None => is_start && (is_short || self.has_offline_dirs()),
-        }
-    }
-
-    /// The directory asked for, else the one that the image assigned, else the working one with
-    /// the fewest logs. A cordoned one is the last resort: the controller may not have known yet.
-    pub(super) fn dir_for(&self, assigned: Uuid, asked: Option<usize>) -> usize {
-        let works = |dir: &usize| !self.is_offline(*dir);
-        if let Some(dir) = asked.or_else(|| self.dir_with_id(assigned)).filter(works) {
-            return dir;
-        }
-        let held = |at: usize| self.dirs[at].held.load(Ordering::Relaxed);
-        (0..self.dirs.len())
-            .min_by_key(|at| (self.is_offline(*at), self.is_cordoned(*at), held(*at)))
+    /// Chooses the directory for a new log: `preferred` if it is online, or else the online
+    /// directory with the fewest logs. A cordoned directory is the last resort, because the
+    /// controller may have assigned the replica before it learned of the cordon.
+    pub(super) fn select_for_new_log(&self, preferred: Option<usize>) -> usize {
+        let rank = |dir: &ManagedLogDir| (dir.is_offline(), self.is_cordoned(dir), dir.log_count());
+        preferred
+            .filter(|index| !self.is_offline(*index))
+            .or_else(|| (0..self.dirs.len()).min_by_key(|index| rank(&self.dirs[*index])))
             .unwrap_or(NO_DIR)
     }
 
-    /// Takes what is on disk of a replica, and finishes a move that was cut off between its two
-    /// renames: the image was told before them which directory shall have the log.
-    /// - `is_elsewhere`: the log itself may be in a directory that is not here.
-    /// - `is_new`: the partition was made just now; there is no log of it yet.
-    pub(super) fn claim(
+    /// Wakes the `ReplicaMover`, which may have a move to run or something to report.
+    pub(in crate::replica) fn notify_placement_changed(&self) {
+        self.placement_changed.notify_one();
+    }
+
+    pub(super) fn placement_changed(&self) -> Notified<'_> {
+        self.placement_changed.notified()
+    }
+
+    /// Serves DescribeLogDirs for the partitions in `filter`, or for all. Blocks on the disk.
+    pub fn describe(&self, filter: Option<&HashSet<TopicPartition>>) -> Vec<LogDirDescription> {
+        let mut logs_by_dir = vec![Vec::new(); self.dirs.len()];
+        for partition in self.topics.local_partitions() {
+            if filter.is_none_or(|filter| filter.contains(&partition.name())) {
+                for (dir_index, log) in partition.describe_logs() {
+                    logs_by_dir[dir_index].push(log);
+                }
+            }
+        }
+        let opened =
+            logs_by_dir.into_iter().enumerate().map(|(dir_index, logs)| LogDirDescription {
+                path: self.dirs[dir_index].absolute_path().to_owned(),
+                online: self.describe_online(dir_index, logs),
+            });
+        let unopened = self.unopened_paths.iter().cloned();
+        opened.chain(unopened.map(|path| LogDirDescription { path, online: None })).collect()
+    }
+
+    fn describe_online(
         &self,
-        (name, topic): (&TopicPartition, &Topic),
-        assigned: Uuid,
-        (is_elsewhere, is_new): (bool, bool),
-        unclaimed: &mut Unclaimed,
-    ) -> Claimed {
-        let all = unclaimed.found.remove(name).unwrap_or_default();
-        // Others are of a topic of this name that was deleted while this node was down.
-        let is_this = |found: &Found| match found.topic_id {
-            Some(id) => id.is_near_match(topic.id),
-            None => !is_new,
-        };
-        let (mine, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_this);
-        others.iter().for_each(|found| self.put_away(name, found, None));
-        let (mut futures, mut logs): (Vec<_>, Vec<_>) =
-            mine.into_iter().partition(|found| found.is_future);
-        let is_assigned = |found: &Found| self.dir_with_id(assigned) == Some(found.dir);
-        // One that never had a record is no replica of one that has some: it was made for want of it.
-        let end = |found: &Found| found.log.log.end_offset();
-        logs.sort_by_key(|found| (end(found) == 0, !is_assigned(found), Reverse(end(found))));
-        futures.sort_by_key(|found| !is_assigned(found));
-        let (mut logs, mut futures) = (logs.into_iter(), futures.into_iter());
-        let mut log = logs.next();
-        let is_true = log.as_ref().is_some_and(is_assigned);
-        logs.for_each(|twice| self.put_away(name, &twice, log.as_ref().filter(|_| is_true)));
-        let mut future = futures.next();
-        let is_whole = future.as_ref().is_some_and(is_assigned);
-        if log.is_none() && (is_whole || !is_elsewhere) {
-            // Where the log itself is nowhere, what a move had copied of it is all there is.
-            log = future.take().and_then(|found| self.promote_found(name, found));
-        }
-        futures.for_each(|found| self.put_away(name, &found, log.as_ref()));
-        if let Some(useless) =
-            future.take_if(|found| log.as_ref().is_some_and(|log| log.dir == found.dir))
-        {
-            self.put_away(name, &useless, log.as_ref());
-        }
-        let log = log.map(|found| self.with_topic_id(topic, found));
-        Claimed { log, future }
-    }
-
-    /// Takes a log that no replica has out of its directory. It is deleted if it has no records, or
-    /// if `kept`, which the image knows as the replica, has them too; otherwise it is set aside.
-    fn put_away(&self, name: &TopicPartition, found: &Found, kept: Option<&Found>) {
-        let (dir, log) = (found.dir, &found.log.log);
-        if log.size_bytes() == 0
-            || kept.is_some_and(|kept| contains_last_batch_of(&kept.log.log, log))
-        {
-            return self.delete_log(name, dir, log);
-        }
-        match self.dirs[dir].logs.mark_stray(name, log) {
-            Ok(to) => {
-                self.dirs[dir].held.fetch_sub(1, Ordering::Relaxed);
-                self.dirs_changed.store(true, Ordering::Release);
-                let (to, end) = (to.display(), log.end_offset());
-                tracing::warn!(
-                    partition = %name, %to, end,
-                    "a second log of a partition, or one of a deleted topic, is set aside"
-                );
+        dir_index: usize,
+        mut logs: Vec<LogDescription>,
+    ) -> Option<OnlineDirDescription> {
+        let dir = self.get(dir_index).filter(|dir| !dir.is_offline())?;
+        logs.sort_by(|a, b| a.partition.cmp(&b.partition));
+        match self.env.files.disk_space(dir.storage().path()) {
+            Ok(space) => {
+                Some(OnlineDirDescription { space, is_cordoned: self.is_cordoned(dir), logs })
             }
-            Err(error) => self.handle_dir_error(dir, &error),
-        }
-    }
-
-    fn promote_found(&self, name: &TopicPartition, found: Found) -> Option<Found> {
-        match self.dirs[found.dir].logs.promote_future(name, &found.log.log) {
-            Ok(()) => {
-                self.dirs_changed.store(true, Ordering::Release);
-                Some(found)
-            }
-            Err(error) => {
-                self.handle_dir_error(found.dir, &error);
-                // It serves under the name that it has, and the next start renames it.
-                error.is_transient().then_some(found)
+            Err(source) => {
+                let path = dir.absolute_path().into();
+                self.handle_dir_error(dir_index, &DiskError { operation: "measure", path, source });
+                None
             }
         }
-    }
-
-    /// The log with the topic's id in its `partition.metadata`, should that be lost or damaged.
-    fn with_topic_id(&self, topic: &Topic, mut found: Found) -> Found {
-        if let Some(id) = found.topic_id.filter(|id| *id != topic.id) {
-            let (dir, topic) = (&self.dirs[found.dir].path, &*topic.name);
-            tracing::error!(dir, topic, %id, "a topic id is damaged in partition.metadata");
-        }
-        if found.topic_id != Some(topic.id)
-            && let Err(error) = self.dirs[found.dir].logs.set_topic_id(&mut found.log.log, topic.id)
-        {
-            self.handle_dir_error(found.dir, &error);
-        }
-        found
     }
 }
 
-/// Whether `kept` has the last batch of `log` at its place, and so all before it.
-fn contains_last_batch_of(kept: &Log, log: &Log) -> bool {
-    let last = log.end_offset() - 1;
-    let batch = |log: &Log| {
-        let slices = log.read(last, log.end_offset(), 0, true).ok()?;
-        let bytes = slices.read().ok()?;
-        BatchHeader::parse(&bytes).ok().map(|header| (header.base_offset, header.crc))
-    };
-    batch(log).is_some_and(|end| batch(kept) == Some(end))
+/// Failure handling.
+impl LogDirectories {
+    /// Also true for [`NO_DIR`].
+    pub(in crate::replica) fn is_offline(&self, dir_index: usize) -> bool {
+        self.get(dir_index).is_none_or(ManagedLogDir::is_offline)
+    }
+
+    pub(super) fn has_offline_dirs(&self) -> bool {
+        !self.unopened_paths.is_empty() || self.dirs.iter().any(ManagedLogDir::is_offline)
+    }
+
+    /// Handles an error of background work. A disk failure takes the directory offline, and any
+    /// other error is logged.
+    pub(in crate::replica) fn handle_dir_error(&self, dir_index: usize, error: &DiskError) {
+        if error.fails_directory() {
+            self.take_offline(dir_index, &error.to_string());
+        } else if let Some(suppressed) = self.transient_warnings.try_acquire(self.env.clock.now().0)
+        {
+            let dir = self.dirs[dir_index].storage().path().display();
+            tracing::warn!(%dir, %error, suppressed, "disk operation failed and will be retried");
+        }
+    }
+
+    /// Takes the directory offline if `error` is a disk failure, and ignores any other error.
+    pub(in crate::replica) fn take_offline_if_failed(
+        &self,
+        dir_index: usize,
+        error: &StorageError,
+    ) {
+        if let Some(failure) = disk_failure(error) {
+            self.take_offline(dir_index, &failure);
+        }
+    }
+
+    /// Takes a directory offline. Its partitions return storage errors from now on.
+    pub(in crate::replica) fn take_offline(&self, dir_index: usize, error: &str) {
+        let Some(dir) = self.get(dir_index) else { return };
+        if !dir.mark_offline() {
+            return;
+        }
+        let path = dir.storage().path();
+        tracing::error!(dir = %path.display(), error, "log directory offline");
+        dir.storage().write_failure_marker();
+        self.metrics.log_dirs_offline.inc();
+        self.drop_logs_in(dir_index);
+        self.notify_placement_changed();
+        let was_last = self.dirs.iter().all(ManagedLogDir::is_offline);
+        (self.on_dir_failed)(path, was_last);
+    }
+
+    /// Makes every partition drop the logs that it has in offline directories.
+    pub(in crate::replica) fn drop_offline_logs(&self) {
+        for dir_index in (0..self.dirs.len()).filter(|index| self.is_offline(*index)) {
+            self.drop_logs_in(dir_index);
+        }
+    }
+
+    fn drop_logs_in(&self, dir_index: usize) {
+        for partition in self.topics.local_partitions() {
+            partition.handle_dir_failure(dir_index);
+        }
+    }
 }
 
-#[cfg(test)]
-#[path = "tests.rs"]
-mod tests;
+/// The error's text if it means that the directory has failed.
+pub(super) fn disk_failure(error: &StorageError) -> Option<String> {
+    let StorageError::Disk(error) = error else { return None };
+    error.fails_directory().then(|| error.to_string())
+}
+
+/// Creating and deleting logs.
+impl LogDirectories {
+    /// Creates a partition directory with an empty log. Returns `None` if the disk is full or has
+    /// failed.
+    pub(in crate::replica) fn create_log(
+        &self,
+        dir_index: usize,
+        name: &TopicPartition,
+        topic_id: TopicId,
+        config: SharedLogConfig,
+    ) -> Option<Log> {
+        let dir = &self.dirs[dir_index];
+        let created = dir.storage().create_log(name, topic_id, config, self.env.clock.wall_ms());
+        let log = created.inspect_err(|error| self.handle_dir_error(dir_index, error)).ok()?;
+        dir.increment_log_count();
+        self.mark_entries_unsynced();
+        Some(log)
+    }
+
+    /// Renames the log's directory for deletion and schedules the removal of its files.
+    pub(in crate::replica) fn delete_log(
+        &self,
+        dir_index: usize,
+        name: &TopicPartition,
+        log: &Log,
+    ) {
+        match self.dirs[dir_index].storage().delete_log(name, log) {
+            Ok(deleted) => {
+                self.record_log_removed(dir_index);
+                // As in Kafka, the broker's delay applies, since the topic's config is deleted too.
+                let delay_ms = self.topics.defaults().file_delete_delay_ms;
+                self.schedule_removal(dir_index, delay_ms, DeletedFiles::Log(deleted));
+            }
+            Err(error) => self.handle_dir_error(dir_index, &error),
+        }
+    }
+
+    /// Accounts for a log whose directory was renamed to `-delete` or `-stray`.
+    pub(super) fn record_log_removed(&self, dir_index: usize) {
+        self.dirs[dir_index].decrement_log_count();
+        self.mark_entries_unsynced();
+    }
+
+    pub(in crate::replica) fn schedule_removal(
+        &self,
+        dir_index: usize,
+        delay_ms: i64,
+        files: DeletedFiles,
+    ) {
+        let delay = Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0));
+        self.dirs[dir_index].schedule_removal(self.env.clock.deadline_in(delay), files);
+        self.removal_scheduled.notify_one();
+    }
+
+    /// Sleeps until `deadline` at the latest. Returns early when a removal is due or a new one is
+    /// scheduled.
+    pub(in crate::replica) async fn wait_for_removals(&self, deadline: Instant) {
+        let deadline =
+            self.dirs.iter().filter_map(ManagedLogDir::next_removal).fold(deadline, Ord::min);
+        self.env.clock.timeout_at(deadline, self.removal_scheduled.notified()).await;
+    }
+
+    pub(in crate::replica) fn remove_due_files(&self) {
+        let now = self.env.clock.now();
+        for (dir_index, dir) in self.dirs.iter().enumerate() {
+            dir.remove_due_files(now, |error| self.handle_dir_error(dir_index, error));
+        }
+    }
+}
+
+/// Durability.
+impl LogDirectories {
+    pub(super) fn mark_entries_unsynced(&self) {
+        self.has_unsynced_entries.store(true, Ordering::Release);
+    }
+
+    /// Runs [`Self::sync_entries`] in the background, if there is anything to sync.
+    pub(in crate::replica) fn schedule_entry_sync(self: &Arc<Self>) {
+        if self.has_unsynced_entries.swap(false, Ordering::AcqRel) {
+            let log_dirs = self.clone();
+            drop(self.env.tasks.spawn_blocking(move || log_dirs.sync_entries()));
+        }
+    }
+
+    /// Makes the creation and renaming of partition directories durable.
+    pub(in crate::replica) fn sync_entries(&self) {
+        for (dir_index, dir) in self.dirs.iter().enumerate() {
+            if let Err(error) = dir.storage().sync_entries() {
+                self.handle_dir_error(dir_index, &error);
+            }
+        }
+    }
+
+    /// Checkpoints the start offset, high watermark and recovery point of every log.
+    pub(in crate::replica) fn write_checkpoints(&self) {
+        let partitions = self.topics.local_partitions();
+        for (dir_index, dir) in self.dirs.iter().enumerate().filter(|(_, dir)| !dir.is_offline()) {
+            let rows =
+                partitions.iter().filter_map(|partition| partition.checkpoint_row(dir_index));
+            if let Err(error) = dir.storage().write_checkpoints(rows) {
+                self.handle_dir_error(dir_index, &error);
+            }
+        }
+    }
+
+    /// Queues the partition with the flusher of its directory.
+    pub(in crate::replica) fn schedule_flush(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        scope: FlushScope,
+    ) {
+        let Some(dir) = self.get(partition.dir_index()) else { return };
+        let start = || Flusher::start(&self.env, self.flush_failure_callback(), self.flush_timer());
+        dir.flusher_or_init(start).schedule(partition, scope);
+    }
+
+    /// Flushes the records that a crash left unflushed in topics with `flush.messages=1`. Call it
+    /// before the ports open, so that no client sees a high watermark below an acknowledged offset.
+    pub async fn flush_recovered_logs(self: &Arc<Self>) {
+        let mut partitions = self.topics.local_partitions();
+        partitions.retain(|partition| partition.is_waiting_for_flush());
+        if partitions.is_empty() {
+            return;
+        }
+        let log_dirs = self.clone();
+        let result = self.env.tasks.spawn_blocking(move || log_dirs.flush_now(partitions)).await;
+        if let Err(error) = result {
+            tracing::error!(%error, "failed to flush the logs recovered after a crash");
+        }
+    }
+
+    fn flush_now(self: &Arc<Self>, partitions: Vec<Arc<Partition>>) {
+        let mut by_dir: BTreeMap<usize, Vec<PendingFlush>> = BTreeMap::new();
+        for partition in partitions {
+            let flushes = by_dir.entry(partition.dir_index()).or_default();
+            flushes.push(PendingFlush { partition, scope: FlushScope::WholeLog });
+        }
+        let timer = self.flush_timer();
+        let on_failure = self.flush_failure_callback();
+        for flushes in by_dir.values() {
+            for deferred in flush_together(&self.env.files, flushes, &on_failure, Some(&timer)) {
+                self.schedule_flush(&deferred.partition, deferred.scope);
+            }
+        }
+    }
+
+    fn flush_timer(&self) -> FlushTimer {
+        FlushTimer { clock: self.env.clock.clone(), metrics: self.metrics.clone() }
+    }
+
+    /// The callback holds a weak reference, because `self` owns the flushers.
+    pub(in crate::replica) fn flush_failure_callback(self: &Arc<Self>) -> FlushFailureCallback {
+        let log_dirs = Arc::downgrade(self);
+        Box::new(move |partition: &Arc<Partition>, error: &DiskError| {
+            if let Some(log_dirs) = log_dirs.upgrade() {
+                log_dirs.handle_dir_error(partition.dir_index(), error);
+            }
+        })
+    }
+}

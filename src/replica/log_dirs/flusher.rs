@@ -4,14 +4,15 @@
 //! busy in one go (group commit). The simulation has no threads and uses a task instead.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::partition::Partition;
 use crate::common::TopicId;
 use crate::env::{Clock, Env, Files, Instant};
+use crate::replica::lock;
+use crate::replica::partition::{FlushScope, Partition};
 use crate::storage::{DiskError, FlushPlan, run_flush_plans};
 use crate::telemetry::Metrics;
 
@@ -19,22 +20,17 @@ use crate::telemetry::Metrics;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Called for a partition whose flush failed, to take its directory offline.
-pub(super) type FlushFailureCallback = Box<dyn Fn(&Arc<Partition>, &DiskError) + Send + Sync>;
-
-/// How much of a log to flush. A greater scope includes a lesser one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum FlushScope {
-    /// Everything before the active segment. This follows each segment roll.
-    SealedSegments,
-    /// Everything appended so far.
-    WholeLog,
-}
+pub type FlushFailureCallback = Box<dyn Fn(&Arc<Partition>, &DiskError) + Send + Sync>;
 
 /// A partition that is queued for flushing.
-pub(super) type PendingFlush = (Arc<Partition>, FlushScope);
+#[derive(Clone)]
+pub(super) struct PendingFlush {
+    pub partition: Arc<Partition>,
+    pub scope: FlushScope,
+}
 
 /// The handle to one directory's flusher. Dropping it stops the thread.
-pub(super) struct Flusher(Arc<FlusherInner>);
+pub struct Flusher(Arc<FlusherInner>);
 
 #[derive(Default)]
 struct FlusherInner {
@@ -69,34 +65,39 @@ struct FlushQueue {
 impl FlushQueue {
     fn add(&mut self, partition: &Arc<Partition>, scope: FlushScope) {
         let key = (partition.topic_id, partition.index);
-        let pending = self.pending.entry(key).or_insert_with(|| (partition.clone(), scope));
+        let pending = self
+            .pending
+            .entry(key)
+            .or_insert_with(|| PendingFlush { partition: partition.clone(), scope });
         // If the entry holds another replica of this partition, that replica has been removed.
-        pending.0.clone_from(partition);
-        pending.1 = pending.1.max(scope);
+        pending.partition.clone_from(partition);
+        pending.scope = pending.scope.max(scope);
     }
 
     fn requeue(&mut self, deferred: Vec<PendingFlush>) {
-        for (partition, scope) in deferred {
+        for PendingFlush { partition, scope } in deferred {
             let key = (partition.topic_id, partition.index);
-            let pending = self.pending.entry(key).or_insert((partition, scope));
-            pending.1 = pending.1.max(scope);
+            let pending = self.pending.entry(key).or_insert(PendingFlush { partition, scope });
+            pending.scope = pending.scope.max(scope);
         }
     }
 }
 
 impl Flusher {
     /// Starts the flusher thread, or falls back to the blocking pool if no thread can be spawned.
-    pub fn start(env: &Env, on_failure: FlushFailureCallback, timer: FlushTimer) -> Self {
+    pub(super) fn start(env: &Env, on_failure: FlushFailureCallback, timer: FlushTimer) -> Self {
         let inner = FlusherInner { timer: Some(timer), ..FlusherInner::default() };
-        let (inner, on_failure) = (Arc::new(inner), Arc::new(on_failure));
+        let inner = Arc::new(inner);
+        let on_failure = Arc::new(on_failure);
         let started = env.tasks.has_threads() && {
-            let (for_thread, files, callback) =
-                (inner.clone(), env.files.clone(), on_failure.clone());
+            let for_thread = inner.clone();
+            let files = env.files.clone();
+            let callback = on_failure.clone();
             let started = env
                 .tasks
                 .spawn_thread("flusher", move || run_as_thread(&for_thread, &files, &callback));
             if let Err(error) = &started {
-                tracing::warn!(%error, "no thread of its own for flushes, they may take longer");
+                tracing::warn!(%error, "cannot start a flusher thread, flushes may be slower");
             }
             started.is_ok()
         };
@@ -174,8 +175,10 @@ async fn run_as_task(inner: Arc<FlusherInner>, env: Env, on_failure: Arc<FlushFa
             let mut queue = lock(&inner.queue);
             (std::mem::take(&mut queue.pending), queue.is_closed)
         };
-        let (files, on_failure) = (env.files.clone(), on_failure.clone());
-        let (batch, for_work) = (pending.into_values().collect::<Vec<_>>(), inner.clone());
+        let files = env.files.clone();
+        let on_failure = on_failure.clone();
+        let batch = pending.into_values().collect::<Vec<_>>();
+        let for_work = inner.clone();
         let work = move || flush_together(&files, &batch, &on_failure, for_work.timer.as_ref());
         let deferred = match env.tasks.has_threads() {
             true => env.tasks.spawn_blocking(work).await.unwrap_or_default(),
@@ -206,14 +209,14 @@ pub(super) fn flush_together(
     let mut planned: Vec<&PendingFlush> = Vec::with_capacity(pending.len());
     let mut plans: Vec<FlushPlan> = Vec::with_capacity(pending.len());
     for flush in pending {
-        let (partition, scope) = flush;
+        let PendingFlush { partition, scope } = flush;
         match partition.plan_flush(*scope) {
             Ok(Some(plan)) => {
                 planned.push(flush);
                 plans.push(plan);
             }
             Ok(None) => {}
-            Err(error) if error.is_transient() => deferred.push((partition.clone(), *scope)),
+            Err(error) if error.is_transient() => deferred.push(flush.clone()),
             Err(error) => on_failure(partition, &error),
         }
     }
@@ -223,49 +226,16 @@ pub(super) fn flush_together(
     if let Some((timer, started_at)) = timing {
         timer.record(started_at, plans.len());
     }
-    match result {
-        Ok(()) => planned.for_each(|((partition, _), plan)| partition.complete_flush(plan)),
-        Err(error) if error.is_transient() => {
-            deferred.extend(planned.map(|((partition, scope), plan)| {
-                partition.abort_flush(plan);
-                (partition.clone(), *scope)
-            }))
+    for (flush, plan) in planned {
+        match &result {
+            Ok(()) => flush.partition.complete_flush(plan),
+            Err(error) if error.is_transient() => {
+                flush.partition.abort_flush(plan);
+                deferred.push(flush.clone());
+            }
+            // The logs share a directory, so it does not matter which of them failed.
+            Err(error) => on_failure(&flush.partition, error),
         }
-        // The logs share a directory, so it does not matter which of them failed.
-        Err(error) => planned.for_each(|((partition, _), _)| on_failure(partition, &error)),
     }
     deferred
-}
-
-impl Partition {
-    fn plan_flush(&self, scope: FlushScope) -> Result<Option<FlushPlan>, DiskError> {
-        self.with_state(|state, _| {
-            let Some(log) = &mut state.log else { return Ok(None) };
-            let scope = match scope {
-                FlushScope::SealedSegments => log.active_base_offset(),
-                FlushScope::WholeLog => {
-                    state.unflushed_records = 0;
-                    log.end_offset()
-                }
-            };
-            log.plan_flush(scope).map(|plan| (!plan.is_empty()).then_some(plan))
-        })
-    }
-
-    fn complete_flush(&self, plan: &FlushPlan) {
-        self.with_state(|state, wakes| {
-            if let Some(log) = &mut state.log {
-                log.complete_flush(plan);
-            }
-            self.advance(state, wakes);
-        });
-    }
-
-    fn abort_flush(&self, plan: &FlushPlan) {
-        self.with_state(|state, _| state.log.iter_mut().for_each(|log| log.abort_flush(plan)));
-    }
-}
-
-fn lock(queue: &Mutex<FlushQueue>) -> MutexGuard<'_, FlushQueue> {
-    queue.lock().unwrap_or_else(PoisonError::into_inner)
 }

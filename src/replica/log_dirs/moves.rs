@@ -1,355 +1,306 @@
-//! Replicas moved between the node's log directories (KIP-113, KIP-858): what was asked for, the
-//! copying in the background, the swap, and telling the controller where a replica is.
-//! Order of a move, so that a stop at any point loses nothing: a future log is made, filled and
-//! synced; the controller commits that the replica is in the new directory; under the partition's
-//! lock the last batches follow, the future log takes the name of the current one, and that one is
-//! renamed to be deleted. A start goes on from what it finds, see `Replicas::claim`.
+//! Moves replicas between log directories (KIP-113), and reports directory assignments and failures
+//! to the controller (KIP-858).
+//!
+//! The steps of a move are ordered so that a crash at any point loses nothing:
+//! 1. A future log is created in the target directory, filled and synced.
+//! 2. The controller commits the replica's assignment to the target directory.
+//! 3. Under the partition's lock, the last batches are copied, the future log is renamed to be the
+//!    current one, and the old log is renamed for deletion.
+//!
+//! After a restart, `unclaimed.rs` resumes or completes the move from what is on disk.
 
-use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::error::{ReplicaClientError, ReplicaError};
-use super::partition::{FutureLog, Partition, State, disk_failed};
-use super::replicas::Replicas;
-use crate::common::{TopicId, TopicPartition};
-use crate::storage::{DeletedLog, DiskError, LogDir, StorageError};
+use super::directories::{LogDirectories, disk_failure};
+use super::directory::{DeletedFiles, ManagedLogDir};
+use crate::common::{TokenBucket, TopicId, TopicPartition};
+use crate::env::Env;
+use crate::replica::error::{ReplicaClientError, ReplicaError};
+use crate::replica::lock;
+use crate::replica::partition::{MoveError, Partition};
+use crate::replica::topics::TopicTable;
+use crate::storage::LogDir;
 
-/// (topic, partition, id of the directory that its replica here is in).
+/// A topic id, a partition index, and the id of the directory that holds the local replica.
 pub type DirAssignment = (TopicId, i32, Uuid);
 
-/// Tells the controller; false: not now, it is to be told again.
-pub type AssignDirsCallback =
-    Box<dyn Fn(Vec<DirAssignment>) -> Pin<Box<dyn Future<Output = bool> + Send>> + Send + Sync>;
+/// Resolves to whether the controller has accepted a report. If not, the report is sent again.
+type ReportFuture = Pin<Box<dyn Future<Output = bool> + Send>>;
 
-/// Tells the controller which directories have failed; false: not now, it is to be told again.
-pub type ReportFailedDirsCallback =
-    Box<dyn Fn(Vec<Uuid>) -> Pin<Box<dyn Future<Output = bool> + Send>> + Send + Sync>;
+/// Reports directory assignments to the controller.
+pub type AssignDirsCallback = Box<dyn Fn(Vec<DirAssignment>) -> ReportFuture + Send + Sync>;
 
-/// Copied under one hold of the partition's lock.
+/// Reports the ids of all failed directories to the controller.
+pub type ReportFailedDirsCallback = Box<dyn Fn(Vec<Uuid>) -> ReportFuture + Send + Sync>;
+
+/// How much is appended to a future log each time the partition's lock is taken.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Copied in the hold of the lock that swaps; with more to go the copying goes on first.
-const LAST_BYTES: usize = 1 << 20;
-/// After the controller could not be told.
-const RETRY: Duration = Duration::from_secs(1);
-/// Replicas told of at once.
+/// The delay before a report is sent again, and the longest pause between throttle checks.
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+/// The number of assignments in one report.
 const ASSIGNMENTS_MAX: usize = 2_000;
 
-/// How far a move has come.
+/// The state of a move after one step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum MoveProgress {
-    /// There is more to copy.
     Copying,
-    /// The controller must know first.
+    /// The future log has caught up, but the image does not name its directory yet.
     AwaitingAssignment,
-    /// Swapped, given up, or never there.
+    /// The move has completed or was abandoned, or there was none.
     Finished,
 }
 
-/// Which side of a move failed.
-enum Failed {
-    Current(StorageError),
-    Future(StorageError),
+/// Kafka: `ReplicaAlterLogDirsThread` and `AssignmentsManager`.
+pub struct ReplicaMover {
+    env: Env,
+    topics: Arc<TopicTable>,
+    log_dirs: Arc<LogDirectories>,
+    /// The throttle that all moves share.
+    copied_bytes: Mutex<TokenBucket>,
 }
 
-fn current(error: impl Into<StorageError>) -> Failed {
-    Failed::Current(error.into())
-}
+impl ReplicaMover {
+    pub(in crate::replica) fn new(
+        env: &Env,
+        topics: &Arc<TopicTable>,
+        log_dirs: &Arc<LogDirectories>,
+    ) -> Self {
+        Self {
+            env: env.clone(),
+            topics: topics.clone(),
+            log_dirs: log_dirs.clone(),
+            copied_bytes: Mutex::default(),
+        }
+    }
 
-fn future(error: impl Into<StorageError>) -> Failed {
-    Failed::Future(error.into())
-}
-
-impl Replicas {
-    /// Wants the replica of a partition in the directory `path`: moves it there in the background,
-    /// or remembers it for a partition that is not here yet. Blocks on the disk.
-    ///
-    /// # Errors
-    /// [`Refusal::NameTooLong`], [`Refusal::UnknownDirectory`], [`Refusal::Cordoned`],
-    /// [`ReplicaError::Offline`], and `UnknownPartition` or `NotLeader` where it was only remembered.
-    pub fn move_replica(&self, name: &TopicPartition, path: &str) -> Result<(), ReplicaError> {
+    /// Checks that the partition may be moved to `path`, and returns that directory's index.
+    pub(in crate::replica) fn resolve_target(
+        &self,
+        name: &TopicPartition,
+        path: &str,
+    ) -> Result<usize, ReplicaError> {
         if !LogDir::is_future_name_valid(name) {
             return Err(ReplicaClientError::NameTooLong.into());
         }
-        let is_dead = self.config.unopened_dirs.iter().any(|dead| dead == path);
-        let dir = self.dirs.iter().position(|dir| dir.path == path);
-        let dir = match dir {
-            Some(dir) if !self.is_offline(dir) => dir,
-            None if !is_dead => {
-                return Err(ReplicaClientError::UnknownDirectory(path.to_owned()).into());
-            }
-            _ => return Err(ReplicaError::Offline),
-        };
-        if self.is_cordoned(dir) {
+        let is_unopened = self.log_dirs.unopened_paths().iter().any(|unopened| unopened == path);
+        let dir_index =
+            match self.log_dirs.opened().iter().position(|dir| dir.absolute_path() == path) {
+                Some(dir_index) if !self.log_dirs.is_offline(dir_index) => dir_index,
+                None if !is_unopened => {
+                    return Err(ReplicaClientError::UnknownDirectory(path.to_owned()).into());
+                }
+                _ => return Err(ReplicaError::Offline),
+            };
+        if self.log_dirs.is_cordoned(self.dir(dir_index)) {
             return Err(ReplicaClientError::CordonedDirectory(path.to_owned()).into());
         }
-        let mut unclaimed = self.publishing();
-        let topic = self.topic(&name.topic);
-        let replica = topic.ok_or_else(ReplicaError::unknown_partition);
-        let replica = replica.and_then(|topic| topic.partition(name.partition));
-        let partition = match replica {
-            Ok(partition) => partition,
-            Err(error) => {
-                unclaimed.preferred.insert(name.clone(), dir);
-                return Err(error);
-            }
-        };
-        self.begin_move(&partition, dir)
+        Ok(dir_index)
     }
 
-    fn begin_move(&self, partition: &Partition, dir: usize) -> Result<(), ReplicaError> {
-        let now_ms = self.env().clock.wall_ms();
-        let logs = &self.dirs[dir].logs;
-        let mut old = None;
-        let made = partition.with_state(|state, _| {
-            let start = state.log()?.start_offset();
-            old = state.future.take_if(|future| future.dir != dir);
-            if partition.dir_index() == dir || state.future.is_some() {
-                return Ok(Ok(()));
-            }
-            if self.has_offline_dirs() {
-                // A copy of it may lie in one of them.
+    /// Creates the future log, which [`Self::run`] then fills. This cancels a move of the partition
+    /// to another directory. Calls for one partition must not overlap.
+    pub(in crate::replica) fn start_move(
+        &self,
+        partition: &Partition,
+        dir_index: usize,
+    ) -> Result<(), ReplicaError> {
+        let now_ms = self.env.clock.wall_ms();
+        let target = self.dir(dir_index);
+        let cancelled = partition.cancel_move_unless_to(dir_index)?;
+        let mut failure = None;
+        let result = partition.start_move(dir_index, |start_offset| {
+            if self.log_dirs.has_offline_dirs() {
+                // An offline directory may already hold a future log of this partition.
                 return Err(ReplicaError::Offline);
             }
-            let (name, config) = (partition.name(), partition.log_config.clone());
-            let made = logs.create_future(&name, partition.topic_id, config, start, now_ms);
-            Ok(made.map(|log| {
-                self.dirs[dir].held.fetch_add(1, Ordering::Relaxed);
-                state.future = Some(FutureLog { dir, log, caught_up: false });
-            }))
+            let created = target.storage().create_future(
+                &partition.name(),
+                partition.topic_id,
+                partition.log_config(),
+                start_offset,
+                now_ms,
+            );
+            failure = created.as_ref().err().and_then(disk_failure);
+            let log = created.map_err(ReplicaError::from_storage_error)?;
+            target.increment_log_count();
+            Ok(log)
         });
-        self.drop_future(partition, old);
-        // A move that was taken back may have been told to the controller already.
-        self.moves_due.notify_one();
-        made?.map_err(|error| self.disk_said(dir, error))
-    }
-
-    fn disk_said(&self, dir: usize, error: StorageError) -> ReplicaError {
-        if let Some(text) = disk_failed(&error) {
-            self.take_offline(dir, &text);
+        if let Some(future) = cancelled {
+            self.log_dirs.delete_log(future.dir_index(), &partition.name(), future.log());
         }
-        ReplicaError::from_storage_error(error)
-    }
-
-    fn drop_future(&self, partition: &Partition, dropped: Option<FutureLog>) {
-        if let Some(FutureLog { dir, log, .. }) = dropped {
-            self.delete_log(&partition.name(), dir, &log);
+        // Needed even without a new move: the controller may know the cancelled move's target.
+        self.log_dirs.notify_placement_changed();
+        if let Some(failure) = failure {
+            self.log_dirs.take_offline(dir_index, &failure);
         }
+        result
     }
 
-    /// Moves what is to be moved, tells the controller where replicas are and which directories have
-    /// failed. Runs until dropped.
-    pub async fn run_moves(
+    /// Advances all moves and keeps the controller up to date, until the future is dropped.
+    pub async fn run(
         self: Arc<Self>,
         assign: AssignDirsCallback,
-        tell_failed: ReportFailedDirsCallback,
+        report_failed: ReportFailedDirsCallback,
     ) {
-        let mut known_failed = 0;
+        let mut reported_failures = 0;
         loop {
-            let unassigned = self.pending_assignments();
-            let mut is_told = true;
-            for part in unassigned.chunks(ASSIGNMENTS_MAX) {
-                is_told &= assign(part.to_vec()).await;
+            let mut is_reported = true;
+            for assignments in self.pending_assignments().chunks(ASSIGNMENTS_MAX) {
+                is_reported &= assign(assignments.to_vec()).await;
             }
-            let failed = self.directory_ids_where(|is_offline| is_offline);
-            if failed.len() > known_failed {
-                let count = failed.len();
-                match is_told && tell_failed(failed).await {
-                    true => known_failed = count,
-                    false => is_told = false,
+            // Assignments come first, so that the controller knows which replicas a failure
+            // affects.
+            let failed = self.log_dirs.directory_ids_where(ManagedLogDir::is_offline);
+            let failure_count = failed.len();
+            if is_reported && failure_count > reported_failures {
+                is_reported = report_failed(failed).await;
+                if is_reported {
+                    reported_failures = failure_count;
                 }
             }
-            let (mut again, mut pause) = (false, (!is_told).then_some(RETRY));
+
+            let mut has_more_work = false;
+            let mut backoff = (!is_reported).then_some(RETRY_BACKOFF);
             for partition in self.moving_partitions() {
-                let throttle = self.throttle_moves(0);
-                if !throttle.is_zero() {
-                    (again, pause) = (false, Some(throttle.min(RETRY)));
+                let throttle_time = self.throttle(0);
+                if !throttle_time.is_zero() {
+                    has_more_work = false;
+                    backoff = Some(throttle_time.min(RETRY_BACKOFF));
                     break;
                 }
-                let replicas = self.clone();
-                let step = move || replicas.advance_move(&partition);
-                match self.env().tasks.spawn_blocking(step).await {
-                    Ok(MoveProgress::Copying) => again = true,
-                    // What was told just now is in the image already.
-                    Ok(MoveProgress::AwaitingAssignment) => again |= is_told,
+                let mover = self.clone();
+                match self.env.tasks.spawn_blocking(move || mover.advance_move(&partition)).await {
+                    Ok(MoveProgress::Copying) => has_more_work = true,
+                    // The next round reports the assignment, which is then in the image at once.
+                    Ok(MoveProgress::AwaitingAssignment) => has_more_work |= is_reported,
                     Ok(MoveProgress::Finished) => {}
                     Err(error) => tracing::error!(%error, "a move between directories failed"),
                 }
             }
-            if again {
+            if has_more_work {
                 continue;
             }
-            let due = self.moves_due.notified();
-            match pause {
-                None => due.await,
-                Some(pause) => {
-                    let clock = &self.env().clock;
-                    clock.timeout_at(clock.deadline_in(pause), due).await;
+
+            let changed = self.log_dirs.placement_changed();
+            match backoff {
+                None => changed.await,
+                Some(backoff) => {
+                    let clock = &self.env.clock;
+                    clock.timeout_at(clock.deadline_in(backoff), changed).await;
                 }
             }
         }
     }
 
-    /// Replicas that the image knows in another directory than they are in, or go to.
+    /// The assignments of all replicas whose directory differs from the one in the image.
     pub(super) fn pending_assignments(&self) -> Vec<DirAssignment> {
-        let wrong = |partition: Arc<Partition>| {
-            partition.with_state(|state, _| {
-                let coming = state.future.as_ref().filter(|future| future.caught_up);
-                let dir = coming.map_or(partition.dir_index(), |future| future.dir);
-                let id = self.dirs.get(dir)?.logs.directory_id();
-                // The controller cannot take a lost one's leadership before it knows where it was.
-                let is_known = !state.role.directory.is_nil();
-                let is_here = state.log.is_some() || (state.is_lost && !is_known);
-                let is_wrong = is_here && !state.gone && state.role.directory != id;
-                is_wrong.then_some((partition.topic_id, partition.index, id))
-            })
+        let pending = |partition: Arc<Partition>| {
+            let placement = partition.placement()?;
+            let id = self.log_dirs.get(placement.dir_index)?.id();
+            (id != placement.assigned_id).then_some((partition.topic_id, partition.index, id))
         };
-        let mut wrong: Vec<_> = self.partitions().into_iter().filter_map(wrong).collect();
-        wrong.sort();
-        wrong
+        let mut assignments: Vec<_> =
+            self.topics.local_partitions().into_iter().filter_map(pending).collect();
+        assignments.sort();
+        assignments
     }
 
     pub(super) fn moving_partitions(&self) -> Vec<Arc<Partition>> {
-        let moves =
-            |partition: &Arc<Partition>| partition.with_state(|state, _| state.future.is_some());
-        self.partitions().into_iter().filter(moves).collect()
+        let mut partitions = self.topics.local_partitions();
+        partitions.retain(|partition| partition.is_moving());
+        partitions
     }
 
-    /// One step of a move; short, but blocks on the disk.
+    /// Runs one short step of a move. Blocks on the disk.
     pub(super) fn advance_move(&self, partition: &Partition) -> MoveProgress {
-        let failed = match self.try_step(partition) {
-            Ok(step) => return step,
-            Err(failed) => failed,
-        };
-        let future = partition.with_state(|state, _| state.future.take());
-        let Some(target) = future.as_ref().map(|future| future.dir) else {
-            return MoveProgress::Finished;
-        };
-        let (dir, error) = match failed {
-            Failed::Current(error) => (partition.dir_index(), error),
-            Failed::Future(error) => (target, error),
-        };
-        let (name, to) = (partition.name(), &self.dirs[target].path);
-        tracing::error!(partition = %name, to, %error, "a move between directories was given up");
-        match disk_failed(&error) {
-            Some(text) => self.take_offline(dir, &text),
-            None => self.drop_future(partition, future),
-        }
-        self.moves_due.notify_one();
-        MoveProgress::Finished
+        self.try_advance_move(partition).unwrap_or_else(|error| {
+            self.abandon_move(partition, error);
+            MoveProgress::Finished
+        })
     }
 
-    fn try_step(&self, partition: &Partition) -> Result<MoveProgress, Failed> {
-        let now_ms = self.env().clock.wall_ms();
-        let plan = partition.with_state(|state, _| {
-            let State { log: Some(log), future: Some(coming), .. } = state else {
-                return Ok(None);
-            };
-            follow_start(log, coming, now_ms)?;
-            let from = coming.log.end_offset();
-            log.plan_read(from, log.end_offset()).map(Some).map_err(current)
-        })?;
-        let Some(plan) = plan else { return Ok(MoveProgress::Finished) };
-        let bytes = plan.locate(CHUNK_BYTES, true).and_then(|slices| slices.read());
-        let bytes = bytes.map_err(current)?;
-        if bytes.is_empty() {
-            return self.caught_up(partition);
+    fn try_advance_move(&self, partition: &Partition) -> Result<MoveProgress, MoveError> {
+        let now_ms = self.env.clock.wall_ms();
+        let Some(batches) = partition.read_for_future(CHUNK_BYTES, now_ms)? else {
+            return Ok(MoveProgress::Finished);
+        };
+        if !batches.is_empty() {
+            self.throttle(batches.len());
+            partition.append_to_future(&batches, now_ms)?;
+            return Ok(MoveProgress::Copying);
         }
-        self.throttle_moves(bytes.len());
-        partition.with_state(|state, _| match &mut state.future {
-            Some(coming) => coming.log.append_copied(&bytes, now_ms).map_err(future),
-            None => Ok(()),
-        })?;
-        Ok(MoveProgress::Copying)
-    }
-
-    /// Syncs what was copied, and swaps once the controller knows.
-    fn caught_up(&self, partition: &Partition) -> Result<MoveProgress, Failed> {
-        let plan = partition.with_state(|state, _| {
-            let Some(coming) = &mut state.future else { return Ok(None) };
-            coming.caught_up = true;
-            let end = coming.log.end_offset();
-            let knows = self.dirs[coming.dir].logs.directory_id() == state.role.directory;
-            coming.log.plan_flush(end).map(|plan| Some((plan, coming.dir, knows))).map_err(future)
-        })?;
-        let Some((plan, dir, knows)) = plan else { return Ok(MoveProgress::Finished) };
-        plan.run(&self.env().files).map_err(future)?;
-        partition.with_state(|state, _| {
-            state.future.iter_mut().for_each(|coming| coming.log.complete_flush(&plan));
-        });
-        self.dirs[dir].logs.sync_entries().map_err(future)?;
-        if !knows {
+        let Some(placement) = partition.flush_caught_up_future(&self.env.files)? else {
+            return Ok(MoveProgress::Finished);
+        };
+        let target = self.dir(placement.dir_index);
+        target.storage().sync_entries().map_err(MoveError::in_future)?;
+        if target.id() != placement.assigned_id {
             return Ok(MoveProgress::AwaitingAssignment);
         }
-        // With the row of the future log, which is that of the log from the swap on.
-        self.write_checkpoints();
-        self.swap(partition)
+        // The future log's checkpoint entry becomes the partition's entry with the swap.
+        self.log_dirs.write_checkpoints();
+        self.swap_logs(partition)
     }
 
-    fn swap(&self, partition: &Partition) -> Result<MoveProgress, Failed> {
-        let now_ms = self.env().clock.wall_ms();
-        let home = partition.dir_index();
-        let swapped = partition.with_state(|state, wakes| {
-            let State { log: Some(log), future: Some(coming), .. } = state else {
-                return Ok(None);
-            };
-            follow_start(log, coming, now_ms)?;
-            let (from, end) = (coming.log.end_offset(), log.end_offset());
-            let last = log.plan_read(from, end).map_err(current)?;
-            let last = last.locate(LAST_BYTES, true).and_then(|slices| slices.read());
-            coming.log.append_copied(&last.map_err(current)?, now_ms).map_err(future)?;
-            if coming.log.end_offset() != end {
-                return Ok(None);
-            }
-            coming.log.flush().map_err(future)?;
-            let name = partition.name();
-            self.dirs[coming.dir].logs.promote_future(&name, &coming.log).map_err(future)?;
-            let deleted = self.dirs[home].logs.delete_log(&name, log);
-            coming.log.take_state_from(log);
-            let Some(coming) = state.future.take() else { return Ok(None) };
-            partition.set_dir(coming.dir);
-            state.log = Some(coming.log);
-            partition.advance(state, wakes);
-            Ok(Some(deleted))
+    fn swap_logs(&self, partition: &Partition) -> Result<MoveProgress, MoveError> {
+        let name = partition.name();
+        let source_index = partition.dir_index();
+        let swapped = partition.promote_future(self.env.clock.wall_ms(), |current, future| {
+            let target = self.dir(future.dir_index()).storage();
+            target.promote_future(&name, future.log()).map_err(MoveError::in_future)?;
+            // The swap is now irreversible, even if the old log cannot be renamed.
+            Ok(self.dir(source_index).storage().delete_log(&name, current))
         })?;
-        let Some(deleted) = swapped else { return Ok(MoveProgress::Copying) };
-        self.after_swap(partition, home, deleted);
+        let Some(old_log) = swapped else { return Ok(MoveProgress::Copying) };
+
+        // Sync the new name before removing the old files. If a transient error prevents a step,
+        // startup finds the log under either name, because the image names its directory.
+        let target = self.dir(partition.dir_index());
+        if let Err(error) = target.storage().sync_entries() {
+            self.log_dirs.handle_dir_error(partition.dir_index(), &error);
+        }
+        let source = self.dir(source_index).storage();
+        match old_log.and_then(|deleted| source.sync_entries().map(|()| deleted)) {
+            Ok(deleted) => {
+                let delay_ms = partition.config().file_delete_delay_ms;
+                self.log_dirs.record_log_removed(source_index);
+                self.log_dirs.schedule_removal(source_index, delay_ms, DeletedFiles::Log(deleted));
+            }
+            Err(error) => self.log_dirs.handle_dir_error(source_index, &error),
+        }
+        self.log_dirs.write_checkpoints();
+        let dir = target.absolute_path();
+        tracing::info!(partition = %name, dir, "replica moved to another log directory");
         Ok(MoveProgress::Finished)
     }
 
-    /// The new name reaches the disk before the old files go. Where a shortage puts a step off, a
-    /// start finds the log under either name, since the controller knows its directory.
-    fn after_swap(&self, partition: &Partition, home: usize, old: Result<DeletedLog, DiskError>) {
-        if let Err(error) = self.dirs[partition.dir_index()].logs.sync_entries() {
-            self.handle_dir_error(partition.dir_index(), &error);
+    fn abandon_move(&self, partition: &Partition, error: MoveError) {
+        let Some(future) = partition.cancel_move() else { return };
+        let (dir_index, error) = match error {
+            MoveError::Current(error) => (partition.dir_index(), error),
+            MoveError::Future(error) => (future.dir_index(), error),
+        };
+        let name = partition.name();
+        let to = self.dir(future.dir_index()).absolute_path();
+        tracing::error!(partition = %name, to, %error, "a move between directories was abandoned");
+        match disk_failure(&error) {
+            Some(failure) => self.log_dirs.take_offline(dir_index, &failure),
+            None => self.log_dirs.delete_log(future.dir_index(), &name, future.log()),
         }
-        let old = old.and_then(|deleted| self.dirs[home].logs.sync_entries().map(|()| deleted));
-        match old {
-            Ok(deleted) => {
-                let delay_ms = partition.config.load().file_delete_delay_ms;
-                self.log_left(home, delay_ms, deleted);
-            }
-            Err(error) => self.handle_dir_error(home, &error),
-        }
-        self.write_checkpoints();
-        let (name, dir) = (partition.name(), &self.dirs[partition.dir_index()].path);
-        tracing::info!(partition = %name, dir, "replica moved to another log directory");
+        self.log_dirs.notify_placement_changed();
     }
-}
 
-/// What was deleted at the start of the log meanwhile goes from its copy too.
-fn follow_start(
-    log: &crate::storage::Log,
-    coming: &mut FutureLog,
-    now_ms: i64,
-) -> Result<(), Failed> {
-    let start = log.start_offset();
-    match start > coming.log.end_offset() {
-        true => coming.log.restart_copy(start, now_ms).map_err(future),
-        false => coming.log.advance_start_offset(start).map(drop).map_err(future),
+    /// Charges copied bytes against the quota and returns how long all moves have to pause.
+    fn throttle(&self, size_bytes: usize) -> Duration {
+        let quota = self.log_dirs.settings().move_quota;
+        lock(&self.copied_bytes).record(size_bytes as f64, quota, self.env.clock.now().0)
+    }
+
+    fn dir(&self, dir_index: usize) -> &ManagedLogDir {
+        &self.log_dirs.opened()[dir_index]
     }
 }

@@ -1,10 +1,19 @@
 //! Tests with several log directories: placement, moves, failures, and recovery from crashes.
 
-use super::*;
+use std::sync::{Arc, Mutex};
+
+use uuid::Uuid;
+
+use super::directories::DirectorySettings;
+use super::directory::LOST_DIRECTORY_ID;
+use super::load::initial_log_config;
+use super::moves::{AssignDirsCallback, MoveProgress, ReportFailedDirsCallback};
+use crate::common::{Offset, TopicPartition};
+use crate::config::TopicConfig;
 use crate::env::{FileOp, Files, SimFiles};
+use crate::metadata::Image;
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
-use crate::replica::Partition;
-use crate::replica::moves::MoveProgress;
+use crate::replica::partition::{LogDescription, Partition};
 use crate::replica::testing::*;
 
 const DIRS: [&str; 2] = ["/a", "/b"];
@@ -29,7 +38,7 @@ fn assignment_record(topic: u128, index: i32, directory: Uuid) -> MetadataRecord
 
 /// Acts as the controller: commits all pending assignments and returns the last one's directory.
 fn commit_assignments(node: &mut TestNode) -> Option<Uuid> {
-    let assignments = node.replicas.pending_assignments();
+    let assignments = node.replicas.mover.pending_assignments();
     node.apply(
         assignments
             .iter()
@@ -43,7 +52,7 @@ fn describe_logs(node: &TestNode) -> Vec<(String, i32, bool, Offset)> {
     let row = |path: &str, log: &LogDescription| {
         (path.to_owned(), log.partition.partition, log.is_future, log.offset_lag)
     };
-    let dirs = node.replicas.describe_dirs(None).into_iter().flat_map(|dir| {
+    let dirs = node.replicas.log_dirs.describe(None).into_iter().flat_map(|dir| {
         let logs = dir.online.map(|online| online.logs).unwrap_or_default();
         logs.iter().map(|log| row(&dir.path, log)).collect::<Vec<_>>()
     });
@@ -60,7 +69,8 @@ fn values(partition: &Partition) -> Vec<String> {
         .unwrap()
         .read()
         .unwrap();
-    let (mut rest, mut values) = (bytes, Vec::new());
+    let mut rest = bytes;
+    let mut values = Vec::new();
     while let Ok(header) = crate::protocol::batch::BatchHeader::parse(&rest) {
         let batch = rest.split_to(header.size_bytes());
         for record in crate::protocol::batch::records(&batch) {
@@ -76,27 +86,31 @@ async fn new_partitions_go_to_the_directory_with_the_fewest_logs() {
     node.create_topic("t", 1, 5, &[]);
     let dirs: Vec<_> = (0..5).map(|index| dir_index(&node, index)).collect();
     assert_eq!(dirs, [0, 1, 0, 1, 0]);
-    assert_eq!(node.replicas.pending_assignments().len(), 5);
+    assert_eq!(node.replicas.mover.pending_assignments().len(), 5);
     commit_assignments(&mut node);
-    assert_eq!(node.replicas.pending_assignments(), []);
+    assert_eq!(node.replicas.mover.pending_assignments(), []);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_directory_can_be_requested_before_the_topic_exists() {
     let mut node = two_dirs();
     let request_move = |node: &TestNode, index, path| {
-        node.replicas.move_replica(&name(index), path).map_err(|error| error_label(&error))
+        node.replicas
+            .lifecycle
+            .move_replica(&name(index), path)
+            .map_err(|error| error_label(&error))
     };
     assert_eq!(request_move(&node, 0, "/b"), Err("unknown"));
     assert_eq!(request_move(&node, 1, "/b"), Err("unknown"));
     assert_eq!(request_move(&node, 0, "/c"), Err("unknown dir"));
     let long = TopicPartition::new("x".repeat(249).as_str(), 0);
-    let rejected = node.replicas.move_replica(&long, "/c").map_err(|error| error_label(&error));
+    let rejected =
+        node.replicas.lifecycle.move_replica(&long, "/c").map_err(|error| error_label(&error));
     assert_eq!(rejected, Err("name"));
     node.create_topic("t", 1, 3, &[]);
     assert_eq!([dir_index(&node, 0), dir_index(&node, 1), dir_index(&node, 2)], [1, 1, 0]);
     assert_eq!(request_move(&node, 0, "/b"), Ok(()));
-    assert!(node.replicas.moving_partitions().is_empty(), "it is there already");
+    assert!(node.replicas.mover.moving_partitions().is_empty(), "it is there already");
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,23 +121,23 @@ async fn a_replica_moves_while_it_is_written_to() {
     node.append(idempotent_batch(9, 1, 0, 3)).await;
     node.append(batch(&["a"; 4])).await;
     node.partition(0).delete_records(2).unwrap();
-    node.replicas.move_replica(&name(0), "/b").unwrap();
+    node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
     assert_eq!(describe_logs(&node), [("/a".into(), 0, false, 0), ("/b".into(), 0, true, 5)]);
     let partition = node.partition(0);
-    assert_eq!(node.replicas.advance_move(&partition), MoveProgress::Copying);
+    assert_eq!(node.replicas.mover.advance_move(&partition), MoveProgress::Copying);
     assert_eq!(describe_logs(&node)[1], ("/b".into(), 0, true, 0));
     node.append(batch(&["b"])).await;
-    assert_eq!(node.replicas.advance_move(&partition), MoveProgress::Copying);
-    assert_eq!(node.replicas.advance_move(&partition), MoveProgress::AwaitingAssignment);
+    assert_eq!(node.replicas.mover.advance_move(&partition), MoveProgress::Copying);
+    assert_eq!(node.replicas.mover.advance_move(&partition), MoveProgress::AwaitingAssignment);
     commit_assignments(&mut node);
-    assert_eq!(node.replicas.advance_move(&partition), MoveProgress::Finished);
+    assert_eq!(node.replicas.mover.advance_move(&partition), MoveProgress::Finished);
     assert_eq!(describe_logs(&node), [("/b".into(), 0, false, 0)]);
     let offsets = partition.offsets().unwrap();
     assert_eq!((offsets.log_start, offsets.high_watermark, offsets.log_end), (2, 8, 8));
     assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "the producer is known there");
     assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "and so is its last batch");
-    assert_eq!(node.replicas.pending_assignments(), []);
-    let replica = node.replicas.topic("t").unwrap().partition(0).unwrap();
+    assert_eq!(node.replicas.mover.pending_assignments(), []);
+    let replica = node.replicas.topics.by_name("t").unwrap().partition(0).unwrap();
     assert_eq!(replica.dir_index(), 1);
 }
 
@@ -132,20 +146,21 @@ async fn a_failed_directory_is_reported_after_its_assignments_and_stays_offline(
     let mut node = two_dirs();
     node.create_topic("t", 1, 2, &[]);
     let reports: Arc<Mutex<Vec<String>>> = Arc::default();
-    let (assigned, failed) = (reports.clone(), reports.clone());
-    let assign: crate::replica::AssignDirsCallback = Box::new(move |replicas| {
+    let assigned = reports.clone();
+    let failed = reports.clone();
+    let assign: AssignDirsCallback = Box::new(move |replicas| {
         assigned.lock().unwrap().push(format!("{} replicas", replicas.len()));
         Box::pin(std::future::ready(true))
     });
-    let report_failed: crate::replica::ReportFailedDirsCallback = Box::new(move |dirs| {
+    let report_failed: ReportFailedDirsCallback = Box::new(move |dirs| {
         let mut reports = failed.lock().unwrap();
         reports.push(format!("{} failed", dirs.len()));
         // The controller is unavailable the first time.
         let is_accepted = reports.iter().filter(|line| line.ends_with("failed")).count() > 1;
         Box::pin(std::future::ready(is_accepted))
     });
-    node.replicas.take_offline(dir_index(&node, 0), "test");
-    let moves = node.replicas.clone().run_moves(assign, report_failed);
+    node.replicas.log_dirs.take_offline(dir_index(&node, 0), "test");
+    let moves = node.replicas.mover.clone().run(assign, report_failed);
     let minute = std::time::Duration::from_secs(60);
     let clock = &node.env.clock;
     assert!(clock.timeout_at(clock.deadline_in(minute), moves).await.is_none(), "it goes on");
@@ -155,7 +170,7 @@ async fn a_failed_directory_is_reported_after_its_assignments_and_stays_offline(
     let results = node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
     let results: Vec<_> = results.iter().map(|result| summarize(result).0).collect();
     assert_eq!(results, ["offline", "ok"]);
-    let fetched = node.replicas.fetch(node.fetch_params(&[(0, 0, 100)])).await;
+    let fetched = node.replicas.reader.fetch(node.fetch_params(&[(0, 0, 100)])).await;
     assert_eq!(error_label(fetched.partitions[0].result.as_ref().unwrap_err()), "offline");
 }
 
@@ -165,14 +180,14 @@ async fn a_cancelled_move_deletes_the_future_log() {
     node.create_topic("t", 1, 1, &[]);
     commit_assignments(&mut node);
     node.append(batch(&["a"])).await;
-    node.replicas.move_replica(&name(0), "/b").unwrap();
+    node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
     let partition = node.partition(0);
-    while node.replicas.advance_move(&partition) == MoveProgress::Copying {}
+    while node.replicas.mover.advance_move(&partition) == MoveProgress::Copying {}
     commit_assignments(&mut node);
-    node.replicas.move_replica(&name(0), "/a").unwrap();
+    node.replicas.lifecycle.move_replica(&name(0), "/a").unwrap();
     assert_eq!(describe_logs(&node), [("/a".into(), 0, false, 0)]);
     assert_eq!(
-        node.replicas.pending_assignments().len(),
+        node.replicas.mover.pending_assignments().len(),
         1,
         "the controller is told that it stays"
     );
@@ -189,19 +204,19 @@ async fn a_move_survives_a_crash_at_every_step() {
         node.create_topic("t", 1, 1, &[("flush.messages", "1")]);
         let mut directory = commit_assignments(&mut node).unwrap();
         let flush = |node: &TestNode| {
-            let flushed = node.partition(0).with_state(|state, _| state.log().unwrap().flush());
+            let flushed = node.partition(0).with_log_mut(|log| log.flush());
             flushed.unwrap();
         };
-        node.partition(0).with_state(|state, _| {
-            state.log().unwrap().append_copied(&batch(&["a", "b", "c"]), NOW_MS).unwrap();
+        node.partition(0).with_log_mut(|log| {
+            log.append_copied(&batch(&["a", "b", "c"]), NOW_MS).unwrap();
         });
         flush(&node);
-        node.replicas.write_checkpoints();
+        node.replicas.log_dirs.write_checkpoints();
         sim.inject_fault(FileOp::DirChange, step, 5);
-        let _ = node.replicas.move_replica(&name(0), "/b");
+        let _ = node.replicas.lifecycle.move_replica(&name(0), "/b");
         let partition = node.partition(0);
         for _ in 0..4 {
-            node.replicas.advance_move(&partition);
+            node.replicas.mover.advance_move(&partition);
             directory = commit_assignments(&mut node).unwrap_or(directory);
         }
         swapped += usize::from(partition.dir_index() == 1);
@@ -220,7 +235,7 @@ async fn a_move_survives_a_crash_at_every_step() {
         let partition = node.partition(0);
         let case = format!("step {step}, power loss: {power_loss}");
         assert_eq!(values(&partition), ["a", "b", "c"], "{case}");
-        while node.replicas.advance_move(&partition) != MoveProgress::Finished {
+        while node.replicas.mover.advance_move(&partition) != MoveProgress::Finished {
             commit_assignments(&mut node);
         }
         assert_eq!(values(&partition), ["a", "b", "c"], "{case}, moved on");
@@ -244,19 +259,21 @@ async fn a_directory_that_fails_goes_offline_alone() {
     let mut node = two_dirs();
     node.create_topic("t", 1, 2, &[]);
     commit_assignments(&mut node);
-    node.replicas.take_offline(1, "gone");
+    node.replicas.log_dirs.take_offline(1, "gone");
     assert_eq!(*node.failed_dirs.lock().unwrap(), [false]);
     let results = node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
     assert_eq!(results.iter().map(|it| summarize(it).0).collect::<Vec<_>>(), ["ok", "offline"]);
-    let dirs = node.replicas.describe_dirs(None);
+    let dirs = node.replicas.log_dirs.describe(None);
     assert_eq!(dirs.iter().map(|dir| dir.online.is_some()).collect::<Vec<_>>(), [true, false]);
-    let request_move =
-        |path| node.replicas.move_replica(&name(0), path).map_err(|error| error_label(&error));
+    let request_move = |path| {
+        node.replicas.lifecycle.move_replica(&name(0), path).map_err(|error| error_label(&error))
+    };
     assert_eq!((request_move("/b"), request_move("/a")), (Err("offline"), Ok(())));
     node.create_topic("u", 2, 2, &[]);
-    let homes = [0, 1].map(|index| node.replicas.partition("u", index).unwrap().dir_index());
-    assert_eq!(homes, [0, 0], "new ones go to what works");
-    node.replicas.take_offline(0, "gone too");
+    let dir_indexes =
+        [0, 1].map(|index| node.replicas.topics.partition("u", index).unwrap().dir_index());
+    assert_eq!(dir_indexes, [0, 0], "new ones go to what works");
+    node.replicas.log_dirs.take_offline(0, "gone too");
     assert_eq!(*node.failed_dirs.lock().unwrap(), [false, true]);
 }
 
@@ -264,7 +281,7 @@ async fn a_directory_that_fails_goes_offline_alone() {
 async fn a_log_in_a_directory_that_is_offline_at_startup_is_not_recreated() {
     let mut node = two_dirs();
     node.create_topic("t", 1, 2, &[]);
-    let ids = node.replicas.online_directory_ids();
+    let ids = node.online_directory_ids();
     commit_assignments(&mut node);
     node.append(batch(&["a"])).await;
     let files = node.stop().await;
@@ -329,7 +346,7 @@ async fn a_duplicate_log_is_deleted_only_if_no_records_are_lost() {
         let MetadataRecord::Partition(mut record) = first_partition_record() else {
             unreachable!()
         };
-        let id = |index: usize| node.replicas.dirs[index].logs.directory_id();
+        let id = |index: usize| node.replicas.log_dirs.opened()[index].id();
         record.directories = vec![assigned.map_or(Uuid::nil(), id)];
         node.apply([topic_record(), MetadataRecord::Partition(record)]);
         let case = format!("{in_a:?} {in_b:?} {assigned:?}");
@@ -349,7 +366,7 @@ async fn a_log_assigned_to_an_unconfigured_directory_is_not_recreated() {
         // assigned to                  is offline
         (Uuid::nil(),                   false),
         (Uuid::from_u128(1),            false),
-        (Replicas::LOST_DIRECTORY_ID,                true),
+        (LOST_DIRECTORY_ID,                true),
         (Uuid::from_u128(700),          true),
     ];
     for (directory, is_offline) in table {
@@ -386,11 +403,10 @@ async fn idle_producers_expire_according_to_the_current_setting() {
     let node = TestNode::with_topic(&[]);
     node.append(idempotent_batch(9, 1, 0, 3)).await;
     for (producer_expiration_ms, remembered) in [(60_001, 1), (60_000, 0)] {
-        let mut settings = node.replicas.config.directories.clone();
+        let mut settings = DirectorySettings::clone(&node.replicas.log_dirs.settings());
         settings.producer_expiration_ms = producer_expiration_ms;
-        node.replicas.configure_directories(settings);
-        node.partition(0).with_state(|state, _| {
-            let log = state.log().unwrap();
+        node.replicas.log_dirs.configure(settings);
+        node.partition(0).with_log_mut(|log| {
             log.expire_producers(NOW_MS + 60_000);
             assert_eq!(log.producers().iter().count(), remembered);
         });

@@ -1,12 +1,10 @@
 //! Offset queries on a partition (ListOffsets, OffsetForLeaderEpoch), and DeleteRecords.
 
-use std::sync::Arc;
-
-use super::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
-use super::fetch::{IsolationLevel, retry_if_segment_deleted};
-use super::partition::{Partition, last_stable};
-use super::replicas::Replicas;
+use super::Partition;
+use super::read::{IsolationLevel, retry_if_segment_deleted};
+use super::state::last_stable_offset;
 use crate::common::{LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerId};
+use crate::replica::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use crate::storage::{ProducerEntry, TimestampAndOffset, TimestampSearch};
 
 /// The offset that a ListOffsets request asks for. The numbers are its `timestamp` field.
@@ -66,44 +64,11 @@ impl ListedOffset {
 enum OffsetLookup {
     Resolved(ListedOffset),
     /// A search through files. Offsets from `max_offset` on are not visible to the client.
-    Search(TimestampSearch, Offset, bool),
-}
-
-/// One partition of a ListOffsets request.
-pub struct ListOffsetParams {
-    pub partition: Arc<Partition>,
-    pub spec: OffsetSpec,
-    pub isolation: IsolationLevel,
-    pub current_leader_epoch: Option<LeaderEpoch>,
-}
-
-impl Replicas {
-    /// Serves ListOffsets and returns one result per partition, in request order.
-    ///
-    /// Lookups by timestamp run on the disk readers, because they read files (after startup, the
-    /// time index of every segment). A request without such lookups completes on its first poll.
-    pub async fn list_offsets(
-        &self,
-        requests: Vec<ListOffsetParams>,
-    ) -> Vec<Result<ListedOffset, ReplicaError>> {
-        let is_by_time = |request: &ListOffsetParams| {
-            matches!(request.spec, OffsetSpec::MaxTimestamp | OffsetSpec::AtOrAfter(_))
-        };
-        let (count, reads_files) = (requests.len(), requests.iter().any(is_by_time));
-        let list_one = |request: ListOffsetParams| {
-            request.partition.list_offset(
-                request.spec,
-                request.isolation,
-                request.current_leader_epoch,
-            )
-        };
-        let list_all = move || requests.into_iter().map(list_one).collect();
-        if !reads_files {
-            return list_all();
-        }
-        let fail_all = || (0..count).map(|_| Err(ReplicaError::Offline)).collect();
-        self.disk_readers.run(list_all).await.unwrap_or_else(fail_all)
-    }
+    Search {
+        plan: TimestampSearch,
+        max_offset: Offset,
+        is_lagging: bool,
+    },
 }
 
 impl Partition {
@@ -112,7 +77,7 @@ impl Partition {
     /// # Errors
     /// Leadership and epoch errors, and [`RetriableReplicaError::OffsetNotAvailable`] until the
     /// high watermark of a new leader has reached the start of its epoch.
-    fn list_offset(
+    pub(in crate::replica) fn list_offset(
         &self,
         spec: OffsetSpec,
         isolation: IsolationLevel,
@@ -128,12 +93,13 @@ impl Partition {
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<ListedOffset, ReplicaError> {
         let lookup = self.with_state(|state, _| -> Result<OffsetLookup, ReplicaError> {
-            let (high_watermark, epoch) = (state.high_watermark, state.role.epoch);
-            let is_lagging = state.epoch_start > high_watermark;
-            let log = state.fenced_log(current_leader_epoch)?;
+            let high_watermark = state.high_watermark();
+            let epoch = state.role().leader_epoch;
+            let is_lagging = state.is_high_watermark_lagging();
+            let log = state.leader_log_in_epoch(current_leader_epoch)?;
             let max_offset = match isolation {
                 IsolationLevel::ReadUncommitted => high_watermark,
-                IsolationLevel::ReadCommitted => last_stable(log, high_watermark),
+                IsolationLevel::ReadCommitted => last_stable_offset(log, high_watermark),
             };
             let without_timestamp = |offset, leader_epoch| ListedOffset {
                 offset,
@@ -154,24 +120,18 @@ impl Partition {
                 }
                 OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => ListedOffset::NONE,
                 OffsetSpec::MaxTimestamp => {
-                    return Ok(OffsetLookup::Search(
-                        log.plan_max_timestamp(),
-                        max_offset,
-                        is_lagging,
-                    ));
+                    let plan = log.plan_max_timestamp();
+                    return Ok(OffsetLookup::Search { plan, max_offset, is_lagging });
                 }
                 OffsetSpec::AtOrAfter(timestamp) => {
-                    return Ok(OffsetLookup::Search(
-                        log.plan_timestamp_search(timestamp),
-                        max_offset,
-                        is_lagging,
-                    ));
+                    let plan = log.plan_timestamp_search(timestamp);
+                    return Ok(OffsetLookup::Search { plan, max_offset, is_lagging });
                 }
             }))
         })?;
         let (plan, max_offset, is_lagging) = match lookup {
             OffsetLookup::Resolved(listed) => return Ok(listed),
-            OffsetLookup::Search(plan, max_offset, is_lagging) => (plan, max_offset, is_lagging),
+            OffsetLookup::Search { plan, max_offset, is_lagging } => (plan, max_offset, is_lagging),
         };
         let listed = match spec {
             OffsetSpec::MaxTimestamp => plan.find_max(),
@@ -195,14 +155,15 @@ impl Partition {
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ReplicaError> {
         let config = self.config.load();
         self.with_state(|state, _| {
-            let high_watermark = state.high_watermark;
+            let high_watermark = state.high_watermark();
             let log = state.leader_log()?;
             if config.cleanup_policy.compact && !config.cleanup_policy.delete {
                 return Err(ReplicaClientError::NotDeletable.into());
             }
             let before = if before == NO_OFFSET { high_watermark } else { before };
             if before < 0 || before > high_watermark {
-                let (start, end) = (log.start_offset(), high_watermark);
+                let start = log.start_offset();
+                let end = high_watermark;
                 return Err(
                     ReplicaClientError::OffsetOutOfRange { offset: before, start, end }.into()
                 );
@@ -223,7 +184,7 @@ impl Partition {
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<(LeaderEpoch, Offset)>, ReplicaError> {
         self.with_state(|state, _| {
-            Ok(state.fenced_log(current_leader_epoch)?.end_offset_for_epoch(epoch))
+            Ok(state.leader_log_in_epoch(current_leader_epoch)?.end_offset_for_epoch(epoch))
         })
     }
 

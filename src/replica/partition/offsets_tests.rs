@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::protocol::batch::{BatchBuilder, Codec, Compression};
+use crate::replica::fetch::ListOffsetParams;
 use crate::replica::testing::*;
 
 fn find(node: &TestNode, number: i64) -> (Offset, i64) {
@@ -78,7 +79,7 @@ async fn lookups_are_fenced_by_epoch_and_unavailable_while_the_high_watermark_la
     let mut node = TestNode::with_topic(&[]);
     node.apply([partition_record(1, 2, 1, &[1, 2])]);
     let params = node.produce_params(1, vec![(2, batch(&["a"]))]);
-    let _ = node.replicas.produce(params).await;
+    let _ = node.replicas.writer.produce(params).await;
     node.apply([partition_change(1, 2, 1, None)]);
     let list = |partition: i32, spec, epoch: Option<i32>| {
         let partition = node.partition(partition);
@@ -172,7 +173,7 @@ fn only_timestamp_lookups_run_on_another_thread() {
                 isolation: IsolationLevel::ReadUncommitted,
                 current_leader_epoch: None,
             });
-            let mut listing = std::pin::pin!(node.replicas.list_offsets(requests.collect()));
+            let mut listing = std::pin::pin!(node.replicas.reader.list_offsets(requests.collect()));
             let first = listing.as_mut().poll(&mut Context::from_waker(Waker::noop()));
             assert_eq!(first.is_ready(), is_immediate, "{numbers:?}");
             drop(release);

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use slab::Slab;
 use tokio::sync::{Notify, watch};
 
+use super::Partition;
+use super::state::PartitionState;
 use crate::common::Offset;
 
 /// Which offset a waiter watches, and the value that the offset must exceed.
@@ -111,5 +113,34 @@ impl PendingWakeups {
             });
         }
         self.first.into_iter().chain(self.rest).for_each(|notify| notify.notify_one());
+    }
+}
+
+/// An entry in a partition's waiters. Dropping it takes the partition's lock to remove the entry.
+pub(super) struct WaiterRegistration {
+    partition: Arc<Partition>,
+    key: usize,
+}
+
+impl WaiterRegistration {
+    /// `state` must be the locked state of `partition`.
+    pub fn new(
+        partition: &Arc<Partition>,
+        state: &mut PartitionState,
+        condition: WaitCondition,
+        notify: Arc<Notify>,
+    ) -> Self {
+        let key = state.waiters_mut().add(condition, notify);
+        Self { partition: partition.clone(), key }
+    }
+
+    pub fn partition(&self) -> &Partition {
+        &self.partition
+    }
+}
+
+impl Drop for WaiterRegistration {
+    fn drop(&mut self) {
+        self.partition.with_state(|state, _| state.waiters_mut().remove(self.key));
     }
 }

@@ -1,158 +1,179 @@
-//! Acknowledgements that are awaited after an append.
+//! The results of a request's appends, and the wait for their acknowledgements.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::error::{ReplicaError, RetriableReplicaError};
-use super::partition::{Partition, State, WaiterRegistration};
-use super::produce::PartitionAppendResult;
-use super::replicas::{GaugeGuard, Replicas};
-use super::waiters::WaitCondition;
-use crate::config::TopicConfig;
-use crate::env::Instant;
+use super::ReplicaWriter;
+use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset};
+use crate::env::{Clock, Instant};
+use crate::replica::error::{ReplicaError, RetriableReplicaError};
+use crate::replica::gauges::GaugeGuard;
+use crate::replica::partition::{AppendError, AppendParams, AppendedBatch, Partition, PendingAck};
+use crate::storage::{LogClientError, StorageError};
 
-/// How long an answer waits for a flush, whatever its producer's timeout: that is for replicas. Kafka
-/// flushes before it looks at the time, and a producer that is told of a timeout sends again.
-const FLUSH_WAIT: Duration = Duration::from_secs(30);
+/// The minimum time that a request waits for a flush. The producer's timeout only applies to
+/// replication: Kafka flushes before it starts the timer, and a timeout would cause a resend.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What the appends of one request wait for.
+/// The result of an append to one partition.
+#[derive(Debug)]
+pub struct PartitionAppendResult {
+    pub result: Result<(), ReplicaError>,
+    /// -1 if nothing was appended.
+    pub base_offset: Offset,
+    /// The broker's time if the topic uses `LogAppendTime`, the original batch's timestamp for a
+    /// duplicate, and -1 otherwise.
+    pub log_append_time_ms: i64,
+    /// -1 for the errors with which Kafka does not report it.
+    pub log_start_offset: Offset,
+}
+
+impl PartitionAppendResult {
+    pub(super) fn rejected(error: impl Into<ReplicaError>) -> Self {
+        Self {
+            result: Err(error.into()),
+            base_offset: NO_OFFSET,
+            log_append_time_ms: NO_TIMESTAMP,
+            log_start_offset: NO_OFFSET,
+        }
+    }
+
+    #[cold]
+    pub(super) fn from_append_error(error: AppendError) -> Self {
+        match error {
+            AppendError::NotWritable { error, log_start_offset } => {
+                Self { log_start_offset, ..Self::rejected(error) }
+            }
+            AppendError::Storage { error, log_start_offset } => {
+                let reports_log_start =
+                    matches!(&error, StorageError::Client(error) if !exceeds_segment_size(error));
+                let rejected = Self::rejected(ReplicaError::from_storage_error(error));
+                if reports_log_start { Self { log_start_offset, ..rejected } } else { rejected }
+            }
+        }
+    }
+}
+
+pub(super) fn exceeds_segment_size(error: &LogClientError) -> bool {
+    matches!(error, LogClientError::BatchExceedsSegment { .. })
+}
+
+/// The state of a Produce request after all of its appends.
+pub enum ProduceResult {
+    /// One result per partition, in request order.
+    Complete(Vec<PartitionAppendResult>),
+    /// Some appends still await acknowledgement. The connection may start its next request.
+    Delayed(DelayedProduce),
+}
+
+impl ProduceResult {
+    /// Waits for any pending acknowledgements and returns the final results.
+    pub(in crate::replica) async fn wait(self) -> Vec<PartitionAppendResult> {
+        match self {
+            Self::Complete(results) => results,
+            Self::Delayed(delayed) => delayed.wait().await,
+        }
+    }
+}
+
+/// Collects the pending acknowledgements of one request while its batches are appended.
 #[derive(Default)]
-pub(super) struct Acks {
+pub(super) struct AckTracker {
+    /// Shared by all partitions of the request. `None` as long as nothing is pending.
     notify: Option<Arc<Notify>>,
-    pending: Vec<Pending>,
+    /// Each acknowledgement with the index of its partition in the request.
+    pending: Vec<(usize, PendingAck)>,
 }
 
-/// A partition that is not acknowledged yet.
-struct Pending {
-    /// Which one of the request.
-    at: usize,
-    partition: Arc<Partition>,
-    wants: WaitCondition,
-    _place: WaiterRegistration,
-}
-
-impl Acks {
-    /// Waits for `wants` of the partition, unless that is so already. To be called under the lock
-    /// that `state` is under.
-    pub fn expect(
+impl AckTracker {
+    /// Appends the request's batch number `index`. A successful result is provisional if its
+    /// acknowledgement is pending.
+    #[inline]
+    pub fn append(
         &mut self,
-        at: usize,
+        writer: &ReplicaWriter,
+        index: usize,
         partition: &Arc<Partition>,
-        state: &mut State,
-        wants: WaitCondition,
-        config: &TopicConfig,
-    ) {
-        if state.is_met(wants, config) {
-            return;
+        params: &AppendParams<'_>,
+    ) -> PartitionAppendResult {
+        match writer.append(partition, params, &mut self.notify) {
+            Ok(AppendedBatch { info, log_start_offset, pending_ack, .. }) => {
+                if let Some(ack) = pending_ack {
+                    self.pending.push((index, ack));
+                }
+                PartitionAppendResult {
+                    result: Ok(()),
+                    base_offset: info.base_offset,
+                    log_append_time_ms: info.log_append_time,
+                    log_start_offset,
+                }
+            }
+            Err(error) => PartitionAppendResult::from_append_error(error),
         }
-        let notify = self.notify.get_or_insert_default().clone();
-        let place = WaiterRegistration::register(partition, state, wants, notify);
-        let partition = partition.clone();
-        self.pending.push(Pending { at, partition, wants, _place: place });
     }
 
-    /// - `timeout`: counts from now on.
-    ///
-    /// `Err`: there is nothing to wait for.
-    pub fn wait(
+    /// Completes the request, or starts its `timeout` if acknowledgements are pending.
+    #[inline]
+    pub fn finish(
         self,
-        replicas: &Replicas,
-        outcomes: Vec<PartitionAppendResult>,
+        writer: &ReplicaWriter,
+        results: Vec<PartitionAppendResult>,
         timeout: Duration,
-    ) -> Result<DelayedProduce, Vec<PartitionAppendResult>> {
-        let Self { notify: Some(notify), pending } = self else { return Err(outcomes) };
-        let clock = replicas.env().clock.clone();
-        let deadline = clock.deadline_in(timeout);
-        let flush_deadline = clock.deadline_in(timeout.max(FLUSH_WAIT));
-        let _counted = GaugeGuard::new(&replicas.waiting.produce);
-        Ok(DelayedProduce { outcomes, pending, notify, deadline, flush_deadline, clock, _counted })
-    }
-}
-
-/// Appended, not yet acknowledged. Dropping it gives the waiting up; the appends stand.
-pub struct DelayedProduce {
-    outcomes: Vec<PartitionAppendResult>,
-    pending: Vec<Pending>,
-    notify: Arc<Notify>,
-    /// For replicas.
-    deadline: Instant,
-    /// For the disk.
-    flush_deadline: Instant,
-    clock: crate::env::Clock,
-    _counted: GaugeGuard,
-}
-
-impl DelayedProduce {
-    /// One outcome per asked partition, when all are acknowledged, refused, or out of time.
-    pub async fn wait(mut self) -> Vec<PartitionAppendResult> {
-        loop {
-            let outcomes = &mut self.outcomes;
-            self.pending.retain(|pending| match pending.settled() {
-                None => true,
-                Some(result) => {
-                    outcomes[pending.at].result = result;
-                    false
-                }
-            });
-            if self.pending.is_empty() {
-                return self.outcomes;
-            }
-            let waits_for_flush = self.pending.iter().any(Pending::waits_for_flush);
-            let deadline = if waits_for_flush { self.flush_deadline } else { self.deadline };
-            if self.clock.timeout_at(deadline, self.notify.notified()).await.is_none() {
-                break;
-            }
-        }
-        for pending in &self.pending {
-            let result =
-                pending.settled().unwrap_or_else(|| Err(RetriableReplicaError::TimedOut.into()));
-            self.outcomes[pending.at].result = result;
-        }
-        self.outcomes
-    }
-}
-
-impl Pending {
-    fn waits_for_flush(&self) -> bool {
-        let config = self.partition.config.load();
-        let (WaitCondition::HighWatermark { above }
-        | WaitCondition::LastStable { above }
-        | WaitCondition::Durable { above }) = self.wants;
-        self.partition.with_state(|state, _| state.durable_end(&config) <= above)
-    }
-
-    /// `None`: still waiting.
-    fn settled(&self) -> Option<Result<(), ReplicaError>> {
-        let config = self.partition.config.load();
-        self.partition.with_state(|state, _| {
-            if let Err(error) = state.leader_log() {
-                return Some(Err(error));
-            }
-            if !state.is_met(self.wants, &config) {
-                return None;
-            }
-            let (in_sync, needed) = (state.role.isr.len(), state.in_sync_needed(&config));
-            let all = matches!(self.wants, WaitCondition::HighWatermark { .. });
-            Some(match all && in_sync < needed {
-                true => {
-                    Err(RetriableReplicaError::NotEnoughReplicasAfterAppend { in_sync, needed }
-                        .into())
-                }
-                false => Ok(()),
-            })
+    ) -> ProduceResult {
+        let Self { notify: Some(notify), pending } = self else {
+            return ProduceResult::Complete(results);
+        };
+        let clock = writer.env.clock.clone();
+        ProduceResult::Delayed(DelayedProduce {
+            results,
+            pending,
+            notify,
+            replication_deadline: clock.deadline_in(timeout),
+            flush_deadline: clock.deadline_in(timeout.max(FLUSH_TIMEOUT)),
+            clock,
+            _gauge_guard: GaugeGuard::new(&writer.delayed_requests),
         })
     }
 }
 
-impl State {
-    fn is_met(&self, wants: WaitCondition, config: &TopicConfig) -> bool {
-        match wants {
-            WaitCondition::HighWatermark { above } | WaitCondition::LastStable { above } => {
-                self.high_watermark > above
+/// A request whose batches are appended but not all acknowledged. Dropping it cancels the wait, and
+/// the batches stay in their logs.
+pub struct DelayedProduce {
+    results: Vec<PartitionAppendResult>,
+    pending: Vec<(usize, PendingAck)>,
+    notify: Arc<Notify>,
+    replication_deadline: Instant,
+    flush_deadline: Instant,
+    clock: Clock,
+    _gauge_guard: GaugeGuard,
+}
+
+impl DelayedProduce {
+    /// Waits until every append is acknowledged, has failed or has timed out. Returns one result
+    /// per partition, in request order.
+    pub async fn wait(mut self) -> Vec<PartitionAppendResult> {
+        loop {
+            self.pending.retain(|(index, ack)| {
+                let Some(result) = ack.try_complete() else { return true };
+                self.results[*index].result = result;
+                false
+            });
+            if self.pending.is_empty() {
+                return self.results;
             }
-            WaitCondition::Durable { above } => self.durable_end(config) > above,
+            let needs_flush = self.pending.iter().any(|(_, ack)| ack.is_waiting_for_flush());
+            let deadline =
+                if needs_flush { self.flush_deadline } else { self.replication_deadline };
+            if self.clock.timeout_at(deadline, self.notify.notified()).await.is_none() {
+                break;
+            }
         }
+        for (index, ack) in &self.pending {
+            self.results[*index].result =
+                ack.try_complete().unwrap_or_else(|| Err(RetriableReplicaError::TimedOut.into()));
+        }
+        self.results
     }
 }

@@ -1,24 +1,24 @@
-//! Produce: batches checked and appended where the caller stands, acknowledgements awaited after.
+//! Produce requests. Batches are validated and appended on the caller's task.
+//!
+//! The exception is a heavy batch, whose decompression exceeds the request's [`CheckBudget`]. It is
+//! validated on the blocking pool, so that it does not stall other connections.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::acks::{Acks, DelayedProduce};
-use super::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
-use super::flusher::FlushScope;
-use super::memory::ReplicaMemoryLimits;
-use super::partition::{Partition, State, disk_failed, flushes_each};
-use super::replicas::Replicas;
-use super::topics::Topic;
-use super::waiters::{PendingWakeups, WaitCondition};
-use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset, VerificationGuard};
+use super::ReplicaWriter;
+use super::acks::{AckTracker, PartitionAppendResult, ProduceResult, exceeds_segment_size};
+use crate::common::{NO_OFFSET, VerificationGuard};
 use crate::config::{CompressionType, TimestampType, TopicConfig};
 use crate::protocol::batch::{
     self, BatchError, BatchRules, CheckBudget, CheckedBatch, Codec, Compression, InvalidBatchError,
-    check_with_budget, extract_single_batch,
 };
+use crate::replica::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
+use crate::replica::memory::ReplicaMemoryLimits;
+use crate::replica::partition::{AppendParams, AppendSource, Partition, RequiredAcks};
+use crate::replica::topics::Topic;
 
 /// The amount of codec work that is charged as one unit of tokio's cooperative budget. A task
 /// yields after 128 units.
@@ -45,222 +45,176 @@ pub struct PartitionAppend {
     pub verification_guard: VerificationGuard,
 }
 
-/// What one partition is answered.
-#[derive(Debug)]
-pub struct PartitionAppendResult {
-    pub result: Result<(), ReplicaError>,
-    /// -1 where nothing was appended.
-    pub base_offset: Offset,
-    /// The broker's time, where the topic has LogAppendTime; of a retry the batch's time.
-    pub log_append_time_ms: i64,
-    /// -1 where Kafka does not tell it.
-    pub log_start_offset: Offset,
-}
-
-impl PartitionAppendResult {
-    pub(super) fn rejected(error: impl Into<ReplicaError>, log_start_offset: Offset) -> Self {
-        Self {
-            result: Err(error.into()),
-            base_offset: NO_OFFSET,
-            log_append_time_ms: NO_TIMESTAMP,
-            log_start_offset,
-        }
-    }
-}
-
-/// The state of a Produce request after all of its appends.
-pub enum ProduceResult {
-    /// One result per partition, in request order.
-    Complete(Vec<PartitionAppendResult>),
-    /// Some appends still await acknowledgement. The connection may start its next request.
-    Delayed(DelayedProduce),
-}
-
-enum Prepared {
-    /// To be checked where it is appended.
-    Shaped(Bytes),
-    Checked(Result<CheckedBatch, BatchError>),
-}
-
-impl Replicas {
-    /// Appends to all partitions that take it. Resolves at its first poll, unless the codecs have
-    /// so much to do that other connections would wait for it.
-    pub async fn produce(&self, ask: ProduceParams) -> ProduceResult {
+impl ReplicaWriter {
+    /// Appends each partition's batch. The future completes on its first poll, unless validation
+    /// takes so much codec work that it has to yield to other connections.
+    pub async fn produce(&self, params: ProduceParams) -> ProduceResult {
+        let appends = &params.partitions;
         if let Some(error) =
-            ask.partitions.iter().find_map(|part| batch::find_framing_error(&part.records))
+            appends.iter().find_map(|append| batch::find_framing_error(&append.records))
         {
-            let refused =
-                |_: &PartitionAppend| PartitionAppendResult::rejected(error.clone(), NO_OFFSET);
-            return ProduceResult::Complete(ask.partitions.iter().map(refused).collect());
+            let reject = |_| PartitionAppendResult::rejected(error.clone());
+            return ProduceResult::Complete(appends.iter().map(reject).collect());
         }
-        let (now_ms, allowance) = (self.env().clock.wall_ms(), CheckBudget::PER_REQUEST);
-        let mut run =
-            ProduceContext { replicas: self, ask: &ask, now_ms, allowance, acks: Acks::default() };
-        let mut outcomes = Vec::with_capacity(ask.partitions.len());
-        for (at, part) in ask.partitions.iter().enumerate() {
-            outcomes.push(run.produce_partition(at, part));
-            if let Err(ReplicaError::Client(ReplicaClientError::Batch(BatchError::BudgetExceeded))) =
-                outcomes[at].result
-                && let Ok(topic) = &part.topic
+        let mut context = ProduceContext {
+            writer: self,
+            params: &params,
+            now_ms: self.env.clock.wall_ms(),
+            budget: CheckBudget::PER_REQUEST,
+            acks: AckTracker::default(),
+        };
+        let mut results = Vec::with_capacity(appends.len());
+        for (index, append) in appends.iter().enumerate() {
+            results.push(context.produce_partition(index, append));
+            if is_heavy(&results[index])
+                && let Ok(topic) = &append.topic
             {
-                let checked = Box::pin(run.check_heavy(topic, part)).await;
-                outcomes[at] = run.validate_and_append(at, topic, part, Some(checked));
+                let checked = Box::pin(context.check_heavy_batch(topic, append)).await;
+                results[index] = context.validate_and_append(index, topic, append, Some(checked));
             }
         }
-        for _ in 0..(allowance.work_bytes - run.allowance.work_bytes) / STEP_WORK_BYTES {
+        let work_bytes = CheckBudget::PER_REQUEST.work_bytes - context.budget.work_bytes;
+        for _ in 0..work_bytes / STEP_WORK_BYTES {
             tokio::task::coop::consume_budget().await;
         }
-        match run.acks.wait(self, outcomes, ask.timeout) {
-            Ok(wait) => ProduceResult::Delayed(wait),
-            Err(outcomes) => ProduceResult::Complete(outcomes),
-        }
+        context.acks.finish(self, results, params.timeout)
     }
 }
 
-/// One request on its way through its partitions.
+/// The state that the partitions of one Produce request share.
 struct ProduceContext<'a> {
-    replicas: &'a Replicas,
-    ask: &'a ProduceParams,
+    writer: &'a ReplicaWriter,
+    params: &'a ProduceParams,
     now_ms: i64,
-    allowance: CheckBudget,
-    acks: Acks,
-}
-
-/// Where one batch goes.
-struct Target<'a> {
-    /// Which partition of the request.
-    at: usize,
-    partition: &'a Arc<Partition>,
-    config: &'a TopicConfig,
-    proof: VerificationGuard,
+    budget: CheckBudget,
+    acks: AckTracker,
 }
 
 impl ProduceContext<'_> {
-    /// Checks a batch on the blocking pool.
-    async fn check_heavy(
+    fn produce_partition(
         &mut self,
-        topic: &Topic,
-        part: &PartitionAppend,
-    ) -> Result<CheckedBatch, BatchError> {
-        let (env, bytes) =
-            (self.replicas.env(), extract_single_batch(&part.records, self.ask.version)?);
-        let rules = batch_rules(&topic.config.load(), &self.replicas.config.memory, self.now_ms);
-        let mut allowance = self.allowance.with_unlimited_work();
-        let work =
-            move || (check_with_budget(&bytes, &rules, &mut allowance), allowance.listed_errors);
-        let _turn = self.replicas.heavy_checks.acquire().await;
-        let done = env.tasks.spawn_blocking(work).await;
-        let (checked, left) = done.map_err(|panic| BatchError::Undecodable(panic.to_string()))?;
-        (self.allowance.listed_errors, self.now_ms) = (left, env.clock.wall_ms());
-        checked
+        index: usize,
+        append: &PartitionAppend,
+    ) -> PartitionAppendResult {
+        match &append.topic {
+            Ok(topic) => self.validate_and_append(index, topic, append, None),
+            Err(error) => PartitionAppendResult::rejected(error.clone()),
+        }
     }
 
-    fn produce_partition(&mut self, at: usize, part: &PartitionAppend) -> PartitionAppendResult {
-        let topic = match &part.topic {
-            Ok(topic) => topic,
-            Err(ReplicaError::Client(refusal)) => {
-                return PartitionAppendResult::rejected(refusal.clone(), NO_OFFSET);
-            }
-            Err(ReplicaError::Retriable(not_now)) => {
-                return PartitionAppendResult::rejected(*not_now, NO_OFFSET);
-            }
-            Err(ReplicaError::Offline | ReplicaError::Corrupt) => {
-                return PartitionAppendResult::rejected(ReplicaError::Offline, NO_OFFSET);
-            }
-        };
-        self.validate_and_append(at, topic, part, None)
-    }
-
-    /// Kafka's order: existence, shape, acks, internal topics, leadership, then the batch.
+    /// Reports errors in Kafka's order: unknown partition, batch framing, `acks`, internal topic,
+    /// leadership and ISR, and finally the batch's contents.
+    ///
+    /// A heavy batch is first rejected with [`BatchError::BudgetExceeded`], and then passes through
+    /// here again with its validation result in `prechecked`.
     fn validate_and_append(
         &mut self,
-        at: usize,
-        topic: &Arc<Topic>,
-        part: &PartitionAppend,
-        checked: Option<Result<CheckedBatch, BatchError>>,
+        index: usize,
+        topic: &Topic,
+        append: &PartitionAppend,
+        prechecked: Option<Result<CheckedBatch, BatchError>>,
     ) -> PartitionAppendResult {
-        let partition = topic.partition(part.partition);
-        if matches!(
-            partition,
-            Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition))
-        ) {
-            return PartitionAppendResult::rejected(
-                RetriableReplicaError::UnknownPartition,
-                NO_OFFSET,
-            );
+        let partition = topic.partition(append.partition);
+        if let Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition)) = partition {
+            return PartitionAppendResult::rejected(RetriableReplicaError::UnknownPartition);
         }
-        let prepared = match (checked, extract_single_batch(&part.records, self.ask.version)) {
-            (Some(checked), _) => Prepared::Checked(checked),
-            (None, Ok(bytes)) => Prepared::Shaped(bytes),
-            (None, Err(error)) => return PartitionAppendResult::rejected(error, NO_OFFSET),
+        let bytes = match batch::extract_single_batch(&append.records, self.params.version) {
+            Ok(bytes) => bytes,
+            Err(error) => return PartitionAppendResult::rejected(error),
         };
-        if !(-1..=1).contains(&self.ask.acks) {
-            return PartitionAppendResult::rejected(
-                ReplicaClientError::InvalidRequiredAcks(self.ask.acks),
-                NO_OFFSET,
-            );
-        }
-        // A heavy batch comes here a second time when it has been checked.
-        if matches!(prepared, Prepared::Shaped(_)) {
+        let Some(acks) = RequiredAcks::from_wire(self.params.acks) else {
+            let error = ReplicaClientError::InvalidRequiredAcks(self.params.acks);
+            return PartitionAppendResult::rejected(error);
+        };
+        if prechecked.is_none() {
             topic.counters.produce_requests.inc();
         }
-        if topic.is_internal && !self.ask.internal_topics_allowed {
-            return PartitionAppendResult::rejected(ReplicaClientError::InternalTopic, NO_OFFSET);
+        if topic.is_internal && !self.params.internal_topics_allowed {
+            return PartitionAppendResult::rejected(ReplicaClientError::InternalTopic);
         }
         let partition = match partition {
             Ok(partition) => partition,
-            Err(error) => return PartitionAppendResult::rejected(error, NO_OFFSET),
+            Err(error) => return PartitionAppendResult::rejected(error),
         };
-        let config = topic.config.load();
-        let checked = match prepared {
-            Prepared::Checked(checked) => checked,
-            Prepared::Shaped(bytes) => {
-                let rules = batch_rules(&config, &self.replicas.config.memory, self.now_ms);
-                check_with_budget(&bytes, &rules, &mut self.allowance)
-            }
-        };
-        if matches!(checked, Err(BatchError::BudgetExceeded)) {
-            return PartitionAppendResult::rejected(BatchError::BudgetExceeded, NO_OFFSET);
-        }
-        let (outcome, flush, failure) = partition.with_state(|state, wakes| {
-            let (config, proof) = (&config, part.verification_guard);
-            let target = Target { at, partition: &partition, config, proof };
-            let (outcome, failure) = self.append(target, state, wakes, &checked);
-            (outcome, state.flush_due(config), failure)
+        let config = partition.config();
+        let checked = prechecked.unwrap_or_else(|| {
+            let rules = batch_rules(&config, &self.writer.memory, self.now_ms);
+            batch::check_with_budget(&bytes, &rules, &mut self.budget)
         });
-        self.replicas.after_append(&partition, flush, failure);
-        self.count(topic, part.records.len(), &checked, &outcome);
-        outcome
+        let result = match &checked {
+            Ok(batch) => {
+                let now_ms = self.now_ms;
+                let source = AppendSource::Client {
+                    verification_guard: append.verification_guard,
+                    log_append_time_ms: log_append_time(&config, now_ms),
+                };
+                let params = AppendParams {
+                    batch,
+                    source,
+                    acks,
+                    leader_epoch: None,
+                    config: &config,
+                    now_ms,
+                };
+                self.acks.append(self.writer, index, &partition, &params)
+            }
+            Err(BatchError::BudgetExceeded) => {
+                return PartitionAppendResult::rejected(BatchError::BudgetExceeded);
+            }
+            Err(error) => reject_invalid_batch(&partition, acks, error),
+        };
+        self.update_counters(topic, append.records.len(), &checked, &result);
+        result
     }
 
-    fn count(
+    /// Validates a batch on the blocking pool, without a limit on the codec work.
+    async fn check_heavy_batch(
+        &mut self,
+        topic: &Topic,
+        append: &PartitionAppend,
+    ) -> Result<CheckedBatch, BatchError> {
+        let env = &self.writer.env;
+        let bytes = batch::extract_single_batch(&append.records, self.params.version)?;
+        let rules = batch_rules(&topic.config(), &self.writer.memory, self.now_ms);
+        let mut budget = self.budget.with_unlimited_work();
+        let check = move || (batch::check_with_budget(&bytes, &rules, &mut budget), budget);
+        let _permit = self.writer.heavy_checks.acquire().await;
+        let joined = env.tasks.spawn_blocking(check).await;
+        let (checked, budget) =
+            joined.map_err(|panic| BatchError::Undecodable(panic.to_string()))?;
+        self.budget.listed_errors = budget.listed_errors;
+        self.now_ms = env.clock.wall_ms();
+        checked
+    }
+
+    fn update_counters(
         &self,
         topic: &Topic,
         sent_bytes: usize,
         checked: &Result<CheckedBatch, BatchError>,
-        outcome: &PartitionAppendResult,
+        appended: &PartitionAppendResult,
     ) {
         match checked {
-            Ok(batch) if outcome.result.is_ok() => {
+            Ok(batch) if appended.result.is_ok() => {
                 return topic.counters.count_append(batch, sent_bytes);
             }
             Ok(_) => {}
-            Err(error) => self.count_refused(topic, sent_bytes, error),
+            Err(error) => self.count_invalid_batch(topic, sent_bytes, error),
         }
-        if outcome.result.as_ref().is_err_and(counts_as_failure) {
-            topic.count_error(&self.replicas.metrics().failed_produce_requests, 1);
+        if appended.result.as_ref().is_err_and(counts_as_failure) {
+            topic.count_error(&self.writer.metrics.failed_produce_requests, 1);
         }
     }
 
-    fn count_refused(&self, topic: &Topic, sent_bytes: usize, error: &BatchError) {
-        let metrics = self.replicas.metrics();
+    fn count_invalid_batch(&self, topic: &Topic, sent_bytes: usize, error: &BatchError) {
+        let metrics = &self.writer.metrics;
         match error {
             BatchError::TooLarge { .. } => {
                 topic.count_error(&metrics.bytes_rejected, sent_bytes as u64);
             }
             BatchError::Corrupt { .. } => metrics.invalid_crc.inc(),
-            BatchError::InvalidRecords(faults) => {
-                metrics.no_key_compacted.inc_by(faults.null_key_count.into());
+            BatchError::InvalidRecords(errors) => {
+                metrics.no_key_compacted.inc_by(errors.null_key_count.into());
             }
             BatchError::Invalid(InvalidBatchError::Magic(_)) | BatchError::Framing(_) => {
                 metrics.invalid_magic.inc();
@@ -279,85 +233,29 @@ impl ProduceContext<'_> {
             | BatchError::UnknownCodec(_) => {}
         }
     }
-
-    /// Under the partition's lock. The second value: how the directory has failed.
-    fn append(
-        &mut self,
-        Target { at, partition, config, proof }: Target<'_>,
-        state: &mut State,
-        wakes: &mut PendingWakeups,
-        checked: &Result<CheckedBatch, BatchError>,
-    ) -> (PartitionAppendResult, Option<String>) {
-        let (in_sync, needed) = (state.role.isr.len(), state.in_sync_needed(config));
-        let epoch = state.role.epoch;
-        let log = match state.leader_log() {
-            Ok(log) => log,
-            Err(error) => return (PartitionAppendResult::rejected(error, NO_OFFSET), None),
-        };
-        let log_start_offset = log.start_offset();
-        let all = self.ask.acks == -1;
-        if all && in_sync < needed {
-            let few = RetriableReplicaError::NotEnoughReplicas { in_sync, needed };
-            return (PartitionAppendResult::rejected(few, log_start_offset), None);
-        }
-        let batch = match checked {
-            Ok(batch) => batch,
-            Err(error) => return (reject_batch(error, log_start_offset), None),
-        };
-        let append_time = log_append_time(config, self.now_ms);
-        let appended = match log.append(batch, proof, epoch, self.now_ms, append_time) {
-            Ok(appended) => appended,
-            Err(error) => {
-                let failure = disk_failed(&error);
-                let known = matches!(
-                    &error,
-                    crate::storage::StorageError::Client(fault) if !exceeds_segment_size(fault)
-                );
-                let told = if known { log_start_offset } else { NO_OFFSET };
-                return (
-                    PartitionAppendResult::rejected(ReplicaError::from_storage_error(error), told),
-                    failure,
-                );
-            }
-        };
-        let records = i64::from(batch.header.records_count);
-        state.appended(records, appended.rolled);
-        partition.advance(state, wakes);
-        let above = appended.last_offset;
-        let wants = match self.ask.acks {
-            0 => None,
-            1 => flushes_each(config).then_some(WaitCondition::Durable { above }),
-            _ => Some(WaitCondition::HighWatermark { above }),
-        };
-        if let Some(wants) = wants {
-            self.acks.expect(at, partition, state, wants, config);
-        }
-        let outcome = PartitionAppendResult {
-            result: Ok(()),
-            base_offset: appended.base_offset,
-            log_append_time_ms: appended.log_append_time,
-            log_start_offset,
-        };
-        (outcome, None)
-    }
 }
 
-impl State {
-    pub(super) fn appended(&mut self, records: i64, rolled: bool) {
-        self.unflushed_records = self.unflushed_records.saturating_add(records);
-        self.rolled |= rolled;
-    }
+fn is_heavy(appended: &PartitionAppendResult) -> bool {
+    matches!(
+        appended.result,
+        Err(ReplicaError::Client(ReplicaClientError::Batch(BatchError::BudgetExceeded)))
+    )
+}
 
-    /// What is to be flushed now: all, when as many records wait for the disk as `flush.messages`
-    /// allows; else a segment that was just sealed.
-    pub(super) fn flush_due(&mut self, config: &TopicConfig) -> Option<FlushScope> {
-        let rolled = std::mem::take(&mut self.rolled);
-        if self.unflushed_records >= config.flush_messages.max(1) {
-            self.unflushed_records = 0;
-            return Some(FlushScope::WholeLog);
-        }
-        rolled.then_some(FlushScope::SealedSegments)
-    }
+/// As in Kafka, a leadership or ISR error takes precedence over the batch's error, and only some
+/// batch errors come with the log start offset.
+#[cold]
+fn reject_invalid_batch(
+    partition: &Partition,
+    acks: RequiredAcks,
+    error: &BatchError,
+) -> PartitionAppendResult {
+    let log_start_offset = match (partition.check_writable(acks), error) {
+        (Err(not_writable), _) => return PartitionAppendResult::from_append_error(not_writable),
+        (Ok(_), BatchError::TooLarge { .. } | BatchError::Corrupt { .. }) => NO_OFFSET,
+        (Ok(log_start_offset), _) => log_start_offset,
+    };
+    PartitionAppendResult { log_start_offset, ..PartitionAppendResult::rejected(error.clone()) }
 }
 
 /// Whether the error counts as a failed Produce request. Operators alert on that metric, so Kafka
@@ -367,25 +265,12 @@ fn counts_as_failure(error: &ReplicaError) -> bool {
         ReplicaError::Client(ReplicaClientError::Batch(error)) => {
             !matches!(error, BatchError::TooLarge { .. } | BatchError::Corrupt { .. })
         }
-        ReplicaError::Client(ReplicaClientError::Log(fault)) => !exceeds_segment_size(fault),
+        ReplicaError::Client(ReplicaClientError::Log(error)) => !exceeds_segment_size(error),
         other => matches!(
             other,
             ReplicaError::Retriable(RetriableReplicaError::NotEnoughReplicas { .. })
         ),
     }
-}
-
-fn exceeds_segment_size(error: &crate::storage::LogClientError) -> bool {
-    matches!(error, crate::storage::LogClientError::BatchExceedsSegment { .. })
-}
-
-/// Kafka tells the log start of some refusals only.
-fn reject_batch(error: &BatchError, log_start_offset: Offset) -> PartitionAppendResult {
-    let told = match error {
-        BatchError::TooLarge { .. } | BatchError::Corrupt { .. } => NO_OFFSET,
-        _ => log_start_offset,
-    };
-    PartitionAppendResult::rejected(error.clone(), told)
 }
 
 /// The validation rules that the topic's config imposes on a batch.

@@ -1,9 +1,9 @@
 //! Tests of Produce: results, the order of validation, and when appends are acknowledged.
 
-use super::*;
-use crate::replica::flusher::Flusher;
-use crate::replica::testing::*;
 use proptest::prelude::*;
+
+use super::*;
+use crate::replica::testing::*;
 
 #[tokio::test(start_paused = true)]
 async fn each_partition_is_validated_in_kafkas_order() {
@@ -14,7 +14,8 @@ async fn each_partition_is_validated_in_kafkas_order() {
     let mut corrupt = good().to_vec();
     corrupt[70] ^= 1;
     let large = batch(&[&"x".repeat(300)]);
-    let (mut old_magic, mut nonzero_base) = (good().to_vec(), good().to_vec());
+    let mut old_magic = good().to_vec();
+    let mut nonzero_base = good().to_vec();
     old_magic[16] = 1;
     nonzero_base[7] = 9;
     #[rustfmt::skip]
@@ -34,7 +35,7 @@ async fn each_partition_is_validated_in_kafkas_order() {
     ];
     for (name, partition, acks, records, label, base, log_start) in table {
         let params = node.produce_params(acks, vec![(partition, records)]);
-        let ProduceResult::Complete(results) = node.replicas.produce(params).await else {
+        let ProduceResult::Complete(results) = node.replicas.writer.produce(params).await else {
             panic!("{name}")
         };
         let actual = (summarize(&results[0]), results[0].log_start_offset);
@@ -90,7 +91,7 @@ async fn log_append_time_is_stored_and_returned() {
     tokio::time::advance(Duration::from_secs(3)).await;
     let results = node.produce(vec![(0, timestamped_batch(&[(5, "a"), (6, "b")]))]).await;
     assert_eq!((summarize(&results[0]), results[0].log_append_time_ms), (("ok", 0), NOW_MS + 3000));
-    let fetched = node.replicas.fetch(node.fetch_params(&[(0, 0, 1000)])).await;
+    let fetched = node.replicas.reader.fetch(node.fetch_params(&[(0, 0, 1000)])).await;
     let read =
         fetched.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
     let records: Result<Vec<_>, _> = batch::records(&read).collect();
@@ -106,20 +107,20 @@ async fn min_insync_replicas_is_enforced_up_to_the_replication_factor() {
     assert_eq!(node.append(batch(&["alone"])).await, 0, "one replica is all there is");
     node.apply([partition_record(1, 2, 1, &[1, 2])]);
     let params = |acks| node.produce_params(acks, vec![(2, batch(&["a"]))]);
-    let ProduceResult::Delayed(delayed) = node.replicas.produce(params(-1)).await else {
+    let ProduceResult::Delayed(delayed) = node.replicas.writer.produce(params(-1)).await else {
         panic!("follower")
     };
     assert_eq!(summarize(&delayed.wait().await[0]), ("timed out", 0));
-    let ProduceResult::Complete(results) = node.replicas.produce(params(1)).await else {
+    let ProduceResult::Complete(results) = node.replicas.writer.produce(params(1)).await else {
         panic!("leader only")
     };
     assert_eq!(summarize(&results[0]), ("ok", 1));
-    let ProduceResult::Delayed(delayed) = node.replicas.produce(params(-1)).await else {
+    let ProduceResult::Delayed(delayed) = node.replicas.writer.produce(params(-1)).await else {
         panic!("follower")
     };
     node.apply([partition_change(1, 2, -2, Some(&[1]))]);
     let ProduceResult::Complete(rejected) =
-        node.replicas.produce(node.produce_params(-1, vec![(2, batch(&["a"]))])).await
+        node.replicas.writer.produce(node.produce_params(-1, vec![(2, batch(&["a"]))])).await
     else {
         panic!("refused at once")
     };
@@ -136,7 +137,7 @@ async fn a_lost_leadership_ends_the_wait_for_acknowledgement() {
     let mut node = TestNode::with_topic(&[]);
     node.apply([partition_record(1, 2, 1, &[1, 2])]);
     let params = node.produce_params(-1, vec![(2, batch(&["a"])), (0, batch(&["b"]))]);
-    let ProduceResult::Delayed(delayed) = node.replicas.produce(params).await else {
+    let ProduceResult::Delayed(delayed) = node.replicas.writer.produce(params).await else {
         panic!("waits")
     };
     let started = node.env.clock.now();
@@ -151,16 +152,16 @@ async fn a_lost_leadership_ends_the_wait_for_acknowledgement() {
 #[tokio::test(start_paused = true)]
 async fn with_flush_messages_one_nothing_is_acknowledged_before_it_is_durable() {
     let node = TestNode::with_topic(&[("flush.messages", "1")]);
-    let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
+    node.use_manual_flusher();
     for acks in [1, -1] {
         let before = node.partition(0).offsets().unwrap();
         let params = node.produce_params(acks, vec![(0, batch(&["a"]))]);
-        let ProduceResult::Delayed(delayed) = node.replicas.produce(params).await else {
+        let ProduceResult::Delayed(delayed) = node.replicas.writer.produce(params).await else {
             panic!("acks={acks}: waits for the disk")
         };
         let high_watermark = node.partition(0).offsets().unwrap().high_watermark;
         assert_eq!(high_watermark, before.high_watermark);
-        flusher.run_once(&node.env.files, &node.replicas.on_failure());
+        node.run_flusher();
         assert_eq!(summarize(&delayed.wait().await[0]), ("ok", before.log_end), "acks={acks}");
         let now = node.partition(0).offsets().unwrap();
         assert_eq!(now.high_watermark, before.log_end + 1);
@@ -170,16 +171,16 @@ async fn with_flush_messages_one_nothing_is_acknowledged_before_it_is_durable() 
 #[tokio::test(start_paused = true)]
 async fn the_timeout_of_a_producer_is_for_replicas_and_not_for_the_disk() {
     let node = TestNode::with_topic(&[("flush.messages", "1")]);
-    let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
+    node.use_manual_flusher();
     for acks in [1, -1] {
         let params = node.produce_params(acks, vec![(0, batch(&["a"]))]);
         let params = ProduceParams { timeout: Duration::ZERO, ..params };
-        let ProduceResult::Delayed(delayed) = node.replicas.produce(params).await else {
+        let ProduceResult::Delayed(delayed) = node.replicas.writer.produce(params).await else {
             panic!("acks={acks}: waits for the disk")
         };
         let flush = async {
             node.env.clock.sleep(Duration::from_secs(3)).await;
-            flusher.run_once(&node.env.files, &node.replicas.on_failure());
+            node.run_flusher();
         };
         let (results, ()) = tokio::join!(delayed.wait(), flush);
         assert_eq!(summarize(&results[0]).0, "ok", "acks={acks}");
@@ -191,7 +192,7 @@ async fn restart_with_unflushed_records() -> TestNode {
     let node = TestNode::with_topic(&[]);
     node.append(batch(&["a", "b"])).await;
     let mut node = TestNode::with_files(node.stop().await);
-    node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
+    node.use_manual_flusher();
     node.create_topic("t", 1, 2, &[("flush.messages", "1")]);
     node
 }
@@ -200,30 +201,29 @@ async fn restart_with_unflushed_records() -> TestNode {
 async fn recovered_records_are_flushed_without_a_new_append() {
     let node = restart_with_unflushed_records().await;
     assert_eq!(node.partition(0).offsets().unwrap().high_watermark, 0);
-    let flusher = node.replicas.dirs[0].flusher.get().unwrap();
-    flusher.run_once(&node.env.files, &node.replicas.on_failure());
+    node.run_flusher();
     assert_eq!(node.partition(0).offsets().unwrap().high_watermark, 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn recovered_records_are_flushed_before_the_ports_open() {
     let node = restart_with_unflushed_records().await;
-    node.replicas.flush_recovered_logs().await;
+    node.replicas.log_dirs.flush_recovered_logs().await;
     assert_eq!(node.partition(0).offsets().unwrap().high_watermark, 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_flush_on_a_full_disk_is_retried_and_takes_nothing_offline() {
     let node = TestNode::with_topic(&[("flush.messages", "1")]);
-    let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
+    node.use_manual_flusher();
     let params = node.produce_params(-1, vec![(0, batch(&["a"]))]);
-    let ProduceResult::Delayed(delayed) = node.replicas.produce(params).await else {
+    let ProduceResult::Delayed(delayed) = node.replicas.writer.produce(params).await else {
         panic!("waits")
     };
     let crate::env::Files::Sim(disk) = &node.env.files else { panic!("simulated") };
     disk.inject_fault(crate::env::FileOp::Write, 0, 28);
     for high_watermark in [0, 1] {
-        flusher.run_once(&node.env.files, &node.replicas.on_failure());
+        node.run_flusher();
         assert_eq!(node.partition(0).offsets().unwrap().high_watermark, high_watermark);
     }
     assert_eq!(summarize(&delayed.wait().await[0]), ("ok", 0));
@@ -233,11 +233,11 @@ async fn a_flush_on_a_full_disk_is_retried_and_takes_nothing_offline() {
 #[tokio::test(start_paused = true)]
 async fn a_sealed_segment_is_flushed_automatically() {
     let node = TestNode::with_topic(&[("internal.segment.bytes", "1200")]);
-    let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
+    node.use_manual_flusher();
     for _ in 0..5 {
         node.append(batch(&[&"v".repeat(500)])).await;
     }
-    flusher.run_once(&node.env.files, &node.replicas.on_failure());
+    node.run_flusher();
     let points = node.partition(0).with_log(|log| (log.durable_until(), log.active_base_offset()));
     assert_eq!(points.unwrap(), (4, 4));
 }
@@ -246,20 +246,20 @@ async fn a_sealed_segment_is_flushed_automatically() {
 async fn internal_topics_are_closed_to_producers() {
     let mut node = TestNode::new();
     node.create_topic("__consumer_offsets", 5, 1, &[]);
-    let topic = node.replicas.topic("__consumer_offsets").unwrap();
+    let topic = node.replicas.topics.by_name("__consumer_offsets").unwrap();
     for (internal_allowed, label) in [(false, "internal"), (true, "ok")] {
         let append = PartitionAppend {
             topic: Ok(topic.clone()),
             partition: 0,
             records: batch(&["a"]),
-            verification_guard: crate::common::VerificationGuard::NotRequired,
+            verification_guard: VerificationGuard::NotRequired,
         };
         let params = ProduceParams {
             internal_topics_allowed: internal_allowed,
             partitions: vec![append],
             ..node.produce_params(1, vec![])
         };
-        let ProduceResult::Complete(results) = node.replicas.produce(params).await else {
+        let ProduceResult::Complete(results) = node.replicas.writer.produce(params).await else {
             panic!("done")
         };
         assert_eq!(summarize(&results[0]).0, label);
@@ -273,17 +273,17 @@ async fn a_heavy_batch_is_validated_on_another_thread_and_stored_as_sent() {
         batch::BatchBuilder::new(0).codec(Codec::with_default_level(Compression::Zstd));
     builder.push(NOW_MS, None, Some(&vec![0; CheckBudget::PER_REQUEST.work_bytes]), &[]);
     let sent = builder.build();
-    let semaphore = &node.replicas.heavy_checks;
+    let semaphore = &node.replicas.writer.heavy_checks;
     let permits = semaphore.try_acquire_many(semaphore.available_permits() as u32).unwrap();
     let mut append = std::pin::pin!(node.append(sent.clone()));
-    let clock = &node.replicas.env().clock;
+    let clock = &node.env.clock;
     assert_eq!(
         clock.timeout_at(clock.deadline_in(Duration::from_secs(1)), &mut append).await,
         None
     );
     drop(permits);
     assert_eq!(append.await, 0);
-    let fetched = node.replicas.fetch(node.fetch_params(&[(0, 0, 1)])).await;
+    let fetched = node.replicas.reader.fetch(node.fetch_params(&[(0, 0, 1)])).await;
     let read =
         fetched.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
     assert_eq!(read[batch::HEADER_BYTES..], sent[batch::HEADER_BYTES..]);
@@ -297,8 +297,7 @@ proptest! {
     /// Offsets are assigned once, in order and without gaps, even when batches are rejected.
     #[test]
     fn offsets_are_dense(steps in proptest::collection::vec((0_i32..2, 1_usize..4, any::<bool>()), 1..30)) {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time().start_paused(true).build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         runtime.block_on(async {
             let node = TestNode::with_topic(&[]);
             let mut ends = [0, 0];

@@ -5,10 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use super::Replicas;
-use super::error::ReplicaError;
-use super::partition::{Partition, disk_failed};
-use crate::common::{LeaderEpoch, Offset, TopicPartition, VerificationGuard};
+use super::ReplicaWriter;
+use crate::common::{LeaderEpoch, Offset, VerificationGuard};
 use crate::machine::{
     AppendMode, EntryKind, Journal, JournalBatch, JournalEntry, JournalError, JournalProducerError,
     JournalRecord, Leadership, NotReadyError, Position,
@@ -17,18 +15,20 @@ use crate::protocol::batch::{
     BatchBuilder, BatchError, BatchHeader, BatchProducer, CheckedBatch, Codec, Compression,
     EndTxnMarker, Record, batches, records,
 };
-use crate::storage::{Log, LogAppendInfo, LogClientError, StorageError};
+use crate::replica::error::{ReplicaError, RetriableReplicaError};
+use crate::replica::partition::{AppendError, AppendParams, AppendSource, Partition, RequiredAcks};
+use crate::storage::{LogClientError, StorageError};
 
 /// The journal of one coordinator shard. The shard's runtime is the partition's only writer.
 pub struct PartitionJournal {
-    replicas: Arc<Replicas>,
+    writer: Arc<ReplicaWriter>,
     partition: Arc<Partition>,
     compression: Compression,
 }
 
 impl PartitionJournal {
-    pub fn new(replicas: Arc<Replicas>, partition: Arc<Partition>) -> Self {
-        Self { replicas, partition, compression: Compression::None }
+    pub fn new(writer: Arc<ReplicaWriter>, partition: Arc<Partition>) -> Self {
+        Self { writer, partition, compression: Compression::None }
     }
 
     /// Compresses appended batches, except for markers, which Kafka never compresses.
@@ -36,30 +36,25 @@ impl PartitionJournal {
     pub fn with_compression(self, compression: Compression) -> Self {
         Self { compression, ..self }
     }
-
-    pub fn name(&self) -> TopicPartition {
-        self.partition.name()
-    }
 }
 
 impl Journal for PartitionJournal {
     fn leadership(&self) -> watch::Receiver<Leadership> {
-        self.partition.followed().leadership.subscribe()
+        self.partition.watch_leadership()
     }
 
     fn check_ready(&self) -> Result<(), NotReadyError> {
-        let config = self.partition.config.load();
-        self.partition.with_state(|state, _| {
-            match state.leader_log() {
-                Ok(_) => {}
-                Err(ReplicaError::Offline) => return Err(NotReadyError::Storage),
-                Err(_) => return Err(NotReadyError::NotLeader),
-            }
-            match state.role.isr.len() < state.in_sync_needed(&config) {
-                true => Err(NotReadyError::NotEnoughReplicas),
-                false => Ok(()),
-            }
-        })
+        match self.partition.check_writable(RequiredAcks::All) {
+            Ok(_) => Ok(()),
+            Err(AppendError::NotWritable { error, .. }) => Err(match error {
+                ReplicaError::Offline => NotReadyError::Storage,
+                ReplicaError::Retriable(RetriableReplicaError::NotEnoughReplicas { .. }) => {
+                    NotReadyError::NotEnoughReplicas
+                }
+                _ => NotReadyError::NotLeader,
+            }),
+            Err(AppendError::Storage { .. }) => Err(NotReadyError::Storage),
+        }
     }
 
     fn append(
@@ -68,45 +63,23 @@ impl Journal for PartitionJournal {
         expected_base: Offset,
         batch: JournalBatch,
     ) -> Result<Offset, JournalError> {
-        let now_ms = self.replicas.env().clock.wall_ms();
-        let (batch, write) = (encode_batch(expected_base, &batch, self.compression), batch.mode);
-        let config = self.partition.config.load();
-        let (result, flush, failure) = self.partition.with_state(|state, wakes| {
-            if !state.role.leads || state.role.epoch != LeaderEpoch(epoch) {
-                return (Err(JournalError::NotLeader { epoch }), None, None);
-            }
-            let Ok(log) = state.log() else {
-                return (Err(JournalError::Storage("offline".to_owned())), None, None);
-            };
-            let epoch = LeaderEpoch(epoch);
-            match append(log, &batch, (write, expected_base), epoch, now_ms) {
-                Ok(appended) => {
-                    let records = i64::from(batch.header.records_count);
-                    state.appended(records, appended.rolled);
-                    self.partition.advance(state, wakes);
-                    (Ok(appended.last_offset + 1), state.flush_due(&config), None)
-                }
-                Err(StorageError::EndOffsetMismatch { expected, actual: found }) => {
-                    (Err(JournalError::OffsetMismatch { expected, actual: found }), None, None)
-                }
-                Err(error) => match producer_error(&error) {
-                    Some(fault) => (Err(fault.into()), None, None),
-                    None => {
-                        let failure = disk_failed(&error);
-                        (Err(JournalError::Storage(error.to_string())), None, failure)
-                    }
-                },
-            }
-        });
-        if result.is_ok() {
-            self.replicas.count_own_append(&self.partition, &batch);
+        let params = AppendParams {
+            batch: &encode_batch(expected_base, &batch, self.compression),
+            source: append_source(batch.mode, expected_base),
+            // The runtime uses `check_ready` for the ISR and `committed` for acknowledgements.
+            acks: RequiredAcks::None,
+            leader_epoch: Some(LeaderEpoch(epoch)),
+            config: &self.partition.config(),
+            now_ms: self.writer.env.clock.wall_ms(),
+        };
+        match self.writer.append(&self.partition, &params, &mut None) {
+            Ok(appended) => Ok(appended.info.last_offset + 1),
+            Err(error) => Err(to_journal_error(error, epoch)),
         }
-        self.replicas.after_append(&self.partition, flush, failure);
-        result
     }
 
     fn committed(&self) -> watch::Receiver<Offset> {
-        self.partition.followed().committed.subscribe()
+        self.partition.watch_committed()
     }
 
     fn end_offset(&self) -> Offset {
@@ -118,12 +91,12 @@ impl Journal for PartitionJournal {
     }
 
     fn batch_bytes_max(&self) -> usize {
-        let config = self.partition.config.load();
+        let config = self.partition.config();
         usize::try_from(config.max_message_bytes).unwrap_or(0)
     }
 
     fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError> {
-        let bytes_max = bytes_max.min(self.replicas.config.memory.journal_read_bytes);
+        let bytes_max = bytes_max.min(self.writer.memory.journal_read_bytes);
         let mut from = from;
         loop {
             let (entries, next) = self.read_from(from, bytes_max)?;
@@ -145,42 +118,57 @@ impl PartitionJournal {
         from: Offset,
         bytes_max: usize,
     ) -> Result<(Vec<JournalEntry>, Offset), JournalError> {
-        let storage = |error: StorageError| JournalError::Storage(error.to_string());
-        let plan = self.partition.with_state(|state, _| {
-            let offline = |_| JournalError::Storage("offline".to_owned());
-            let log = state.log().map_err(offline)?;
-            let (from, end) = (from.max(log.start_offset()), log.end_offset());
-            if from >= end {
-                return Ok(None);
-            }
-            log.plan_read(from, end).map(Some).map_err(storage)
-        })?;
-        let Some(plan) = plan else { return Ok((Vec::new(), from)) };
-        let slices = plan.locate(bytes_max, true).map_err(|error| storage(error.into()))?;
-        let bytes = slices.read().map_err(|error| storage(error.into()))?;
+        let plan = self.partition.with_log(|log| {
+            let from = from.max(log.start_offset());
+            (from < log.end_offset()).then(|| log.plan_read(from, log.end_offset()))
+        });
+        let Some(plan) = plan.map_err(|_| offline_error())? else { return Ok((Vec::new(), from)) };
+        let slices = plan.map_err(storage_error)?.locate(bytes_max, true);
+        let bytes = slices.and_then(|slices| slices.read()).map_err(storage_error)?;
         decode_entries(&bytes, from)
-            .map_err(|error| JournalError::Storage(format!("{}: {error}", self.name())))
+            .map_err(|error| JournalError::Storage(format!("{}: {error}", self.partition.name())))
     }
 }
 
-fn append(
-    log: &mut Log,
-    batch: &CheckedBatch,
-    (write, base): (AppendMode, Offset),
-    epoch: LeaderEpoch,
-    now_ms: i64,
-) -> Result<LogAppendInfo, StorageError> {
-    match write {
-        AppendMode::Plain => {
-            log.append_journal(batch, base, VerificationGuard::NotRequired, epoch, now_ms)
+fn append_source(mode: AppendMode, expected_base: Offset) -> AppendSource {
+    match mode {
+        AppendMode::Plain => AppendSource::Coordinator {
+            expected_base,
+            verification_guard: VerificationGuard::NotRequired,
+        },
+        AppendMode::Transactional { verification_guard, .. } => {
+            AppendSource::Coordinator { expected_base, verification_guard }
         }
-        AppendMode::Transactional { verification_guard: proof, .. } => {
-            log.append_journal(batch, base, proof, epoch, now_ms)
-        }
-        AppendMode::Marker(end) => {
-            log.append_marker(batch, Some(base), end.transaction_version, epoch, now_ms)
-        }
+        AppendMode::Marker(marker) => AppendSource::Marker {
+            expected_base: Some(expected_base),
+            transaction_version: marker.transaction_version,
+        },
     }
+}
+
+fn to_journal_error(error: AppendError, epoch: i32) -> JournalError {
+    match error {
+        AppendError::NotWritable { error, .. } => match error {
+            ReplicaError::Retriable(RetriableReplicaError::NotLeader { .. }) => {
+                JournalError::NotLeader { epoch }
+            }
+            _ => offline_error(),
+        },
+        AppendError::Storage { error, .. } => match error {
+            StorageError::EndOffsetMismatch { expected, actual } => {
+                JournalError::OffsetMismatch { expected, actual }
+            }
+            error => producer_error(&error).map_or_else(|| storage_error(error), Into::into),
+        },
+    }
+}
+
+fn offline_error() -> JournalError {
+    JournalError::Storage("offline".to_owned())
+}
+
+fn storage_error(error: impl Into<StorageError>) -> JournalError {
+    JournalError::Storage(error.into().to_string())
 }
 
 /// Extracts the errors that reject one producer's write and leave the journal usable.
@@ -224,7 +212,8 @@ fn encode_batch(
 /// Decodes the records at or after offset `from`, ignoring a partial batch at the end of `bytes`.
 /// Also returns the offset that follows the last complete batch.
 fn decode_entries(bytes: &Bytes, from: Offset) -> Result<(Vec<JournalEntry>, Offset), BatchError> {
-    let (mut entries, mut next) = (Vec::new(), from);
+    let mut entries = Vec::new();
+    let mut next = from;
     for batch in batches(bytes) {
         let (header, batch) = batch?;
         next = header.next_offset();
@@ -246,7 +235,8 @@ fn entry_kind(
     key: &Option<Bytes>,
     value: &Option<Bytes>,
 ) -> Option<EntryKind> {
-    let (producer_id, producer_epoch) = (header.producer_id, header.producer_epoch);
+    let producer_id = header.producer_id;
+    let producer_epoch = header.producer_epoch;
     if header.is_control() {
         let marker = EndTxnMarker::parse(key.as_deref()?, value.as_deref()?)?;
         return Some(EntryKind::Marker { producer_id, producer_epoch, commit: marker.commit });

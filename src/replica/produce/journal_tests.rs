@@ -17,12 +17,15 @@ fn plain_batch(values: &[&str]) -> JournalBatch {
 #[tokio::test(start_paused = true)]
 async fn batches_of_every_kind_are_read_back_in_place() {
     let node = TestNode::with_topic(&[]);
-    let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
-    let (producer_id, producer_epoch) = (ProducerId(5), ProducerEpoch(0));
+    let journal = PartitionJournal::new(node.replicas.writer.clone(), node.partition(0));
+    let producer_id = ProducerId(5);
+    let producer_epoch = ProducerEpoch(0);
     let guard = VerificationGuard::NotRequired;
     let transactional =
         AppendMode::Transactional { producer_id, producer_epoch, verification_guard: guard };
-    let (commit, coordinator_epoch, transaction_version) = (true, 3, 0);
+    let commit = true;
+    let coordinator_epoch = 3;
+    let transaction_version = 0;
     let marker = AppendMode::Marker(TxnEnd {
         producer_id,
         producer_epoch,
@@ -55,7 +58,7 @@ async fn batches_of_every_kind_are_read_back_in_place() {
 #[tokio::test(start_paused = true)]
 async fn only_the_current_leader_appends_and_only_at_the_end() {
     let mut node = TestNode::with_topic(&[]);
-    let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
+    let journal = PartitionJournal::new(node.replicas.writer.clone(), node.partition(0));
     let leadership = journal.leadership();
     assert_eq!(*leadership.borrow(), Leadership { epoch: 0, is_leader: true });
     assert_eq!(journal.check_ready(), Ok(()));
@@ -78,7 +81,7 @@ async fn only_the_current_leader_appends_and_only_at_the_end() {
 async fn a_journal_waits_for_its_followers_and_needs_enough_of_them() {
     let mut node = TestNode::with_topic(&[("min.insync.replicas", "2")]);
     node.apply([partition_record(1, 2, 1, &[1, 2])]);
-    let journal = PartitionJournal::new(node.replicas.clone(), node.partition(2));
+    let journal = PartitionJournal::new(node.replicas.writer.clone(), node.partition(2));
     assert_eq!(journal.check_ready(), Ok(()));
     assert_eq!(journal.append(0, 0, plain_batch(&["a"])), Ok(1));
     assert_eq!((*journal.committed().borrow(), journal.end_offset()), (0, 1));
@@ -92,7 +95,7 @@ async fn a_journal_waits_for_its_followers_and_needs_enough_of_them() {
 #[tokio::test(start_paused = true)]
 async fn a_rejected_producer_write_leaves_the_journal_unchanged() {
     let node = TestNode::with_topic(&[]);
-    let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
+    let journal = PartitionJournal::new(node.replicas.writer.clone(), node.partition(0));
     let write = |epoch: i16, guard| JournalBatch {
         mode: AppendMode::Transactional {
             producer_id: ProducerId(5),
@@ -139,7 +142,7 @@ async fn a_rejected_producer_write_leaves_the_journal_unchanged() {
 #[tokio::test(start_paused = true)]
 async fn a_journal_writes_with_its_codec_and_reads_all_codecs() {
     let node = TestNode::with_topic(&[]);
-    let journal = || PartitionJournal::new(node.replicas.clone(), node.partition(0));
+    let journal = || PartitionJournal::new(node.replicas.writer.clone(), node.partition(0));
     for (offset, compression) in (0..).zip(Compression::ALL) {
         journal().with_compression(compression).append(0, offset, plain_batch(&["a"])).unwrap();
         let stored = node.partition(0).with_log(|log| log.read(offset, offset + 1, 0, true));

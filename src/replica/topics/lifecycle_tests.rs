@@ -1,17 +1,20 @@
 //! Tests of the replica lifecycle: topic creation and deletion, restarts and directory failures.
 
+use std::time::Duration;
+
+use uuid::Uuid;
+
 use super::*;
 use crate::common::NO_TIMESTAMP;
+use crate::replica::housekeeping::HousekeepingIntervals;
+use crate::replica::produce::ProduceResult;
 use crate::replica::testing::*;
-use crate::replica::{HousekeepingIntervals, ProduceResult};
-use std::time::Duration;
-use uuid::Uuid;
 
 #[tokio::test(start_paused = true)]
 async fn a_recreated_topic_starts_empty() {
     let mut node = TestNode::with_topic(&[]);
     node.append(idempotent_batch(9, 5, 0, 3)).await;
-    let old = node.replicas.topic("t").unwrap();
+    let old = node.replicas.topics.by_name("t").unwrap();
     node.delete_topic(1);
     assert!(old.is_deleted());
     assert_eq!(topic_ids(&node.replicas, &["t"])["t"], None);
@@ -23,7 +26,7 @@ async fn a_recreated_topic_starts_empty() {
         0,
         "producers are forgotten too (C003)"
     );
-    assert!(node.replicas.partition("t", 1).is_none());
+    assert!(node.replicas.topics.partition("t", 1).is_none());
 }
 
 #[tokio::test(start_paused = true)]
@@ -31,7 +34,7 @@ async fn a_remote_partition_is_rejected_with_not_leader() {
     let mut node = TestNode::with_topic(&[]);
     node.apply([partition_record(1, 2, 9, &[9])]);
     let lookup_error = |index| {
-        let topic = node.replicas.topic("t").unwrap();
+        let topic = node.replicas.topics.by_name("t").unwrap();
         topic.partition(index).err().map(|error| error_label(&error))
     };
     assert_eq!(
@@ -47,8 +50,8 @@ async fn logs_survive_a_clean_shutdown_and_a_crash() {
         node.append(batch(&["a"; 4])).await;
         node.partition(0).delete_records(2).unwrap();
         match clean {
-            true => node.replicas.close(7).unwrap(),
-            false => node.replicas.write_checkpoints(),
+            true => node.replicas.lifecycle.close(7).unwrap(),
+            false => node.replicas.log_dirs.write_checkpoints(),
         }
         if clean {
             assert_eq!(summarize(&node.produce(vec![(0, batch(&["b"]))]).await[0]).0, "not leader");
@@ -66,7 +69,7 @@ async fn logs_survive_a_clean_shutdown_and_a_crash() {
 async fn a_log_with_another_topic_id_is_replaced() {
     let node = TestNode::with_topic(&[]);
     node.append(batch(&["a"; 4])).await;
-    node.replicas.close(7).unwrap();
+    node.replicas.lifecycle.close(7).unwrap();
     let mut node = TestNode::with_files(node.stop().await);
     node.create_topic("t", 99, 2, &[]);
     assert_eq!(node.partition(0).offsets().unwrap().log_end, 0);
@@ -76,16 +79,16 @@ async fn a_log_with_another_topic_id_is_replaced() {
 async fn a_failed_directory_takes_its_partitions_offline_and_is_reported_once() {
     let mut node = TestNode::with_topic(&[]);
     node.append(batch(&["a"])).await;
-    node.replicas.take_offline(0, "test");
-    node.replicas.take_offline(0, "test");
+    node.replicas.log_dirs.take_offline(0, "test");
+    node.replicas.log_dirs.take_offline(0, "test");
     assert_eq!(*node.failed_dirs.lock().unwrap(), [true], "the last one, and once");
     let result = node.produce(vec![(0, batch(&["b"]))]).await.remove(0);
     assert_eq!(summarize(&result), ("offline", -1));
-    let fetched = node.replicas.fetch(node.fetch_params(&[(0, 0, 100)])).await;
+    let fetched = node.replicas.reader.fetch(node.fetch_params(&[(0, 0, 100)])).await;
     assert_eq!(error_label(fetched.partitions[0].result.as_ref().unwrap_err()), "offline");
-    assert!(node.replicas.online_directory_ids().is_empty());
+    assert!(node.online_directory_ids().is_empty());
     node.create_topic("later", 5, 1, &[]);
-    let later = node.replicas.partition("later", 0).unwrap();
+    let later = node.replicas.topics.partition("later", 0).unwrap();
     assert_eq!(error_label(&later.offsets().unwrap_err()), "offline");
 }
 
@@ -119,7 +122,7 @@ async fn retention_by_time_and_size_follows_the_config() {
         for _ in 0..6 {
             node.append(batch(&[&"v".repeat(500)])).await;
         }
-        node.replicas.delete_old_segments(NOW_MS + later_ms);
+        node.replicas.housekeeper.delete_old_segments(NOW_MS + later_ms);
         let offsets = node.partition(0).offsets().unwrap();
         assert_eq!((offsets.log_start, offsets.log_end), (start, 6), "{name}");
     }
@@ -134,13 +137,13 @@ async fn a_segment_without_timestamps_is_as_old_as_its_file() {
     }
     let crate::env::Files::Sim(sim) = &node.env.files else { panic!("simulated") };
     let start = || node.partition(0).offsets().unwrap().log_start;
-    node.replicas.delete_old_segments(NOW_MS);
+    node.replicas.housekeeper.delete_old_segments(NOW_MS);
     assert_eq!(start(), 0, "nobody knows how old they are");
     for (base, written_ms) in [(0, NOW_MS - 2000), (2, NOW_MS - 500), (4, NOW_MS - 9000)] {
         let path = format!("/data/t-0/{base:020}.log");
         sim.set_modified(std::path::Path::new(&path), written_ms).unwrap();
     }
-    node.replicas.delete_old_segments(NOW_MS);
+    node.replicas.housekeeper.delete_old_segments(NOW_MS);
     assert_eq!(start(), 2, "from the oldest on");
 }
 
@@ -167,7 +170,8 @@ async fn housekeeping_begins_after_its_delay_and_removes_files_when_they_are_due
         let names = files.list(std::path::Path::new("/data/t-0")).unwrap();
         names.iter().filter(|entry| entry.name.ends_with(".log.deleted")).count()
     };
-    let housekeeping = node.env.tasks.spawn_data(node.replicas.clone().run_housekeeping(intervals));
+    let housekeeping =
+        node.env.tasks.spawn_data(node.replicas.housekeeper.clone().run_housekeeping(intervals));
     #[rustfmt::skip]
     let table = [
         // seconds later  log start  files that wait
@@ -193,7 +197,7 @@ async fn segments_below_the_log_start_are_deleted_under_every_policy() {
             node.append(batch(&[&"v".repeat(500)])).await;
         }
         node.partition(0).delete_records(5).unwrap();
-        node.replicas.delete_old_segments(NOW_MS);
+        node.replicas.housekeeper.delete_old_segments(NOW_MS);
         let segments = node.partition(0).with_log(|log| log.segment_count()).unwrap();
         assert_eq!(segments, 1, "`{policy}`");
         assert_eq!(node.partition(0).offsets().unwrap().log_start, 5);
@@ -217,7 +221,8 @@ async fn housekeeping_writes_checkpoints_and_removes_deleted_logs_in_time() {
         let names = files.list(std::path::Path::new("/data")).unwrap();
         names.iter().any(|entry| entry.name.ends_with("-delete"))
     };
-    let housekeeping = node.env.tasks.spawn_data(node.replicas.clone().run_housekeeping(intervals));
+    let housekeeping =
+        node.env.tasks.spawn_data(node.replicas.housekeeper.clone().run_housekeeping(intervals));
     node.env.clock.sleep(Duration::from_secs(6)).await;
     assert!(files.exists(&path("replication-offset-checkpoint")));
     node.delete_topic(1);
@@ -246,8 +251,8 @@ async fn futures_can_move_between_threads() {
         value
     }
     let node = TestNode::with_topic(&[]);
-    let _ = is_send(node.replicas.fetch(node.fetch_params(&[]))).await;
-    let produced = is_send(node.replicas.produce(node.produce_params(-1, vec![]))).await;
+    let _ = is_send(node.replicas.reader.fetch(node.fetch_params(&[]))).await;
+    let produced = is_send(node.replicas.writer.produce(node.produce_params(-1, vec![]))).await;
     let ProduceResult::Complete(results) = is_send(produced) else { panic!("nothing to wait for") };
     assert!(results.is_empty());
 }
@@ -261,6 +266,6 @@ async fn log_creation_is_retried_after_a_full_disk() {
     let first = || async { summarize(&node.produce(vec![(0, batch(&["a"]))]).await[0]) };
     assert_eq!(first().await.0, "offline");
     assert!(node.failed_dirs.lock().unwrap().is_empty());
-    node.replicas.create_missing_logs();
+    node.replicas.lifecycle.create_missing_logs();
     assert_eq!(first().await, ("ok", 0));
 }

@@ -4,22 +4,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
+use prometheus::IntCounter;
 
-use super::error::{ReplicaError, RetriableReplicaError};
-use super::partition::Partition;
 use crate::common::{BrokerId, LeaderEpoch, TopicId, TopicName};
 use crate::config::TopicConfig;
 use crate::protocol::batch::CheckedBatch;
+use crate::replica::error::{ReplicaError, RetriableReplicaError};
+use crate::replica::partition::Partition;
 use crate::telemetry::{Metrics, TopicCounter};
-use prometheus::IntCounter;
 
 /// A topic in the metadata image. Requests read it without taking a lock.
 pub struct Topic {
     pub name: TopicName,
     pub id: TopicId,
     pub is_internal: bool,
-    pub(super) config: Arc<ArcSwap<TopicConfig>>,
-    pub(super) counters: TopicCounters,
+    config: Arc<ArcSwap<TopicConfig>>,
+    pub(in crate::replica) counters: TopicCounters,
     slots: ArcSwap<Vec<PartitionSlot>>,
     is_deleted: AtomicBool,
 }
@@ -36,7 +36,7 @@ pub(super) enum PartitionSlot {
 }
 
 /// The counters that every request updates, cached to avoid a label lookup per request.
-pub(super) struct TopicCounters {
+pub(in crate::replica) struct TopicCounters {
     pub messages_in: IntCounter,
     pub bytes_in: IntCounter,
     pub bytes_out: IntCounter,
@@ -71,8 +71,15 @@ impl Topic {
     ) -> Self {
         let is_internal = crate::metadata::is_internal_topic(&name);
         let config = Arc::new(ArcSwap::from_pointee(config));
-        let (slots, gone) = (ArcSwap::default(), AtomicBool::new(false));
-        Self { name, id, is_internal, config, counters, slots, is_deleted: gone }
+        Self {
+            name,
+            id,
+            is_internal,
+            config,
+            counters,
+            slots: ArcSwap::default(),
+            is_deleted: AtomicBool::new(false),
+        }
     }
 
     /// The local replica of a partition, whether or not it is the leader.
@@ -103,15 +110,24 @@ impl Topic {
     /// Increments a counter that is used too rarely to be cached. The lookup creates the topic's
     /// series, so the series is removed again if the topic has been deleted in the meantime.
     #[cold]
-    pub(super) fn count_error(&self, counter: &TopicCounter, amount: u64) {
+    pub(in crate::replica) fn count_error(&self, counter: &TopicCounter, amount: u64) {
         counter.for_topic(&self.name).inc_by(amount);
         if self.is_deleted() {
             counter.remove(&self.name);
         }
     }
 
-    pub(super) fn mark_deleted(&self) {
+    pub(in crate::replica) fn mark_deleted(&self) {
         self.is_deleted.store(true, Ordering::Release);
+    }
+
+    /// The config cell that this topic shares with its partitions.
+    pub(super) fn shared_config(&self) -> Arc<ArcSwap<TopicConfig>> {
+        self.config.clone()
+    }
+
+    pub(super) fn set_config(&self, config: TopicConfig) {
+        self.config.store(Arc::new(config));
     }
 
     pub(super) fn slots(&self) -> Arc<Vec<PartitionSlot>> {

@@ -1,0 +1,100 @@
+//! Everything that reads from partitions on behalf of clients.
+//!
+//! A Fetch request passes through three files:
+//! 1. `session.rs` expands an incremental request to all partitions of its session, and later
+//!    removes the unchanged partitions from the response.
+//! 2. `planner.rs` locates the records as slices of segment files, and waits if there are too few.
+//! 3. `records.rs` verifies the slices if necessary, and copies the small ones into memory. `net`
+//!    sends the others directly from their files.
+//!
+//! `list_offsets.rs` serves ListOffsets.
+//!
+//! Records are located and read without holding the partition's lock, and so are the aborted
+//! transactions that they may belong to.
+
+mod list_offsets;
+mod planner;
+mod records;
+mod session;
+
+use std::sync::Arc;
+
+use prometheus::IntGauge;
+
+use crate::env::{Clock, DiskReaders, Env};
+use crate::replica::error::ReplicaError;
+use crate::replica::log_dirs::LogDirectories;
+use crate::replica::memory::ReplicaMemoryLimits;
+use crate::replica::partition::Partition;
+use crate::replica::topics::{TopicRef, TopicTable};
+use crate::storage::DiskError;
+use crate::telemetry::Metrics;
+
+pub use list_offsets::ListOffsetParams;
+pub use planner::{FetchParams, FetchPartition, FetchResult, FetchedPartition};
+pub(super) use session::FetchSessionCache;
+pub use session::{FetchSessionError, FetchSessionParams};
+
+/// Serves reads from the partitions that this broker leads.
+pub struct ReplicaReader {
+    clock: Clock,
+    metrics: Arc<Metrics>,
+    topics: Arc<TopicTable>,
+    log_dirs: Arc<LogDirectories>,
+    /// Runs the reads that may block on the disk, away from the threads that serve connections.
+    disk_readers: Arc<DiskReaders>,
+    /// `fetch.max.bytes`
+    fetch_bytes_max: i32,
+    delayed_requests: IntGauge,
+}
+
+impl ReplicaReader {
+    pub(super) fn new(
+        env: &Env,
+        metrics: &Arc<Metrics>,
+        topics: &Arc<TopicTable>,
+        log_dirs: &Arc<LogDirectories>,
+        memory: ReplicaMemoryLimits,
+        fetch_bytes_max: i32,
+    ) -> Self {
+        Self {
+            clock: env.clock.clone(),
+            metrics: metrics.clone(),
+            topics: topics.clone(),
+            log_dirs: log_dirs.clone(),
+            disk_readers: DiskReaders::new(env.tasks.clone(), memory.copied_bytes),
+            fetch_bytes_max,
+            delayed_requests: metrics.delayed.with_label_values(&["Fetch"]),
+        }
+    }
+
+    /// The number of fetches that are waiting for records.
+    pub(super) fn delayed_count(&self) -> i64 {
+        self.delayed_requests.get()
+    }
+
+    /// Handles a failure to read records that [`ReplicaReader::fetch`] had located.
+    fn handle_records_error(&self, fetched: &FetchedPartition, error: DiskError) -> ReplicaError {
+        // The files were deleted with their topic. Reporting "offset out of range" would make the
+        // consumer reset its position.
+        if matches!(&fetched.topic, TopicRef::Known(topic) if topic.is_deleted()) {
+            return ReplicaError::unknown_partition();
+        }
+        match self.topics.partition(&fetched.topic.name(), fetched.partition) {
+            Some(partition) => self.handle_read_error(&partition, error),
+            None => ReplicaError::from_read_error(&error),
+        }
+    }
+
+    /// Converts a read error for the client. Counts corruption and takes a failed disk offline.
+    fn handle_read_error(&self, partition: &Partition, error: DiskError) -> ReplicaError {
+        let replica_error = ReplicaError::from_read_error(&error);
+        if matches!(replica_error, ReplicaError::Corrupt)
+            && let Some(topic) = self.topics.by_id(partition.topic_id)
+        {
+            topic.count_error(&self.metrics.failed_fetch_requests, 1);
+        }
+        self.log_dirs.take_offline_if_failed(partition.dir_index(), &error.into());
+        replica_error
+    }
+}

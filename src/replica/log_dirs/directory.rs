@@ -1,0 +1,121 @@
+//! One log directory, and the directory ids that have a special meaning.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::flusher::Flusher;
+use crate::env::Instant;
+use crate::replica::lock;
+use crate::storage::{DeletedLog, DeletedSegments, DiskError, LogDir};
+
+/// The directory id of a replica whose log is in a missing directory with an unknown id.
+pub const LOST_DIRECTORY_ID: Uuid = Uuid::from_u128(2);
+
+/// Kafka reserves the directory ids below this value (`DirectoryId`).
+const RESERVED_DIRECTORY_IDS: u128 = 100;
+
+/// Whether this id in the image means that the replica has a log in some directory. Otherwise its
+/// directory has not been chosen or not been reported yet.
+pub fn is_assigned_directory(id: Uuid) -> bool {
+    id == LOST_DIRECTORY_ID || id.as_u128() >= RESERVED_DIRECTORY_IDS
+}
+
+/// A log or segments that are no longer in use, but whose files are still on disk.
+pub enum DeletedFiles {
+    Log(DeletedLog),
+    Segments(DeletedSegments),
+}
+
+/// A log directory that was opened at startup, with its runtime state.
+pub struct ManagedLogDir {
+    storage: LogDir,
+    absolute_path: String,
+    /// The number of logs, including future logs.
+    log_count: AtomicUsize,
+    is_offline: AtomicBool,
+    /// Started by the first flush.
+    flusher: OnceLock<Flusher>,
+    /// Deleted files, each with the time at which to remove them.
+    pending_removals: Mutex<Vec<(Instant, DeletedFiles)>>,
+}
+
+impl ManagedLogDir {
+    pub(super) fn new(storage: LogDir, absolute_path: String, log_count: usize) -> Self {
+        Self {
+            storage,
+            absolute_path,
+            log_count: AtomicUsize::new(log_count),
+            is_offline: AtomicBool::new(false),
+            flusher: OnceLock::new(),
+            pending_removals: Mutex::default(),
+        }
+    }
+
+    pub fn id(&self) -> Uuid {
+        self.storage.directory_id()
+    }
+
+    pub fn storage(&self) -> &LogDir {
+        &self.storage
+    }
+
+    /// The path by which clients refer to the directory.
+    pub fn absolute_path(&self) -> &str {
+        &self.absolute_path
+    }
+
+    pub fn is_offline(&self) -> bool {
+        self.is_offline.load(Ordering::Acquire)
+    }
+
+    /// Returns `false` if the directory was already offline.
+    pub(super) fn mark_offline(&self) -> bool {
+        !self.is_offline.swap(true, Ordering::AcqRel)
+    }
+
+    pub(super) fn log_count(&self) -> usize {
+        self.log_count.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn increment_log_count(&self) {
+        self.log_count.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn decrement_log_count(&self) {
+        self.log_count.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    pub fn flusher_or_init(&self, start: impl FnOnce() -> Flusher) -> &Flusher {
+        self.flusher.get_or_init(start)
+    }
+
+    pub(super) fn schedule_removal(&self, deadline: Instant, files: DeletedFiles) {
+        lock(&self.pending_removals).push((deadline, files));
+    }
+
+    pub(super) fn next_removal(&self) -> Option<Instant> {
+        lock(&self.pending_removals).iter().map(|(deadline, _)| *deadline).min()
+    }
+
+    /// Removes the files that are due. A removal that fails transiently is rescheduled.
+    pub(super) fn remove_due_files(&self, now: Instant, on_error: impl Fn(&DiskError)) {
+        const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+        let due: Vec<_> =
+            lock(&self.pending_removals).extract_if(.., |(deadline, _)| *deadline <= now).collect();
+        for (_, files) in due {
+            let result = match &files {
+                DeletedFiles::Log(log) => self.storage.remove_deleted(log),
+                DeletedFiles::Segments(segments) => segments.remove(),
+            };
+            if let Err(error) = result {
+                on_error(&error);
+                if error.is_transient() {
+                    self.schedule_removal(now + RETRY_BACKOFF, files);
+                }
+            }
+        }
+    }
+}

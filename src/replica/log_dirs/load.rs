@@ -1,0 +1,156 @@
+//! Loads the logs of all directories at startup, before the metadata image is applied.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use uuid::Uuid;
+
+use super::directory::{DeletedFiles, LOST_DIRECTORY_ID, ManagedLogDir, is_assigned_directory};
+use super::unclaimed::{LogsByPartition, UnclaimedLog, UnclaimedLogs};
+use crate::common::{BrokerId, TopicPartition, format_uuid};
+use crate::config::TopicConfig;
+use crate::env::Env;
+use crate::metadata::Image;
+use crate::replica::replicas::ReplicasConfig;
+use crate::storage::{LoadLogsParams, LoadedLog, LogConfig, LogDir, StorageError};
+
+/// The state of the log directories after loading.
+pub struct LoadedDirectories {
+    pub dirs: Vec<ManagedLogDir>,
+    /// The absolute paths of the directories that could not be opened or loaded.
+    pub unopened_paths: Vec<String>,
+    pub had_clean_shutdown: bool,
+}
+
+/// Loads all logs in `dirs`. A directory whose disk fails is left offline, unless all of them fail.
+pub fn load_directories(
+    env: &Env,
+    config: &ReplicasConfig,
+    image: &Image,
+    dirs: Vec<LogDir>,
+    last_broker_epoch: Option<i64>,
+) -> Result<(LoadedDirectories, UnclaimedLogs), StorageError> {
+    let mut opened = Vec::with_capacity(dirs.len());
+    let mut unopened_paths = config.unopened_dirs.clone();
+    let mut had_clean_shutdown = true;
+    let mut logs = LogsByPartition::new();
+    let mut last_failure = None;
+    let log_config = |name: &TopicPartition| {
+        Arc::new(ArcSwap::from_pointee(initial_log_config(&config.topic_defaults, image, name)))
+    };
+    for storage in dirs {
+        let absolute = env.files.absolute(storage.path());
+        let path = absolute.as_deref().unwrap_or(storage.path()).display().to_string();
+        let params = LoadLogsParams {
+            last_broker_epoch,
+            now_ms: env.clock.wall_ms(),
+            threads: config.recovery_threads,
+            config: &log_config,
+        };
+        storage.set_producer_expiration(config.directories.producer_expiration_ms);
+        let loaded = match storage.load(&params) {
+            Ok(loaded) => loaded,
+            Err(StorageError::Disk(error)) if !error.is_shortage() => {
+                tracing::error!(dir = path, %error, "log directory offline");
+                unopened_paths.push(path);
+                last_failure = Some(error);
+                continue;
+            }
+            Err(error) => return Err(error),
+        };
+        had_clean_shutdown &= loaded.had_clean_shutdown;
+        let dir_index = opened.len();
+        let dir = ManagedLogDir::new(storage, path, loaded.logs.len());
+        for LoadedLog { partition, topic_id, log, high_watermark, is_future } in loaded.logs {
+            let unclaimed = UnclaimedLog { dir_index, is_future, topic_id, log, high_watermark };
+            logs.entry(partition).or_default().push(unclaimed);
+        }
+        for log in loaded.deleted {
+            dir.schedule_removal(env.clock.now(), DeletedFiles::Log(log));
+        }
+        opened.push(dir);
+    }
+    if let Some(error) = last_failure.filter(|_| opened.is_empty()) {
+        return Err(error.into());
+    }
+    had_clean_shutdown &= unopened_paths.is_empty();
+
+    let opened_ids: Vec<Uuid> = opened.iter().map(ManagedLogDir::id).collect();
+    let registration = image.broker(config.broker_id);
+    let has_missing_dir = registration
+        .is_some_and(|broker| broker.log_dirs.iter().any(|id| !opened_ids.contains(id)));
+    report_missing_dirs(config.broker_id, image, &opened_ids, &logs);
+    let loaded = LoadedDirectories { dirs: opened, unopened_paths, had_clean_shutdown };
+    Ok((loaded, UnclaimedLogs::new(logs, has_missing_dir)))
+}
+
+/// Logs an error for each missing directory that holds the only log of some partition.
+fn report_missing_dirs(
+    broker_id: BrokerId,
+    image: &Image,
+    opened_ids: &[Uuid],
+    logs: &LogsByPartition,
+) {
+    let mut missing: BTreeMap<Uuid, Vec<TopicPartition>> = BTreeMap::new();
+    for topic in image.topics().iter() {
+        for (index, partition) in &topic.partitions {
+            let directory_id = partition.replica_directory(broker_id);
+            if !is_assigned_directory(directory_id) || opened_ids.contains(&directory_id) {
+                continue;
+            }
+            let name = TopicPartition { topic: topic.name.clone(), partition: *index };
+            if !logs.contains_key(&name) {
+                missing.entry(directory_id).or_default().push(name);
+            }
+        }
+    }
+    for (directory_id, partitions) in missing {
+        let first = &partitions[0];
+        if directory_id == LOST_DIRECTORY_ID {
+            // Kafka before 3.7 records no directory ids, so a log in a missing directory looks the
+            // same as one that Kafka had not created yet when it was killed.
+            tracing::error!(
+                partitions = partitions.len(), %first,
+                "partitions are offline because no directory in `log.dirs` has their logs; if \
+                 Kafka had no other directory, they were never written to: delete and recreate \
+                 their topics"
+            );
+        } else {
+            tracing::error!(
+                directory.id = format_uuid(directory_id), partitions = partitions.len(), %first,
+                "a log directory is missing; its partitions are offline until it is back in \
+                 `log.dirs`"
+            );
+        }
+    }
+}
+
+/// The config that a log is loaded with. The log of an unknown topic is treated as compacted,
+/// because it may legitimately have offset gaps.
+pub(super) fn initial_log_config(
+    defaults: &TopicConfig,
+    image: &Image,
+    name: &TopicPartition,
+) -> LogConfig {
+    let overrides = image.topic_configs(&name.topic).map(|configs| configs.iter());
+    let overrides = overrides.into_iter().flatten().map(|(key, value)| (&**key, &**value));
+    let mut config = to_log_config(&defaults.with_stored(overrides));
+    config.compacted |= image.topic(&name.topic).is_none();
+    config
+}
+
+/// Extracts the settings that `storage` needs from a topic's config.
+pub fn to_log_config(config: &TopicConfig) -> LogConfig {
+    let size = |bytes: i32| u32::try_from(bytes).unwrap_or(0);
+    LogConfig {
+        segment_bytes: size(config.segment_size_bytes()),
+        segment_ms: config.segment_age_ms(),
+        segment_jitter_ms: config.segment_jitter_ms,
+        segment_index_bytes: size(config.segment_index_bytes),
+        index_interval_bytes: size(config.index_interval_bytes),
+        // If the cleanup policy is unknown, offset gaps may stem from compaction.
+        compacted: config.cleanup_policy.compact || config.retains_all_records(),
+        preallocate: config.preallocate,
+    }
+}

@@ -1,0 +1,40 @@
+//! The broker's log directories (JBOD): which log is stored where, and what happens when a disk
+//! fails.
+//!
+//! - `directory.rs`: one directory, with its log count and the files that await removal.
+//! - `directories.rs`: [`LogDirectories`], the set of all directories and its failure policy.
+//! - `load.rs`: loads all logs at startup.
+//! - `unclaimed.rs`: matches the loaded logs with the replicas in the image, or creates new logs.
+//! - `moves.rs`: [`ReplicaMover`], which moves replicas and reports directories to the controller.
+//! - `flusher.rs`: the background flusher of each directory.
+//! - `shutdown.rs`: the clean shutdown.
+//!
+//! A directory is identified by its index (`dir_index`) within the process, and by its id in the
+//! metadata. The files inside a directory are the concern of `storage`.
+//!
+//! # Failures
+//! A failed directory goes offline on its own, and stays offline until the next startup. Requests
+//! for its partitions are rejected, and the controller revokes their leadership. A transient error
+//! (a full disk, or a shortage of descriptors or memory) takes nothing offline.
+
+mod directories;
+mod directory;
+mod flusher;
+mod load;
+mod moves;
+mod shutdown;
+#[cfg(test)]
+mod tests;
+mod unclaimed;
+
+pub(super) use directories::{DirFailureCallback, LogDirectories};
+pub use directories::{DirectorySettings, LogDirDescription};
+pub(super) use directory::{DeletedFiles, ManagedLogDir};
+pub use directory::{LOST_DIRECTORY_ID, is_assigned_directory};
+#[cfg(test)]
+pub(super) use flusher::Flusher;
+pub(super) use load::{load_directories, to_log_config};
+pub(super) use moves::ReplicaMover;
+pub use moves::{AssignDirsCallback, ReportFailedDirsCallback};
+pub(super) use shutdown::CleanShutdown;
+pub(super) use unclaimed::{LogClaim, UnclaimedLogs};

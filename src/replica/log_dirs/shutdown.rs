@@ -1,0 +1,63 @@
+//! The clean shutdown of the log directories, which lets the next startup skip recovery.
+
+use super::directories::LogDirectories;
+use crate::common::{Offset, TopicPartition};
+use crate::storage::{CheckpointRow, DiskError, FlushPlan, Log};
+
+/// Collects closed logs, so that each directory can flush all of its logs together.
+pub struct CleanShutdown<'a> {
+    log_dirs: &'a LogDirectories,
+    /// Per directory, the closed logs or the first error.
+    closed: Vec<Result<ClosedLogs, DiskError>>,
+}
+
+#[derive(Default)]
+struct ClosedLogs {
+    flushes: Vec<FlushPlan>,
+    checkpoints: Vec<CheckpointRow>,
+}
+
+impl<'a> CleanShutdown<'a> {
+    pub fn new(log_dirs: &'a LogDirectories) -> Self {
+        let closed = log_dirs.opened().iter().map(|_| Ok(ClosedLogs::default())).collect();
+        Self { log_dirs, closed }
+    }
+
+    pub fn close_log(
+        &mut self,
+        dir_index: usize,
+        log: &mut Log,
+        name: TopicPartition,
+        high_watermark: Offset,
+    ) {
+        if self.log_dirs.is_offline(dir_index) {
+            return;
+        }
+        let Ok(closed) = &mut self.closed[dir_index] else { return };
+        match log.close() {
+            Ok(plan) => {
+                // Completing the flush early is safe: the checkpoints are only written after all
+                // flushes have succeeded.
+                log.complete_flush(&plan);
+                closed.flushes.push(plan);
+                closed.checkpoints.push(log.checkpoint_row(name, high_watermark));
+            }
+            Err(error) => self.closed[dir_index] = Err(error),
+        }
+    }
+
+    /// Flushes, checkpoints and marks every online directory, even if another one fails. Returns
+    /// the first error.
+    pub fn finish(self, broker_epoch: i64) -> Result<(), DiskError> {
+        let mut result = Ok(());
+        for (dir, closed) in self.log_dirs.opened().iter().zip(self.closed) {
+            if !dir.is_offline() {
+                let dir_result = closed.and_then(|logs| {
+                    dir.storage().close_cleanly(&logs.flushes, &logs.checkpoints, broker_epoch)
+                });
+                result = result.and(dir_result);
+            }
+        }
+        result
+    }
+}

@@ -1,0 +1,240 @@
+//! Provides the log for a new replica: one that was loaded at startup, or a newly created one.
+//!
+//! After an interrupted move or a recreated topic, the disks can hold several logs with the same
+//! partition name. One becomes the replica. Another is deleted only if no record is lost:
+//! - it has no records, or
+//! - it is a duplicate, and the log in the assigned directory contains its last batch, or
+//! - it is a surplus future log, and the replica contains its last batch.
+//!
+//! Any other is renamed to `…-stray`, which the broker never removes. Logs of partitions that the
+//! image does not assign to this broker are left untouched.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use uuid::Uuid;
+
+use super::directories::{LogDirectories, NO_DIR};
+use super::directory::{ManagedLogDir, is_assigned_directory};
+use super::shutdown::CleanShutdown;
+use crate::common::{Offset, TopicId, TopicPartition};
+use crate::protocol::batch::BatchHeader;
+use crate::replica::partition::{FutureLog, PartitionLogs};
+use crate::storage::{Log, LogConfig};
+
+/// A log that was loaded at startup and does not belong to a replica yet.
+pub(super) struct UnclaimedLog {
+    pub dir_index: usize,
+    pub is_future: bool,
+    /// `None` if `partition.metadata` is missing or unreadable.
+    pub topic_id: Option<TopicId>,
+    pub log: Log,
+    pub high_watermark: Offset,
+}
+
+pub(super) type LogsByPartition = HashMap<TopicPartition, Vec<UnclaimedLog>>;
+
+/// The logs and the directory preferences of partitions that have no replica on this broker yet.
+pub struct UnclaimedLogs {
+    logs: LogsByPartition,
+    /// Directories requested by AlterReplicaLogDirs before the replica existed.
+    preferred_dirs: HashMap<TopicPartition, usize>,
+    /// A directory from the broker's last registration is missing, and may hold more logs.
+    has_missing_dir: bool,
+}
+
+impl UnclaimedLogs {
+    pub(super) fn new(logs: LogsByPartition, has_missing_dir: bool) -> Self {
+        Self { logs, preferred_dirs: HashMap::new(), has_missing_dir }
+    }
+
+    pub fn partition_count(&self) -> usize {
+        self.logs.len()
+    }
+
+    pub fn set_preferred_dir(&mut self, name: TopicPartition, dir_index: usize) {
+        self.preferred_dirs.insert(name, dir_index);
+    }
+
+    /// Returns the replica's existing logs, or creates an empty log.
+    ///
+    /// The result has no log if creation failed, in which case housekeeping retries it, or if the
+    /// log may be in an offline directory, in which case an empty log would hide its records.
+    pub fn claim_or_create(&mut self, claim: &LogClaim<'_>, config: LogConfig) -> PartitionLogs {
+        let log_dirs = claim.log_dirs;
+        let may_be_offline = claim.may_be_offline(self.has_missing_dir);
+        let candidates = self.logs.remove(claim.name).unwrap_or_default();
+        let (current, future) = claim.select_logs(candidates, may_be_offline);
+
+        let log_config = Arc::new(ArcSwap::from_pointee(config));
+        let configure = |mut log: Log| {
+            log.set_config(log_config.clone());
+            log
+        };
+        let high_watermark = current.as_ref().map_or(0, |current| current.high_watermark);
+        let (dir_index, log) = match current {
+            Some(current) => (current.dir_index, Some(configure(current.log))),
+            None if may_be_offline => (NO_DIR, None),
+            None => {
+                let preferred = self.preferred_dirs.remove(claim.name).or(claim.assigned_index());
+                let dir_index = log_dirs.select_for_new_log(preferred);
+                let log =
+                    log_dirs.create_log(dir_index, claim.name, claim.topic_id, log_config.clone());
+                (dir_index, log)
+            }
+        };
+        let log = log.filter(|_| !log_dirs.is_offline(dir_index));
+        let future = future.map(|future| FutureLog::new(future.dir_index, configure(future.log)));
+        PartitionLogs { dir_index, log, log_config, high_watermark, future }
+    }
+
+    /// Includes the remaining logs in the shutdown, which preserves their checkpoint entries.
+    pub fn close(&mut self, shutdown: &mut CleanShutdown<'_>) {
+        for (name, logs) in &mut self.logs {
+            for UnclaimedLog { dir_index, log, high_watermark, .. } in logs {
+                shutdown.close_log(*dir_index, log, name.clone(), *high_watermark);
+            }
+        }
+    }
+}
+
+/// Identifies a replica that needs its log.
+pub struct LogClaim<'a> {
+    pub log_dirs: &'a LogDirectories,
+    pub name: &'a TopicPartition,
+    pub topic_id: TopicId,
+    /// The id of the directory that the image assigns to the replica.
+    pub assigned_id: Uuid,
+    /// The replica is part of the first image. Otherwise it is new and has never had a log.
+    pub is_startup: bool,
+}
+
+impl LogClaim<'_> {
+    fn assigned_index(&self) -> Option<usize> {
+        self.log_dirs.index_of(self.assigned_id)
+    }
+
+    fn dir_of(&self, log: &UnclaimedLog) -> &ManagedLogDir {
+        &self.log_dirs.opened()[log.dir_index]
+    }
+
+    /// Whether the replica may have a log in a directory that is offline or no longer configured.
+    fn may_be_offline(&self, has_missing_dir: bool) -> bool {
+        match self.assigned_index() {
+            Some(dir_index) => self.log_dirs.is_offline(dir_index),
+            None if is_assigned_directory(self.assigned_id) => true,
+            // An existing replica whose directory was never reported could be anywhere.
+            None => self.is_startup && (has_missing_dir || self.log_dirs.has_offline_dirs()),
+        }
+    }
+
+    /// Selects the current and the future log among `candidates`, and discards the others.
+    ///
+    /// This also completes a move that was interrupted between its two renames, because the image
+    /// names the target directory before either of them happens.
+    fn select_logs(
+        &self,
+        candidates: Vec<UnclaimedLog>,
+        may_be_offline: bool,
+    ) -> (Option<UnclaimedLog>, Option<UnclaimedLog>) {
+        let is_this_topic = |log: &UnclaimedLog| {
+            log.topic_id.map_or(self.is_startup, |id| id.is_near_match(self.topic_id))
+        };
+        // The stale logs belong to a topic of the same name that was deleted during downtime.
+        let (matching, stale): (Vec<_>, Vec<_>) = candidates.into_iter().partition(is_this_topic);
+        stale.iter().for_each(|log| self.discard(log, None));
+        let (mut futures, mut logs): (Vec<_>, Vec<_>) =
+            matching.into_iter().partition(|log| log.is_future);
+        let is_assigned = |log: &UnclaimedLog| self.assigned_index() == Some(log.dir_index);
+
+        // A log that never had a record ranks last: it was created while the real log was missing.
+        logs.sort_by_key(|candidate| {
+            let end_offset = candidate.log.end_offset();
+            (end_offset == 0, !is_assigned(candidate), Reverse(end_offset))
+        });
+        let mut logs = logs.into_iter();
+        let mut current = logs.next();
+        let authoritative = current.as_ref().filter(|log| is_assigned(log));
+        logs.for_each(|duplicate| self.discard(&duplicate, authoritative));
+
+        futures.sort_by_key(|log| !is_assigned(log));
+        let mut futures = futures.into_iter();
+        let mut future = futures.next();
+        if current.is_none() && (future.as_ref().is_some_and(is_assigned) || !may_be_offline) {
+            // The future log had caught up, or it is all that remains of the partition.
+            current = future.take().and_then(|log| self.promote(log));
+        }
+        futures.for_each(|surplus| self.discard(&surplus, current.as_ref()));
+        if let Some(current) = &mut current {
+            if let Some(surplus) = future.take_if(|log| log.dir_index == current.dir_index) {
+                self.discard(&surplus, Some(current));
+            }
+            self.repair_topic_id(current);
+        }
+        (current, future)
+    }
+
+    /// Deletes a log if it is empty or `retained` has its records, and marks it as stray otherwise.
+    fn discard(&self, surplus: &UnclaimedLog, retained: Option<&UnclaimedLog>) {
+        let UnclaimedLog { dir_index, log, .. } = surplus;
+        if log.size_bytes() == 0
+            || retained.is_some_and(|retained| contains_last_batch_of(&retained.log, log))
+        {
+            return self.log_dirs.delete_log(*dir_index, self.name, log);
+        }
+        match self.dir_of(surplus).storage().mark_stray(self.name, log) {
+            Ok(path) => {
+                self.log_dirs.record_log_removed(*dir_index);
+                tracing::warn!(
+                    partition = %self.name, to = %path.display(), end = log.end_offset(),
+                    "a duplicate log, or the log of a deleted topic, was renamed as stray; delete \
+                     it if its records are not needed"
+                );
+            }
+            Err(error) => self.log_dirs.handle_dir_error(*dir_index, &error),
+        }
+    }
+
+    fn promote(&self, future: UnclaimedLog) -> Option<UnclaimedLog> {
+        match self.dir_of(&future).storage().promote_future(self.name, &future.log) {
+            Ok(()) => {
+                self.log_dirs.mark_entries_unsynced();
+                Some(future)
+            }
+            Err(error) => {
+                self.log_dirs.handle_dir_error(future.dir_index, &error);
+                // The log can serve under its present name. The next startup renames it.
+                error.is_transient().then_some(future)
+            }
+        }
+    }
+
+    /// Rewrites `partition.metadata` if its topic id is missing or corrupt.
+    fn repair_topic_id(&self, current: &mut UnclaimedLog) {
+        if current.topic_id == Some(self.topic_id) {
+            return;
+        }
+        let dir = self.dir_of(current);
+        if let Some(id) = current.topic_id {
+            tracing::error!(
+                dir = dir.absolute_path(), topic = &*self.name.topic, %id,
+                "the topic id in partition.metadata is corrupt, rewriting it"
+            );
+        }
+        if let Err(error) = dir.storage().set_topic_id(&mut current.log, self.topic_id) {
+            self.log_dirs.handle_dir_error(current.dir_index, &error);
+        }
+    }
+}
+
+/// Whether `log` has the last batch of `other` at the same offset, and hence all earlier batches.
+fn contains_last_batch_of(log: &Log, other: &Log) -> bool {
+    let last_offset = other.end_offset() - 1;
+    let fingerprint = |log: &Log| {
+        let bytes = log.read(last_offset, log.end_offset(), 0, true).ok()?.read().ok()?;
+        BatchHeader::parse(&bytes).ok().map(|header| (header.base_offset, header.crc))
+    };
+    fingerprint(other).is_some_and(|last_batch| fingerprint(log) == Some(last_batch))
+}

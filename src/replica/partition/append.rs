@@ -1,0 +1,265 @@
+//! The append path. Every batch reaches a partition's log through [`Partition::append`].
+//!
+//! Writers differ only in their [`AppendParams`]. To add a kind of writer, add an [`AppendSource`].
+
+use std::sync::Arc;
+
+use tokio::sync::Notify;
+
+use super::Partition;
+use super::maintenance::FlushScope;
+use super::state::{PartitionState, flushes_every_append};
+use super::waiters::{WaitCondition, WaiterRegistration};
+use crate::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerEpoch, ProducerId, VerificationGuard};
+use crate::config::TopicConfig;
+use crate::env::Clock;
+use crate::protocol::batch::CheckedBatch;
+use crate::replica::error::{ReplicaError, RetriableReplicaError};
+use crate::storage::{Log, LogAppendInfo, StorageError, VerificationEntry};
+
+/// Where a batch comes from, which determines how the log validates it.
+#[derive(Clone, Copy)]
+pub enum AppendSource {
+    /// A Produce request. The log detects duplicates and enforces the disk reserve.
+    Client {
+        verification_guard: VerificationGuard,
+        /// The timestamp to store, if the topic uses `LogAppendTime`.
+        log_append_time_ms: Option<i64>,
+    },
+    /// A coordinator's records, which must be written at exactly `expected_base`.
+    Coordinator { expected_base: Offset, verification_guard: VerificationGuard },
+    /// A transaction marker. `expected_base` is set if a coordinator writes it to its own journal.
+    Marker { expected_base: Option<Offset>, transaction_version: i16 },
+}
+
+/// What has to happen before an append is acknowledged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequiredAcks {
+    /// Nothing: the writer does not wait, or watches the high watermark by itself.
+    None,
+    /// The leader has written the batch, and has flushed it if `flush.messages=1`.
+    Leader,
+    /// The high watermark has passed the batch. This also enforces `min.insync.replicas`.
+    All,
+}
+
+impl RequiredAcks {
+    /// Decodes the `acks` field of a Produce request.
+    pub fn from_wire(acks: i16) -> Option<Self> {
+        match acks {
+            0 => Some(Self::None),
+            1 => Some(Self::Leader),
+            -1 => Some(Self::All),
+            _ => None,
+        }
+    }
+}
+
+pub struct AppendParams<'a> {
+    pub batch: &'a CheckedBatch,
+    pub source: AppendSource,
+    pub acks: RequiredAcks,
+    /// If set, the append is rejected unless this broker leads in exactly this epoch.
+    pub leader_epoch: Option<LeaderEpoch>,
+    pub config: &'a TopicConfig,
+    pub now_ms: i64,
+}
+
+/// A successful append, and the work that remains after the lock is released.
+pub struct AppendedBatch {
+    pub info: LogAppendInfo,
+    pub log_start_offset: Offset,
+    pub due_flush: Option<FlushScope>,
+    /// `None` if the required acks are already satisfied.
+    pub pending_ack: Option<PendingAck>,
+}
+
+/// Why a batch was not appended. `log_start_offset` is -1 if there is no leader log.
+pub enum AppendError {
+    /// The partition does not accept this write now, so the batch did not reach the log.
+    NotWritable { error: ReplicaError, log_start_offset: Offset },
+    /// The log rejected the batch or failed to write it.
+    Storage { error: StorageError, log_start_offset: Offset },
+}
+
+/// Identifies a transactional batch that needs verification before it is appended (KIP-890).
+#[derive(Debug, Clone, Copy)]
+pub struct VerificationParams {
+    pub producer_id: ProducerId,
+    pub producer_epoch: ProducerEpoch,
+    pub base_sequence: i32,
+    /// The client bumps its epoch with each transaction (transaction version 2).
+    pub bumps_epoch: bool,
+}
+
+impl Partition {
+    /// Checks the leadership and the ISR, writes the batch, advances the high watermark and
+    /// registers for the acknowledgement, all in one critical section.
+    ///
+    /// `notify` wakes the writer when a [`PendingAck`] may have completed. It is created on first
+    /// use, so that a request that never waits does not allocate it.
+    ///
+    /// Call this through `ReplicaWriter::append`, which schedules the flush and handles disk
+    /// failures.
+    #[inline]
+    pub(in crate::replica) fn append(
+        self: &Arc<Self>,
+        params: &AppendParams<'_>,
+        notify: &mut Option<Arc<Notify>>,
+    ) -> Result<AppendedBatch, AppendError> {
+        self.with_state(|state, wakeups| {
+            let AppendParams { batch, acks, config, .. } = *params;
+            let epoch = state.role().leader_epoch;
+            let log = writable_log(state, acks, params.leader_epoch, config)?;
+            let log_start_offset = log.start_offset();
+            let info = write_batch(log, params, epoch)
+                .map_err(|error| AppendError::Storage { error, log_start_offset })?;
+
+            let due_flush = state.record_append(batch.header.records_count, info.rolled, config);
+            self.advance_high_watermark(state, wakeups);
+
+            let last_offset = info.last_offset;
+            let pending_ack = unmet_condition(state, acks, last_offset, config).map(|condition| {
+                let notify = notify.get_or_insert_default().clone();
+                let registration = WaiterRegistration::new(self, state, condition, notify);
+                PendingAck { registration, acks, last_offset }
+            });
+            Ok(AppendedBatch { info, log_start_offset, due_flush, pending_ack })
+        })
+    }
+
+    /// Runs the leadership and ISR checks of [`Partition::append`] without writing. Returns the log
+    /// start offset.
+    pub(in crate::replica) fn check_writable(
+        &self,
+        acks: RequiredAcks,
+    ) -> Result<Offset, AppendError> {
+        let config = self.config();
+        self.with_state(|state, _| Ok(writable_log(state, acks, None, &config)?.start_offset()))
+    }
+
+    /// Returns the guard for a transactional batch. `next_guard` is only called if the producer has
+    /// no open transaction in this partition.
+    pub(in crate::replica) fn begin_verification(
+        &self,
+        batch: VerificationParams,
+        clock: &Clock,
+        next_guard: impl FnOnce() -> u64,
+    ) -> Result<VerificationGuard, ReplicaError> {
+        self.with_state(|state, _| {
+            let producers = state.leader_log()?.producers_mut();
+            if producers.has_transaction(batch.producer_id, batch.producer_epoch) {
+                return Ok(VerificationGuard::Required(None));
+            }
+            let entry = VerificationEntry {
+                guard: next_guard(),
+                epoch: batch.producer_epoch,
+                lowest_sequence: batch.base_sequence,
+                started_ms: clock.wall_ms(),
+                bumps_epoch: batch.bumps_epoch,
+            };
+            let guard = producers.start_verification(batch.producer_id, entry);
+            Ok(VerificationGuard::Required(Some(guard)))
+        })
+    }
+}
+
+#[inline]
+fn writable_log<'a>(
+    state: &'a mut PartitionState,
+    acks: RequiredAcks,
+    leader_epoch: Option<LeaderEpoch>,
+    config: &TopicConfig,
+) -> Result<&'a mut Log, AppendError> {
+    let no_leader_log = |error| AppendError::NotWritable { error, log_start_offset: NO_OFFSET };
+    let role = state.role();
+    if leader_epoch.is_some_and(|epoch| !role.is_leader || role.leader_epoch != epoch) {
+        return Err(no_leader_log(role.not_leader_error()));
+    }
+    let in_sync = role.isr.len();
+    let needed = role.min_isr(config);
+    let log = state.leader_log().map_err(no_leader_log)?;
+    if acks == RequiredAcks::All && in_sync < needed {
+        let error = RetriableReplicaError::NotEnoughReplicas { in_sync, needed }.into();
+        return Err(AppendError::NotWritable { error, log_start_offset: log.start_offset() });
+    }
+    Ok(log)
+}
+
+#[inline]
+fn write_batch(
+    log: &mut Log,
+    params: &AppendParams<'_>,
+    epoch: LeaderEpoch,
+) -> Result<LogAppendInfo, StorageError> {
+    let AppendParams { batch, now_ms, .. } = *params;
+    match params.source {
+        AppendSource::Client { verification_guard, log_append_time_ms } => {
+            log.append(batch, verification_guard, epoch, now_ms, log_append_time_ms)
+        }
+        AppendSource::Coordinator { expected_base, verification_guard } => {
+            log.append_journal(batch, expected_base, verification_guard, epoch, now_ms)
+        }
+        AppendSource::Marker { expected_base, transaction_version } => {
+            log.append_marker(batch, expected_base, transaction_version, epoch, now_ms)
+        }
+    }
+}
+
+/// What the batch that ends at `last_offset` still waits for, or `None` if `acks` is satisfied.
+#[inline]
+fn unmet_condition(
+    state: &PartitionState,
+    acks: RequiredAcks,
+    last_offset: Offset,
+    config: &TopicConfig,
+) -> Option<WaitCondition> {
+    match acks {
+        RequiredAcks::None => None,
+        RequiredAcks::Leader => {
+            let is_unflushed =
+                flushes_every_append(config) && state.durable_end_offset(config) <= last_offset;
+            is_unflushed.then_some(WaitCondition::Durable { above: last_offset })
+        }
+        RequiredAcks::All => {
+            let is_uncommitted = state.high_watermark() <= last_offset;
+            is_uncommitted.then_some(WaitCondition::HighWatermark { above: last_offset })
+        }
+    }
+}
+
+/// An appended batch that is not acknowledged yet. Dropping it cancels only the wait.
+pub struct PendingAck {
+    registration: WaiterRegistration,
+    acks: RequiredAcks,
+    last_offset: Offset,
+}
+
+impl PendingAck {
+    pub fn is_waiting_for_flush(&self) -> bool {
+        let partition = self.registration.partition();
+        let config = partition.config();
+        partition.with_state(|state, _| state.durable_end_offset(&config) <= self.last_offset)
+    }
+
+    /// Returns the result for the writer, or `None` if it has to keep waiting.
+    pub fn try_complete(&self) -> Option<Result<(), ReplicaError>> {
+        let partition = self.registration.partition();
+        let config = partition.config();
+        partition.with_state(|state, _| {
+            if let Err(error) = state.leader_log() {
+                return Some(Err(error));
+            }
+            if unmet_condition(state, self.acks, self.last_offset, &config).is_some() {
+                return None;
+            }
+            let in_sync = state.role().isr.len();
+            let needed = state.role().min_isr(&config);
+            if self.acks == RequiredAcks::All && in_sync < needed {
+                let error = RetriableReplicaError::NotEnoughReplicasAfterAppend { in_sync, needed };
+                return Some(Err(error.into()));
+            }
+            Some(Ok(()))
+        })
+    }
+}

@@ -1,0 +1,203 @@
+//! The future log: the copy that a move to another log directory builds, and that replaces the
+//! current log at the end (KIP-113). `log_dirs/moves.rs` calls these steps in order.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::Partition;
+use crate::common::Offset;
+use crate::env::Files;
+use crate::replica::error::ReplicaError;
+use crate::storage::{Log, ReadPlan, StorageError};
+
+/// The most that is copied under the lock during the swap. A larger backlog postpones the swap.
+const FINAL_COPY_BYTES_MAX: usize = 1 << 20;
+
+pub struct FutureLog {
+    dir_index: usize,
+    log: Log,
+    /// The copy has reached the log end once, so its directory may be reported to the controller.
+    has_caught_up: bool,
+}
+
+impl FutureLog {
+    pub fn new(dir_index: usize, log: Log) -> Self {
+        Self { dir_index, log, has_caught_up: false }
+    }
+
+    pub fn dir_index(&self) -> usize {
+        self.dir_index
+    }
+
+    pub fn log(&self) -> &Log {
+        &self.log
+    }
+
+    pub(super) fn into_parts(self) -> (usize, Log) {
+        (self.dir_index, self.log)
+    }
+
+    /// Applies the start offset of `current` to the copy, and plans reading what the copy lacks.
+    fn plan_copy(&mut self, current: &Log, now_ms: i64) -> Result<ReadPlan, MoveError> {
+        let start_offset = current.start_offset();
+        if start_offset > self.log.end_offset() {
+            self.log.restart_copy(start_offset, now_ms).map_err(MoveError::in_future)?;
+        } else {
+            self.log.advance_start_offset(start_offset).map_err(MoveError::in_future)?;
+        }
+        current
+            .plan_read(self.log.end_offset(), current.end_offset())
+            .map_err(MoveError::in_current)
+    }
+}
+
+/// A failed step of a move. The variant says which log, and thus which directory, caused it.
+pub enum MoveError {
+    Current(StorageError),
+    Future(StorageError),
+}
+
+impl MoveError {
+    pub fn in_current(error: impl Into<StorageError>) -> Self {
+        Self::Current(error.into())
+    }
+
+    pub fn in_future(error: impl Into<StorageError>) -> Self {
+        Self::Future(error.into())
+    }
+}
+
+/// Where a replica is, compared with where the metadata image says that it is.
+pub struct ReplicaDirPlacement {
+    /// The directory of the future log once that has caught up, and of the current log otherwise.
+    pub dir_index: usize,
+    pub assigned_id: Uuid,
+}
+
+impl Partition {
+    pub(in crate::replica) fn is_moving(&self) -> bool {
+        self.with_state(|state, _| state.future().is_some())
+    }
+
+    /// Returns `None` if the controller does not need to know the replica's directory.
+    pub(in crate::replica) fn placement(&self) -> Option<ReplicaDirPlacement> {
+        self.with_state(|state, _| {
+            let future = state.future().filter(|future| future.has_caught_up);
+            state.needs_dir_assignment().then(|| ReplicaDirPlacement {
+                dir_index: future.map_or(self.dir_index(), FutureLog::dir_index),
+                assigned_id: state.role().directory_id,
+            })
+        })
+    }
+
+    /// Cancels a move to any directory other than `dir_index`, and returns its future log.
+    pub(in crate::replica) fn cancel_move_unless_to(
+        &self,
+        dir_index: usize,
+    ) -> Result<Option<FutureLog>, ReplicaError> {
+        self.with_state(|state, _| {
+            state.online_log()?;
+            let has_other_target =
+                state.future().is_some_and(|future| future.dir_index != dir_index);
+            Ok(if has_other_target { state.take_future() } else { None })
+        })
+    }
+
+    pub(in crate::replica) fn cancel_move(&self) -> Option<FutureLog> {
+        self.with_state(|state, _| state.take_future())
+    }
+
+    /// Starts a move, unless the log is already in `dir_index` or is moving. `create_log` is called
+    /// under the lock, with the log start offset.
+    pub(in crate::replica) fn start_move(
+        &self,
+        dir_index: usize,
+        create_log: impl FnOnce(Offset) -> Result<Log, ReplicaError>,
+    ) -> Result<(), ReplicaError> {
+        self.with_state(|state, _| {
+            let start_offset = state.online_log()?.start_offset();
+            if self.dir_index() != dir_index && state.future().is_none() {
+                state.set_future(FutureLog::new(dir_index, create_log(start_offset)?));
+            }
+            Ok(())
+        })
+    }
+
+    /// Reads the next batches that the future log lacks. The result is empty if it has caught up,
+    /// and `None` if there is no move.
+    pub(in crate::replica) fn read_for_future(
+        &self,
+        bytes_max: usize,
+        now_ms: i64,
+    ) -> Result<Option<Bytes>, MoveError> {
+        let plan = self.with_state(|state, _| {
+            state.log_and_future().map(|(log, future)| future.plan_copy(log, now_ms))
+        });
+        plan.map(|plan| read_batches(&plan?, bytes_max)).transpose()
+    }
+
+    pub(in crate::replica) fn append_to_future(
+        &self,
+        batches: &Bytes,
+        now_ms: i64,
+    ) -> Result<(), MoveError> {
+        self.with_state(|state, _| match state.future_mut() {
+            Some(future) => future.log.append_copied(batches, now_ms).map_err(MoveError::in_future),
+            None => Ok(()),
+        })
+    }
+
+    /// Marks the future log as caught up and flushes it. Returns `None` if there is no move.
+    pub(in crate::replica) fn flush_caught_up_future(
+        &self,
+        files: &Files,
+    ) -> Result<Option<ReplicaDirPlacement>, MoveError> {
+        let planned = self.with_state(|state, _| {
+            let assigned_id = state.role().directory_id;
+            let future = state.future_mut()?;
+            future.has_caught_up = true;
+            let plan = future.log.plan_flush(future.log.end_offset());
+            Some((plan, ReplicaDirPlacement { dir_index: future.dir_index, assigned_id }))
+        });
+        let Some((plan, placement)) = planned else { return Ok(None) };
+        let plan = plan.map_err(MoveError::in_future)?;
+        plan.run(files).map_err(MoveError::in_future)?;
+        self.with_state(|state, _| {
+            if let Some(future) = state.future_mut() {
+                future.log.complete_flush(&plan);
+            }
+        });
+        Ok(Some(placement))
+    }
+
+    /// Copies the last batches, calls `rename_dirs` with both logs, and makes the future log the
+    /// current one, all under the lock. Returns `None` if too much remains to be copied or if there
+    /// is no move.
+    pub(in crate::replica) fn promote_future<T>(
+        &self,
+        now_ms: i64,
+        rename_dirs: impl FnOnce(&Log, &FutureLog) -> Result<T, MoveError>,
+    ) -> Result<Option<T>, MoveError> {
+        self.with_state(|state, wakeups| {
+            let Some((log, future)) = state.log_and_future() else { return Ok(None) };
+            let batches = read_batches(&future.plan_copy(log, now_ms)?, FINAL_COPY_BYTES_MAX)?;
+            future.log.append_copied(&batches, now_ms).map_err(MoveError::in_future)?;
+            if future.log.end_offset() != log.end_offset() {
+                return Ok(None);
+            }
+            future.log.flush().map_err(MoveError::in_future)?;
+            let renamed = rename_dirs(log, future)?;
+            future.log.take_state_from(log);
+            self.dir_index.store(future.dir_index, Ordering::Release);
+            state.promote_future();
+            self.advance_high_watermark(state, wakeups);
+            Ok(Some(renamed))
+        })
+    }
+}
+
+fn read_batches(plan: &ReadPlan, bytes_max: usize) -> Result<Bytes, MoveError> {
+    plan.locate(bytes_max, true).and_then(|slices| slices.read()).map_err(MoveError::in_current)
+}

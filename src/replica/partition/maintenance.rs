@@ -1,0 +1,181 @@
+//! The steps of flushing, retention, compaction and checkpointing that need a partition's lock.
+
+use std::time::Duration;
+
+use super::Partition;
+use super::state::{flushes_every_append, last_stable_offset};
+use crate::common::Offset;
+use crate::config::TopicConfig;
+use crate::env::Instant;
+use crate::storage::{
+    CheckpointRow, CleanView, CleanedSegment, DeletedSegments, DiskError, FlushPlan, Log,
+    SegmentInfo, StorageError,
+};
+
+/// How much of a log to flush. A greater scope includes a lesser one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FlushScope {
+    /// Everything before the active segment. This follows each segment roll.
+    SealedSegments,
+    /// Everything appended so far.
+    WholeLog,
+}
+/// The times of the current and the previous check of `flush.ms`.
+#[derive(Clone, Copy)]
+pub struct FlushRound {
+    pub previous: Instant,
+    pub now: Instant,
+}
+
+/// Flushing. A flush is planned and completed under the lock, and runs without it.
+impl Partition {
+    /// Whether the leader has records that cannot be committed until they are flushed.
+    pub(in crate::replica) fn is_waiting_for_flush(&self) -> bool {
+        let config = self.config();
+        self.with_state(|state, _| {
+            let has_unflushed =
+                state.log().is_some_and(|log| log.durable_until() < log.end_offset());
+            flushes_every_append(&config) && state.role().is_leader && has_unflushed
+        })
+    }
+
+    /// Returns whether `flush.ms` requires a flush in this round, and restarts its timer if so.
+    pub(in crate::replica) fn take_flush_by_age(&self, round: FlushRound) -> bool {
+        let interval = Duration::from_millis(self.config().flush_ms.max(0) as u64);
+        self.with_state(|state, _| state.take_flush_by_age(round, interval))
+    }
+
+    /// Returns `None` if there is nothing to flush.
+    pub(in crate::replica) fn plan_flush(
+        &self,
+        scope: FlushScope,
+    ) -> Result<Option<FlushPlan>, DiskError> {
+        self.with_state(|state, _| state.plan_flush(scope))
+    }
+
+    pub(in crate::replica) fn complete_flush(&self, plan: &FlushPlan) {
+        self.with_state(|state, wakeups| {
+            if let Some(log) = state.log_mut() {
+                log.complete_flush(plan);
+            }
+            self.advance_high_watermark(state, wakeups);
+        });
+    }
+
+    pub(in crate::replica) fn abort_flush(&self, plan: &FlushPlan) {
+        self.with_state(|state, _| {
+            if let Some(log) = state.log_mut() {
+                log.abort_flush(plan);
+            }
+        });
+    }
+}
+
+/// Compaction. It is suspended while the log is offline or is moving to another directory.
+impl Partition {
+    pub(in crate::replica) fn is_cleanable(&self) -> bool {
+        self.config().is_compacted() && self.with_state(|state, _| state.cleanable_log().is_some())
+    }
+
+    /// A snapshot of the segments, and the last stable offset.
+    pub(in crate::replica) fn clean_view(&self) -> Option<(CleanView, Offset)> {
+        self.with_state(|state, _| {
+            let high_watermark = state.high_watermark();
+            let log = state.cleanable_log()?;
+            Some((log.clean_view(), last_stable_offset(log, high_watermark)))
+        })
+    }
+
+    /// Swaps in a cleaned segment. Returns the replaced segments, or `None` if nothing was swapped.
+    pub(in crate::replica) fn swap_in_cleaned(
+        &self,
+        cleaned: &CleanedSegment,
+    ) -> Result<Option<DeletedSegments>, DiskError> {
+        self.with_state(|state, _| {
+            state.cleanable_log().map_or(Ok(None), |log| log.swap_in(cleaned))
+        })
+    }
+}
+
+/// Checkpoints and retention.
+impl Partition {
+    /// The checkpoint entry for the current or the future log, whichever is in this directory.
+    pub(in crate::replica) fn checkpoint_row(&self, dir_index: usize) -> Option<CheckpointRow> {
+        self.with_state(|state, _| {
+            let log = match state.future().filter(|future| future.dir_index() == dir_index) {
+                Some(future) => future.log(),
+                None => state.log().filter(|_| self.dir_index() == dir_index)?,
+            };
+            Some(log.checkpoint_row(self.name(), state.high_watermark()))
+        })
+    }
+
+    pub(in crate::replica) fn expire_producers(&self, now_ms: i64) {
+        self.with_state(|state, _| {
+            if let Some(log) = state.log_mut() {
+                log.expire_producers(now_ms);
+            }
+        });
+    }
+
+    /// Deletes the segments that are past retention. The caller removes their files.
+    pub(in crate::replica) fn delete_old_segments(
+        &self,
+        now_ms: i64,
+    ) -> Result<DeletedSegments, StorageError> {
+        let config = self.config();
+        self.with_state(|state, _| {
+            let high_watermark = state.high_watermark();
+            let Some(log) = state.log_mut() else { return Ok(DeletedSegments::default()) };
+            let (until, includes_active) = deletable_until(log, high_watermark, &config, now_ms)?;
+            if includes_active {
+                log.roll(now_ms)?;
+            }
+            Ok(log.delete_segments_below(until)?)
+        })
+    }
+}
+
+/// Computes which segments retention may delete: those that end at or below the returned offset.
+/// The returned flag says whether they include the active segment.
+///
+/// Sealed segments below the log start offset are always deletable. With `cleanup.policy=delete`,
+/// so are the oldest committed segments that exceed `retention.bytes` and then `retention.ms`.
+fn deletable_until(
+    log: &Log,
+    high_watermark: Offset,
+    config: &TopicConfig,
+    now_ms: i64,
+) -> Result<(Offset, bool), StorageError> {
+    let segments = log.segments();
+    let mut until = log.start_offset();
+    let first_live = segments.partition_point(|s| !s.is_active && s.next_base_offset <= until);
+    let is_committed = |segment: &&SegmentInfo| segment.next_base_offset <= high_watermark;
+    let mut candidates = segments[first_live..].iter().take_while(is_committed).peekable();
+    if !config.cleanup_policy.delete || config.retains_all_records() {
+        return Ok((until, false));
+    }
+    let mut includes_active = false;
+    if let Ok(retention_bytes) = u64::try_from(config.retention_bytes) {
+        let size_bytes: u64 = segments[first_live..].iter().map(|segment| segment.size_bytes).sum();
+        let mut excess_bytes = size_bytes.saturating_sub(retention_bytes);
+        while let Some(oldest) = candidates.next_if(|segment| segment.size_bytes <= excess_bytes) {
+            excess_bytes -= oldest.size_bytes;
+            until = oldest.next_base_offset;
+            includes_active = oldest.is_active;
+        }
+    }
+    if config.retention_ms >= 0 {
+        for segment in candidates {
+            let newest = log.segment_largest_timestamp(segment.base_offset)?;
+            if newest
+                .is_none_or(|newest_ms| now_ms.saturating_sub(newest_ms) <= config.retention_ms)
+            {
+                break;
+            }
+            until = segment.next_base_offset;
+            includes_active = segment.is_active;
+        }
+    }
+    Ok((until, includes_active))
+}

@@ -1,0 +1,108 @@
+//! Snapshots of a partition for metrics and DescribeLogDirs. The lock is held only to copy them.
+
+use super::Partition;
+use super::state::last_stable_offset;
+use crate::common::{Offset, TopicPartition};
+use crate::storage::Log;
+use crate::telemetry::ScrapedMetric;
+
+/// The metrics of one replica. As in Kafka, the replication counts are zero on a follower.
+#[derive(Default)]
+pub struct PartitionStats {
+    pub is_leader: bool,
+    pub replica_count: usize,
+    pub isr_size: usize,
+    pub min_isr: usize,
+    pub producer_count: usize,
+    /// `None` if the log is offline.
+    pub log: Option<[(ScrapedMetric, i64); 5]>,
+}
+
+/// One log in a DescribeLogDirs response.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogDescription {
+    pub partition: TopicPartition,
+    pub size_bytes: u64,
+    /// How far a future log is behind the current log, or a current log behind the high watermark.
+    pub offset_lag: Offset,
+    pub is_future: bool,
+}
+
+#[cfg(test)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PartitionOffsets {
+    pub log_start: Offset,
+    pub high_watermark: Offset,
+    pub log_end: Offset,
+}
+
+impl Partition {
+    pub(in crate::replica) fn stats(&self) -> PartitionStats {
+        let config = self.config();
+        self.with_state(|state, _| {
+            let role = state.role();
+            let mut stats = PartitionStats { is_leader: role.is_leader, ..Default::default() };
+            if role.is_leader {
+                stats.replica_count = role.replica_count;
+                stats.isr_size = role.isr.len();
+                stats.min_isr = role.min_isr(&config);
+            }
+            let high_watermark = state.high_watermark();
+            if let Some(log) = state.log_mut() {
+                let stable_offset_lag = high_watermark - last_stable_offset(log, high_watermark);
+                stats.producer_count = log.producers().iter().count();
+                stats.log = Some([
+                    (ScrapedMetric::LogSize, log.size_bytes() as i64),
+                    (ScrapedMetric::LogStartOffset, log.start_offset()),
+                    (ScrapedMetric::LogEndOffset, log.end_offset()),
+                    (ScrapedMetric::LogSegments, log.segment_count() as i64),
+                    (ScrapedMetric::LastStableOffsetLag, stable_offset_lag),
+                ]);
+            }
+            stats
+        })
+    }
+
+    /// When the producer of the oldest open transaction last wrote, if this broker is the leader.
+    pub(in crate::replica) fn oldest_transaction_ms(&self) -> Option<i64> {
+        self.with_state(|state, _| {
+            let producers = state.leader_log().ok()?.producers().iter();
+            let open = producers
+                .filter_map(|(_, entry)| Some((entry.txn_first_offset?, entry.last_timestamp)));
+            open.min().map(|(_, last_write_ms)| last_write_ms)
+        })
+    }
+
+    /// Describes the current and the future log, each with the index of its directory.
+    pub(in crate::replica) fn describe_logs(&self) -> Vec<(usize, LogDescription)> {
+        let describe = |log: &Log, offset_lag, is_future| LogDescription {
+            partition: self.name(),
+            size_bytes: log.size_bytes(),
+            offset_lag,
+            is_future,
+        };
+        self.with_state(|state, _| {
+            let Some(log) = state.log() else { return Vec::new() };
+            let lag = (state.high_watermark() - log.end_offset()).max(0);
+            let mut logs = vec![(self.dir_index(), describe(log, lag, false))];
+            if let Some(future) = state.future() {
+                let lag = log.end_offset() - future.log().end_offset();
+                logs.push((future.dir_index(), describe(future.log(), lag, true)));
+            }
+            logs
+        })
+    }
+
+    #[cfg(test)]
+    pub fn offsets(&self) -> Result<PartitionOffsets, crate::replica::ReplicaError> {
+        self.with_state(|state, _| {
+            let high_watermark = state.high_watermark();
+            let log = state.online_log()?;
+            Ok(PartitionOffsets {
+                log_start: log.start_offset(),
+                high_watermark,
+                log_end: log.end_offset(),
+            })
+        })
+    }
+}

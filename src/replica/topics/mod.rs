@@ -1,0 +1,17 @@
+//! The broker's table of topics, which follows the metadata image.
+//!
+//! - `topic.rs`: one [`Topic`] with its config and its partitions.
+//! - `table.rs`: [`TopicTable`], in which requests look up topics without taking a lock.
+//! - `lifecycle.rs`: [`ReplicaLifecycle`], the table's only writer. It creates, updates and removes
+//!   replicas as the image changes.
+//!
+//! A topic is identified by its id: one that is deleted and recreated under the same name shares
+//! nothing with its predecessor. Where a log is stored is decided in `log_dirs`.
+
+mod lifecycle;
+mod table;
+mod topic;
+
+pub(super) use lifecycle::ReplicaLifecycle;
+pub(super) use table::TopicTable;
+pub use topic::{Topic, TopicRef};
