@@ -30,6 +30,7 @@ mod lost_replicas;
 mod memory;
 #[cfg(test)]
 mod memory_tests;
+mod metadata_publisher;
 mod quorum;
 mod reconfigure;
 mod runtimes;
@@ -50,7 +51,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use tokio::sync::Notify;
 
 use crate::broker::{Broker, RequestCounters};
 use crate::cli::NodeOptions;
@@ -58,15 +58,14 @@ use crate::common::BrokerId;
 use crate::config::BrokerConfig;
 use crate::env::Env;
 use crate::http;
-use crate::metadata::MetadataDelta;
-use crate::replica::{HousekeepingIntervals, LogCleaner, Replicas};
+use crate::replica::{HousekeepingIntervals, LogCleaner};
 use crate::security::Authorizer;
 use crate::storage::LogDir;
 use crate::telemetry::Metrics;
 
 use coordinators::Coordinators;
 use http_port::HttpPort;
-use reconfigure::{DynamicConfigPublisher, Reconfigurable};
+use metadata_publisher::BrokerMetadataPublisher;
 use socket_server::SocketServer;
 
 pub use error::NodeError;
@@ -130,8 +129,10 @@ impl Node {
         let coordinators =
             Coordinators::new(&env, &live_config, &headroom, &metadata, (&metrics, &replicas));
         let cleaner = LogCleaner::start(&env, &metrics, &replicas, budget.cleaner_config(&config));
-        let port_changes =
-            subscribe(&live_config, &metadata, (&replicas, cleaner), &coordinators, budget);
+        let broker_publisher =
+            BrokerMetadataPublisher::new(&live_config, &replicas, cleaner, &coordinators, budget);
+        let listener_changes = broker_publisher.listener_changes();
+        metadata.publisher.subscribe(broker_publisher);
         if !metadata.is_fresh {
             registration.previous_broker_epoch =
                 last_epoch.filter(|_| replicas.log_dirs.had_clean_shutdown()).unwrap_or(-1);
@@ -166,7 +167,7 @@ impl Node {
         let socket_server = SocketServer::open(bound_listeners, &broker, budget, frames)?;
         let http = http_port.map(|port| port.open((&config, &env), &metrics, &draining));
         let (http, http_address) = http.transpose()?.unzip();
-        socket_server.open_dynamic(port_changes);
+        socket_server.open_dynamic(listener_changes);
         let ready_line = ready_line(&broker, &advertised.broker, http_address, &config);
         let ephemeral_dir = is_ephemeral.then(|| PathBuf::from(&config.log.directories()[0]));
         Ok(Self {
@@ -248,43 +249,6 @@ async fn start_housekeeping(broker: &Arc<Broker>) {
         broker.id,
     ));
     cordon::start_reporting(broker).await;
-}
-
-/// Who lives by the metadata, in the fixed order: configs, replicas, coordinators. The ports open
-/// later: the result tells them of changes.
-fn subscribe(
-    live: &Arc<ArcSwap<BrokerConfig>>,
-    metadata: &quorum::ControllerServer,
-    (replicas, cleaner): (&Arc<Replicas>, Arc<LogCleaner>),
-    coordinators: &Coordinators,
-    budget: MemoryBudget,
-) -> Arc<Notify> {
-    let mut reconfiguration = DynamicConfigPublisher::new(live.clone());
-    coordinators.settings.subscribe(&mut reconfiguration);
-    reconfiguration.subscribe(Reconfigurable::Cleaner, move |changed| {
-        cleaner.configure(budget.cleaner_config(changed.config));
-    });
-    let configured = replicas.clone();
-    reconfiguration.subscribe(Reconfigurable::TopicDefaults, move |changed| {
-        configured
-            .lifecycle
-            .set_topic_defaults(changed.config.topic_defaults.clone(), changed.image);
-    });
-    let configured = replicas.clone();
-    reconfiguration.subscribe(Reconfigurable::Directories, move |changed| {
-        configured.log_dirs.configure(settings::directory_settings(changed.config));
-    });
-    let port_changes = Arc::new(Notify::new());
-    let ports = port_changes.clone();
-    reconfiguration.subscribe(Reconfigurable::SocketServer, move |_| ports.notify_one());
-    reconfiguration.begin(&metadata.publisher);
-    let following = replicas.clone();
-    metadata
-        .publisher
-        .subscribe(move |delta: &MetadataDelta| following.lifecycle.apply_delta(delta));
-    metadata.publisher.subscribe((*coordinators.groups).clone());
-    metadata.publisher.subscribe((*coordinators.txns).clone());
-    port_changes
 }
 
 /// Kafka splits the slots evenly over eight cache shards and leaves the remainder unused.

@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 
 use super::settings;
 use crate::config::BrokerConfig;
-use crate::metadata::{Image, MetadataDelta, Publisher};
+use crate::metadata::{Image, MetadataDelta};
 
 /// A component that must be notified when its settings change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,18 +81,18 @@ impl DynamicConfigPublisher {
         self.subscribers.push((component, Box::new(configure)));
     }
 
-    /// Takes up all changes from here on. Whoever subscribes to the metadata afterwards finds the
-    /// configuration changed already.
-    pub fn begin(self, publisher: &Publisher) {
+    /// Checks that no component would miss a change of its settings.
+    pub fn assert_all_subscribed(&self) {
         for component in Reconfigurable::ALL {
-            let is_taken_up = self.subscribers.iter().any(|(of, _)| of == component);
-            crate::invariant!(is_taken_up, "nobody takes up {component:?}");
+            let has_subscriber = self.subscribers.iter().any(|(other, _)| other == component);
+            crate::invariant!(has_subscriber, "{component:?} has no subscriber");
         }
-        publisher.subscribe(move |delta: &MetadataDelta| {
-            if settings::has_broker_config_change(delta) {
-                self.apply(&delta.after);
-            }
-        });
+    }
+
+    pub fn on_metadata_update(&self, delta: &MetadataDelta) {
+        if settings::has_broker_config_change(delta) {
+            self.apply(&delta.after);
+        }
     }
 
     fn apply(&self, image: &Image) {

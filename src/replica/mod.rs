@@ -66,7 +66,7 @@ pub use produce::{
     PartitionAppend, PartitionAppendResult, PartitionJournal, ProduceParams, ProduceResult,
 };
 pub use replicas::{Replicas, ReplicasConfig};
-pub use topics::{Topic, TopicRef};
+pub use topics::{ReplicaLifecycle, Topic, TopicRef};
 
 /// Locks `mutex` and ignores poisoning. Use it only for data that a panic cannot leave
 /// inconsistent.

@@ -12,6 +12,6 @@ mod lifecycle;
 mod table;
 mod topic;
 
-pub(super) use lifecycle::ReplicaLifecycle;
+pub use lifecycle::ReplicaLifecycle;
 pub(super) use table::TopicTable;
 pub use topic::{Topic, TopicRef};

@@ -1,0 +1,83 @@
+//! How metadata changes reach the components of a broker (Kafka: `BrokerMetadataPublisher`).
+//!
+//! [`BrokerMetadataPublisher`] consumes [`MetadataDelta`]s and knows nothing about the quorum. It
+//! can subscribe to any `Publisher`, regardless of how that publisher receives its records.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use tokio::sync::Notify;
+
+use super::coordinators::Coordinators;
+use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
+use super::{MemoryBudget, settings};
+use crate::config::BrokerConfig;
+use crate::coordinator::group::GroupCoordinator;
+use crate::coordinator::txn::TxnCoordinator;
+use crate::metadata::{MetadataDelta, MetadataSubscriber};
+use crate::replica::{LogCleaner, ReplicaLifecycle, Replicas};
+
+/// Applies each metadata change to the broker's configuration, replicas and coordinators.
+pub struct BrokerMetadataPublisher {
+    dynamic_config: DynamicConfigPublisher,
+    replicas: Arc<ReplicaLifecycle>,
+    groups: Arc<GroupCoordinator>,
+    txns: Arc<TxnCoordinator>,
+    listener_changes: Arc<Notify>,
+}
+
+impl MetadataSubscriber for BrokerMetadataPublisher {
+    /// The order matters: new replicas use the new topic defaults, and a coordinator shard needs
+    /// the replica that holds its journal.
+    ///
+    /// This runs on the thread that publishes the image, and blocks it while partition directories
+    /// are created or renamed.
+    fn on_metadata_update(&self, delta: &MetadataDelta) {
+        self.dynamic_config.on_metadata_update(delta);
+        self.replicas.apply_delta(delta);
+        self.groups.on_metadata_update(delta);
+        self.txns.on_metadata_update(delta);
+    }
+}
+
+impl BrokerMetadataPublisher {
+    /// Connects every [`Reconfigurable`] component to its dynamic settings.
+    pub fn new(
+        live_config: &Arc<ArcSwap<BrokerConfig>>,
+        replicas: &Replicas,
+        cleaner: Arc<LogCleaner>,
+        coordinators: &Coordinators,
+        budget: MemoryBudget,
+    ) -> Self {
+        let mut dynamic_config = DynamicConfigPublisher::new(live_config.clone());
+        coordinators.settings.subscribe(&mut dynamic_config);
+        dynamic_config.subscribe(Reconfigurable::Cleaner, move |update| {
+            cleaner.configure(budget.cleaner_config(update.config));
+        });
+        let lifecycle = replicas.lifecycle.clone();
+        dynamic_config.subscribe(Reconfigurable::TopicDefaults, move |update| {
+            lifecycle.set_topic_defaults(update.config.topic_defaults.clone(), update.image);
+        });
+        let log_dirs = replicas.log_dirs.clone();
+        dynamic_config.subscribe(Reconfigurable::Directories, move |update| {
+            log_dirs.configure(settings::directory_settings(update.config));
+        });
+        let listener_changes = Arc::new(Notify::new());
+        let notify = listener_changes.clone();
+        dynamic_config.subscribe(Reconfigurable::SocketServer, move |_| notify.notify_one());
+        dynamic_config.assert_all_subscribed();
+        Self {
+            dynamic_config,
+            replicas: replicas.lifecycle.clone(),
+            groups: coordinators.groups.clone(),
+            txns: coordinators.txns.clone(),
+            listener_changes,
+        }
+    }
+
+    /// Notified when the listener settings change. The socket server cannot be called directly,
+    /// because it starts after the first image has been applied.
+    pub fn listener_changes(&self) -> Arc<Notify> {
+        self.listener_changes.clone()
+    }
+}
