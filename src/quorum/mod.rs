@@ -40,21 +40,21 @@ mod frame;
 pub(crate) mod fuzz;
 mod gate;
 mod log_store;
+mod monitor;
 mod network;
 mod node;
-mod snapshots;
 mod state;
+mod state_machine;
 mod types;
 mod wal;
-mod watch;
 mod writer;
 
 #[cfg(test)]
 mod crash_tests;
 #[cfg(test)]
-mod shortage_tests;
+mod openraft_tests;
 #[cfg(test)]
-mod suite;
+mod shortage_tests;
 #[cfg(test)]
 mod tests;
 

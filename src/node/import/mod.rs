@@ -11,10 +11,10 @@
 //! This module never writes: Kafka's log stays unchanged, and a directory that cannot be imported
 //! is rejected before anything is modified.
 
-mod others;
-mod reading;
+mod replay;
 #[cfg(test)]
 mod tests;
+mod unsupported;
 
 use std::path::{Path, PathBuf};
 
@@ -27,7 +27,7 @@ use crate::env::Files;
 use crate::protocol::records::metadata::MetadataRecord;
 use crate::storage::LogDirSummary;
 
-use reading::KafkaLogReplay;
+use replay::KafkaLogReplay;
 
 const KAFKA_METADATA_DIR: &str = "__cluster_metadata-0";
 const CHECKPOINT_SUFFIX: &str = ".checkpoint";

@@ -11,8 +11,8 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
+use super::connection::SimConnection;
 use super::model::RecordValue;
-use super::wire::SimConnection;
 use super::{SimContext, groups, topics};
 use crate::common::{Offset, ProducerEpoch, ProducerId};
 use crate::env::Random;

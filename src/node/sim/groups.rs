@@ -20,8 +20,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::client::{SimClient, topic_name};
+use super::connection::SimConnection;
 use super::model::{Knowledge, OffsetCommitModel, SurvivingData};
-use super::wire::SimConnection;
 use super::{SimContext, TOPIC_NAMES};
 use crate::common::Offset;
 

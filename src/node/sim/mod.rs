@@ -23,13 +23,13 @@
 //! ```
 
 mod client;
+mod connection;
 mod groups;
-mod look;
 mod model;
 mod seeds;
 mod topics;
 mod txns;
-mod wire;
+mod verify;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -324,7 +324,7 @@ async fn run_node(
             return;
         }
     };
-    if look::verify_after_startup(context).await.is_none() {
+    if verify::verify_after_startup(context).await.is_none() {
         return;
     }
     // The last boot always ends all transactions. Other boots may let open ones continue.

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 };
 
 use super::super::SimContext;
-use super::super::wire::SimConnection;
+use super::super::connection::SimConnection;
 use super::model::TxnNumber;
 use super::read::read_committed;
 use super::{

@@ -6,13 +6,13 @@
 //! `verify.rs` the checks after startup.
 
 mod client;
-mod look;
 mod model;
 mod read;
+mod verify;
 
 pub use client::SimTxnProducer;
-pub use look::{end_all_and_verify, verify_committed};
 pub use model::TxnModel;
+pub use verify::{end_all_and_verify, verify_committed};
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, FindCoordinatorRequest};
@@ -20,7 +20,7 @@ use kafka_protocol::messages::{GroupId, TopicName, TransactionalId};
 use kafka_protocol::protocol::StrBytes;
 
 use super::SimContext;
-use super::wire::SimConnection;
+use super::connection::SimConnection;
 use crate::env::Random;
 
 pub const PRODUCER_COUNT: usize = 2;

@@ -8,8 +8,8 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::super::SimContext;
+use super::super::connection::SimConnection;
 use super::super::model::RecordValue;
-use super::super::wire::SimConnection;
 use super::topic_name;
 use crate::common::Offset;
 use crate::protocol::batch::{EndTxnMarker, batches, records};

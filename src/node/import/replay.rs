@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::ImportedMetadata;
-use super::others::UnsupportedMetadata;
+use super::unsupported::UnsupportedMetadata;
 use crate::common::{BrokerId, Offset, varint};
 use crate::controller::{FEATURES, FeatureLevels, METADATA_FEATURE};
 use crate::metadata::{ConfigResourceType, Image};

@@ -9,7 +9,7 @@ use kafka_protocol::messages::offset_fetch_request::{
 };
 
 use super::super::SimContext;
-use super::super::wire::SimConnection;
+use super::super::connection::SimConnection;
 use super::client::SimTxnProducer;
 use super::read::read_committed;
 use super::{

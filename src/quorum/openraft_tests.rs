@@ -7,8 +7,8 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use super::log_store::{LogStore, SharedRaftLog};
-use super::snapshots::StateMachineStore;
 use super::state::CommittedState;
+use super::state_machine::StateMachineStore;
 use super::tests::{RecordingSink, panic_on_fatal};
 use super::types::{RaftStorageError, ReplicaKey, Types};
 use super::wal::{FILE_NAME, RaftLog};

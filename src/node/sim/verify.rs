@@ -6,9 +6,9 @@ use kafka_protocol::messages::{DescribeConfigsRequest, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::client::{fetch_request, list_offset_range, visit_records};
+use super::connection::SimConnection;
 use super::groups;
 use super::model::Knowledge;
-use super::wire::SimConnection;
 use super::{SimContext, TOPIC_NAMES};
 
 const TOPIC_RESOURCE: i8 = 2;
