@@ -156,7 +156,7 @@ fn a_refused_start_changes_nothing() {
         (&foreign,    ALSO_NEW,                                                "thesis.tex"),
         (&unreadable, ALSO_NEW,                                                "`/b/meta.properties`"),
         (&copied,     ALSO_NEW,                                                "the same id"),
-        (&corrupt,     ALSO_NEW,                                                "quorum.log` is damaged"),
+        (&corrupt,     ALSO_NEW,                                                "quorum.log` is corrupt"),
         (&only_b,     &[("log.dirs", "/b")],                                   "is not in `/b`"),
         (&no_disk,    &[("log.dirs", "/new"), ("metadata.log.dir", "/m")],     "`/new`"),
         (&no_log,     ALSO_NEW,                                                "no metadata"),

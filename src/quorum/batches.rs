@@ -22,7 +22,8 @@ pub(super) fn encode(
 
 /// Concatenates `batches`, with offsets starting at 0, into the first payload of a new log.
 pub(super) fn encode_all(batches: &[JournalBatch], epoch: i32) -> Bytes {
-    let (mut out, mut base_offset) = (BytesMut::new(), 0);
+    let mut out = BytesMut::new();
+    let mut base_offset = 0;
     for batch in batches {
         out.extend_from_slice(&encode(&batch.records, batch.timestamp_ms, epoch, base_offset));
         base_offset += batch.records.len() as Offset;

@@ -95,7 +95,8 @@ fn encode_with_control_records(
 
     let mut current_batch = new_batch(base_offset);
     for record in records {
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let key = record.key.as_deref();
+        let value = record.value.as_deref();
         current_batch.push(last_timestamp_ms, key, value, &[]);
         if current_batch.size_bytes() >= BATCH_TARGET_BYTES {
             base_offset += Offset::from(current_batch.records_count());
@@ -124,23 +125,25 @@ fn encode_with_control_records(
 /// # Errors
 /// The byte position and the reason if the file is corrupt or truncated.
 pub(super) fn decode(file: &Bytes) -> Result<Vec<JournalRecord>, (usize, String)> {
-    let (mut records, mut position, mut control_types) = (Vec::new(), 0, Vec::new());
+    let mut records = Vec::new();
+    let mut position = 0;
+    let mut control_types = Vec::new();
     for item in batch::batches(file) {
         let (header, bytes) = item.map_err(|error| (position, error.to_string()))?;
         if compute_crc(&bytes) != header.crc {
-            return Err((position, "a batch's CRC is wrong".into()));
+            return Err((position, "the batch CRC does not match".into()));
         }
         let is_last = position + bytes.len() == file.len();
         decode_batch(&header, &bytes, &mut records, &mut control_types)
             .map_err(|reason| (position, reason))?;
         position += bytes.len();
         if control_types.contains(&SNAPSHOT_FOOTER) && !is_last {
-            return Err((position, "records behind the snapshot footer".into()));
+            return Err((position, "data follows the snapshot footer".into()));
         }
     }
     match control_types[..] {
         [SNAPSHOT_HEADER, .., SNAPSHOT_FOOTER] if position == file.len() => Ok(records),
-        _ => Err((position, "the snapshot has no header, or no footer".into())),
+        _ => Err((position, "the snapshot header or footer is missing".into())),
     }
 }
 
@@ -158,7 +161,7 @@ fn decode_batch(
         }
         match record.key.as_deref() {
             Some([_, _, high, low]) => control_types.push(i16::from_be_bytes([*high, *low])),
-            _ => return Err("a control record without a type".into()),
+            _ => return Err("a control record has no valid type".into()),
         }
     }
     Ok(())
@@ -198,7 +201,7 @@ mod tests {
         let file = encode(ID, &records(300), 5);
         for length in [0, 1, 61, 80, file.len() / 2, file.len() - 1] {
             let result = decode(&Bytes::copy_from_slice(&file[..length]));
-            assert!(result.is_err(), "cut at {length}");
+            assert!(result.is_err(), "truncated at {length}");
         }
         for position in [30, 200, file.len() - 3] {
             let mut file = file.clone();

@@ -1,8 +1,8 @@
 //! Tests of the quorum on a simulated disk: power loss, kills, and failed writes and fsyncs.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -22,7 +22,7 @@ const ENOSPC: i32 = 28;
 fn new_disk() -> SimFiles {
     let disk = SimFiles::default();
     let files = Files::Sim(disk.clone());
-    files.create_dir_all(Path::new(DIR)).expect("made");
+    files.create_dir_all(Path::new(DIR)).expect("created");
     files.sync_dir(Path::new("/")).expect("synced");
     files.sync_dir(Path::new("/data")).expect("synced");
     disk
@@ -60,15 +60,16 @@ fn startup_performs_only_the_required_fsyncs() {
         }
     };
     assert_eq!(count_syncs(run, true), 2, "fresh");
-    assert_eq!(count_syncs(run, true), 0, "closed in order");
-    assert_eq!(count_syncs(run, false), 0, "closed in order, then nothing written");
+    assert_eq!(count_syncs(run, true), 0, "after a clean shutdown");
+    assert_eq!(count_syncs(run, false), 0, "after a clean shutdown, then nothing written");
     assert_eq!(count_syncs(run, true), 0, "killed before it wrote anything");
 }
 
 #[test]
 fn a_failed_write_or_fsync_is_reported_once_and_ends_leadership() {
     for (on, after_calls) in [(FileOp::Sync, 0), (FileOp::Write, 0)] {
-        let (disk, fatal_errors) = (new_disk(), Arc::new(AtomicUsize::new(0)));
+        let disk = new_disk();
+        let fatal_errors = Arc::new(AtomicUsize::new(0));
         on_virtual_time(async {
             let counter = fatal_errors.clone();
             let on_fatal = Arc::new(move |error: &QuorumError| {
@@ -80,8 +81,8 @@ fn a_failed_write_or_fsync_is_reported_once_and_ends_leadership() {
             let (quorum, sink) = open(&disk, config).await;
             disk.inject_fault(on, after_calls, EIO);
             let mut leadership = quorum.leadership();
-            quorum.append(1, 2, batch(&numbered_values(0..1))).expect("taken in");
-            leadership.wait_for(|current| !current.is_leader).await.expect("told");
+            quorum.append(1, 2, batch(&numbered_values(0..1))).expect("append accepted");
+            leadership.wait_for(|current| !current.is_leader).await.expect("leadership changed");
             assert_eq!(quorum.check_ready(), Err(NotReadyError::NotLeader));
             assert_eq!(sink.values(), with_bootstrap(&[]), "never acknowledged");
         });
@@ -110,8 +111,8 @@ fn unsynced_records_are_made_durable_at_startup() {
         let (quorum, _) = open(&disk, config).await;
         disk.inject_fault(FileOp::Sync, 0, EIO);
         let mut leadership = quorum.leadership();
-        quorum.append(1, 2, batch(&numbered_values(0..1))).expect("taken in");
-        leadership.wait_for(|current| !current.is_leader).await.expect("told");
+        quorum.append(1, 2, batch(&numbered_values(0..1))).expect("append accepted");
+        leadership.wait_for(|current| !current.is_leader).await.expect("leadership changed");
     });
     disk.kill();
     for _ in 0..2 {
@@ -140,9 +141,10 @@ fn a_power_loss_right_after_a_clean_restart_leaves_a_log_that_opens() {
             let (quorum, _) = open(&disk, config).await;
             disk.lose_power_after(1); // between the write and its fsync
             let mut leadership = quorum.leadership();
-            let (epoch, end) = (leadership.borrow().epoch, quorum.end_offset());
-            quorum.append(epoch, end, batch(&numbered_values(1..2))).expect("taken in");
-            leadership.wait_for(|current| !current.is_leader).await.expect("told");
+            let epoch = leadership.borrow().epoch;
+            let end = quorum.end_offset();
+            quorum.append(epoch, end, batch(&numbered_values(1..2))).expect("append accepted");
+            leadership.wait_for(|current| !current.is_leader).await.expect("leadership changed");
         });
         disk.crash(seed);
         on_virtual_time(async {
@@ -212,31 +214,37 @@ fn any_run_plan() -> impl Strategy<Value = RunPlan> {
     )
 }
 
+/// The record values involved in one run of a node.
+#[derive(Default)]
+struct RunHistory {
+    /// The values in the log at startup.
+    recovered: Vec<String>,
+    acknowledged: Vec<String>,
+    /// The values that were appended without waiting for their commit.
+    pending: Vec<String>,
+}
+
 /// Runs a node on `disk` according to `plan`.
-fn run_node(
-    disk: &SimFiles,
-    plan: &RunPlan,
-    run: usize,
-) -> (Vec<String>, Vec<String>, Vec<String>) {
+fn run_node(disk: &SimFiles, plan: &RunPlan, run: usize) -> RunHistory {
     let values = |kind: &str, count: usize| -> Vec<String> {
-        (0..count).map(|n| format!("{kind} {n} of life {run}")).collect()
+        (0..count).map(|n| format!("{kind} {n} of run {run}")).collect()
     };
-    let lived = Mutex::new((Vec::new(), Vec::new(), Vec::new()));
+    let mut history = RunHistory::default();
     on_virtual_time(async {
         let (quorum, sink) = open(disk, config(Path::new(DIR))).await;
-        lived.lock().expect("lived").0 = sink.values();
+        history.recovered = sink.values();
         for value in values("acknowledged", plan.acknowledged_count) {
             append_all(&quorum, std::slice::from_ref(&value)).await;
-            lived.lock().expect("lived").1.push(value);
+            history.acknowledged.push(value);
         }
         if plan.takes_snapshot {
-            quorum.trigger_snapshot().await.expect("asked for");
+            quorum.trigger_snapshot().await.expect("snapshot triggered");
         }
         let epoch = quorum.leadership().borrow().epoch;
         for value in values("pending", plan.pending_count) {
             let single = batch(std::slice::from_ref(&value));
-            quorum.append(epoch, quorum.end_offset(), single).expect("taken in");
-            lived.lock().expect("lived").2.push(value);
+            quorum.append(epoch, quorum.end_offset(), single).expect("append accepted");
+            history.pending.push(value);
         }
         for _ in 0..plan.yield_count {
             tokio::task::yield_now().await;
@@ -249,7 +257,7 @@ fn run_node(
         Termination::Shutdown | Termination::Kill => disk.kill(),
         Termination::PowerLoss(seed) => disk.crash(seed),
     }
-    lived.into_inner().expect("lived")
+    history
 }
 
 proptest! {
@@ -259,17 +267,16 @@ proptest! {
         failure_persistence: None,
         ..ProptestConfig::with_cases(64)
     })]
-    /// What was acknowledged is there after any number of lives, in order; of what was not, a
-    /// prefix.
+    /// Acknowledged records survive in order, followed by some prefix of the unacknowledged ones.
     #[test]
     fn acknowledged_records_survive_any_termination(plans in prop::collection::vec(any_run_plan(), 1..6)) {
         let disk = new_disk();
         let mut durable = with_bootstrap(&[]);
         let mut in_doubt: Vec<String> = Vec::new();
         for (run, plan) in plans.iter().enumerate() {
-            let (recovered, acknowledged, pending) = run_node(&disk, plan, run);
-            prop_assert!(recovered.starts_with(&durable), "life {run} lost something acknowledged");
-            prop_assert!(in_doubt.starts_with(&recovered[durable.len()..]), "life {run}: {recovered:?}");
+            let RunHistory { recovered, acknowledged, pending } = run_node(&disk, plan, run);
+            prop_assert!(recovered.starts_with(&durable), "run {run} lost acknowledged records");
+            prop_assert!(in_doubt.starts_with(&recovered[durable.len()..]), "run {run}: {recovered:?}");
             durable = [recovered, acknowledged].concat();
             in_doubt = pending;
         }

@@ -1,5 +1,6 @@
 //! Fatal errors of the metadata quorum.
 
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -16,17 +17,21 @@ pub enum QuorumError {
     #[error("`{}` is in use: {source}", path.display())]
     InUse { path: PathBuf, source: io::Error },
     /// Data that had been synced is no longer readable.
-    #[error("`{}` is damaged at byte {position}: {reason}", path.display())]
+    #[error("`{}` is corrupt at byte {position}: {reason}", path.display())]
     Corrupt { path: PathBuf, position: usize, reason: String },
     /// An I/O operation failed. If it was a write, the change may or may not be on disk.
     #[error("`{}`: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
     /// openraft stopped unexpectedly.
-    #[error("consensus engine: {0}")]
+    #[error("Raft failed: {0}")]
     Raft(String),
 }
 
 impl QuorumError {
+    pub(super) fn raft(error: impl Display) -> Self {
+        Self::Raft(error.to_string())
+    }
+
     /// Returns a `map_err` adapter that attaches `path` to an I/O error.
     pub(super) fn io(path: &Path) -> impl Fn(io::Error) -> Self + '_ {
         move |source| Self::Io { path: path.to_path_buf(), source }

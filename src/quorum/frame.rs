@@ -91,7 +91,8 @@ impl WalFrame {
         out.put_bytes(0, PREFIX_BYTES);
         self.encode_content(out);
         let content = &out[start + PREFIX_BYTES..];
-        let (length, crc) = (content.len() as u32, crc32c::crc32c(content));
+        let length = content.len() as u32;
+        let crc = crc32c::crc32c(content);
         out[start..start + 4].copy_from_slice(&length.to_le_bytes());
         out[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());
     }
@@ -189,7 +190,7 @@ impl WalFrame {
     }
 }
 
-fn entry_frame(log_id: LogId, payload: EntryPayload<super::types::Types>) -> WalFrame {
+fn entry_frame(log_id: LogId, payload: EntryPayload<super::types::TypeConfig>) -> WalFrame {
     WalFrame::Entry(RaftEntry { log_id, payload })
 }
 
@@ -350,7 +351,8 @@ pub(super) struct WalScanError {
 /// # Errors
 /// [`WalScanError`] if anything other than an unsynced tail is unreadable.
 pub(super) fn scan(file: &Bytes) -> Result<WalScanResult, WalScanError> {
-    let (mut frames, mut position) = (Vec::new(), 0);
+    let mut frames = Vec::new();
+    let mut position = 0;
     while let Some(content) = verified_content_at(file, position) {
         let size = PREFIX_BYTES + content.len();
         match WalFrame::decode_content(content) {
@@ -369,15 +371,12 @@ pub(super) fn scan(file: &Bytes) -> Result<WalScanResult, WalScanError> {
         _ => {
             return Err(WalScanError {
                 position: 0,
-                reason: "the file does not begin as Ottla's log",
+                reason: "the file header is missing or invalid",
             });
         }
     };
     if (position as u64) < durable.max(max_durable_bytes_after(file, position)) {
-        return Err(WalScanError {
-            position,
-            reason: "bytes that were once durable are not readable",
-        });
+        return Err(WalScanError { position, reason: "previously synced data is unreadable" });
     }
     Ok(WalScanResult { frames, valid_bytes: position })
 }
@@ -478,14 +477,15 @@ mod tests {
         let file = encode_frames(&frames);
         let header = encode_frames(&frames[..1]).len();
         for length in header..file.len() {
-            let scanned = scan(&Bytes::copy_from_slice(&file[..length])).expect("a torn end");
-            assert_eq!(scanned.frames, frames[..scanned.frames.len()], "cut at {length}");
+            let scanned =
+                scan(&Bytes::copy_from_slice(&file[..length])).expect("a torn tail is tolerated");
+            assert_eq!(scanned.frames, frames[..scanned.frames.len()], "truncated at {length}");
             assert!(scanned.valid_bytes <= length);
             let valid_bytes = encode_frames(&scanned.frames).len();
             let next = encode_frames(&frames[..scanned.frames.len() + 1]).len();
             assert!(
                 valid_bytes <= length && length < next,
-                "cut at {length}: {valid_bytes} bytes kept"
+                "truncated at {length}: {valid_bytes} bytes kept"
             );
         }
     }

@@ -10,7 +10,8 @@ use super::{batches, checkpoint};
 pub fn log(data: &[u8]) {
     // Errors are expected; only a panic is a finding.
     let _ = scan(&Bytes::copy_from_slice(data));
-    let (mut file, mut rest) = (Vec::new(), data);
+    let mut file = Vec::new();
+    let mut rest = data;
     while let [length, after @ ..] = rest {
         let (content, after) = after.split_at(usize::from(*length).min(after.len()));
         file.extend_from_slice(&(content.len() as u32).to_le_bytes());

@@ -96,10 +96,14 @@ impl ProposalGate {
         expected: Offset,
         batch: &JournalBatch,
     ) -> Result<Offset, JournalError> {
-        crate::invariant!(batch.mode == AppendMode::Plain, "a {:?} batch of metadata", batch.mode);
-        let (size_bytes, most_bytes) = (batch.size_bytes(), BATCH_BYTES_MAX);
-        if size_bytes > most_bytes {
-            return Err(JournalError::TooLarge { size_bytes, bytes_max: most_bytes });
+        crate::invariant!(
+            batch.mode == AppendMode::Plain,
+            "unexpected metadata append mode {:?}",
+            batch.mode
+        );
+        let size_bytes = batch.size_bytes();
+        if size_bytes > BATCH_BYTES_MAX {
+            return Err(JournalError::TooLarge { size_bytes, bytes_max: BATCH_BYTES_MAX });
         }
         let mut state = self.lock();
         if state.leadership != (Leadership { epoch, is_leader: true }) {
@@ -187,14 +191,14 @@ impl ProposalGate {
     /// then closes until the monitor has established where the committed log ends.
     pub async fn run_proposer(self: Arc<Self>, raft: Raft) {
         while !self.is_stopped() {
-            let Some(payload) = self.next_proposal() else {
+            let Some(proposal) = self.next_proposal() else {
                 self.wake_proposer.notified().await;
                 continue;
             };
-            let result = raft.client_write(payload).await;
+            let result = raft.client_write(proposal).await;
             let reason = match result {
                 Ok(response) if response.data.is_fully_applied => continue,
-                Ok(_) => "it did not fit any more".to_owned(),
+                Ok(_) => "a batch had a stale epoch or base offset".to_owned(),
                 Err(error) => error.to_string(),
             };
             if self.is_stopped() {

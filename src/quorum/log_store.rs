@@ -11,7 +11,7 @@ use openraft::{LogState, OptionalSend, RaftLogReader, StorageIOError};
 
 use super::frame::WalFrame;
 use super::state::CommittedState;
-use super::types::{LogId, RaftEntry, RaftStorageError, ReplicaKey, Types, Vote};
+use super::types::{LogId, RaftEntry, RaftStorageError, ReplicaKey, TypeConfig, Vote};
 use super::wal::RaftLog;
 use super::writer::WalWriter;
 
@@ -50,7 +50,7 @@ fn write_error(error: io::Error) -> RaftStorageError {
     StorageIOError::write_logs(&error).into()
 }
 
-impl RaftLogReader<Types> for LogStore {
+impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
@@ -77,13 +77,12 @@ impl RaftLogReader<Types> for LogStore {
     }
 }
 
-impl RaftLogStorage<Types> for LogStore {
+impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, RaftStorageError> {
+    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, RaftStorageError> {
         let log = self.log.lock();
-        let (last_purged_log_id, last_log_id) = (log.last_purged, log.last_log_id());
-        Ok(LogState { last_purged_log_id, last_log_id })
+        Ok(LogState { last_purged_log_id: log.last_purged, last_log_id: log.last_log_id() })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -125,7 +124,7 @@ impl RaftLogStorage<Types> for LogStore {
     async fn append<I>(
         &mut self,
         entries: I,
-        callback: LogFlushed<Types>,
+        callback: LogFlushed<TypeConfig>,
     ) -> Result<(), RaftStorageError>
     where
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
@@ -155,13 +154,13 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn purge(&mut self, up_to: LogId) -> Result<(), RaftStorageError> {
         let (content, snapshot) = {
-            let mut content = self.log.lock();
-            content.purge(up_to);
-            (content.encode_file(self.member), content.snapshot.clone())
+            let mut log = self.log.lock();
+            log.purge(up_to);
+            (log.encode_file(self.member), log.snapshot.clone())
         };
         self.state.purge(up_to.index);
         let log = self.log.clone();
-        let replaced = self.writer.run(move |file| {
+        let replacing = self.writer.run(move |file| {
             file.replace(&content)?;
             // A snapshot may have been saved since the new file was encoded. Its pointer went into
             // the replaced file, so write it again.
@@ -175,6 +174,6 @@ impl RaftLogStorage<Types> for LogStore {
                 _ => Ok(()),
             }
         });
-        replaced.await.map_err(write_error)
+        replacing.await.map_err(write_error)
     }
 }

@@ -61,6 +61,6 @@ mod tests;
 pub use checkpoint::BootstrapCheckpoint;
 pub use error::{QuorumError, exit_on_fatal_error};
 pub use frame::WalFrameSummary;
-pub use node::{FatalErrorHandler, Quorum, QuorumConfig, QuorumStorage};
+pub use node::{Quorum, QuorumConfig, QuorumStorage};
 pub use wal::FILE_NAME as LOG_FILE_NAME;
 pub use writer::WalWriteMode;

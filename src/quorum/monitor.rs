@@ -18,7 +18,7 @@ use crate::env::{Env, Instant};
 /// A leader stops accepting batches if no majority has acknowledged it for this long. The lease is
 /// longer than any fsync should take.
 pub(super) const LEADER_LEASE: Duration = Duration::from_millis(1_000);
-/// The shortest interval between two attempts to get elected or to confirm leadership.
+/// The delay before retrying an election or a failed confirmation of leadership.
 pub(super) const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 /// A snapshot is taken once this many payload bytes have been appended since the last one.
@@ -36,7 +36,14 @@ pub(super) struct RaftMonitor {
     pub on_fatal: FatalErrorHandler,
     /// When this node last started an election; `None` once it leads.
     pub last_election: Option<Instant>,
-    pub last_snapshot_trigger: (u64, usize),
+    pub last_snapshot_trigger: SnapshotTrigger,
+}
+
+/// The progress of the log at the time a snapshot was triggered.
+#[derive(Default)]
+pub(super) struct SnapshotTrigger {
+    applied_index: u64,
+    appended_bytes: usize,
 }
 
 /// openraft has stopped with a fatal error.
@@ -166,14 +173,14 @@ impl RaftMonitor {
         &mut self,
         status: &RaftStatus,
     ) -> Result<(), RaftStoppedError> {
-        let (asked_index, asked_bytes) = self.last_snapshot_trigger;
+        let previous = &self.last_snapshot_trigger;
+        let applied_index = status.last_applied_index;
         let appended_bytes = self.log.lock().appended_bytes;
-        let entries =
-            status.last_applied_index.saturating_sub(asked_index.max(status.snapshot_index));
-        if entries >= SNAPSHOT_INTERVAL_ENTRIES
-            || appended_bytes - asked_bytes >= SNAPSHOT_INTERVAL_BYTES
-        {
-            self.last_snapshot_trigger = (status.last_applied_index, appended_bytes);
+        let new_entries =
+            applied_index.saturating_sub(previous.applied_index.max(status.snapshot_index));
+        let new_bytes = appended_bytes - previous.appended_bytes;
+        if new_entries >= SNAPSHOT_INTERVAL_ENTRIES || new_bytes >= SNAPSHOT_INTERVAL_BYTES {
+            self.last_snapshot_trigger = SnapshotTrigger { applied_index, appended_bytes };
             self.raft.trigger().snapshot().await?;
         }
         Ok(())

@@ -8,11 +8,11 @@ use openraft::raft::{
 };
 use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
 
-use super::types::{ReplicaKey, Types};
+use super::types::{ReplicaKey, TypeConfig};
 
 /// The error that every RPC returns.
 #[derive(Debug, thiserror::Error)]
-#[error("{0} is not reachable: in this version of Ottla the quorum has one voter, itself")]
+#[error("{0} is not reachable: this version of Ottla supports only one voter")]
 struct SingleVoterError(ReplicaKey);
 
 pub(super) struct QuorumNetwork;
@@ -25,7 +25,7 @@ impl PeerClient {
     }
 }
 
-impl RaftNetworkFactory<Types> for QuorumNetwork {
+impl RaftNetworkFactory<TypeConfig> for QuorumNetwork {
     type Network = PeerClient;
 
     async fn new_client(&mut self, target: ReplicaKey, _: &BasicNode) -> PeerClient {
@@ -33,10 +33,10 @@ impl RaftNetworkFactory<Types> for QuorumNetwork {
     }
 }
 
-impl RaftNetwork<Types> for PeerClient {
+impl RaftNetwork<TypeConfig> for PeerClient {
     async fn append_entries(
         &mut self,
-        _: AppendEntriesRequest<Types>,
+        _: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<
         AppendEntriesResponse<ReplicaKey>,
@@ -47,7 +47,7 @@ impl RaftNetwork<Types> for PeerClient {
 
     async fn install_snapshot(
         &mut self,
-        _: InstallSnapshotRequest<Types>,
+        _: InstallSnapshotRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<
         InstallSnapshotResponse<ReplicaKey>,

@@ -14,7 +14,7 @@ use super::error::QuorumError;
 use super::frame::WalFrame;
 use super::gate::{BATCH_BYTES_MAX, ProposalGate};
 use super::log_store::{LogStore, SharedRaftLog};
-use super::monitor::{ELECTION_TIMEOUT_MIN, LEADER_LEASE, RaftMonitor};
+use super::monitor::{ELECTION_TIMEOUT_MIN, LEADER_LEASE, RaftMonitor, SnapshotTrigger};
 use super::network::QuorumNetwork;
 use super::state::CommittedState;
 use super::state_machine::{StateMachineStore, remove_stale_snapshots, restore_latest_snapshot};
@@ -107,7 +107,8 @@ impl QuorumStorage {
         sink: Arc<dyn CommitSink>,
     ) -> Result<Self, QuorumError> {
         let lock = if files.exists(dir) { Some(lock_dir(files, dir)?) } else { None };
-        let (wal, state) = (wal::load(files, dir)?, CommittedState::new(sink));
+        let wal = wal::load(files, dir)?;
+        let state = CommittedState::new(sink);
         if let Some(wal) = &wal {
             restore_latest_snapshot(files, dir, &wal.log, &state)?;
         }
@@ -118,6 +119,38 @@ impl QuorumStorage {
     pub fn owner(&self) -> Option<(BrokerId, Uuid)> {
         let wal = self.wal.as_ref()?;
         Some((BrokerId(wal.member.node_id), wal.member.directory_id))
+    }
+
+    /// Recovers or creates the WAL, deletes stale snapshots, and starts the writer.
+    fn into_log_store(
+        self,
+        config: &QuorumConfig,
+        stall: WriteStall,
+        env: &Env,
+    ) -> Result<LogStore, QuorumError> {
+        let QuorumConfig { dir, address, .. } = config;
+        let files = &env.files;
+        let member = ReplicaKey { node_id: config.node_id.0, directory_id: config.directory_id };
+        let lock = match self.lock {
+            Some(lock) => lock,
+            None => {
+                files.create_dir_all(dir).map_err(QuorumError::io(dir))?;
+                lock_dir(files, dir)?
+            }
+        };
+        let bootstrap = batches::encode_all(&config.bootstrap_batches, wal::FIRST_TERM as i32);
+        let recovered = wal::recover_or_create(files, dir, self.wal, member, address, bootstrap)?;
+        remove_stale_snapshots(files, dir, &recovered.log)?;
+
+        let path = dir.join(wal::FILE_NAME);
+        let lock = lock.keep_file();
+        let on_fatal = config.on_fatal.clone();
+        let writer = WalFile::open(files.clone(), path.clone(), lock, &recovered, stall, on_fatal)
+            .and_then(|file| WalWriter::start(file, config.write_mode, &env.tasks))
+            .map_err(QuorumError::io(&path))?;
+        let last_hint_index = recovered.log.committed.map_or(0, |id| id.index);
+        let log = SharedRaftLog::new(recovered.log);
+        Ok(LogStore { member, log, state: self.state, writer, last_hint_index })
     }
 }
 
@@ -137,89 +170,55 @@ impl Quorum {
         // openraft spawns its tasks on the runtime that creates it; use the control runtime.
         let opening =
             env.tasks.clone().spawn_control(Self::open_on_current_runtime(config, storage, env));
-        opening.await.map_err(|error| QuorumError::Raft(error.to_string()))?
+        opening.await.map_err(QuorumError::raft)?
     }
 
     async fn open_on_current_runtime(
-        config: QuorumConfig,
+        mut config: QuorumConfig,
         storage: QuorumStorage,
         env: Env,
     ) -> Result<Arc<Self>, QuorumError> {
-        let member = ReplicaKey { node_id: config.node_id.0, directory_id: config.directory_id };
-        let files = env.files.clone();
-        let (dir, QuorumStorage { lock: held, wal, state }) = (config.dir, storage);
-        let lock = match held {
-            Some(lock) => lock,
-            None => {
-                files.create_dir_all(&dir).map_err(QuorumError::io(&dir))?;
-                lock_dir(&files, &dir)?
-            }
-        };
-        let first = batches::encode_all(&config.bootstrap_batches, wal::FIRST_TERM as i32);
-        let opened = wal::recover_or_create(&files, &dir, wal, member, &config.address, first)?;
-        remove_stale_snapshots(&files, &dir, &opened.log)?;
-        let log = SharedRaftLog::new(opened.log);
-
-        let path = dir.join(wal::FILE_NAME);
-        let on_fatal = report_first_error_only(config.on_fatal);
-        let full = WriteStall::new(config.write_mode);
-        let known = (opened.valid_bytes, opened.durable_bytes);
-        let file = WalFile::open(
-            files,
-            path.clone(),
-            lock.keep_file(),
-            known,
-            full.clone(),
-            on_fatal.clone(),
-        );
-        let file = file.map_err(QuorumError::io(&path))?;
-        let writer = WalWriter::start(file, config.write_mode, &env.tasks)
-            .map_err(QuorumError::io(&path))?;
-        let hinted = log.lock().committed.map_or(0, |id| id.index);
-        let log_store = LogStore {
-            member,
-            log: log.clone(),
-            state: state.clone(),
-            writer: writer.clone(),
-            last_hint_index: hinted,
-        };
-        let state_store = StateMachineStore {
+        config.on_fatal = report_first_error_only(config.on_fatal);
+        let stall = WriteStall::new(config.write_mode);
+        let log_store = storage.into_log_store(&config, stall.clone(), &env)?;
+        let LogStore { member, log, state, writer, .. } = log_store.clone();
+        let state_machine = StateMachineStore {
             state: state.clone(),
             log: log.clone(),
             writer: writer.clone(),
-            dir,
+            dir: config.dir,
         };
-        let engine = |error: String| QuorumError::Raft(error);
         let raft =
-            Raft::new(member, Arc::new(raft_config()), QuorumNetwork, log_store, state_store);
-        let raft = raft.await.map_err(|error| engine(error.to_string()))?;
+            Raft::new(member, Arc::new(raft_config()), QuorumNetwork, log_store, state_machine)
+                .await
+                .map_err(QuorumError::raft)?;
 
-        let gate = ProposalGate::new(full.is_stalled.clone());
-        let watch = RaftMonitor {
+        let gate = ProposalGate::new(stall.is_stalled.clone());
+        let monitor = RaftMonitor {
             member,
             raft: raft.clone(),
             gate: gate.clone(),
             state: state.clone(),
             log: log.clone(),
             env: env.clone(),
-            on_fatal,
+            on_fatal: config.on_fatal,
             last_election: None,
-            last_snapshot_trigger: (0, 0),
+            last_snapshot_trigger: SnapshotTrigger::default(),
         };
         env.tasks.spawn_control(gate.clone().run_proposer(raft.clone()));
-        let mut watching = env.tasks.spawn_control(watch.run());
+        let mut monitor_task = env.tasks.spawn_control(monitor.run());
         let mut leadership = gate.leadership();
         tokio::select! {
             biased;
-            led = leadership.wait_for(|leadership| leadership.is_leader) => {
-                led.map_err(|error| engine(error.to_string()))?;
+            result = leadership.wait_for(|leadership| leadership.is_leader) => {
+                result.map_err(QuorumError::raft)?;
             }
-            _ = &mut watching => {
+            _ = &mut monitor_task => {
                 gate.stop();
-                return Err(engine("it ended at its start".into()));
+                return Err(QuorumError::raft("stopped before this node became the leader"));
             }
         }
-        Ok(Arc::new(Self { raft, gate, state, log, writer, stall: full, clock: env.clock }))
+        Ok(Arc::new(Self { raft, gate, state, log, writer, stall, clock: env.clock }))
     }
 
     /// Stops accepting batches, stops Raft and closes the WAL, so that the next startup needs no
@@ -234,14 +233,16 @@ impl Quorum {
             result = self.close() => result,
             // The writer waits for disk space indefinitely, but shutdown must not.
             () = self.stall.wait_until_persistent(&self.clock) => {
-                let source = std::io::Error::other("there is no room to close it, the next start recovers");
+                let source = std::io::Error::other(
+                    "out of disk space or resources during shutdown; the next startup will recover",
+                );
                 Err(QuorumError::Io { path: wal::FILE_NAME.into(), source })
             }
         }
     }
 
     async fn close(&self) -> Result<(), QuorumError> {
-        self.raft.shutdown().await.map_err(|error| QuorumError::Raft(error.to_string()))?;
+        self.raft.shutdown().await.map_err(QuorumError::raft)?;
         let mut frames = Vec::new();
         if let Some(id) = self.log.lock().committed {
             WalFrame::Committed(id).encode(&mut frames);
@@ -249,21 +250,16 @@ impl Quorum {
         let closing = self.writer.run(move |file| file.close(frames));
         closing.await.map_err(|source| QuorumError::Io { path: wal::FILE_NAME.into(), source })
     }
-
-    /// Starts a snapshot of the committed state. It is written, and the log is purged, in the
-    /// background.
-    ///
-    /// # Errors
-    /// [`QuorumError::Raft`] if Raft has stopped.
-    pub async fn trigger_snapshot(&self) -> Result<(), QuorumError> {
-        let result = self.raft.trigger().snapshot().await;
-        result.map_err(|error| QuorumError::Raft(error.to_string()))
-    }
 }
 
 /// Test access to internals that the `Journal` trait hides.
 #[cfg(test)]
 impl Quorum {
+    /// Starts a snapshot. It is written, and the log is purged, in the background.
+    pub(super) async fn trigger_snapshot(&self) -> Result<(), QuorumError> {
+        self.raft.trigger().snapshot().await.map_err(QuorumError::raft)
+    }
+
     /// Encodes this log as if the node had saved `vote` and crashed before the election ended.
     pub(super) fn encode_log_with_vote(
         &self,

@@ -10,8 +10,8 @@ use super::log_store::{LogStore, SharedRaftLog};
 use super::state::CommittedState;
 use super::state_machine::StateMachineStore;
 use super::tests::{RecordingSink, panic_on_fatal};
-use super::types::{RaftStorageError, ReplicaKey, Types};
-use super::wal::{FILE_NAME, RaftLog};
+use super::types::{RaftStorageError, ReplicaKey, TypeConfig};
+use super::wal::{FILE_NAME, RaftLog, RecoveredWal};
 use super::writer::{WalFile, WalWriteMode, WalWriter, WriteStall};
 use crate::env::Files;
 use crate::machine::testing::simulated_env;
@@ -24,26 +24,32 @@ impl From<u64> for ReplicaKey {
 
 struct TempDirStoreBuilder;
 
-impl StoreBuilder<Types, LogStore, StateMachineStore, TempDir> for TempDirStoreBuilder {
+impl StoreBuilder<TypeConfig, LogStore, StateMachineStore, TempDir> for TempDirStoreBuilder {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachineStore), RaftStorageError> {
         let dir = tempfile::tempdir().expect("a directory");
-        let (path, member) = (dir.path().join(FILE_NAME), ReplicaKey::from(0));
+        let path = dir.path().join(FILE_NAME);
+        let member = ReplicaKey::from(0);
         let content = RaftLog::default().encode_file(member);
         Files::Real.write_atomic(&path, &content).expect("an empty log");
         let lock = Files::Real.lock(&dir.path().join(".lock")).expect("the lock");
-        let known = (content.len() as u64, content.len() as u64);
+        let valid_bytes = content.len() as u64;
+        let recovered =
+            RecoveredWal { log: RaftLog::default(), valid_bytes, durable_bytes: valid_bytes };
         let stall = WriteStall::new(WalWriteMode::Inline);
-        let file = WalFile::open(Files::Real, path, lock, known, stall, panic_on_fatal());
+        let file = WalFile::open(Files::Real, path, lock, &recovered, stall, panic_on_fatal());
         let file = file.expect("the log");
         let tasks = simulated_env(1).tasks;
         let writer = WalWriter::start(file, WalWriteMode::Inline, &tasks).expect("a writer");
-        let (log, state) =
-            (SharedRaftLog::default(), CommittedState::new(Arc::new(RecordingSink::default())));
-        let (inner, own) = (state.clone(), writer.clone());
-        let log_store = LogStore { member, log: log.clone(), state, writer, last_hint_index: 0 };
-        let dir_path = dir.path().to_path_buf();
-        let state_store = StateMachineStore { state: inner, log, writer: own, dir: dir_path };
-        Ok((dir, log_store, state_store))
+        let log = SharedRaftLog::default();
+        let state = CommittedState::new(Arc::new(RecordingSink::default()));
+        let state_machine = StateMachineStore {
+            state: state.clone(),
+            log: log.clone(),
+            writer: writer.clone(),
+            dir: dir.path().to_path_buf(),
+        };
+        let log_store = LogStore { member, log, state, writer, last_hint_index: 0 };
+        Ok((dir, log_store, state_machine))
     }
 }
 

@@ -26,7 +26,7 @@ async fn run_workload(disk: &SimFiles, write_mode: WalWriteMode, inject_faults: 
     let (quorum, sink) = open(disk, write_mode).await;
     inject_faults();
     append_all(&quorum, &numbered_values(0..200)).await;
-    quorum.trigger_snapshot().await.expect("asked for");
+    quorum.trigger_snapshot().await.expect("snapshot triggered");
     for index in 200..220 {
         append_all(&quorum, &numbered_values(index..index + 1)).await;
     }
@@ -56,7 +56,7 @@ fn a_shortage_at_any_call_is_retried_without_data_loss() {
             );
         }
     }
-    assert!(faults_hit > 12, "{faults_hit} faults were met");
+    assert!(faults_hit > 12, "{faults_hit} faults were hit");
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn the_writer_retries_until_a_shortage_ends() {
             .timeout_at(deadline, run_workload(&disk, WalWriteMode::DedicatedThread, inject_faults))
             .await
     });
-    result.expect("it went on");
+    result.expect("the workload finished");
     assert_eq!(disk.faults_hit(), 5);
 }
 
@@ -87,8 +87,9 @@ fn shutdown_gives_up_if_the_disk_stays_full() {
         let clock = Clock::real();
         let stopped =
             clock.timeout_at(clock.deadline_in(Duration::from_secs(60)), quorum.shutdown());
-        let message = stopped.await.expect("it ended").expect_err("not closed").to_string();
-        assert!(message.contains("no room"), "{message}");
+        let message =
+            stopped.await.expect("shutdown returned").expect_err("not closed").to_string();
+        assert!(message.contains("out of disk space"), "{message}");
         // Let the writer thread exit.
         disk.set_full(false);
     });

@@ -105,7 +105,8 @@ impl CommittedState {
         &self,
         entries: impl IntoIterator<Item = RaftEntry>,
     ) -> Result<Vec<ProposalResult>, BatchError> {
-        let (mut results, mut unpublished) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut unpublished = Vec::new();
         for entry in entries {
             let is_fully_applied = match &entry.payload {
                 EntryPayload::Normal(payload) => {
@@ -147,7 +148,8 @@ impl CommittedState {
             }
             batches::decode(&bytes, unpublished)?;
             inner.last_batch = LastAppliedBatch::from_header(&header);
-            let (entry_index, end_offset) = (entry.log_id.index, header.next_offset());
+            let entry_index = entry.log_id.index;
+            let end_offset = header.next_offset();
             inner.batches.push_back(CommittedBatch { entry_index, end_offset, bytes });
         }
         Ok(is_fully_applied)
@@ -220,7 +222,7 @@ impl CommittedState {
             let inner = self.lock();
             if from < inner.start_offset {
                 let start = inner.start_offset;
-                let message = format!("offset {from} has left the log, which starts at {start}");
+                let message = format!("offset {from} is below the log start offset {start}");
                 return Err(JournalError::Storage(message));
             }
             let first = inner.batches.partition_point(|batch| batch.end_offset <= from);

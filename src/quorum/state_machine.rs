@@ -15,7 +15,7 @@ use super::frame::WalFrame;
 use super::log_store::SharedRaftLog;
 use super::state::{CommittedState, StateCapture};
 use super::types::{
-    LogId, ProposalResult, RaftEntry, RaftStorageError, SnapshotMeta, StoredMembership, Types,
+    LogId, ProposalResult, RaftEntry, RaftStorageError, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use super::wal::RaftLog;
 use super::writer::{WalFile, WalWriter};
@@ -44,13 +44,14 @@ impl StateMachineStore {
     async fn save_snapshot(
         &self,
         meta: SnapshotMeta,
-        content: impl FnOnce() -> Vec<u8> + Send + 'static,
+        encode: impl FnOnce() -> Vec<u8> + Send + 'static,
     ) -> io::Result<SavedSnapshot> {
         let id = CheckpointId::parse(&meta.snapshot_id);
-        let id = id.ok_or_else(|| io::Error::other("the snapshot's id is not one of ours"))?;
-        let (dir, log) = (self.dir.clone(), self.log.clone());
+        let id = id.ok_or_else(|| io::Error::other("the snapshot id is malformed"))?;
+        let dir = self.dir.clone();
+        let log = self.log.clone();
         let saving = self.writer.run(move |file: &mut WalFile| {
-            let content = content();
+            let content = encode();
             file.write_snapshot_file(&dir.join(id.file_name()), &content)?;
             let mut frames = Vec::new();
             WalFrame::Snapshot(meta.clone()).encode(&mut frames);
@@ -94,7 +95,7 @@ pub(super) fn restore_latest_snapshot(
             }
         }
         (None, _) if log.last_purged.is_none() => Ok(()),
-        _ => corrupt(dir.to_path_buf(), 0, "the log refers to a snapshot that it does not name"),
+        _ => corrupt(dir.to_path_buf(), 0, "the log has no valid pointer to its snapshot"),
     }
 }
 
@@ -122,9 +123,11 @@ pub(super) fn remove_stale_snapshots(
     Ok(())
 }
 
-impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, RaftStorageError> {
-        let already_built = || StorageIOError::write_snapshot(None, AnyError::error("made before"));
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
+    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, RaftStorageError> {
+        let already_built = || {
+            StorageIOError::write_snapshot(None, AnyError::error("the snapshot was already built"))
+        };
         let StateCapture { last_applied, membership, id, last_timestamp_ms, records } =
             self.capture.take().ok_or_else(already_built)?;
         let meta = SnapshotMeta {
@@ -132,19 +135,19 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
             last_membership: membership,
             snapshot_id: id.file_stem(),
         };
-        let content = move || checkpoint::encode(id, &records, last_timestamp_ms);
-        let result = self.store.save_snapshot(meta, content).await;
+        let encode = move || checkpoint::encode(id, &records, last_timestamp_ms);
+        let result = self.store.save_snapshot(meta, encode).await;
         let (meta, content) =
             result.map_err(|error| StorageIOError::write_snapshot(None, &error))?;
         Ok(to_raft_snapshot(meta, &content))
     }
 }
 
-fn to_raft_snapshot(meta: SnapshotMeta, content: &[u8]) -> Snapshot<Types> {
+fn to_raft_snapshot(meta: SnapshotMeta, content: &[u8]) -> Snapshot<TypeConfig> {
     Snapshot { meta, snapshot: Box::new(Cursor::new(content.to_vec())) }
 }
 
-impl RaftStateMachine<Types> for StateMachineStore {
+impl RaftStateMachine<TypeConfig> for StateMachineStore {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(
@@ -180,7 +183,7 @@ impl RaftStateMachine<Types> for StateMachineStore {
         };
         let content = Bytes::from(snapshot.into_inner());
         let id = CheckpointId::parse(&meta.snapshot_id)
-            .ok_or_else(|| invalid(format!("`{}` is no snapshot id", meta.snapshot_id)))?;
+            .ok_or_else(|| invalid(format!("`{}` is not a valid snapshot id", meta.snapshot_id)))?;
         let records: Vec<JournalRecord> = checkpoint::decode(&content)
             .map_err(|(position, reason)| invalid(format!("{position}: {reason}")))?;
         let result = self.save_snapshot(meta.clone(), move || content.to_vec()).await;
@@ -189,14 +192,16 @@ impl RaftStateMachine<Types> for StateMachineStore {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, RaftStorageError> {
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> Result<Option<Snapshot<TypeConfig>>, RaftStorageError> {
         let dir = self.dir.clone();
         let log = self.log.clone();
         let reading = self.writer.run(move |file| {
             // This runs as a writer job so that a newer snapshot cannot delete the file meanwhile.
             let Some(meta) = log.lock().snapshot.clone() else { return Ok(None) };
             let id = CheckpointId::parse(&meta.snapshot_id);
-            let id = id.ok_or_else(|| io::Error::other("the snapshot's id is not one of ours"))?;
+            let id = id.ok_or_else(|| io::Error::other("the snapshot id is malformed"))?;
             let content = file.read_snapshot_file(&dir.join(id.file_name()))?;
             Ok(Some(to_raft_snapshot(meta, &content)))
         });

@@ -42,12 +42,12 @@ impl CommitSink for RecordingSink {
         let mut values = self.values.lock().expect("values");
         for entry in entries {
             let record = entry.record.clone().expect("plain records");
-            let position = entry.position.0;
+            let offset = entry.position.0;
             assert!(
-                values.last().is_none_or(|(last, _)| *last < position),
-                "{position} told twice"
+                values.last().is_none_or(|(last, _)| *last < offset),
+                "{offset} delivered twice"
             );
-            values.push((position, record_value(&record)));
+            values.push((offset, record_value(&record)));
         }
     }
 
@@ -60,7 +60,7 @@ impl CommitSink for RecordingSink {
         self.snapshot_installs.fetch_add(1, Ordering::Relaxed);
         let first = end - records.len() as Offset;
         let numbered =
-            (first..).zip(records).map(|(position, record)| (position, record_value(record)));
+            (first..).zip(records).map(|(offset, record)| (offset, record_value(record)));
         *self.values.lock().expect("values") = numbered.collect();
     }
 }
@@ -216,11 +216,19 @@ fn a_torn_tail_is_truncated_and_appends_continue() {
         let file = Files::Real.read(&dir.path().join(FILE_NAME)).expect("read");
         for length in valid_bytes..file.len() {
             let disk = copy_dir(dir.path());
-            Files::Real.write(&disk.path().join(FILE_NAME), &file[..length]).expect("cut");
+            Files::Real.write(&disk.path().join(FILE_NAME), &file[..length]).expect("truncated");
             let (restarted, sink) = open_in(disk.path()).await;
-            assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..1)), "cut at {length}");
+            assert_eq!(
+                sink.values(),
+                with_bootstrap(&numbered_values(0..1)),
+                "truncated at {length}"
+            );
             append_all(&restarted, &numbered_values(1..3)).await;
-            assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..3)), "cut at {length}");
+            assert_eq!(
+                sink.values(),
+                with_bootstrap(&numbered_values(0..3)),
+                "truncated at {length}"
+            );
         }
     });
 }
@@ -237,7 +245,7 @@ fn corruption_of_durable_data_fails_startup() {
         let mut file = Files::Real.read(&path).expect("read");
         let position = file.windows(7).position(|window| window == b"value 0").expect("written");
         file[position] ^= 1;
-        Files::Real.write(&path, &file).expect("spoilt");
+        Files::Real.write(&path, &file).expect("corrupted");
         let error = open(config(disk.path())).await.err();
         assert!(matches!(error, Some(QuorumError::Corrupt { .. })), "{error:?}");
     });
@@ -248,14 +256,14 @@ fn a_locked_directory_or_one_of_another_node_is_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
         let (quorum, _) = open_in(dir.path()).await;
-        let refused = open(config(dir.path())).await.err();
-        assert!(matches!(refused, Some(QuorumError::InUse { .. })), "{refused:?}");
+        let message = open(config(dir.path())).await.err();
+        assert!(matches!(message, Some(QuorumError::InUse { .. })), "{message:?}");
         quorum.shutdown().await.expect("closed");
         let other = QuorumConfig { node_id: BrokerId(2), ..config(dir.path()) };
-        let refused = open(other).await.err().map(|error| error.to_string());
+        let message = open(other).await.err().map(|error| error.to_string());
         let expected = "belongs to node 1 with directory id AAAAAAAAAAAAAAAAAAAABw, \
                         this is node 2 with directory id AAAAAAAAAAAAAAAAAAAABw";
-        assert!(refused.as_ref().is_some_and(|text| text.ends_with(expected)), "{refused:?}");
+        assert!(message.as_ref().is_some_and(|text| text.ends_with(expected)), "{message:?}");
     });
 }
 
@@ -270,7 +278,7 @@ fn a_snapshot_replaces_the_log_prefix() {
         }
         let size = || Files::Real.read(&dir.path().join(FILE_NAME)).expect("read").len();
         let before = size();
-        quorum.trigger_snapshot().await.expect("asked for");
+        quorum.trigger_snapshot().await.expect("snapshot triggered");
         let clock = simulated_env(1).clock;
         clock.sleep(Duration::from_secs(1)).await;
         assert!(size() < before / 2, "the log before the snapshot is still there");
@@ -287,7 +295,7 @@ fn a_snapshot_replaces_the_log_prefix() {
         assert_eq!(sink.values(), with_bootstrap(&values));
         assert_eq!(sink.snapshot_installs.load(Ordering::Relaxed), 1);
         assert_eq!((quorum.start_offset(), quorum.end_offset()), (302, 402));
-        quorum.trigger_snapshot().await.expect("asked for");
+        quorum.trigger_snapshot().await.expect("snapshot triggered");
         simulated_env(1).clock.sleep(Duration::from_secs(1)).await;
         assert_eq!(list_checkpoints(dir.path()), ["00000000000000000402-0000000001.checkpoint"]);
         quorum.shutdown().await.expect("closed");
@@ -312,7 +320,7 @@ fn a_missing_snapshot_or_log_fails_startup_and_an_orphan_snapshot_is_removed() {
         assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..5)));
         assert!(list_checkpoints(disk.path()).is_empty());
 
-        quorum.trigger_snapshot().await.expect("asked for");
+        quorum.trigger_snapshot().await.expect("snapshot triggered");
         simulated_env(1).clock.sleep(Duration::from_secs(1)).await;
         let disk = copy_dir(dir.path());
         let snapshot_name = list_checkpoints(disk.path()).remove(0);
@@ -382,7 +390,7 @@ fn a_stale_batch_is_skipped_and_briefly_closes_the_gate() {
         let end = async { quorum.append(1, 2, batch(&["late".into()])) };
         let (ahead, end) = tokio::join!(ahead, end);
         assert!(ahead.is_fully_applied);
-        leadership.changed().await.expect("told");
+        leadership.changed().await.expect("leadership changed");
         quorum.leadership().wait_for(|current| current.is_leader).await.expect("leads again");
         assert_eq!(sink.values(), with_bootstrap(&["ahead".into()]));
         assert_eq!((end, quorum.end_offset()), (Ok(3), 3));
@@ -399,7 +407,7 @@ fn an_in_doubt_proposal_that_commits_late_advances_the_end_offset() {
         leadership.borrow_and_update();
         let late = quorum.propose_bypassing_gate(batches::encode(&[record("late")], 0, 1, 2)).await;
         assert!(late.is_fully_applied);
-        leadership.changed().await.expect("told, so that the machine is loaded again");
+        leadership.changed().await.expect("a notification, so that the machine reloads");
         assert_eq!(quorum.end_offset(), 3);
         append_all(&quorum, &numbered_values(0..1)).await;
         let old_epoch = batches::encode(&[record("of another epoch")], 0, 2, 4);
@@ -417,15 +425,16 @@ fn a_machine_on_the_quorum_recovers_its_state_after_a_restart() {
         on_virtual_time(async {
             let config = QuorumConfig { bootstrap_batches: Vec::new(), ..config(dir.path()) };
             let (quorum, _) = open(config).await.expect("opened");
-            let (env, world) = (simulated_env(1), Arc::new(ArcSwap::from_pointee(1)));
+            let env = simulated_env(1);
+            let world = Arc::new(ArcSwap::from_pointee(1));
             let ignore = Box::new(|_, _| {});
             let runtime =
                 Runtime::new(Adder::default(), quorum.clone(), env.clone(), world, ignore);
             env.tasks.spawn_control(runtime.run());
             runtime.wait_until_leading().await.expect("leads");
             assert_eq!(runtime.read(|tally| tally.sum).await, Ok(start));
-            let (first, second) =
-                (runtime.submit(AdderRequest::Add(10)), runtime.submit(AdderRequest::Add(20)));
+            let first = runtime.submit(AdderRequest::Add(10));
+            let second = runtime.submit(AdderRequest::Add(20));
             assert_eq!(second.await.map(|(sum, _)| sum), Ok(start + 30));
             assert_eq!(first.await.map(|(sum, _)| sum), Ok(start + 10));
         });

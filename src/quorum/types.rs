@@ -41,19 +41,19 @@ pub(super) struct ProposalResult {
 }
 
 openraft::declare_raft_types!(
-    pub(super) Types:
+    pub(super) TypeConfig:
         D = Proposal,
         R = ProposalResult,
         NodeId = ReplicaKey,
         Node = BasicNode,
-        Entry = openraft::Entry<Types>,
+        Entry = openraft::Entry<TypeConfig>,
         SnapshotData = Cursor<Vec<u8>>,
-        Responder = openraft::impls::OneshotResponder<Types>,
+        Responder = openraft::impls::OneshotResponder<TypeConfig>,
         AsyncRuntime = RaftRuntime,
 );
 
-pub(super) type Raft = openraft::Raft<Types>;
-pub(super) type RaftEntry = openraft::Entry<Types>;
+pub(super) type Raft = openraft::Raft<TypeConfig>;
+pub(super) type RaftEntry = openraft::Entry<TypeConfig>;
 pub(super) type LogId = openraft::LogId<ReplicaKey>;
 pub(super) type Vote = openraft::Vote<ReplicaKey>;
 pub(super) type Membership = openraft::Membership<ReplicaKey, BasicNode>;

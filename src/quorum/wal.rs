@@ -37,7 +37,8 @@ pub(super) struct RaftLog {
 impl RaftLog {
     /// Rebuilds the log from `frames`. The flag says whether they end with a clean shutdown.
     fn replay(frames: Vec<WalFrame>) -> (Self, bool) {
-        let (mut log, mut had_clean_shutdown) = (Self::default(), false);
+        let mut log = Self::default();
+        let mut had_clean_shutdown = false;
         for frame in frames {
             had_clean_shutdown = matches!(frame, WalFrame::CleanShutdown);
             match frame {
@@ -77,7 +78,8 @@ impl RaftLog {
         let first = self.first_index();
         let skipped = from.saturating_sub(first) as usize;
         let end = (until.saturating_sub(first) as usize).min(self.entries.len());
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         for entry in self.entries.range(skipped.min(end)..end) {
             bytes += payload_bytes(entry);
             if bytes > bytes_max && !entries.is_empty() {
@@ -120,6 +122,7 @@ impl RaftLog {
         if let Some(id) = self.committed {
             WalFrame::Committed(id).encode(&mut out);
         }
+        // Now that the file size is known, overwrite the placeholder header.
         header = WalFrame::FileHeader { member, durable_bytes: out.len() as u64 };
         let mut header_bytes = Vec::new();
         header.encode(&mut header_bytes);
@@ -172,14 +175,16 @@ pub(super) fn load(files: &Files, dir: &Path) -> Result<Option<LoadedWal>, Quoru
     };
     let scanned = scan(&file).map_err(|error| corrupt(error.position, error.reason))?;
     let Some(WalFrame::FileHeader { member, .. }) = scanned.frames.first() else {
-        return Err(corrupt(0, "the file does not begin as Ottla's log"));
+        return Err(corrupt(0, "the file header is missing or invalid"));
     };
-    let (member, valid_bytes) = (*member, scanned.valid_bytes);
+    let member = *member;
+    let valid_bytes = scanned.valid_bytes;
     // Even a clean shutdown does not sync its last write, so rely on the last marker only.
     let durable_bytes = scanned.frames.iter().rev().find_map(WalFrame::durable_bytes).unwrap_or(0);
     let (log, had_clean_shutdown) = RaftLog::replay(scanned.frames);
     ensure_consecutive(&path, &log)?;
-    let (torn_bytes, valid_bytes) = (file.len() - valid_bytes, valid_bytes as u64);
+    let torn_bytes = file.len() - valid_bytes;
+    let valid_bytes = valid_bytes as u64;
     Ok(Some(LoadedWal { member, log, valid_bytes, durable_bytes, torn_bytes, had_clean_shutdown }))
 }
 
@@ -206,14 +211,15 @@ pub(super) fn recover_or_create(
         return rewrite(files, &path, member, bootstrap_log(member, address, bootstrap_batches));
     };
     if loaded.member != member {
-        let (actual, expected) = (loaded.member.to_string(), member.to_string());
+        let actual = loaded.member.to_string();
+        let expected = member.to_string();
         return Err(QuorumError::WrongOwner { path, actual, expected });
     }
     let LoadedWal { log, valid_bytes, durable_bytes, torn_bytes, had_clean_shutdown, .. } = loaded;
     if had_clean_shutdown && torn_bytes == 0 {
         return Ok(RecoveredWal { log, valid_bytes, durable_bytes });
     }
-    tracing::info!(torn_bytes, "metadata log was not closed in order");
+    tracing::info!(torn_bytes, "recovering the metadata log after an unclean shutdown");
     rewrite(files, &path, member, log)
 }
 
@@ -229,7 +235,7 @@ fn ensure_no_snapshots(files: &Files, dir: &Path, path: &Path) -> Result<(), Quo
         Some(entry) => Err(QuorumError::Corrupt {
             path: path.to_path_buf(),
             position: 0,
-            reason: format!("the file is missing, but its snapshot `{}` is there", entry.name),
+            reason: format!("the file is missing, but its snapshot `{}` exists", entry.name),
         }),
     }
 }

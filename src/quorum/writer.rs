@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use super::error::QuorumError;
 use super::frame::WalFrame;
 use super::node::FatalErrorHandler;
+use super::wal::RecoveredWal;
 use crate::env::{Clock, File, FileLock, Files, OpenMode, Tasks, is_resource_shortage};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -87,23 +88,21 @@ impl WalFile {
         files: Files,
         path: PathBuf,
         lock: FileLock,
-        (whole_bytes, durable_bytes): (u64, u64),
+        recovered: &RecoveredWal,
         stall: WriteStall,
         on_fatal: FatalErrorHandler,
     ) -> io::Result<Self> {
         let file = files.open(&path, OpenMode::ReadWrite)?;
-        let (end, durable) = (whole_bytes, durable_bytes);
-        let (state, lock) = (WalFileState::Open, Some(lock));
         Ok(Self {
             files,
             path,
             file,
-            size_bytes: end,
-            durable_bytes: durable,
-            state,
+            size_bytes: recovered.valid_bytes,
+            durable_bytes: recovered.durable_bytes,
+            state: WalFileState::Open,
             on_fatal,
             stall,
-            lock,
+            lock: Some(lock),
         })
     }
 
@@ -191,27 +190,26 @@ impl WalFile {
             };
             let is_disk_full =
                 matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-            let is_short = is_resource_shortage(&error);
+            let is_shortage = is_resource_shortage(&error);
             let was_stalled =
-                self.stall.is_stalled.swap(is_disk_full || is_short, Ordering::Relaxed);
-            if !self.stall.may_block && is_short && attempts < INLINE_ATTEMPTS_MAX {
+                self.stall.is_stalled.swap(is_disk_full || is_shortage, Ordering::Relaxed);
+            if !self.stall.may_block && is_shortage && attempts < INLINE_ATTEMPTS_MAX {
                 continue;
             }
-            if !self.stall.may_block || !(is_disk_full || is_short) {
+            if !self.stall.may_block || !(is_disk_full || is_shortage) {
                 return Err(error);
             }
             if !was_stalled {
                 let path = self.path.display();
-                tracing::error!(%path, %error, "metadata cannot be written now, waiting");
+                tracing::error!(%path, %error, "cannot write the metadata log, retrying");
             }
             std::thread::park_timeout(RETRY_INTERVAL);
         }
     }
 
+    /// Runs `write` if the file is still usable. A failure makes it unusable and calls `on_fatal`.
     fn write_or_poison(
         &mut self,
-        // Runs `write` if the file is still usable. A failure makes it unusable and calls
-        // `on_fatal`.
         write: impl FnOnce(&mut Self) -> io::Result<()>,
     ) -> io::Result<()> {
         match self.state {
@@ -248,9 +246,9 @@ impl WalWriter {
         match write_mode {
             WalWriteMode::Inline => Ok(Self::Inline(Arc::new(Mutex::new(file)))),
             WalWriteMode::DedicatedThread => {
-                let (sender, job) = mpsc::channel::<WalJob>();
+                let (sender, receiver) = mpsc::channel::<WalJob>();
                 tasks.spawn_thread("quorum-log", move || {
-                    while let Ok(job) = job.recv() {
+                    while let Ok(job) = receiver.recv() {
                         job(&mut file);
                     }
                 })?;
@@ -281,6 +279,6 @@ impl WalWriter {
             // The caller may have been cancelled; the job has run regardless.
             let _ = sender.send(job(file));
         });
-        receiver.await.unwrap_or_else(|_| Err(io::Error::other("the metadata log's writer ended")))
+        receiver.await.unwrap_or_else(|_| Err(io::Error::other("the metadata log writer exited")))
     }
 }
