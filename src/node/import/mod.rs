@@ -58,21 +58,23 @@ pub fn read_kafka_metadata(
     let reject = |dir: &Path, reason: String| {
         Err(NodeError::Import { dir: dir.display().to_string(), reason })
     };
-    let (log, bootstrap) = (parent.join(KAFKA_METADATA_DIR), parent.join(BOOTSTRAP_FILE_NAME));
+    let log = parent.join(KAFKA_METADATA_DIR);
+    let bootstrap = parent.join(BOOTSTRAP_FILE_NAME);
     let from = if files.exists(&log) { &log } else { &bootstrap };
     if !files.exists(from) {
         let Some((dir, _)) = dirs.iter().find(|(_, inspected)| inspected.has_logs) else {
             return Ok(None);
         };
-        return reject(dir, "it has logs, but there is no metadata of their cluster".to_owned());
+        return reject(dir, "it has partition logs but no cluster metadata".to_owned());
     }
-    match read_log_or_bootstrap(files, (&log, &bootstrap), node_id)
+    match read_log_or_bootstrap(files, &log, &bootstrap, node_id)
         .and_then(|replay| replay.into_imported(node_id))
     {
         Ok(imported) => {
             if let ImportedMetadata::Cluster(records) = &imported {
-                let (from, records) = (from.display(), records.len());
-                tracing::info!(%from, records, "metadata taken over from Kafka");
+                let from = from.display();
+                let records = records.len();
+                tracing::info!(%from, records, "imported metadata from Kafka");
             }
             Ok(Some(imported))
         }
@@ -86,7 +88,8 @@ fn error_with_path(path: &Path, error: &dyn std::fmt::Display) -> String {
 
 fn read_log_or_bootstrap(
     files: &Files,
-    (log, bootstrap): (&Path, &Path),
+    log: &Path,
+    bootstrap: &Path,
     node_id: BrokerId,
 ) -> Result<KafkaLogReplay, String> {
     let mut replay = match files.exists(log) {
@@ -108,7 +111,8 @@ fn read_log(files: &Files, dir: &Path, node_id: BrokerId) -> Result<KafkaLogRepl
         let end = name.strip_suffix(CHECKPOINT_SUFFIX)?.split_once('-')?.0.parse().ok()?;
         Some((dir.join(name), end))
     });
-    let (mut replay, mut next_offset) = (KafkaLogReplay::default(), 0);
+    let mut replay = KafkaLogReplay::default();
+    let mut next_offset = 0;
     if let Some((path, end)) = snapshot {
         read_snapshot(&mut replay, files, &path, node_id)?;
         next_offset = end;
@@ -121,7 +125,7 @@ fn read_log(files: &Files, dir: &Path, node_id: BrokerId) -> Result<KafkaLogRepl
         let valid_bytes = valid_bytes.map_err(|error| error_with_path(path, &error))?;
         // A crash can only tear the last segment.
         if valid_bytes < content.len() && index + 1 < segments.len() {
-            return Err(error_with_path(path, &format!("damaged at byte {valid_bytes}")));
+            return Err(error_with_path(path, &format!("corrupt at byte {valid_bytes}")));
         }
     }
     Ok(replay)
@@ -138,7 +142,7 @@ fn read_snapshot(
         .replay_file(&content, None, node_id)
         .map_err(|error| error_with_path(path, &error))?;
     if valid_bytes < content.len() {
-        return Err(error_with_path(path, &format!("damaged at byte {valid_bytes}")));
+        return Err(error_with_path(path, &format!("corrupt at byte {valid_bytes}")));
     }
     Ok(())
 }

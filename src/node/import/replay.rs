@@ -64,7 +64,7 @@ impl KafkaLogReplay {
         // A valid batch after a bad one means corruption rather than a torn tail. The bad batch's
         // length may itself be corrupt, so search at every byte.
         if (valid_bytes + 1..content.len()).any(|from| starts_with_valid_batch(&content[from..])) {
-            return Err(format!("damaged at byte {valid_bytes}"));
+            return Err(format!("corrupt at byte {valid_bytes}"));
         }
         Ok(valid_bytes)
     }
@@ -128,7 +128,7 @@ impl KafkaLogReplay {
     /// Converts the replayed state into Ottla's initial metadata, or explains why it cannot.
     pub fn into_imported(self, node_id: BrokerId) -> Result<ImportedMetadata, String> {
         if let Some(unsupported) = self.unsupported.describe_active(self.last_timestamp_ms) {
-            return Err(format!("it has {unsupported}, which this version does not know"));
+            return Err(format!("it has {unsupported}, which this version does not support"));
         }
         let levels = self.supported_feature_levels()?;
         let is_formatted = levels.contains_key(METADATA_FEATURE);
@@ -136,10 +136,12 @@ impl KafkaLogReplay {
             return Ok(ImportedMetadata::Formatted(levels));
         }
         if self.image.broker(node_id).is_none() {
-            return Err(format!("no broker {node_id} is registered in it: it is a controller's"));
+            return Err(format!(
+                "no broker {node_id} is registered; it belongs to a controller-only node"
+            ));
         }
         if let Some(other) = self.image.brokers().find(|broker| broker.id != node_id) {
-            return Err(format!("it is of a cluster with other brokers, {} is one", other.id));
+            return Err(format!("its cluster has other brokers, such as {}", other.id));
         }
         self.check_configs()?;
         self.warn_about_unsupported_features(&levels);
@@ -155,14 +157,14 @@ impl KafkaLogReplay {
         for (resource, configs) in self.image.all_configs() {
             let name = &resource.name;
             if resource.kind == ConfigResourceType::ClientMetrics {
-                return Err(format!("it has client metrics `{name}`, unknown to this version"));
+                return Err(format!("it has client metrics `{name}`, which are not supported"));
             }
             let is_remote = configs
                 .get(REMOTE_STORAGE_ENABLE)
                 .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
             if resource.kind == ConfigResourceType::Topic && is_remote {
                 return Err(format!(
-                    "topic `{name}` has `{REMOTE_STORAGE_ENABLE}`, and this version reads no remote storage"
+                    "topic `{name}` has `{REMOTE_STORAGE_ENABLE}`, but remote storage is not supported"
                 ));
             }
         }
@@ -178,8 +180,11 @@ impl KafkaLogReplay {
                     levels.insert(feature.name, level);
                 }
                 Some(feature) => {
-                    let (min, max) = (feature.min, feature.max);
-                    return Err(format!("its {name} is {level}, {min} to {max} can be served"));
+                    let min = feature.min;
+                    let max = feature.max;
+                    return Err(format!(
+                        "its {name} is {level}; only {min} to {max} are supported"
+                    ));
                 }
                 None => {}
             }
@@ -197,7 +202,7 @@ impl KafkaLogReplay {
         if !descriptions.is_empty() {
             tracing::warn!(
                 features = descriptions.join(","),
-                "features of Kafka are not served and left out"
+                "ignoring Kafka features that are not supported"
             );
         }
     }
@@ -228,7 +233,7 @@ fn check_voters(key: &[u8], value: &[u8], node_id: BrokerId) -> Result<(), Strin
         (2, Some(id)) => Err(format!("its only controller is node {id}, this is node {node_id}")),
         (compact_length, _) => {
             let voters = compact_length.saturating_sub(1);
-            Err(format!("its quorum has {voters} controllers; a cluster cannot be taken over"))
+            Err(format!("its quorum has {voters} controllers; only a single node can be imported"))
         }
     }
 }

@@ -43,11 +43,8 @@ fn token(id: &str, expiration_timestamp: i64) -> Vec<u8> {
 }
 
 /// Encodes a quota for a user and a client id, given in either order.
-fn quota(entities: [(&str, Option<&str>); 2], key: &str, remove: bool) -> Vec<u8> {
-    let entity = entities.map(|(entity_type, entity_name)| EntityData {
-        entity_type: entity_type.into(),
-        entity_name: entity_name.map(Into::into),
-    });
+fn quota(entities: [&EntityData; 2], key: &str, remove: bool) -> Vec<u8> {
+    let entity = entities.map(EntityData::clone);
     kafka_only(ClientQuotaRecord { entity: entity.into(), key: key.into(), value: 1e3, remove })
 }
 
@@ -75,7 +72,8 @@ fn batch(base: Offset, values: &[Vec<u8>]) -> Bytes {
 
 /// Imports a metadata log that consists of the single segment `log`.
 fn import_log(log: &[u8]) -> Result<ImportedMetadata, String> {
-    let (files, dir) = (Files::Sim(SimFiles::default()), Path::new("/m"));
+    let files = Files::Sim(SimFiles::default());
+    let dir = Path::new("/m");
     files.create_dir_all(dir).unwrap();
     files.write(&dir.join("00000000000000000000.log"), log).unwrap();
     let replay = read_log(&files, dir, BrokerId(1));
@@ -99,43 +97,46 @@ type ImportCase<'a> = (Vec<Vec<u8>>, Result<&'a [&'a str], &'a str>);
 
 #[test]
 fn unsupported_metadata_is_rejected_with_the_reason() {
-    let (begin, end) = (BeginTransactionRecord::default(), EndTransactionRecord::default());
-    let (begin, end, abort) =
-        (kafka_only(begin), kafka_only(end), kafka_only(AbortTransactionRecord::default()));
+    let begin = BeginTransactionRecord::default();
+    let end = EndTransactionRecord::default();
+    let begin = kafka_only(begin);
+    let end = kafka_only(end);
+    let abort = kafka_only(AbortTransactionRecord::default());
     let remove_acl =
         |id| kafka_only(RemoveAccessControlEntryRecord { id: uuid::Uuid::from_u128(id) });
     let remove_password = |name: &str, mechanism| {
         kafka_only(RemoveUserScramCredentialRecord { name: name.into(), mechanism })
     };
     let remove_token = kafka_only(RemoveDelegationTokenRecord { token_id: "k".into() });
-    let (user, client) = (("user", Some("ann")), ("client-id", None));
+    let user = &EntityData { entity_type: "user".into(), entity_name: Some("ann".into()) };
+    let client = &EntityData { entity_type: "client-id".into(), entity_name: None };
     let clear_elr = encode(ClearElrRecord::default().into());
     #[rustfmt::skip] // columns
     let table: Vec<ImportCase<'_>> = vec![
         (vec![broker(1), topic("t", 1)],                                    Ok(&["t"])),
         (vec![broker(1), feature("group.version", 1), topic("t", 1)],       Ok(&["t"])),
-        (vec![feature("metadata.version", 99)],                             Err("its metadata.version is 99, 7 to 33 can be served")),
-        (vec![feature("metadata.version", 30), password("a", 1)],           Err("it has 1 SCRAM credentials, which this version does not know")),
-        (vec![broker(1), feature("metadata.version", 99)],                  Err("its metadata.version is 99, 7 to 33 can be served")),
-        (vec![topic("t", 1)],                                               Err("no broker 1 is registered in it: it is a controller's")),
-        (vec![broker(1), broker(2)],                                        Err("it is of a cluster with other brokers, 2 is one")),
+        (vec![feature("metadata.version", 99)],                             Err("its metadata.version is 99; only 7 to 33 are supported")),
+        (vec![feature("metadata.version", 30), password("a", 1)],           Err("it has 1 SCRAM credentials, which this version does not support")),
+        (vec![broker(1), feature("metadata.version", 99)],                  Err("its metadata.version is 99; only 7 to 33 are supported")),
+        (vec![topic("t", 1)],                                               Err("no broker 1 is registered; it belongs to a controller-only node")),
+        (vec![broker(1), broker(2)],                                        Err("its cluster has other brokers, such as 2")),
         (vec![broker(1), vec![1, 99, 0]],                                   Err("metadata record type 99 is not known")),
         // Unsupported metadata, still active or since removed.
-        (vec![broker(1), acl(7)],                                           Err("it has 1 ACLs, which this version does not know")),
-        (vec![broker(1), acl(7), acl(8), remove_acl(7)],                        Err("it has 1 ACLs, which this version does not know")),
+        (vec![broker(1), acl(7)],                                           Err("it has 1 ACLs, which this version does not support")),
+        (vec![broker(1), acl(7), acl(8), remove_acl(7)],                        Err("it has 1 ACLs, which this version does not support")),
         (vec![broker(1), acl(7), remove_acl(7)],                                Ok(&[])),
-        (vec![broker(1), password("a", 1)],                                 Err("it has 1 SCRAM credentials, which this version does not know")),
-        (vec![broker(1), password("a", 1), remove_password("a", 2)],            Err("it has 1 SCRAM credentials, which this version does not know")),
+        (vec![broker(1), password("a", 1)],                                 Err("it has 1 SCRAM credentials, which this version does not support")),
+        (vec![broker(1), password("a", 1), remove_password("a", 2)],            Err("it has 1 SCRAM credentials, which this version does not support")),
         (vec![broker(1), password("a", 1), remove_password("a", 1)],            Ok(&[])),
-        (vec![broker(1), quota([user, client], "q", false)],                    Err("it has 1 client quotas, which this version does not know")),
-        (vec![broker(1), quota([user, client], "q", false), quota([user, client], "r", true)], Err("it has 1 client quotas, which this version does not know")),
+        (vec![broker(1), quota([user, client], "q", false)],                    Err("it has 1 client quotas, which this version does not support")),
+        (vec![broker(1), quota([user, client], "q", false), quota([user, client], "r", true)], Err("it has 1 client quotas, which this version does not support")),
         (vec![broker(1), quota([user, client], "q", false), quota([client, user], "q", true)], Ok(&[])),
-        (vec![broker(1), token("k", 1)],                                    Err("it has 1 delegation tokens, which this version does not know")),
+        (vec![broker(1), token("k", 1)],                                    Err("it has 1 delegation tokens, which this version does not support")),
         (vec![broker(1), token("k", 0)],                                    Ok(&[])), // expired when the log ended
         (vec![broker(1), token("k", 1), remove_token],                          Ok(&[])),
-        (vec![broker(1), config(16, "m", "metrics", Some("*"))],            Err("it has client metrics `m`, unknown to this version")),
+        (vec![broker(1), config(16, "m", "metrics", Some("*"))],            Err("it has client metrics `m`, which are not supported")),
         (vec![broker(1), config(16, "m", "metrics", Some("*")), config(16, "m", "metrics", None)], Ok(&[])),
-        (vec![broker(1), topic("t", 1), config(2, "t", "remote.storage.enable", Some("true"))],    Err("topic `t` has `remote.storage.enable`, and this version reads no remote storage")),
+        (vec![broker(1), topic("t", 1), config(2, "t", "remote.storage.enable", Some("true"))],    Err("topic `t` has `remote.storage.enable`, but remote storage is not supported")),
         (vec![broker(1), topic("t", 1), config(2, "t", "remote.storage.enable", Some("false"))],   Ok(&["t"])),
         // Records that have no effect on a single node.
         (vec![broker(1), topic("t", 1), clear_elr],                          Ok(&["t"])),
@@ -145,7 +146,7 @@ fn unsupported_metadata_is_rejected_with_the_reason() {
         (vec![broker(1), begin.clone(), topic("t", 1), end.clone()],        Ok(&["t"])),
         (vec![broker(1), begin.clone(), topic("t", 1), abort.clone()],      Ok(&[])),
         (vec![broker(1), begin.clone(), acl(7), abort],                     Ok(&[])),
-        (vec![broker(1), begin.clone(), acl(7), end],                       Err("it has 1 ACLs, which this version does not know")),
+        (vec![broker(1), begin.clone(), acl(7), end],                       Err("it has 1 ACLs, which this version does not support")),
         (vec![broker(1), begin, topic("t", 1)],                             Ok(&[])),
     ];
     for (records, expected) in table {
@@ -220,13 +221,14 @@ fn a_torn_tail_is_ignored_and_an_offset_gap_is_rejected() {
     corrupt[valid.len() + 70] ^= 1;
     assert_eq!(
         import_topic_names(&corrupt).unwrap_err(),
-        format!("damaged at byte {}", valid.len())
+        format!("corrupt at byte {}", valid.len())
     );
 }
 
 #[test]
 fn corruption_in_the_middle_of_the_log_is_never_mistaken_for_its_end() {
-    let (first, middle) = (batch(0, &[broker(1)]), batch(1, &[topic("t", 1)]));
+    let first = batch(0, &[broker(1)]);
+    let middle = batch(1, &[topic("t", 1)]);
     let log = [&first[..], &middle, &batch(2, &[topic("u", 2)])].concat();
     for (position, bit) in
         (0..middle.len()).flat_map(|position| (0..8).map(move |bit| (position, bit)))
@@ -247,7 +249,7 @@ fn only_a_quorum_with_this_node_as_sole_voter_is_imported() {
     let table: [(&[u8], Option<&str>); 3] = [
         (&[2, 0, 0, 0, 1, 0],                None),
         (&[2, 0, 0, 0, 9, 0],                Some("its only controller is node 9, this is node 1")),
-        (&[3, 0, 0, 0, 1, 0, 0, 0, 0, 2, 0], Some("its quorum has 2 controllers; a cluster cannot be taken over")),
+        (&[3, 0, 0, 0, 1, 0, 0, 0, 0, 2, 0], Some("its quorum has 2 controllers; only a single node can be imported")),
     ];
     for (voters, expected_error) in table {
         let result = import_topic_names(&[&leader_change(voters)[..], &rest[..]].concat());
@@ -273,7 +275,7 @@ fn logs_written_by_old_and_new_kafka_versions_are_imported() {
         expected.sort_unstable();
         assert_eq!(import_topic_names(log), Ok(expected), "{version}");
         let Ok(ImportedMetadata::Cluster(records)) = import_log(log) else {
-            unreachable!("taken above")
+            unreachable!("imported above")
         };
         let is_unlimited_retention = |record: &MetadataRecord| match record {
             MetadataRecord::Config(config) => {

@@ -19,7 +19,12 @@ use crate::env::Random;
 use crate::protocol::batch::{BatchBuilder, BatchProducer, Codec, Compression, batches, records};
 
 /// A partition of one incarnation of a topic. Recreating a topic starts a new incarnation.
-type PartitionIncarnation = (&'static str, i32, u64);
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PartitionIncarnation {
+    pub name: &'static str,
+    pub index: i32,
+    pub incarnation: u64,
+}
 
 /// The state of a client, which persists across broker restarts.
 pub struct SimClient {
@@ -43,7 +48,9 @@ struct SentBatch {
     batch: Bytes,
     values: Vec<RecordValue>,
     /// Whether the topic flushed every record when the batch was sent.
-    durable: (bool, u64),
+    is_durable: bool,
+    /// The topic's `flushes_version` at that time, to detect a concurrent config change.
+    flushes_version: u64,
 }
 
 impl SimClient {
@@ -65,14 +72,14 @@ impl SimClient {
 
     /// Performs `steps` random actions, or fewer if the node goes down.
     pub async fn run(&mut self, context: &SimContext, steps: u64) -> Option<()> {
-        let mut wire = SimConnection::open(context).await?;
+        let mut connection = SimConnection::open(context).await?;
         for _ in 0..steps {
-            let result = self.run_random_action(context, &mut wire).await;
+            let result = self.run_random_action(context, &mut connection).await;
             if context.is_down() {
                 return None;
             }
             if result.is_none() || self.one_in(20) {
-                wire = SimConnection::open(context).await?;
+                connection = SimConnection::open(context).await?;
             }
         }
         Some(())
@@ -81,16 +88,16 @@ impl SimClient {
     async fn run_random_action(
         &mut self,
         context: &SimContext,
-        wire: &mut SimConnection,
+        connection: &mut SimConnection,
     ) -> Option<()> {
         match self.random.below(19) {
-            0..7 => self.produce(context, wire).await,
-            7..11 => self.fetch(context, wire).await,
-            11 => self.list_offsets(context, wire).await,
-            12 => topics::delete_records(self, context, wire).await,
-            13 | 14 => topics::change_own_topic(self, context, wire).await,
-            15 | 16 => groups::commit_or_verify_offset(self, context, wire).await,
-            17 => groups::join_shared_group(self, context, wire).await,
+            0..7 => self.produce(context, connection).await,
+            7..11 => self.fetch(context, connection).await,
+            11 => self.list_offsets(context, connection).await,
+            12 => topics::delete_records(self, context, connection).await,
+            13 | 14 => topics::change_own_topic(self, context, connection).await,
+            15 | 16 => groups::commit_or_verify_offset(self, context, connection).await,
+            17 => groups::join_shared_group(self, context, connection).await,
             _ => {
                 self.pause(context).await;
                 Some(())
@@ -100,7 +107,7 @@ impl SimClient {
 
     async fn pause(&self, context: &SimContext) {
         let pause_ms_max = if self.one_in(6) { 20_000 } else { 200 };
-        context.env().clock.sleep(Duration::from_millis(self.random.below(pause_ms_max))).await;
+        context.env.clock.sleep(Duration::from_millis(self.random.below(pause_ms_max))).await;
     }
 
     pub fn pick_partition(&self, context: &SimContext) -> Option<PartitionIncarnation> {
@@ -108,14 +115,18 @@ impl SimClient {
         let partitions = model.existing_partitions();
         let count = partitions.len() as u64;
         let (name, index) = *partitions.get(self.random.below(count.max(1)) as usize)?;
-        Some((name, index, model.topic(name).incarnation))
+        Some(PartitionIncarnation { name, index, incarnation: model.topic(name).incarnation })
     }
 
-    async fn produce(&mut self, context: &SimContext, wire: &mut SimConnection) -> Option<()> {
+    async fn produce(
+        &mut self,
+        context: &SimContext,
+        connection: &mut SimConnection,
+    ) -> Option<()> {
         let acks = [-1, -1, -1, 1, 0][self.random.below(5) as usize];
         let idempotent = acks == -1 && self.one_in(2);
         if idempotent {
-            self.ensure_producer_id(context, wire).await?;
+            self.ensure_producer_id(context, connection).await?;
         }
         let idempotent = idempotent && self.producer.is_some();
         let mut sent: Vec<SentBatch> = Vec::new();
@@ -130,20 +141,20 @@ impl SimClient {
         }
         let request = produce_request(acks, &sent);
         if acks == 0 {
-            return wire.send_without_response(&request, 9).await;
+            return connection.send_without_response(&request, 9).await;
         }
-        let response = wire.call(&request, 9).await?;
+        let response = connection.call(&request, 9).await?;
         for topic in &response.responses {
-            for part in &topic.partition_responses {
+            for partition in &topic.partition_responses {
                 let is_match = |sent: &&SentBatch| {
-                    sent.target.0 == &**topic.name && sent.target.1 == part.index
+                    sent.target.name == &**topic.name && sent.target.index == partition.index
                 };
-                let sent = sent.iter().find(is_match).expect("asked for");
+                let sent = sent.iter().find(is_match).expect("a requested partition");
                 self.handle_produce_response(
                     context,
                     sent,
-                    part.error_code,
-                    part.base_offset,
+                    partition.error_code,
+                    partition.base_offset,
                     idempotent,
                 );
             }
@@ -154,14 +165,14 @@ impl SimClient {
     async fn ensure_producer_id(
         &mut self,
         context: &SimContext,
-        wire: &mut SimConnection,
+        connection: &mut SimConnection,
     ) -> Option<()> {
         let incarnations: Vec<u64> =
             context.model().topics.values().map(|t| t.incarnation).collect();
         if self.producer.is_none() || self.producer_incarnations != incarnations {
             self.pending.clear();
             self.sequences.clear();
-            self.producer = init_producer_id(context, wire).await?;
+            self.producer = init_producer_id(context, connection).await?;
             self.producer_incarnations = incarnations;
         }
         Some(())
@@ -175,21 +186,30 @@ impl SimClient {
     ) -> SentBatch {
         let mut model = context.model();
         let by_default = model.flushes_by_default;
-        let topic = model.topic(target.0);
-        let durable = (topic.is_durable(by_default), topic.flushes_version);
+        let topic = model.topic(target.name);
+        let is_durable = topic.is_durable(by_default);
+        let flushes_version = topic.flushes_version;
         if idempotent && let Some((batch, values)) = self.pending.get(&target) {
-            return SentBatch { target, batch: batch.clone(), values: values.clone(), durable };
+            return SentBatch {
+                target,
+                batch: batch.clone(),
+                values: values.clone(),
+                is_durable,
+                flushes_version,
+            };
         }
         let mut builder = BatchBuilder::new(0).codec(self.pick_codec());
         let count = 1 + self.random.below(4) as i32;
         if let Some((id, epoch)) = self.producer.filter(|_| idempotent) {
             let next = self.sequences.entry(target).or_default();
-            let (id, epoch) = (ProducerId(id), ProducerEpoch(epoch));
-            let (base_sequence, transactional) = (*next, false);
+            let id = ProducerId(id);
+            let epoch = ProducerEpoch(epoch);
+            let base_sequence = *next;
+            let transactional = false;
             builder = builder.producer(BatchProducer { id, epoch, base_sequence, transactional });
             *next += count;
         }
-        let now_ms = context.env().clock.wall_ms();
+        let now_ms = context.env.clock.wall_ms();
         let mut values = Vec::new();
         for _ in 0..count {
             let value = model.next_value();
@@ -198,12 +218,12 @@ impl SimClient {
             builder.push(now_ms, None, Some(&bytes), &[]);
             values.push(value);
         }
-        model.topic(target.0).partitions[target.1 as usize].sent_values.extend(&values);
+        model.topic(target.name).partitions[target.index as usize].sent_values.extend(&values);
         let batch = builder.build();
         if idempotent {
             self.pending.insert(target, (batch.clone(), values.clone()));
         }
-        SentBatch { target, batch, values, durable }
+        SentBatch { target, batch, values, is_durable, flushes_version }
     }
 
     fn pick_codec(&self) -> Codec {
@@ -224,27 +244,28 @@ impl SimClient {
         base_offset: Offset,
         idempotent: bool,
     ) {
-        let (name, index, incarnation) = sent.target;
+        let PartitionIncarnation { name, index, incarnation } = sent.target;
         let mut model = context.model();
         model.acknowledged_batches += u64::from(code == 0);
         let topic = model.topic(name);
         let is_same_incarnation = topic.incarnation == incarnation;
         match code {
+            // A resent batch gets its original offsets, since the broker remembers the last five.
             0 if is_same_incarnation => {
-                let durable = sent.durable.0 && sent.durable.1 == topic.flushes_version;
-                let part = &mut topic.partitions[index as usize];
+                let is_durable = sent.is_durable && sent.flushes_version == topic.flushes_version;
+                let partition = &mut topic.partitions[index as usize];
                 for (offset, value) in (base_offset..).zip(&sent.values) {
-                    part.observe_record(offset, *value);
+                    partition.observe_record(offset, *value);
                 }
-                if durable {
-                    part.durable_end =
-                        part.durable_end.max(base_offset + sent.values.len() as Offset);
+                if is_durable {
+                    partition.durable_end =
+                        partition.durable_end.max(base_offset + sent.values.len() as Offset);
                 }
             }
             // The topic was deleted or recreated, so there is nothing to record.
             0 | 3 => {}
             // OUT_OF_ORDER_SEQUENCE_NUMBER or UNKNOWN_PRODUCER_ID: earlier batches were lost.
-            45 | 59 if idempotent && context.had_power_loss() => self.producer = None,
+            45 | 59 if idempotent && context.had_power_loss => self.producer = None,
             code => context.assert_error_allowed(&format!("produce to {name}-{index}"), code),
         }
         if !idempotent {
@@ -255,26 +276,26 @@ impl SimClient {
         }
     }
 
-    async fn fetch(&mut self, context: &SimContext, wire: &mut SimConnection) -> Option<()> {
+    async fn fetch(&mut self, context: &SimContext, connection: &mut SimConnection) -> Option<()> {
         let Some(target) = self.pick_partition(context) else { return Some(()) };
-        let (name, index, incarnation) = target;
+        let PartitionIncarnation { name, index, incarnation } = target;
         let end = context.model().topic(name).partitions[index as usize].known_end();
         let from = self.random.below(end as u64 + 1) as Offset;
         let max_wait_ms = self.random.below(100) as i32;
         let bytes_max = 100 + self.random.below(2_000) as i32;
-        let request = fetch_request((name, index), from, max_wait_ms, bytes_max);
-        let response = wire.call(&request, 12).await?;
-        let part = &response.responses[0].partitions[0];
+        let request = fetch_request(name, index, from, max_wait_ms, bytes_max);
+        let response = connection.call(&request, 12).await?;
+        let partition = &response.responses[0].partitions[0];
         let mut model = context.model();
         let topic = model.topic(name);
         if topic.incarnation != incarnation {
             return Some(());
         }
-        match part.error_code {
+        match partition.error_code {
             0 => {
                 let expected = &mut topic.partitions[index as usize];
-                expected.check_start_offset(part.log_start_offset);
-                visit_records(part.records.as_ref(), |offset, value| {
+                expected.check_start_offset(partition.log_start_offset);
+                visit_records(partition.records.as_ref(), |offset, value| {
                     expected.observe_record(offset, value)
                 });
             }
@@ -287,17 +308,22 @@ impl SimClient {
         Some(())
     }
 
-    async fn list_offsets(&mut self, context: &SimContext, wire: &mut SimConnection) -> Option<()> {
-        let Some((name, index, incarnation)) = self.pick_partition(context) else {
+    async fn list_offsets(
+        &mut self,
+        context: &SimContext,
+        connection: &mut SimConnection,
+    ) -> Option<()> {
+        let Some(PartitionIncarnation { name, index, incarnation }) = self.pick_partition(context)
+        else {
             return Some(());
         };
-        let min_end = context.model().min_end_offset((name, index));
-        let Some((start, end)) = list_offset_range(context, wire, (name, index)).await? else {
+        let min_end = context.model().min_end_offset(name, index);
+        let Some((start, end)) = list_offset_range(context, connection, name, index).await? else {
             return Some(());
         };
         let mut model = context.model();
         if model.topic(name).incarnation == incarnation {
-            model.observe_offset_range((name, index), min_end, (start, end));
+            model.observe_offset_range(name, index, min_end, start, end);
         }
         Some(())
     }
@@ -306,34 +332,36 @@ impl SimClient {
 /// Requests a producer id and epoch. Returns `Some(None)` if the broker responds with an error.
 async fn init_producer_id(
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
 ) -> Option<Option<(i64, i16)>> {
     let request = InitProducerIdRequest::default()
         .with_transactional_id(None)
         .with_transaction_timeout_ms(60_000)
         .with_producer_id((-1).into())
         .with_producer_epoch(-1);
-    let response = wire.call(&request, 4).await?;
+    let response = connection.call(&request, 4).await?;
     if response.error_code != 0 {
-        context.assert_error_allowed("a producer id", response.error_code);
+        context.assert_error_allowed("InitProducerId", response.error_code);
         return Some(None);
     }
-    let (id, epoch) = (response.producer_id.0, response.producer_epoch);
-    assert!(context.model().producer_ids.insert(id), "producer id {id} was given twice");
+    let id = response.producer_id.0;
+    let epoch = response.producer_epoch;
+    assert!(context.model().producer_ids.insert(id), "producer id {id} was allocated twice");
     Some(Some((id, epoch)))
 }
 
 fn produce_request(acks: i16, sent: &[SentBatch]) -> ProduceRequest {
     let mut request = ProduceRequest::default().with_acks(acks).with_timeout_ms(30_000);
     for SentBatch { target, batch, .. } in sent {
-        let part =
-            PartitionProduceData::default().with_index(target.1).with_records(Some(batch.clone()));
-        match request.topic_data.iter_mut().find(|topic| &**topic.name == target.0) {
-            Some(topic) => topic.partition_data.push(part),
+        let partition = PartitionProduceData::default()
+            .with_index(target.index)
+            .with_records(Some(batch.clone()));
+        match request.topic_data.iter_mut().find(|topic| &**topic.name == target.name) {
+            Some(topic) => topic.partition_data.push(partition),
             None => request.topic_data.push(
                 TopicProduceData::default()
-                    .with_name(topic_name(target.0))
-                    .with_partition_data(vec![part]),
+                    .with_name(topic_name(target.name))
+                    .with_partition_data(vec![partition]),
             ),
         }
     }
@@ -345,16 +373,17 @@ pub fn topic_name(name: &'static str) -> TopicName {
 }
 
 pub fn fetch_request(
-    (name, index): (&'static str, i32),
+    name: &'static str,
+    index: i32,
     from: Offset,
     max_wait_ms: i32,
     bytes_max: i32,
 ) -> FetchRequest {
-    let part = FetchPartition::default()
+    let partition = FetchPartition::default()
         .with_partition(index)
         .with_fetch_offset(from)
         .with_partition_max_bytes(bytes_max);
-    let topic = FetchTopic::default().with_topic(topic_name(name)).with_partitions(vec![part]);
+    let topic = FetchTopic::default().with_topic(topic_name(name)).with_partitions(vec![partition]);
     FetchRequest::default()
         .with_replica_id((-1).into())
         .with_max_wait_ms(max_wait_ms)
@@ -372,10 +401,10 @@ pub fn visit_records(
 ) -> Option<Offset> {
     let mut next = None;
     for batch in batches(bytes?) {
-        let (header, batch) = batch.expect("a whole batch, or the tail is cut in the answer");
+        let (header, batch) = batch.expect("a valid batch header");
         for record in records(&batch) {
             let record = record.expect("a record");
-            assert_eq!(*next.get_or_insert(record.offset), record.offset, "a hole");
+            assert_eq!(*next.get_or_insert(record.offset), record.offset, "a gap in the offsets");
             let value = record.value.expect("a value");
             visit(
                 record.offset,
@@ -391,28 +420,32 @@ pub fn visit_records(
 /// Requests the earliest and latest offsets. Returns `Some(None)` if the partition is unavailable.
 pub async fn list_offset_range(
     context: &SimContext,
-    wire: &mut SimConnection,
-    (name, index): (&'static str, i32),
+    connection: &mut SimConnection,
+    name: &'static str,
+    index: i32,
 ) -> Option<Option<(Offset, Offset)>> {
     use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
     let mut offsets = [0; 2];
-    for (timestamp, offsets) in [-2, -1].into_iter().zip(&mut offsets) {
-        let part =
+    for (timestamp, offset) in [-2, -1].into_iter().zip(&mut offsets) {
+        let partition =
             ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp);
-        let topic =
-            ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(vec![part]);
+        let topic = ListOffsetsTopic::default()
+            .with_name(topic_name(name))
+            .with_partitions(vec![partition]);
         let request =
             ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-        let response = wire.call(&request, 7).await?;
-        let part = &response.topics[0].partitions[0];
-        if part.error_code != 0 {
-            if part.error_code != 3 {
-                context
-                    .assert_error_allowed(&format!("offsets of {name}-{index}"), part.error_code);
+        let response = connection.call(&request, 7).await?;
+        let partition = &response.topics[0].partitions[0];
+        if partition.error_code != 0 {
+            if partition.error_code != 3 {
+                context.assert_error_allowed(
+                    &format!("offsets of {name}-{index}"),
+                    partition.error_code,
+                );
             }
             return Some(None);
         }
-        *offsets = part.offset;
+        *offset = partition.offset;
     }
     Some(Some((offsets[0], offsets[1])))
 }

@@ -25,7 +25,7 @@ pub struct SimConnection {
 impl SimConnection {
     /// Connects to the broker. Returns `None` if the node is down.
     pub async fn open(context: &SimContext) -> Option<Self> {
-        let stream = context.env().net.connect(super::ADDRESS).await.ok()?;
+        let stream = context.env.net.connect(super::ADDRESS).await.ok()?;
         Some(Self { stream, context: context.clone(), correlation_id: 0, may_be_closed: false })
     }
 
@@ -37,8 +37,8 @@ impl SimConnection {
         let header = ResponseHeader::decode(&mut frame, R::Response::header_version(version));
         assert_eq!(header.expect("a header").correlation_id, self.correlation_id);
         let response = R::Response::decode(&mut frame, version);
-        assert!(frame.is_empty(), "key {}: bytes after the answer", R::KEY);
-        Some(response.expect("an answer of that key and version"))
+        assert!(frame.is_empty(), "key {}: bytes after the response", R::KEY);
+        Some(response.expect("a valid response"))
     }
 
     /// Sends a Produce request with `acks=0`.
@@ -66,7 +66,7 @@ impl SimConnection {
     }
 
     async fn read_response(&mut self, key: i16) -> Option<Bytes> {
-        let clock = self.context.env().clock.clone();
+        let clock = self.context.env.clock.clone();
         let stream = &mut self.stream;
         let read = async {
             let size = stream.read_u32().await.ok()?;
@@ -79,7 +79,9 @@ impl SimConnection {
         if self.context.is_down() {
             return None;
         }
-        let Some(frame) = read else { panic!("key {key}: no answer within {RESPONSE_TIMEOUT:?}") };
+        let Some(frame) = read else {
+            panic!("key {key}: no response within {RESPONSE_TIMEOUT:?}")
+        };
         assert!(
             frame.is_some() || self.may_be_closed,
             "key {key}: the broker closed the connection"

@@ -43,23 +43,23 @@ pub fn private_group_name(client: &SimClient) -> String {
 
 async fn find_coordinator(
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
     group: &str,
 ) -> Option<bool> {
     for _ in 0..ATTEMPTS_MAX {
         let request = FindCoordinatorRequest::default()
             .with_coordinator_keys(vec![StrBytes::from_string(group.to_owned())]);
-        let response = wire.call(&request, 4).await?;
+        let response = connection.call(&request, 4).await?;
         match response.coordinators[0].error_code {
             0 => return Some(true),
-            15 => context.env().clock.sleep(Duration::from_millis(100)).await,
+            15 => context.env.clock.sleep(Duration::from_millis(100)).await,
             code => {
-                context.assert_error_allowed("find a coordinator", code);
+                context.assert_error_allowed("FindCoordinator", code);
                 return Some(false);
             }
         }
     }
-    context.assert_error_allowed("find a coordinator in time", 15);
+    context.assert_error_allowed("FindCoordinator retries exhausted", 15);
     Some(false)
 }
 
@@ -67,43 +67,43 @@ async fn find_coordinator(
 pub async fn commit_or_verify_offset(
     client: &mut SimClient,
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
 ) -> Option<()> {
     let group = private_group_name(client);
     if context.model().topic(TOPIC_NAMES[0]).exists != Knowledge::Known(true)
-        || !find_coordinator(context, wire, &group).await?
+        || !find_coordinator(context, connection, &group).await?
     {
         return Some(());
     }
     if client.one_in(3) {
-        return verify_committed_offset(context, wire, &group, 0).await;
+        return verify_committed_offset(context, connection, &group, 0).await;
     }
     let offset = client.next_commit_offset;
     client.next_commit_offset += 1;
-    commit_offset(context, wire, &group, offset).await
+    commit_offset(context, connection, &group, offset).await
 }
 
 async fn commit_offset(
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
     group: &str,
     offset: Offset,
 ) -> Option<()> {
     let flushes = context.model().flushes_by_default;
     let key = (group.to_owned(), 0);
     context.model().commits.entry(key.clone()).or_default().requested.push(offset);
-    let part = OffsetCommitRequestPartition::default()
+    let partition = OffsetCommitRequestPartition::default()
         .with_partition_index(0)
         .with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default()
         .with_name(topic_name(TOPIC_NAMES[0]))
-        .with_partitions(vec![part]);
+        .with_partitions(vec![partition]);
     let request = OffsetCommitRequest::default()
         .with_group_id(group_id(group))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
     for _ in 0..ATTEMPTS_MAX {
-        let response = wire.call(&request, 8).await?;
+        let response = connection.call(&request, 8).await?;
         match response.topics[0].partitions[0].error_code {
             0 => {
                 let mut model = context.model();
@@ -114,53 +114,53 @@ async fn commit_offset(
                 }
                 return Some(());
             }
-            14 | 15 => context.env().clock.sleep(Duration::from_millis(100)).await,
+            14 | 15 => context.env.clock.sleep(Duration::from_millis(100)).await,
             code => {
-                context.assert_error_allowed("commit", code);
+                context.assert_error_allowed("OffsetCommit", code);
                 return Some(());
             }
         }
     }
-    context.assert_error_allowed("commit in time", 14);
+    context.assert_error_allowed("OffsetCommit retries exhausted", 14);
     Some(())
 }
 
 /// Fetches the committed offset and checks it against the model.
 pub async fn verify_committed_offset(
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
     group: &str,
-    part: i32,
+    partition: i32,
 ) -> Option<()> {
     let topic = OffsetFetchRequestTopics::default()
         .with_name(topic_name(TOPIC_NAMES[0]))
-        .with_partition_indexes(vec![part]);
+        .with_partition_indexes(vec![partition]);
     let request_group = OffsetFetchRequestGroup::default()
         .with_group_id(group_id(group))
         .with_topics(Some(vec![topic]));
     let request = OffsetFetchRequest::default().with_groups(vec![request_group]);
     for _ in 0..ATTEMPTS_MAX {
-        let response = wire.call(&request, 8).await?;
+        let response = connection.call(&request, 8).await?;
         let response_group = &response.groups[0];
         match response_group.error_code {
             0 => {
                 let offset = response_group.topics[0].partitions[0].committed_offset;
                 let mut model = context.model();
                 let surviving = model.unverified_restart.unwrap_or(SurvivingData::Written);
-                let commits = model.commits.entry((group.to_owned(), part)).or_default();
+                let commits = model.commits.entry((group.to_owned(), partition)).or_default();
                 commits.observe((offset >= 0).then_some(offset), surviving);
                 return Some(());
             }
             code if RETRIABLE_ERRORS.contains(&code) => {
-                context.env().clock.sleep(Duration::from_millis(100)).await;
+                context.env.clock.sleep(Duration::from_millis(100)).await;
             }
             code => {
-                context.assert_error_allowed("read commits", code);
+                context.assert_error_allowed("OffsetFetch", code);
                 return Some(());
             }
         }
     }
-    context.assert_error_allowed("read commits in time", 14);
+    context.assert_error_allowed("OffsetFetch retries exhausted", 14);
     Some(())
 }
 
@@ -169,14 +169,15 @@ pub async fn verify_committed_offset(
 pub async fn join_shared_group(
     client: &mut SimClient,
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
 ) -> Option<()> {
-    if !find_coordinator(context, wire, SHARED_GROUP).await? {
+    if !find_coordinator(context, connection, SHARED_GROUP).await? {
         return Some(());
     }
-    let (mut member_id, mut joined) = (StrBytes::default(), None);
+    let mut member_id = StrBytes::default();
+    let mut joined = None;
     for _ in 0..ATTEMPTS_MAX {
-        let response = wire.call(&join_request(&member_id), 9).await?;
+        let response = connection.call(&join_request(&member_id), 9).await?;
         member_id = response.member_id.clone();
         match response.error_code {
             0 => {
@@ -184,10 +185,10 @@ pub async fn join_shared_group(
                 break;
             }
             code if REJOIN_ERRORS.contains(&code) || RETRIABLE_ERRORS.contains(&code) => {
-                context.env().clock.sleep(Duration::from_millis(50)).await;
+                context.env.clock.sleep(Duration::from_millis(50)).await;
             }
             code => {
-                context.assert_error_allowed("join", code);
+                context.assert_error_allowed("JoinGroup", code);
                 return Some(());
             }
         }
@@ -205,15 +206,15 @@ pub async fn join_shared_group(
         .with_protocol_type(Some(StrBytes::from_static_str("consumer")))
         .with_protocol_name(joined.protocol_name.clone())
         .with_assignments(assignments.collect());
-    let response = wire.call(&request, 5).await?;
+    let response = connection.call(&request, 5).await?;
     match response.error_code {
-        0 => assert_eq!(response.assignment, member_id.as_bytes(), "another's assignment"),
+        0 => assert_eq!(response.assignment, member_id.as_bytes(), "wrong assignment"),
         code if REJOIN_ERRORS.contains(&code) || RETRIABLE_ERRORS.contains(&code) => {
             return Some(());
         }
-        code => context.assert_error_allowed("sync", code),
+        code => context.assert_error_allowed("SyncGroup", code),
     }
-    heartbeat_and_leave(client, context, wire, joined.generation_id, &member_id).await
+    heartbeat_and_leave(client, context, connection, joined.generation_id, &member_id).await
 }
 
 fn join_request(member_id: &StrBytes) -> JoinGroupRequest {
@@ -232,22 +233,22 @@ fn join_request(member_id: &StrBytes) -> JoinGroupRequest {
 async fn heartbeat_and_leave(
     client: &SimClient,
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
     generation: i32,
     member_id: &StrBytes,
 ) -> Option<()> {
     for _ in 0..client.random.below(3) {
-        context.env().clock.sleep(Duration::from_millis(client.random.below(2_000))).await;
+        context.env.clock.sleep(Duration::from_millis(client.random.below(2_000))).await;
         let request = HeartbeatRequest::default()
             .with_group_id(group_id(SHARED_GROUP))
             .with_generation_id(generation)
             .with_member_id(member_id.clone());
-        match wire.call(&request, 4).await?.error_code {
+        match connection.call(&request, 4).await?.error_code {
             0 => {}
             code if REJOIN_ERRORS.contains(&code) || RETRIABLE_ERRORS.contains(&code) => {
                 return Some(());
             }
-            code => context.assert_error_allowed("heartbeat", code),
+            code => context.assert_error_allowed("Heartbeat", code),
         }
     }
     if client.one_in(3) {
@@ -257,10 +258,10 @@ async fn heartbeat_and_leave(
     let request = LeaveGroupRequest::default()
         .with_group_id(group_id(SHARED_GROUP))
         .with_members(vec![identity]);
-    match wire.call(&request, 5).await?.error_code {
+    match connection.call(&request, 5).await?.error_code {
         0 => {}
         code if REJOIN_ERRORS.contains(&code) || RETRIABLE_ERRORS.contains(&code) => {}
-        code => context.assert_error_allowed("leave", code),
+        code => context.assert_error_allowed("LeaveGroup", code),
     }
     Some(())
 }

@@ -67,10 +67,6 @@ struct SimContext {
 }
 
 impl SimContext {
-    fn env(&self) -> &Env {
-        &self.env
-    }
-
     fn model(&self) -> MutexGuard<'_, BrokerModel> {
         self.model.lock().expect("no client has panicked")
     }
@@ -78,10 +74,6 @@ impl SimContext {
     /// Whether the node has crashed. Its tasks may still run briefly, but their output is ignored.
     fn is_down(&self) -> bool {
         !self.disk.has_power() || self.env.tasks.is_aborted()
-    }
-
-    fn had_power_loss(&self) -> bool {
-        self.had_power_loss
     }
 
     fn trace_response(&self, bytes: &[u8]) {
@@ -92,7 +84,7 @@ impl SimContext {
 
     /// Panics unless an injected disk fault explains the error `code`.
     fn assert_error_allowed(&self, action: &str, code: i16) {
-        assert!(self.disk.faults_hit() > 0, "{action}: error {code} on a sound disk");
+        assert!(self.disk.faults_hit() > 0, "{action}: error {code} without a disk fault");
         assert!(ERRORS_ALLOWED_AFTER_FAULT.contains(&code), "{action}: error {code} after a fault");
     }
 }
@@ -156,7 +148,7 @@ fn run_seed(seed: u64, fault_mix: FaultMix) -> NodeSimResult {
     let random = Random::seeded(seed);
     let disk = SimFiles::default();
     let files = Files::Sim(disk.clone());
-    files.create_dir_all(DATA_DIR.as_ref()).expect("made");
+    files.create_dir_all(DATA_DIR.as_ref()).expect("created");
     files.sync_dir("/".as_ref()).expect("synced");
     let flushes_by_default = random.below(3) == 0;
     let mut simulation = NodeSimulation {
@@ -180,10 +172,11 @@ fn run_seed(seed: u64, fault_mix: FaultMix) -> NodeSimResult {
     simulation.run_boot(FaultPlan::CleanShutdown);
     simulation.steps = 0;
     simulation.run_boot(FaultPlan::CleanShutdown);
-    let trace = (simulation.response_trace.lock().expect("free").value(), simulation.disk.trace());
-    let model = simulation.model.lock().expect("free");
-    let (acknowledged_batches, committed_txns) =
-        (model.acknowledged_batches, model.txns.committed_count);
+    let trace =
+        (simulation.response_trace.lock().expect("not poisoned").value(), simulation.disk.trace());
+    let model = simulation.model.lock().expect("not poisoned");
+    let acknowledged_batches = model.acknowledged_batches;
+    let committed_txns = model.txns.committed_count;
     NodeSimResult { trace, boots: simulation.boots, acknowledged_batches, committed_txns }
 }
 
@@ -261,12 +254,13 @@ impl NodeSimulation {
                     () = tasks.wait_for_abort() => {}
                 }
             };
-            let (disk, steps) = (context.disk.clone(), self.steps);
-            let clients = (&mut self.clients, &mut self.producers);
+            let disk = context.disk.clone();
+            let steps = self.steps;
+
             tokio::select! {
                 biased;
                 () = crash => {}
-                () = run_node(&context, clients, steps, plan) => {}
+                () = run_node(&context, &mut self.clients, &mut self.producers, steps, plan) => {}
             }
             self.virtual_ms = context.env.clock.wall_ms() + 1;
             disk.set_full(false);
@@ -287,7 +281,7 @@ impl NodeSimulation {
             self.disk.kill();
         }
         let surviving = if loses_power { SurvivingData::Synced } else { SurvivingData::Written };
-        self.model.lock().expect("free").record_termination(surviving);
+        self.model.lock().expect("not poisoned").record_termination(surviving);
     }
 
     fn new_context(&self) -> SimContext {
@@ -309,7 +303,8 @@ impl NodeSimulation {
 
 async fn run_node(
     context: &SimContext,
-    (clients, producers): (&mut [SimClient; 3], &mut [SimTxnProducer; PRODUCER_COUNT]),
+    clients: &mut [SimClient; 3],
+    producers: &mut [SimTxnProducer; PRODUCER_COUNT],
     steps: u64,
     plan: FaultPlan,
 ) {
@@ -319,7 +314,7 @@ async fn run_node(
         Err(error) => {
             assert!(
                 context.is_down() || context.disk.faults_hit() > 0,
-                "it does not start: {error}"
+                "the node failed to start: {error}"
             );
             return;
         }
@@ -335,7 +330,8 @@ async fn run_node(
     if verification.is_none() {
         return;
     }
-    let ([first, second, third], [first_producer, second_producer]) = (clients, producers);
+    let [first, second, third] = clients;
+    let [first_producer, second_producer] = producers;
     let fill_disk = async {
         if let FaultPlan::DiskFull { start_ms, duration_ms } = plan {
             context.env.clock.sleep(Duration::from_millis(start_ms)).await;
@@ -355,7 +351,7 @@ async fn run_node(
     if matches!(plan, FaultPlan::CleanShutdown) {
         let result = node.shut_down(SHUTDOWN_GRACE).await;
         if !context.is_down() {
-            result.expect("stopped in order");
+            result.expect("a clean shutdown");
             context.model().record_clean_shutdown();
         }
     }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use uuid::Uuid;
 
 use super::txns::TxnModel;
@@ -70,7 +71,7 @@ impl PartitionModel {
         let first_value = *self.values_by_offset.entry(offset).or_insert(value);
         assert_eq!(first_value, value, "offset {offset} has changed its record");
         let first_offset = *self.offsets_by_value.entry(value).or_insert(offset);
-        assert_eq!(first_offset, offset, "record {value} is there twice");
+        assert_eq!(first_offset, offset, "record {value} is duplicated");
     }
 
     /// Checks the offset range after a restart and forgets the records that were legitimately lost.
@@ -79,7 +80,10 @@ impl PartitionModel {
             SurvivingData::Written => self.known_end().max(self.observed_end),
             SurvivingData::Synced => self.durable_end,
         };
-        assert!(end >= min_end, "the log ends at {end}, {min_end} were promised ({surviving:?})");
+        assert!(
+            end >= min_end,
+            "the log ends at {end} instead of at least {min_end} ({surviving:?})"
+        );
         self.check_start_offset(start);
         self.values_by_offset.split_off(&end);
         self.offsets_by_value.retain(|_, offset| *offset < end);
@@ -90,7 +94,7 @@ impl PartitionModel {
         let requested = self.requested_start;
         assert!(
             start <= requested,
-            "the log starts at {start}, nobody asked for more than {requested}"
+            "the log starts at {start}, but DeleteRecords only went up to {requested}"
         );
     }
 
@@ -119,7 +123,7 @@ impl OffsetCommitModel {
         };
         assert!(
             actual >= guaranteed,
-            "committed {actual:?}, {guaranteed:?} was promised ({surviving:?})"
+            "committed {actual:?}, {guaranteed:?} was guaranteed ({surviving:?})"
         );
         assert!(
             actual.is_none_or(|offset| self.requested.contains(&offset)),
@@ -169,7 +173,7 @@ impl BrokerModel {
     }
 
     pub fn topic(&mut self, name: &str) -> &mut TopicModel {
-        self.topics.get_mut(name).expect("a name of the pool")
+        self.topics.get_mut(name).expect("one of TOPIC_NAMES")
     }
 
     /// The partitions that are certain to exist.
@@ -196,48 +200,51 @@ impl BrokerModel {
 
     /// Records that everything written so far is durable.
     pub fn record_clean_shutdown(&mut self) {
-        for part in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
-            part.durable_end = part.known_end().max(part.observed_end);
+        for partition in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
+            partition.durable_end = partition.known_end().max(partition.observed_end);
         }
         self.commits.values_mut().for_each(|commits| commits.durable = commits.acknowledged);
     }
 
     /// Checks a topic from a Metadata response. `actual` is `None` if the response omits the topic.
-    pub fn observe_topic(&mut self, name: &str, actual: Option<(Uuid, usize)>) {
+    pub fn observe_topic(&mut self, name: &str, actual: Option<&MetadataResponseTopic>) {
         let topic = self.topic(name);
         match (topic.exists, actual) {
             (Knowledge::Known(true), None) => panic!("topic {name} is lost"),
-            (Knowledge::Known(false), Some(_)) => panic!("topic {name} is back"),
+            (Knowledge::Known(false), Some(_)) => panic!("deleted topic {name} reappeared"),
             (_, actual) => topic.exists = Knowledge::Known(actual.is_some()),
         }
-        let Some((id, count)) = actual else { return };
+        let Some(actual) = actual else { return };
+        let count = actual.partitions.len();
         let (min, max) = topic.partition_count_bounds;
-        assert!((min..=max).contains(&count), "{name}: {count} partitions of {min}–{max}");
-        topic.record_existence(id, count);
+        assert!((min..=max).contains(&count), "{name}: {count} partitions, expected {min}–{max}");
+        topic.record_existence(actual.topic_id, count);
     }
 
     /// The highest end offset that the partition is known to have reached.
-    pub fn min_end_offset(&mut self, (name, index): (&str, i32)) -> Offset {
-        let part = &self.topic(name).partitions[index as usize];
-        part.observed_end.max(part.known_end())
+    pub fn min_end_offset(&mut self, name: &str, index: i32) -> Offset {
+        let partition = &self.topic(name).partitions[index as usize];
+        partition.observed_end.max(partition.known_end())
     }
 
     /// Checks the offset range from ListOffsets. Unless the node has just restarted, the log must
     /// reach `min_end`, the value of [`BrokerModel::min_end_offset`] before the request.
     pub fn observe_offset_range(
         &mut self,
-        (name, index): (&str, i32),
+        name: &str,
+        index: i32,
         min_end: Offset,
-        (start, end): (Offset, Offset),
+        start: Offset,
+        end: Offset,
     ) {
         let restart = self.unverified_restart;
-        let part = &mut self.topic(name).partitions[index as usize];
+        let partition = &mut self.topic(name).partitions[index as usize];
         match restart {
-            Some(surviving) => part.observe_recovery(start, end, surviving),
+            Some(surviving) => partition.observe_recovery(start, end, surviving),
             None => {
-                part.check_start_offset(start);
+                partition.check_start_offset(start);
                 assert!(end >= min_end, "{name}-{index} ends at {end}, it was {min_end}");
-                part.observed_end = part.observed_end.max(end);
+                partition.observed_end = partition.observed_end.max(end);
             }
         }
     }

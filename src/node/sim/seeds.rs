@@ -55,7 +55,7 @@ fn simulation_of_many() {
     let count = seeds.end - seeds.start;
     let total = run_seeds(seeds.clone(), FaultMix::Standard);
     println!(
-        "simulation: {count} seeds from {}, {} lives, {} acknowledged batches, {} committed \
+        "simulation: {count} seeds from {}, {} boots, {} acknowledged batches, {} committed \
          transactions",
         seeds.start, total.boots, total.acknowledged_batches, total.committed_txns
     );

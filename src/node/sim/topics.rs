@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{SimClient, topic_name};
+use super::client::{PartitionIncarnation, SimClient, topic_name};
 use super::connection::SimConnection;
 use super::model::Knowledge;
 use super::{SimContext, TOPIC_NAMES};
@@ -31,17 +31,17 @@ const DELETE: i8 = 1;
 pub async fn change_own_topic(
     client: &mut SimClient,
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
 ) -> Option<()> {
     let name = TOPIC_NAMES[client.id];
     let exists = context.model().topic(name).exists;
     match exists {
-        Knowledge::Known(false) => create_topic(client, context, wire, name).await,
+        Knowledge::Known(false) => create_topic(client, context, connection, name).await,
         Knowledge::Known(true) => match client.random.below(6) {
             // The first topic is never deleted, because groups commit offsets for it.
-            0 if client.id > 0 => delete_topic(context, wire, name).await,
-            1 => add_partition(context, wire, name).await,
-            _ => alter_flush_config(client, context, wire, name).await,
+            0 if client.id > 0 => delete_topic(context, connection, name).await,
+            1 => add_partition(context, connection, name).await,
+            _ => alter_flush_config(client, context, connection, name).await,
         },
         Knowledge::Unknown => Some(()),
     }
@@ -50,7 +50,7 @@ pub async fn change_own_topic(
 async fn create_topic(
     client: &SimClient,
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
     name: &'static str,
 ) -> Option<()> {
     let count = 1 + client.random.below(2) as i32;
@@ -61,8 +61,8 @@ async fn create_topic(
         topic.exists = Knowledge::Unknown;
         topic.incarnation += 1;
         topic.partition_count_bounds = (count as usize, count as usize);
-        (topic.flushes, topic.flushes_version) =
-            (Knowledge::Known(flushes), topic.flushes_version + 1);
+        topic.flushes = Knowledge::Known(flushes);
+        topic.flushes_version = topic.flushes_version + 1;
     }
     // A segment must be large enough for a batch of four records.
     let segment_bytes = 1_200 + client.random.below(1_500);
@@ -79,7 +79,7 @@ async fn create_topic(
         .with_configs(configs);
     let request =
         CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let response = wire.call(&request, 7).await?;
+    let response = connection.call(&request, 7).await?;
     let result = &response.topics[0];
     if result.error_code != 0 {
         context.assert_error_allowed(&format!("create {name}"), result.error_code);
@@ -100,7 +100,7 @@ fn topic_config(name: &'static str, value: String) -> CreatableTopicConfig {
 
 async fn delete_topic(
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
     name: &'static str,
 ) -> Option<()> {
     {
@@ -112,7 +112,7 @@ async fn delete_topic(
     let request = DeleteTopicsRequest::default()
         .with_topic_names(vec![topic_name(name)])
         .with_timeout_ms(TIMEOUT_MS);
-    let response = wire.call(&request, 5).await?;
+    let response = connection.call(&request, 5).await?;
     match response.responses[0].error_code {
         0 => context.model().topic(name).exists = Knowledge::Known(false),
         code => context.assert_error_allowed(&format!("delete {name}"), code),
@@ -122,7 +122,7 @@ async fn delete_topic(
 
 async fn add_partition(
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
     name: &'static str,
 ) -> Option<()> {
     let count = {
@@ -140,7 +140,7 @@ async fn add_partition(
     let topic = topic.with_assignments(None);
     let request =
         CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let response = wire.call(&request, 3).await?;
+    let response = connection.call(&request, 3).await?;
     match response.results[0].error_code {
         0 => {
             let mut model = context.model();
@@ -156,14 +156,15 @@ async fn add_partition(
 async fn alter_flush_config(
     client: &SimClient,
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
     name: &'static str,
 ) -> Option<()> {
     let flushes = client.one_in(2);
     {
         let mut model = context.model();
         let topic = model.topic(name);
-        (topic.flushes, topic.flushes_version) = (Knowledge::Unknown, topic.flushes_version + 1);
+        topic.flushes = Knowledge::Unknown;
+        topic.flushes_version = topic.flushes_version + 1;
     }
     let config = AlterableConfig::default()
         .with_name(StrBytes::from_static_str("flush.messages"))
@@ -174,7 +175,7 @@ async fn alter_flush_config(
         .with_resource_name(StrBytes::from_static_str(name))
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let response = wire.call(&request, 1).await?;
+    let response = connection.call(&request, 1).await?;
     match response.responses[0].error_code {
         0 => context.model().topic(name).flushes = Knowledge::Known(flushes),
         code => context.assert_error_allowed(&format!("alter {name}"), code),
@@ -185,27 +186,31 @@ async fn alter_flush_config(
 pub async fn delete_records(
     client: &mut SimClient,
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
 ) -> Option<()> {
-    let Some((name, index, incarnation)) = client.pick_partition(context) else { return Some(()) };
+    let Some(PartitionIncarnation { name, index, incarnation }) = client.pick_partition(context)
+    else {
+        return Some(());
+    };
     let offset = {
         let mut model = context.model();
-        let part = &mut model.topic(name).partitions[index as usize];
-        let offset = client.random.below(part.known_end() as u64 + 1) as Offset;
-        part.requested_start = part.requested_start.max(offset);
+        let partition = &mut model.topic(name).partitions[index as usize];
+        let offset = client.random.below(partition.known_end() as u64 + 1) as Offset;
+        partition.requested_start = partition.requested_start.max(offset);
         offset
     };
-    let part = DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
+    let partition =
+        DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
     let topic =
-        DeleteRecordsTopic::default().with_name(topic_name(name)).with_partitions(vec![part]);
+        DeleteRecordsTopic::default().with_name(topic_name(name)).with_partitions(vec![partition]);
     let request =
         DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let response = wire.call(&request, 2).await?;
-    let part = &response.topics[0].partitions[0];
+    let response = connection.call(&request, 2).await?;
+    let partition = &response.topics[0].partitions[0];
     let is_same_incarnation = context.model().topic(name).incarnation == incarnation;
-    match part.error_code {
+    match partition.error_code {
         0 if is_same_incarnation => {
-            assert!(part.low_watermark >= offset, "{name}-{index} is not cut at {offset}")
+            assert!(partition.low_watermark >= offset, "{name}-{index} starts below {offset}")
         }
         0 | 3 => {}
         // OFFSET_OUT_OF_RANGE is expected if the topic has been recreated meanwhile.

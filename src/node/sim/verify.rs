@@ -5,7 +5,7 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{DescribeConfigsRequest, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{fetch_request, list_offset_range, visit_records};
+use super::client::{fetch_request, list_offset_range, topic_name, visit_records};
 use super::connection::SimConnection;
 use super::groups;
 use super::model::Knowledge;
@@ -17,47 +17,45 @@ const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 
 /// Returns `None` if the node goes down during the check.
 pub async fn verify_after_startup(context: &SimContext) -> Option<()> {
-    let mut wire = SimConnection::open(context).await?;
+    let mut connection = SimConnection::open(context).await?;
     let request = MetadataRequest::default().with_topics(None);
-    let metadata = wire.call(&request, 12).await?;
+    let metadata = connection.call(&request, 12).await?;
     for name in TOPIC_NAMES {
-        let has_name =
-            |topic: &&kafka_protocol::messages::metadata_response::MetadataResponseTopic| {
-                topic.name.as_ref().is_some_and(|actual| &***actual == name)
-            };
-        let actual = metadata.topics.iter().find(has_name);
-        context
-            .model()
-            .observe_topic(name, actual.map(|topic| (topic.topic_id, topic.partitions.len())));
+        let actual = metadata.topics.iter().find(|topic| topic.name == Some(topic_name(name)));
+        context.model().observe_topic(name, actual);
         if actual.is_some() {
-            verify_topic_config(context, &mut wire, name).await?;
+            verify_topic_config(context, &mut connection, name).await?;
         }
     }
     let partitions = context.model().existing_partitions();
-    for id in partitions {
-        let Some((start, end)) = list_offset_range(context, &mut wire, id).await? else { continue };
-        let min_end = context.model().min_end_offset(id);
-        context.model().observe_offset_range(id, min_end, (start, end));
+    for (name, index) in partitions {
+        let Some((start, end)) = list_offset_range(context, &mut connection, name, index).await?
+        else {
+            continue;
+        };
+        let min_end = context.model().min_end_offset(name, index);
+        context.model().observe_offset_range(name, index, min_end, start, end);
         let mut next = start;
         while next < end {
-            let response = wire.call(&fetch_request(id, next, 0, 600), 12).await?;
-            let part = &response.responses[0].partitions[0];
-            if part.error_code != 0 {
-                context.assert_error_allowed("read all", part.error_code);
+            let response = connection.call(&fetch_request(name, index, next, 0, 600), 12).await?;
+            let partition = &response.responses[0].partitions[0];
+            if partition.error_code != 0 {
+                context.assert_error_allowed("Fetch", partition.error_code);
                 break;
             }
             let mut model = context.model();
-            let expected = &mut model.topic(id.0).partitions[id.1 as usize];
-            let read_end = visit_records(part.records.as_ref(), |offset, value| {
+            let expected = &mut model.topic(name).partitions[index as usize];
+            let read_end = visit_records(partition.records.as_ref(), |offset, value| {
                 expected.observe_record(offset, value)
             });
             let read_end = read_end.filter(|read_end| *read_end > next);
-            next = read_end.unwrap_or_else(|| panic!("{id:?}: nothing at {next}, end {end}"));
+            next =
+                read_end.unwrap_or_else(|| panic!("{name}-{index}: nothing at {next}, end {end}"));
         }
     }
     let commits: Vec<_> = context.model().commits.keys().cloned().collect();
-    for (group, part) in commits {
-        groups::verify_committed_offset(context, &mut wire, &group, part).await?;
+    for (group, partition) in commits {
+        groups::verify_committed_offset(context, &mut connection, &group, partition).await?;
     }
     context.model().unverified_restart = None;
     Some(())
@@ -66,7 +64,7 @@ pub async fn verify_after_startup(context: &SimContext) -> Option<()> {
 /// Asserts that the topic's `flush.messages` override is the last acknowledged one.
 async fn verify_topic_config(
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
     name: &'static str,
 ) -> Option<()> {
     let key = StrBytes::from_static_str("flush.messages");
@@ -75,7 +73,7 @@ async fn verify_topic_config(
         .with_resource_name(StrBytes::from_static_str(name))
         .with_configuration_keys(Some(vec![key]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let response = wire.call(&request, 4).await?;
+    let response = connection.call(&request, 4).await?;
     let config = &response.results[0].configs[0];
     let flushes = config.config_source == DYNAMIC_TOPIC_CONFIG;
     let mut model = context.model();

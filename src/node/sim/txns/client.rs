@@ -25,7 +25,11 @@ use crate::common::{Offset, ProducerEpoch, ProducerId};
 use crate::env::Random;
 use crate::protocol::batch::{BatchBuilder, BatchProducer};
 
-type IdAndEpoch = (i64, i16);
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct IdAndEpoch {
+    id: i64,
+    epoch: i16,
+}
 
 /// The state of a transactional producer, which persists across broker restarts.
 pub struct SimTxnProducer {
@@ -72,18 +76,18 @@ impl SimTxnProducer {
 
     /// Performs `steps` random actions, or fewer if the node goes down.
     pub async fn run(&mut self, context: &SimContext, steps: u64) -> Option<()> {
-        let mut wire = SimConnection::open(context).await?;
+        let mut connection = SimConnection::open(context).await?;
         self.sync_generation(context);
-        if !ensure_topics(context, &mut wire, self.generation).await? {
+        if !ensure_topics(context, &mut connection, self.generation).await? {
             return Some(());
         }
         for _ in 0..steps {
-            let result = self.run_random_action(context, &mut wire).await;
+            let result = self.run_random_action(context, &mut connection).await;
             if context.is_down() {
                 return None;
             }
             if result.is_none() {
-                wire = SimConnection::open(context).await?;
+                connection = SimConnection::open(context).await?;
             }
         }
         Some(())
@@ -101,35 +105,35 @@ impl SimTxnProducer {
     async fn run_random_action(
         &mut self,
         context: &SimContext,
-        wire: &mut SimConnection,
+        connection: &mut SimConnection,
     ) -> Option<()> {
         if self.identity.is_none() || self.is_in_doubt {
-            return self.init_producer_id(context, wire).await.map(drop);
+            return self.init_producer_id(context, connection).await.map(drop);
         }
         if let Some(commit) = self.pending_end {
-            return self.end_txn(context, wire, commit).await;
+            return self.end_txn(context, connection, commit).await;
         }
         match self.random.below(16) {
-            0..6 => self.produce(context, wire).await,
-            6..8 => self.commit_offset(context, wire).await,
+            0..6 => self.produce(context, connection).await,
+            6..8 => self.commit_offset(context, connection).await,
             8..11 if self.open_txn.is_some() => {
-                self.end_txn(context, wire, self.random.below(4) > 0).await
+                self.end_txn(context, connection, self.random.below(4) > 0).await
             }
-            11 => self.send_zombie_end_txn(context, wire).await,
+            11 => self.send_zombie_end_txn(context, connection).await,
             12 => {
                 // A new instance takes over the transactional id and turns this one into a zombie.
                 self.zombie = self.identity.map(|identity| (identity, self.uses_txn_v2));
-                self.init_producer_id(context, wire).await.map(drop)
+                self.init_producer_id(context, connection).await.map(drop)
             }
             13 => {
                 let pause_ms_max = if self.random.below(5) == 0 { 20_000 } else { 200 };
                 let pause = Duration::from_millis(self.random.below(pause_ms_max));
-                context.env().clock.sleep(pause).await;
+                context.env.clock.sleep(pause).await;
                 Some(())
             }
             _ => {
-                let part = self.random.below(PARTITION_COUNT as u64) as i32;
-                read_committed(context, wire, (part, 0), 2_000).await.map(drop)
+                let partition = self.random.below(PARTITION_COUNT as u64) as i32;
+                read_committed(context, connection, partition, 0, 2_000).await.map(drop)
             }
         }
     }
@@ -143,7 +147,7 @@ impl SimTxnProducer {
     pub async fn init_producer_id(
         &mut self,
         context: &SimContext,
-        wire: &mut SimConnection,
+        connection: &mut SimConnection,
     ) -> Option<bool> {
         self.sync_generation(context);
         self.abandon_txn(context);
@@ -154,23 +158,26 @@ impl SimTxnProducer {
             .with_producer_id((-1).into())
             .with_producer_epoch(-1);
         for _ in 0..ATTEMPTS_MAX {
-            let response = wire.call(&request, 4).await?;
+            let response = connection.call(&request, 4).await?;
             match response.error_code {
                 0 => {
-                    self.identity = Some((response.producer_id.0, response.producer_epoch));
+                    self.identity = Some(IdAndEpoch {
+                        id: response.producer_id.0,
+                        epoch: response.producer_epoch,
+                    });
                     self.uses_txn_v2 = self.random.below(2) == 0;
                     return Some(true);
                 }
                 code if RETRIABLE_ERRORS.contains(&code) => {
-                    context.env().clock.sleep(Duration::from_millis(100)).await;
+                    context.env.clock.sleep(Duration::from_millis(100)).await;
                 }
                 code => {
-                    context.assert_error_allowed("take an id over", code);
+                    context.assert_error_allowed("InitProducerId", code);
                     return Some(false);
                 }
             }
         }
-        context.assert_error_allowed("take an id over in time", 14);
+        context.assert_error_allowed("InitProducerId retries exhausted", 14);
         Some(false)
     }
 
@@ -179,7 +186,9 @@ impl SimTxnProducer {
         if let Some(number) = self.open_txn.take() {
             context.model().txns.record_abort(number);
         }
-        (self.identity, self.pending_end, self.is_in_doubt) = (None, None, false);
+        self.identity = None;
+        self.pending_end = None;
+        self.is_in_doubt = false;
         self.sequences.clear();
     }
 
@@ -191,7 +200,7 @@ impl SimTxnProducer {
     async fn handle_error(&mut self, context: &SimContext, action: &str, code: i16) {
         match code {
             code if RETRIABLE_ERRORS.contains(&code) => {
-                context.env().clock.sleep(Duration::from_millis(50)).await;
+                context.env.clock.sleep(Duration::from_millis(50)).await;
             }
             code if TXN_ENDED_ERRORS.contains(&code) => self.abandon_txn(context),
             code => {
@@ -201,18 +210,22 @@ impl SimTxnProducer {
         }
     }
 
-    async fn produce(&mut self, context: &SimContext, wire: &mut SimConnection) -> Option<()> {
-        let Some((id, epoch)) = self.identity else { return Some(()) };
+    async fn produce(
+        &mut self,
+        context: &SimContext,
+        connection: &mut SimConnection,
+    ) -> Option<()> {
+        let Some(IdAndEpoch { id, epoch }) = self.identity else { return Some(()) };
         let number = self.ensure_open_txn(context);
-        let part = self.random.below(PARTITION_COUNT as u64) as i32;
+        let partition = self.random.below(PARTITION_COUNT as u64) as i32;
         if !self.uses_txn_v2 {
-            let code = self.add_partition(wire, (id, epoch), part).await?;
+            let code = self.add_partition(connection, IdAndEpoch { id, epoch }, partition).await?;
             if code != 0 {
-                self.handle_error(context, "add a partition", code).await;
+                self.handle_error(context, "AddPartitionsToTxn", code).await;
                 return Some(());
             }
         }
-        let base_sequence = *self.sequences.entry(part).or_default();
+        let base_sequence = *self.sequences.entry(partition).or_default();
         let producer = BatchProducer {
             id: ProducerId(id),
             epoch: ProducerEpoch(epoch),
@@ -225,10 +238,11 @@ impl SimTxnProducer {
             let mut model = context.model();
             let value = model.next_value();
             model.txns.record_send(number, value);
-            builder.push(context.env().clock.wall_ms(), None, Some(&value.to_be_bytes()), &[]);
+            builder.push(context.env.clock.wall_ms(), None, Some(&value.to_be_bytes()), &[]);
         }
-        let data =
-            PartitionProduceData::default().with_index(part).with_records(Some(builder.build()));
+        let data = PartitionProduceData::default()
+            .with_index(partition)
+            .with_records(Some(builder.build()));
         let topic = TopicProduceData::default()
             .with_name(topic_name(self.generation))
             .with_partition_data(vec![data]);
@@ -240,41 +254,41 @@ impl SimTxnProducer {
         let version = if self.uses_txn_v2 { 12 } else { 9 };
         self.is_in_doubt = true;
         for _ in 0..ATTEMPTS_MAX {
-            let response = wire.call(&request, version).await?;
+            let response = connection.call(&request, version).await?;
             match response.responses[0].partition_responses[0].error_code {
                 0 => {
-                    self.sequences.insert(part, base_sequence + count);
+                    self.sequences.insert(partition, base_sequence + count);
                     self.is_in_doubt = false;
                     return Some(());
                 }
                 code if RETRIABLE_ERRORS.contains(&code) => {
-                    context.env().clock.sleep(Duration::from_millis(50)).await;
+                    context.env.clock.sleep(Duration::from_millis(50)).await;
                 }
                 code => {
-                    self.handle_error(context, "write", code).await;
+                    self.handle_error(context, "Produce", code).await;
                     return Some(());
                 }
             }
         }
-        context.assert_error_allowed("write in time", RETRIABLE_ERRORS[0]);
+        context.assert_error_allowed("Produce retries exhausted", RETRIABLE_ERRORS[0]);
         Some(())
     }
 
     async fn add_partition(
         &self,
-        wire: &mut SimConnection,
+        connection: &mut SimConnection,
         identity: IdAndEpoch,
-        part: i32,
+        partition: i32,
     ) -> Option<i16> {
         let topic = AddPartitionsToTxnTopic::default()
             .with_name(topic_name(self.generation))
-            .with_partitions(vec![part]);
+            .with_partitions(vec![partition]);
         let request = AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(self.transactional_id())
-            .with_v3_and_below_producer_id(identity.0.into())
-            .with_v3_and_below_producer_epoch(identity.1)
+            .with_v3_and_below_producer_id(identity.id.into())
+            .with_v3_and_below_producer_epoch(identity.epoch)
             .with_v3_and_below_topics(vec![topic]);
-        let response = wire.call(&request, 3).await?;
+        let response = connection.call(&request, 3).await?;
         let topic = &response.results_by_topic_v3_and_below[0];
         Some(topic.results_by_partition[0].partition_error_code)
     }
@@ -282,9 +296,9 @@ impl SimTxnProducer {
     async fn commit_offset(
         &mut self,
         context: &SimContext,
-        wire: &mut SimConnection,
+        connection: &mut SimConnection,
     ) -> Option<()> {
-        let Some((id, epoch)) = self.identity else { return Some(()) };
+        let Some(IdAndEpoch { id, epoch }) = self.identity else { return Some(()) };
         let number = self.ensure_open_txn(context);
         let group = group_id(self.generation, self.id);
         if !self.uses_txn_v2 {
@@ -293,20 +307,20 @@ impl SimTxnProducer {
                 .with_producer_id(id.into())
                 .with_producer_epoch(epoch)
                 .with_group_id(group.clone());
-            let code = wire.call(&request, 3).await?.error_code;
+            let code = connection.call(&request, 3).await?.error_code;
             if code != 0 {
-                self.handle_error(context, "add offsets", code).await;
+                self.handle_error(context, "AddOffsetsToTxn", code).await;
                 return Some(());
             }
         }
         let offset = self.next_offset;
         self.next_offset += 1;
-        let part = TxnOffsetCommitRequestPartition::default()
+        let partition = TxnOffsetCommitRequestPartition::default()
             .with_partition_index(0)
             .with_committed_offset(offset);
         let topic = TxnOffsetCommitRequestTopic::default()
             .with_name(topic_name(self.generation))
-            .with_partitions(vec![part]);
+            .with_partitions(vec![partition]);
         let request = TxnOffsetCommitRequest::default()
             .with_transactional_id(self.transactional_id())
             .with_group_id(group)
@@ -314,7 +328,7 @@ impl SimTxnProducer {
             .with_producer_epoch(epoch)
             .with_topics(vec![topic]);
         self.is_in_doubt = true;
-        let response = wire.call(&request, if self.uses_txn_v2 { 5 } else { 3 }).await?;
+        let response = connection.call(&request, if self.uses_txn_v2 { 5 } else { 3 }).await?;
         self.is_in_doubt = false;
         match response.topics[0].partitions[0].error_code {
             0 => {
@@ -322,7 +336,7 @@ impl SimTxnProducer {
                     txn.offset = Some(offset);
                 }
             }
-            code => self.handle_error(context, "commit an offset", code).await,
+            code => self.handle_error(context, "TxnOffsetCommit", code).await,
         }
         Some(())
     }
@@ -330,7 +344,7 @@ impl SimTxnProducer {
     async fn end_txn(
         &mut self,
         context: &SimContext,
-        wire: &mut SimConnection,
+        connection: &mut SimConnection,
         commit: bool,
     ) -> Option<()> {
         let (Some(identity), Some(number)) = (self.identity, self.open_txn) else {
@@ -340,53 +354,56 @@ impl SimTxnProducer {
             context.model().txns.record_commit_request(number);
         }
         let is_retry = self.pending_end.replace(commit).is_some();
-        let response = self.send_end_txn(wire, identity, (self.uses_txn_v2, commit)).await?;
+        let response = self.send_end_txn(connection, identity, self.uses_txn_v2, commit).await?;
         match response.error_code {
             0 => {
                 match commit {
                     true => context.model().txns.record_commit(number),
                     false => context.model().txns.record_abort(number),
                 }
-                (self.open_txn, self.pending_end) = (None, None);
+                self.open_txn = None;
+                self.pending_end = None;
                 if self.uses_txn_v2 {
-                    let next = (response.producer_id.0, response.producer_epoch);
-                    assert_ne!(next, identity, "an end without a new epoch");
+                    let next =
+                        IdAndEpoch { id: response.producer_id.0, epoch: response.producer_epoch };
+                    assert_ne!(next, identity, "EndTxn did not bump the epoch");
                     self.identity = Some(next);
                     self.sequences.clear();
                 }
             }
             // INVALID_TXN_STATE: nothing had been added, so there is no transaction to end.
             48 if !is_retry => self.abandon_txn(context),
-            code => self.handle_error(context, "end", code).await,
+            code => self.handle_error(context, "EndTxn", code).await,
         }
         Some(())
     }
 
     async fn send_end_txn(
         &self,
-        wire: &mut SimConnection,
+        connection: &mut SimConnection,
         identity: IdAndEpoch,
-        (uses_txn_v2, commit): (bool, bool),
+        uses_txn_v2: bool,
+        commit: bool,
     ) -> Option<kafka_protocol::messages::EndTxnResponse> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.transactional_id())
-            .with_producer_id(identity.0.into())
-            .with_producer_epoch(identity.1)
+            .with_producer_id(identity.id.into())
+            .with_producer_epoch(identity.epoch)
             .with_committed(commit);
-        wire.call(&request, if uses_txn_v2 { 5 } else { 4 }).await
+        connection.call(&request, if uses_txn_v2 { 5 } else { 4 }).await
     }
 
     /// Sends EndTxn with a fenced identity, which must not end the current transaction.
     async fn send_zombie_end_txn(
         &mut self,
         context: &SimContext,
-        wire: &mut SimConnection,
+        connection: &mut SimConnection,
     ) -> Option<()> {
         let Some((identity, uses_txn_v2)) = self.zombie else { return Some(()) };
         let commit = self.random.below(2) == 0;
-        let code = self.send_end_txn(wire, identity, (uses_txn_v2, commit)).await?.error_code;
+        let code = self.send_end_txn(connection, identity, uses_txn_v2, commit).await?.error_code;
         if code != 0 && !RETRIABLE_ERRORS.contains(&code) && !TXN_ENDED_ERRORS.contains(&code) {
-            context.assert_error_allowed("a late end", code);
+            context.assert_error_allowed("zombie EndTxn", code);
         }
         Some(())
     }

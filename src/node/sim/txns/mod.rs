@@ -53,7 +53,7 @@ fn group_id(generation: u64, producer: usize) -> GroupId {
 /// Creates the data topic and the coordinators' internal topics. Returns whether they all exist.
 async fn ensure_topics(
     context: &SimContext,
-    wire: &mut SimConnection,
+    connection: &mut SimConnection,
     generation: u64,
 ) -> Option<bool> {
     let topic = CreatableTopic::default()
@@ -61,9 +61,9 @@ async fn ensure_topics(
         .with_num_partitions(PARTITION_COUNT)
         .with_replication_factor(1);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
-    let code = wire.call(&request, 7).await?.topics[0].error_code;
+    let code = connection.call(&request, 7).await?.topics[0].error_code;
     if code != 0 && code != TOPIC_ALREADY_EXISTS {
-        context.assert_error_allowed("create a topic", code);
+        context.assert_error_allowed("CreateTopics", code);
         return Some(false);
     }
     for producer in 0..PRODUCER_COUNT {
@@ -75,9 +75,9 @@ async fn ensure_topics(
             let request = FindCoordinatorRequest::default()
                 .with_key_type(key_type)
                 .with_coordinator_keys(vec![key]);
-            let code = wire.call(&request, 4).await?.coordinators[0].error_code;
+            let code = connection.call(&request, 4).await?.coordinators[0].error_code;
             if code != 0 {
-                context.assert_error_allowed("find a coordinator", code);
+                context.assert_error_allowed("FindCoordinator", code);
                 return Some(false);
             }
         }

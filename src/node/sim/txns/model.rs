@@ -95,21 +95,23 @@ impl TxnModel {
 
     /// Forgets all transactions, since any part of them may have been lost.
     pub fn start_generation(&mut self) {
-        let (generation, last_number) = (self.generation + 1, self.last_number);
+        let generation = self.generation + 1;
+        let last_number = self.last_number;
         let committed_count = self.committed_count;
         *self = Self { generation, last_number, committed_count, ..Self::default() };
     }
 
     /// Asserts that a value seen by a consumer may have been committed and is not a duplicate.
-    pub fn observe_record(&mut self, part: i32, offset: Offset, value: RecordValue) {
+    pub fn observe_record(&mut self, partition: i32, offset: Offset, value: RecordValue) {
         let number = self.txn_by_value.get(&value);
-        let number = number.unwrap_or_else(|| panic!("{value} at {part}:{offset} was never sent"));
+        let number =
+            number.unwrap_or_else(|| panic!("{value} at {partition}:{offset} was never sent"));
         let txn = &self.txns[number];
         let may_be_committed =
             matches!(txn.state, ExpectedTxnState::Unknown | ExpectedTxnState::Committed);
-        assert!(may_be_committed, "{value} of {number} is read at {part}:{offset}, {txn:?}");
-        let first_location = *self.observed.entry(value).or_insert((part, offset));
-        assert_eq!(first_location, (part, offset), "{value} of {number} is there twice");
+        assert!(may_be_committed, "{value} of {number} is read at {partition}:{offset}, {txn:?}");
+        let first_location = *self.observed.entry(value).or_insert((partition, offset));
+        assert_eq!(first_location, (partition, offset), "{value} of {number} is duplicated");
     }
 
     /// Asserts that every transaction was atomic. All markers must have been written and all
@@ -118,11 +120,15 @@ impl TxnModel {
         for (number, txn) in &mut self.txns {
             let observed_count =
                 txn.values.iter().filter(|value| self.observed.contains_key(value)).count();
-            let (group_offset, offset) = (committed_offsets[txn.producer], txn.offset);
+            let group_offset = committed_offsets[txn.producer];
+            let offset = txn.offset;
             let is_complete = observed_count == txn.values.len();
             match txn.state {
                 ExpectedTxnState::Committed => {
-                    assert!(is_complete, "{number}: {observed_count} are left of {txn:?}")
+                    assert!(
+                        is_complete,
+                        "{number}: only {observed_count} records survive of {txn:?}"
+                    )
                 }
                 ExpectedTxnState::Unknown => {
                     assert!(
@@ -149,7 +155,7 @@ impl TxnModel {
             let committed = self.txns.values().filter(|txn| txn.producer == producer);
             let committed = committed.filter(|txn| txn.state == ExpectedTxnState::Committed);
             let last = committed.filter_map(|txn| txn.offset).max();
-            assert_eq!(*group_offset, last, "position of writer {producer}");
+            assert_eq!(*group_offset, last, "committed offset of producer {producer}");
         }
     }
 }

@@ -20,8 +20,9 @@ const READ_COMMITTED: i8 = 1;
 /// offset and the high watermark, or `Some(None)` if the broker responds with an error.
 pub async fn read_committed(
     context: &SimContext,
-    wire: &mut SimConnection,
-    (index, from): (i32, Offset),
+    connection: &mut SimConnection,
+    index: i32,
+    from: Offset,
     bytes_max: i32,
 ) -> Option<Option<(Offset, Offset)>> {
     let generation = context.model().txns.generation;
@@ -39,7 +40,7 @@ pub async fn read_committed(
         .with_isolation_level(READ_COMMITTED)
         .with_session_epoch(-1)
         .with_topics(vec![topic]);
-    let response = wire.call(&request, 12).await?;
+    let response = connection.call(&request, 12).await?;
     let data = &response.responses[0].partitions[0];
     if data.error_code != 0 {
         context.assert_error_allowed("read committed records", data.error_code);
@@ -62,7 +63,8 @@ fn visit_committed_records(
 ) -> Offset {
     let mut aborted: Vec<_> = data.aborted_transactions.iter().flatten().collect();
     aborted.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
-    let (mut aborted_producers, mut next) = (BTreeSet::new(), from);
+    let mut aborted_producers = BTreeSet::new();
+    let mut next = from;
     let bytes = data.records.clone().unwrap_or_default();
     for batch in batches(&bytes) {
         let (header, batch) = batch.expect("a whole batch");
@@ -74,7 +76,8 @@ fn visit_committed_records(
         for record in records(&batch) {
             let record = record.expect("a record");
             if header.is_control() {
-                let (key, value) = (record.key.expect("a key"), record.value.expect("a value"));
+                let key = record.key.expect("a key");
+                let value = record.value.expect("a value");
                 let marker = EndTxnMarker::parse(&key, &value).expect("a marker");
                 if !marker.commit {
                     aborted_producers.remove(&producer);

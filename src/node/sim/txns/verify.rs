@@ -20,21 +20,23 @@ use crate::common::Offset;
 
 /// Reads all committed records and checks each against the model.
 pub async fn verify_committed(context: &SimContext) -> Option<()> {
-    let mut wire = SimConnection::open(context).await?;
+    let mut connection = SimConnection::open(context).await?;
     let generation = context.model().txns.generation;
-    if ensure_topics(context, &mut wire, generation).await? {
-        read_all_partitions(context, &mut wire).await?;
+    if ensure_topics(context, &mut connection, generation).await? {
+        read_all_partitions(context, &mut connection).await?;
     }
     Some(())
 }
 
 /// Returns whether every read reached the high watermark, meaning that no transaction is open.
-async fn read_all_partitions(context: &SimContext, wire: &mut SimConnection) -> Option<bool> {
+async fn read_all_partitions(context: &SimContext, connection: &mut SimConnection) -> Option<bool> {
     let mut reached_end = true;
-    for part in 0..PARTITION_COUNT {
+    for partition in 0..PARTITION_COUNT {
         let mut from = 0;
         loop {
-            let Some((next, end)) = read_committed(context, wire, (part, from), 700).await? else {
+            let Some((next, end)) =
+                read_committed(context, connection, partition, from, 700).await?
+            else {
                 return Some(false);
             };
             if next == from {
@@ -53,21 +55,21 @@ pub async fn end_all_and_verify(
     context: &SimContext,
     producers: &mut [SimTxnProducer; PRODUCER_COUNT],
 ) -> Option<()> {
-    let mut wire = SimConnection::open(context).await?;
+    let mut connection = SimConnection::open(context).await?;
     let generation = context.model().txns.generation;
-    if !ensure_topics(context, &mut wire, generation).await? {
+    if !ensure_topics(context, &mut connection, generation).await? {
         return Some(());
     }
     for producer in &mut *producers {
-        if !producer.init_producer_id(context, &mut wire).await? {
+        if !producer.init_producer_id(context, &mut connection).await? {
             return Some(());
         }
     }
-    let reached_end = read_all_partitions(context, &mut wire).await?;
+    let reached_end = read_all_partitions(context, &mut connection).await?;
     let mut committed_offsets = Vec::new();
     for producer in 0..PRODUCER_COUNT {
         let Some(offset) =
-            fetch_committed_offset(context, &mut wire, (generation, producer)).await?
+            fetch_committed_offset(context, &mut connection, generation, producer).await?
         else {
             return Some(());
         };
@@ -77,7 +79,7 @@ pub async fn end_all_and_verify(
     if context.disk.faults_hit() > 0 {
         return Some(());
     }
-    assert!(reached_end, "a transaction is open though its id was taken over");
+    assert!(reached_end, "a transaction is still open after InitProducerId");
     context.model().txns.verify_final_state(&committed_offsets);
     Some(())
 }
@@ -86,8 +88,9 @@ pub async fn end_all_and_verify(
 /// with an error, and `Some(Some(None))` if nothing is committed.
 async fn fetch_committed_offset(
     context: &SimContext,
-    wire: &mut SimConnection,
-    (generation, producer): (u64, usize),
+    connection: &mut SimConnection,
+    generation: u64,
+    producer: usize,
 ) -> Option<Option<Option<Offset>>> {
     let topic = OffsetFetchRequestTopics::default()
         .with_name(topic_name(generation))
@@ -97,7 +100,7 @@ async fn fetch_committed_offset(
         .with_topics(Some(vec![topic]));
     let request = OffsetFetchRequest::default().with_groups(vec![group]).with_require_stable(true);
     for _ in 0..ATTEMPTS_MAX {
-        let response = wire.call(&request, 8).await?;
+        let response = connection.call(&request, 8).await?;
         let group = &response.groups[0];
         let code = match group.error_code {
             0 => group.topics[0].partitions[0].error_code,
@@ -109,14 +112,14 @@ async fn fetch_committed_offset(
                 return Some(Some(Some(offset).filter(|offset| *offset >= 0)));
             }
             code if RETRIABLE_ERRORS.contains(&code) => {
-                context.env().clock.sleep(Duration::from_millis(100)).await;
+                context.env.clock.sleep(Duration::from_millis(100)).await;
             }
             code => {
-                context.assert_error_allowed("a position", code);
+                context.assert_error_allowed("OffsetFetch", code);
                 return Some(None);
             }
         }
     }
-    context.assert_error_allowed("a position in time", 14);
+    context.assert_error_allowed("OffsetFetch retries exhausted", 14);
     Some(None)
 }
