@@ -23,7 +23,9 @@ use ottla::internals::protocol::batch::{
 use ottla::internals::protocol::messages::{
     FetchResponse, ProduceRequest, ProduceResponse, fetch, produce,
 };
-use ottla::internals::protocol::wire::{ResponseChunks, ResponseRecords, WireResponse};
+use ottla::internals::protocol::wire::{
+    ResponseChunks, ResponseRecords, WireRequest, WireResponse,
+};
 use ottla::internals::storage::{Log, LogConfig, LogDir, LogDirOptions, LogDirOwner};
 use support::{NOW_MS, TOPIC, batch, produce_frame};
 

@@ -38,7 +38,7 @@ pub fn validate_frame(
     let invalid = |reason: String| InvalidFrameError { api_key, version, reason };
     let header = RequestHeader::parse(&mut frame).map_err(|error| invalid(error.to_string()))?;
     let is_version_supported =
-        header.key.row().is_some_and(|row| row.supports_version(header.version));
+        header.key.spec().is_some_and(|spec| spec.supports_version(header.version));
     let decoded_bytes = if is_version_supported {
         let charge_max = guard::charge_max(frame.len()).min(decoded_bytes_max);
         guard::check(header.key, header.version, &frame, charge_max)

@@ -50,7 +50,7 @@ impl ApiSpec {
 
 macro_rules! api_keys {
     ($($key:literal $name:ident
-        $($min:literal ..= $max:literal $flexible:tt $scope:ident $where:ident)?;)*) => {
+        $($min:literal ..= $max:literal $flexible:tt $scope:ident $routing:ident)?;)*) => {
         /// An API of Kafka 4.4, supported or not. `as i16` gives its number on the wire.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
@@ -63,10 +63,10 @@ macro_rules! api_keys {
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
             /// Returns `None` if this API is not supported.
-            pub const fn row(self) -> Option<&'static ApiSpec> {
+            pub const fn spec(self) -> Option<&'static ApiSpec> {
                 match self {
                     $(Self::$name => api_keys!(
-                        @row $name $($min, $max, $flexible, $scope, $where)?
+                        @spec $name $($min, $max, $flexible, $scope, $routing)?
                     ),)*
                 }
             }
@@ -90,22 +90,22 @@ macro_rules! api_keys {
             }
         }
     };
-    (@row $name:ident) => { None };
-    (@row $name:ident $min:literal, $max:literal, $flexible:tt, $scope:ident, $where:ident) => {
+    (@spec $name:ident) => { None };
+    (@spec $name:ident $min:literal, $max:literal, $flexible:tt, $scope:ident, $routing:ident) => {
         Some(&ApiSpec {
             key: ApiKey::$name,
             min_version: $min,
             max_version: $max,
             first_flexible_version: api_keys!(@flexible $flexible),
             scope: api_keys!(@scope $scope),
-            is_forwarded: api_keys!(@forwarded $where),
+            is_forwarded: api_keys!(@forwarded $routing),
         })
     };
     (@flexible never) => { i16::MAX };
     (@flexible $from:literal) => { $from };
     (@scope broker) => { ListenerScope::Broker };
     (@scope both) => { ListenerScope::Both };
-    (@forwarded here) => { false };
+    (@forwarded local) => { false };
     (@forwarded forwarded) => { true };
 }
 
@@ -121,59 +121,59 @@ impl fmt::Display for ApiKey {
 
 /// Iterates over the supported APIs in key order.
 pub fn supported_apis() -> impl Iterator<Item = &'static ApiSpec> {
-    ApiKey::ALL.iter().filter_map(|key| key.row())
+    ApiKey::ALL.iter().filter_map(|key| key.spec())
 }
 
 api_keys! {
-//  key name                      versions flexible listeners answered
-    0   Produce                   3..=13   9      broker  here;
-    1   Fetch                     4..=18   12     both    here;
-    2   ListOffsets               1..=11   6      broker  here;
-    3   Metadata                  0..=13   9      broker  here;
+//  key name                      versions flexible listeners handled
+    0   Produce                   3..=13   9      broker  local;
+    1   Fetch                     4..=18   12     both    local;
+    2   ListOffsets               1..=11   6      broker  local;
+    3   Metadata                  0..=13   9      broker  local;
     4   LeaderAndIsr;
     5   StopReplica;
     6   UpdateMetadata;
     7   ControlledShutdown;
-    8   OffsetCommit              2..=10   8      broker  here;
-    9   OffsetFetch               1..=10   6      broker  here;
-    10  FindCoordinator           0..=6    3      broker  here;
-    11  JoinGroup                 0..=9    6      broker  here;
-    12  Heartbeat                 0..=4    4      broker  here;
-    13  LeaveGroup                0..=5    4      broker  here;
-    14  SyncGroup                 0..=5    4      broker  here;
-    15  DescribeGroups            0..=6    5      broker  here;
-    16  ListGroups                0..=5    3      broker  here;
+    8   OffsetCommit              2..=10   8      broker  local;
+    9   OffsetFetch               1..=10   6      broker  local;
+    10  FindCoordinator           0..=6    3      broker  local;
+    11  JoinGroup                 0..=9    6      broker  local;
+    12  Heartbeat                 0..=4    4      broker  local;
+    13  LeaveGroup                0..=5    4      broker  local;
+    14  SyncGroup                 0..=5    4      broker  local;
+    15  DescribeGroups            0..=6    5      broker  local;
+    16  ListGroups                0..=5    3      broker  local;
     17  SaslHandshake;
-    18  ApiVersions               0..=5    3      both    here;
+    18  ApiVersions               0..=5    3      both    local;
     19  CreateTopics              2..=7    5      both    forwarded;
     20  DeleteTopics              1..=6    4      both    forwarded;
-    21  DeleteRecords             0..=2    2      broker  here;
-    22  InitProducerId            0..=5    2      broker  here;
-    23  OffsetForLeaderEpoch      2..=4    4      broker  here;
-    24  AddPartitionsToTxn        0..=5    3      broker  here;
-    25  AddOffsetsToTxn           0..=4    3      broker  here;
-    26  EndTxn                    0..=5    3      broker  here;
-    27  WriteTxnMarkers           1..=2    1      broker  here;
-    28  TxnOffsetCommit           0..=6    3      broker  here;
+    21  DeleteRecords             0..=2    2      broker  local;
+    22  InitProducerId            0..=5    2      broker  local;
+    23  OffsetForLeaderEpoch      2..=4    4      broker  local;
+    24  AddPartitionsToTxn        0..=5    3      broker  local;
+    25  AddOffsetsToTxn           0..=4    3      broker  local;
+    26  EndTxn                    0..=5    3      broker  local;
+    27  WriteTxnMarkers           1..=2    1      broker  local;
+    28  TxnOffsetCommit           0..=6    3      broker  local;
     29  DescribeAcls;
     30  CreateAcls;
     31  DeleteAcls;
-    32  DescribeConfigs           1..=4    4      both    here;
+    32  DescribeConfigs           1..=4    4      both    local;
     33  AlterConfigs              0..=2    2      both    forwarded;
-    34  AlterReplicaLogDirs       1..=2    2      broker  here;
-    35  DescribeLogDirs           1..=5    2      broker  here;
+    34  AlterReplicaLogDirs       1..=2    2      broker  local;
+    35  DescribeLogDirs           1..=5    2      broker  local;
     36  SaslAuthenticate;
     37  CreatePartitions          0..=3    2      both    forwarded;
     38  CreateDelegationToken;
     39  RenewDelegationToken;
     40  ExpireDelegationToken;
     41  DescribeDelegationToken;
-    42  DeleteGroups              0..=3    2      broker  here;
+    42  DeleteGroups              0..=3    2      broker  local;
     43  ElectLeaders;
     44  IncrementalAlterConfigs   0..=1    1      both    forwarded;
     45  AlterPartitionReassignments;
     46  ListPartitionReassignments;
-    47  OffsetDelete              0..=0    never  broker  here;
+    47  OffsetDelete              0..=0    never  broker  local;
     48  DescribeClientQuotas;
     49  AlterClientQuotas;
     50  DescribeUserScramCredentials;
@@ -186,22 +186,22 @@ api_keys! {
     57  UpdateFeatures            0..=2    0      both    forwarded;
     58  Envelope;
     59  FetchSnapshot;
-    60  DescribeCluster           0..=2    0      both    here;
-    61  DescribeProducers         0..=0    0      broker  here;
+    60  DescribeCluster           0..=2    0      both    local;
+    61  DescribeProducers         0..=0    0      broker  local;
     62  BrokerRegistration;
     63  BrokerHeartbeat;
     64  UnregisterBroker;
-    65  DescribeTransactions      0..=0    0      broker  here;
-    66  ListTransactions          0..=2    0      broker  here;
+    65  DescribeTransactions      0..=0    0      broker  local;
+    66  ListTransactions          0..=2    0      broker  local;
     67  AllocateProducerIds;
-    68  ConsumerGroupHeartbeat    0..=1    0      broker  here;
-    69  ConsumerGroupDescribe     0..=1    0      broker  here;
+    68  ConsumerGroupHeartbeat    0..=1    0      broker  local;
+    69  ConsumerGroupDescribe     0..=1    0      broker  local;
     70  ControllerRegistration;
     71  GetTelemetrySubscriptions;
     72  PushTelemetry;
     73  AssignReplicasToDirs;
-    74  ListConfigResources       0..=1    0      broker  here;
-    75  DescribeTopicPartitions   0..=0    0      broker  here;
+    74  ListConfigResources       0..=1    0      broker  local;
+    75  DescribeTopicPartitions   0..=0    0      broker  local;
     76  ShareGroupHeartbeat;
     77  ShareGroupDescribe;
     78  ShareFetch;
@@ -230,16 +230,16 @@ mod tests {
     #[test]
     fn the_table_has_all_keys_and_serves_42_of_them() {
         assert_eq!(supported_apis().count(), 42);
-        assert!(supported_apis().all(|row| row.min_version <= row.max_version
-            && row.advertised_min_version() <= row.min_version));
+        assert!(supported_apis().all(|spec| spec.min_version <= spec.max_version
+            && spec.advertised_min_version() <= spec.min_version));
         assert_eq!(ApiKey::ALL.len(), 95);
     }
 
     #[test]
     fn produce_is_advertised_from_version_0_but_supported_from_3() {
-        let row = ApiKey::Produce.row().unwrap();
+        let spec = ApiKey::Produce.spec().unwrap();
         assert_eq!(
-            (row.advertised_min_version(), row.supports_version(2), row.supports_version(3)),
+            (spec.advertised_min_version(), spec.supports_version(2), spec.supports_version(3)),
             (0, false, true)
         );
     }

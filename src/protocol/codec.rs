@@ -32,21 +32,21 @@ pub(crate) struct WireFormat {
 
 /// A value that can be read from and written to the wire.
 pub(crate) trait WireValue: Sized {
-    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError>;
-    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError>;
+    fn read(bytes: &mut Bytes, format: WireFormat) -> Result<Self, DecodeError>;
+    fn write<O: WireOutput>(&self, out: &mut O, format: WireFormat) -> Result<(), EncodeError>;
 
     /// Reads a value that may be null in some version.
-    fn read_nullable(bytes: &mut Bytes, at: WireFormat) -> Result<Option<Self>, DecodeError> {
-        Self::read(bytes, at).map(Some)
+    fn read_nullable(bytes: &mut Bytes, format: WireFormat) -> Result<Option<Self>, DecodeError> {
+        Self::read(bytes, format).map(Some)
     }
 
     /// Writes a value that may be null in some version.
     fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
-        at: WireFormat,
+        format: WireFormat,
     ) -> Result<(), EncodeError> {
-        value.ok_or(EncodeError::Null { field: "", version: at.version })?.write(out, at)
+        value.ok_or(EncodeError::Null { field: "", version: format.version })?.write(out, format)
     }
 
     fn is_null(&self) -> bool {
@@ -55,12 +55,12 @@ pub(crate) trait WireValue: Sized {
 }
 
 impl<T: WireValue> WireValue for Option<T> {
-    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
-        T::read_nullable(bytes, at)
+    fn read(bytes: &mut Bytes, format: WireFormat) -> Result<Self, DecodeError> {
+        T::read_nullable(bytes, format)
     }
 
-    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
-        T::write_nullable(self.as_ref(), out, at)
+    fn write<O: WireOutput>(&self, out: &mut O, format: WireFormat) -> Result<(), EncodeError> {
+        T::write_nullable(self.as_ref(), out, format)
     }
 
     fn is_null(&self) -> bool {
@@ -72,11 +72,11 @@ impl<T: WireValue> WireValue for Option<T> {
 #[inline]
 pub(crate) fn read_field<T: WireValue>(
     bytes: &mut Bytes,
-    at: WireFormat,
+    format: WireFormat,
     field: &'static Field,
 ) -> Result<T, DecodeError> {
-    let value = T::read(bytes, at).map_err(|error| error.in_field(field.name))?;
-    if value.is_null() && !field.nullable.contains(at.version) {
+    let value = T::read(bytes, format).map_err(|error| error.in_field(field.name))?;
+    if value.is_null() && !field.nullable.contains(format.version) {
         return Err(DecodeError::Field { field: field.name, error: FieldError::UnexpectedNull });
     }
     Ok(value)
@@ -87,13 +87,13 @@ pub(crate) fn read_field<T: WireValue>(
 pub(crate) fn write_field<T: WireValue, O: WireOutput>(
     value: &T,
     out: &mut O,
-    at: WireFormat,
+    format: WireFormat,
     field: &'static Field,
 ) -> Result<(), EncodeError> {
-    if value.is_null() && !field.nullable.contains(at.version) {
-        return Err(EncodeError::Null { field: field.name, version: at.version });
+    if value.is_null() && !field.nullable.contains(format.version) {
+        return Err(EncodeError::Null { field: field.name, version: format.version });
     }
-    value.write(out, at).map_err(|error| error.in_field(field.name))
+    value.write(out, format).map_err(|error| error.in_field(field.name))
 }
 
 /// Collects the tagged fields of a struct being written, omitting those with default values.
@@ -112,12 +112,12 @@ impl TaggedFieldWriter {
         &mut self,
         value: &T,
         default: T,
-        at: WireFormat,
+        format: WireFormat,
         field: &'static Field,
     ) -> Result<(), EncodeError> {
         let Some(tag) = field.tag.filter(|_| *value != default) else { return Ok(()) };
         let mut body = BytesMut::new();
-        write_field(value, &mut body, at, field)?;
+        write_field(value, &mut body, format, field)?;
         let index = self.fields.partition_point(|(other_tag, _)| *other_tag < tag);
         self.fields.insert(index, (tag, body));
         Ok(())
@@ -142,20 +142,20 @@ impl TaggedFieldWriter {
 /// Reads a nullable struct, which is preceded by a presence byte.
 pub(crate) fn read_nullable_struct<T: WireValue>(
     bytes: &mut Bytes,
-    at: WireFormat,
+    format: WireFormat,
 ) -> Result<Option<T>, DecodeError> {
-    if i8::read(bytes, at)? < 0 { Ok(None) } else { T::read(bytes, at).map(Some) }
+    if i8::read(bytes, format)? < 0 { Ok(None) } else { T::read(bytes, format).map(Some) }
 }
 
 /// Writes a nullable struct, preceded by a presence byte.
 pub(crate) fn write_nullable_struct<T: WireValue, O: WireOutput>(
     value: Option<&T>,
     out: &mut O,
-    at: WireFormat,
+    format: WireFormat,
 ) -> Result<(), EncodeError> {
-    let Some(value) = value else { return (-1_i8).write(out, at) };
-    1_i8.write(out, at)?;
-    value.write(out, at)
+    let Some(value) = value else { return (-1_i8).write(out, format) };
+    1_i8.write(out, format)?;
+    value.write(out, format)
 }
 
 /// Decodes a top-level message after checking that `version` exists.
@@ -247,18 +247,17 @@ fixed_size! {
     i16: try_get_i16 put_i16;
     u16: try_get_u16 put_u16;
     i32: try_get_i32 put_i32;
-    u32: try_get_u32 put_u32;
     i64: try_get_i64 put_i64;
     f64: try_get_f64 put_f64;
 }
 
 impl WireValue for bool {
-    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
-        i8::read(bytes, at).map(|byte| byte != 0)
+    fn read(bytes: &mut Bytes, format: WireFormat) -> Result<Self, DecodeError> {
+        i8::read(bytes, format).map(|byte| byte != 0)
     }
 
-    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
-        i8::from(*self).write(out, at)
+    fn write<O: WireOutput>(&self, out: &mut O, format: WireFormat) -> Result<(), EncodeError> {
+        i8::from(*self).write(out, format)
     }
 }
 
@@ -276,19 +275,22 @@ impl WireValue for Uuid {
 
 /// Reads an `int32` length, or in flexible versions a varint of the length plus one. Any negative
 /// length means null and yields `None`.
-pub(super) fn read_length(bytes: &mut Bytes, at: WireFormat) -> Result<Option<usize>, DecodeError> {
-    if at.flexible {
+pub(super) fn read_length(
+    bytes: &mut Bytes,
+    format: WireFormat,
+) -> Result<Option<usize>, DecodeError> {
+    if format.flexible {
         return Ok((read_varint(bytes)? as usize).checked_sub(1));
     }
-    Ok(usize::try_from(i32::read(bytes, at)?).ok())
+    Ok(usize::try_from(i32::read(bytes, format)?).ok())
 }
 
 fn write_length<O: WireOutput>(
     length: Option<usize>,
     out: &mut O,
-    at: WireFormat,
+    format: WireFormat,
 ) -> Result<(), EncodeError> {
-    if at.flexible {
+    if format.flexible {
         varint::write_u64(out.buffer(), length.map_or(0, |length| length as u64 + 1));
         return Ok(());
     }
@@ -298,29 +300,29 @@ fn write_length<O: WireOutput>(
             i32::try_from(length).map_err(|_| EncodeError::TooLong { field: "", length })?
         }
     };
-    length.write(out, at)
+    length.write(out, format)
 }
 
 impl WireValue for Bytes {
-    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
-        Self::read_nullable(bytes, at)?.ok_or(FieldError::UnexpectedNull.into())
+    fn read(bytes: &mut Bytes, format: WireFormat) -> Result<Self, DecodeError> {
+        Self::read_nullable(bytes, format)?.ok_or(FieldError::UnexpectedNull.into())
     }
 
-    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
-        Self::write_nullable(Some(self), out, at)
+    fn write<O: WireOutput>(&self, out: &mut O, format: WireFormat) -> Result<(), EncodeError> {
+        Self::write_nullable(Some(self), out, format)
     }
 
-    fn read_nullable(bytes: &mut Bytes, at: WireFormat) -> Result<Option<Self>, DecodeError> {
-        let Some(length) = read_length(bytes, at)? else { return Ok(None) };
+    fn read_nullable(bytes: &mut Bytes, format: WireFormat) -> Result<Option<Self>, DecodeError> {
+        let Some(length) = read_length(bytes, format)? else { return Ok(None) };
         Ok(Some(take_bytes(bytes, length)?))
     }
 
     fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
-        at: WireFormat,
+        format: WireFormat,
     ) -> Result<(), EncodeError> {
-        write_length(value.map(Bytes::len), out, at)?;
+        write_length(value.map(Bytes::len), out, format)?;
         if let Some(bytes) = value {
             out.put_shared(bytes);
         }
@@ -329,41 +331,41 @@ impl WireValue for Bytes {
 }
 
 impl WireValue for ResponseRecords {
-    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
-        Bytes::read(bytes, at).map(Self::InMemory)
+    fn read(bytes: &mut Bytes, format: WireFormat) -> Result<Self, DecodeError> {
+        Bytes::read(bytes, format).map(Self::InMemory)
     }
 
-    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
-        Self::write_nullable(Some(self), out, at)
+    fn write<O: WireOutput>(&self, out: &mut O, format: WireFormat) -> Result<(), EncodeError> {
+        Self::write_nullable(Some(self), out, format)
     }
 
-    fn read_nullable(bytes: &mut Bytes, at: WireFormat) -> Result<Option<Self>, DecodeError> {
-        Ok(Bytes::read_nullable(bytes, at)?.map(Self::InMemory))
+    fn read_nullable(bytes: &mut Bytes, format: WireFormat) -> Result<Option<Self>, DecodeError> {
+        Ok(Bytes::read_nullable(bytes, format)?.map(Self::InMemory))
     }
 
     fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
-        at: WireFormat,
+        format: WireFormat,
     ) -> Result<(), EncodeError> {
         match value {
             Some(Self::InFile(slice)) => {
-                write_length(Some(slice.size_bytes), out, at)?;
+                write_length(Some(slice.size_bytes), out, format)?;
                 out.put_file(slice)
             }
-            Some(Self::InMemory(bytes)) => Bytes::write_nullable(Some(bytes), out, at),
-            None => Bytes::write_nullable(None, out, at),
+            Some(Self::InMemory(bytes)) => Bytes::write_nullable(Some(bytes), out, format),
+            None => Bytes::write_nullable(None, out, format),
         }
     }
 }
 
 /// Reads a string with an `int16` length, or in flexible versions a varint of the length plus one.
 /// Invalid UTF-8 is replaced, as in Kafka.
-fn read_string(bytes: &mut Bytes, at: WireFormat) -> Result<Option<StrBytes>, DecodeError> {
-    let length = if at.flexible {
+fn read_string(bytes: &mut Bytes, format: WireFormat) -> Result<Option<StrBytes>, DecodeError> {
+    let length = if format.flexible {
         (read_varint(bytes)? as usize).checked_sub(1)
     } else {
-        usize::try_from(i16::read(bytes, at)?).ok()
+        usize::try_from(i16::read(bytes, format)?).ok()
     };
     let Some(length) = length else { return Ok(None) };
     if length > STRING_BYTES_MAX {
@@ -377,16 +379,16 @@ fn read_string(bytes: &mut Bytes, at: WireFormat) -> Result<Option<StrBytes>, De
 fn write_string<O: WireOutput>(
     text: Option<&str>,
     out: &mut O,
-    at: WireFormat,
+    format: WireFormat,
 ) -> Result<(), EncodeError> {
     let length = text.map(str::len);
     if let Some(length) = length.filter(|length| *length > STRING_BYTES_MAX) {
         return Err(EncodeError::TooLong { field: "", length });
     }
-    if at.flexible {
+    if format.flexible {
         varint::write_u64(out.buffer(), length.map_or(0, |length| length as u64 + 1));
     } else {
-        length.map_or(-1, |length| length as i16).write(out, at)?;
+        length.map_or(-1, |length| length as i16).write(out, format)?;
     }
     out.buffer().put_slice(text.unwrap_or_default().as_bytes());
     Ok(())
@@ -395,24 +397,24 @@ fn write_string<O: WireOutput>(
 macro_rules! string {
     ($($type:ty: $from:expr;)*) => {$(
         impl WireValue for $type {
-            fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
-                Self::read_nullable(bytes, at)?.ok_or(FieldError::UnexpectedNull.into())
+            fn read(bytes: &mut Bytes, format: WireFormat) -> Result<Self, DecodeError> {
+                Self::read_nullable(bytes, format)?.ok_or(FieldError::UnexpectedNull.into())
             }
 
-            fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
-                write_string(Some(self), out, at)
+            fn write<O: WireOutput>(&self, out: &mut O, format: WireFormat) -> Result<(), EncodeError> {
+                write_string(Some(self), out, format)
             }
 
-            fn read_nullable(bytes: &mut Bytes, at: WireFormat) -> Result<Option<Self>, DecodeError> {
-                Ok(read_string(bytes, at)?.map($from))
+            fn read_nullable(bytes: &mut Bytes, format: WireFormat) -> Result<Option<Self>, DecodeError> {
+                Ok(read_string(bytes, format)?.map($from))
             }
 
             fn write_nullable<O: WireOutput>(
                 value: Option<&Self>,
                 out: &mut O,
-                at: WireFormat,
+                format: WireFormat,
             ) -> Result<(), EncodeError> {
-                write_string(value.map(|text| &**text), out, at)
+                write_string(value.map(|text| &**text), out, format)
             }
         }
     )*};
@@ -424,16 +426,16 @@ string! {
 }
 
 impl<T: WireValue> WireValue for Vec<T> {
-    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
-        Self::read_nullable(bytes, at)?.ok_or(FieldError::UnexpectedNull.into())
+    fn read(bytes: &mut Bytes, format: WireFormat) -> Result<Self, DecodeError> {
+        Self::read_nullable(bytes, format)?.ok_or(FieldError::UnexpectedNull.into())
     }
 
-    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
-        Self::write_nullable(Some(self), out, at)
+    fn write<O: WireOutput>(&self, out: &mut O, format: WireFormat) -> Result<(), EncodeError> {
+        Self::write_nullable(Some(self), out, format)
     }
 
-    fn read_nullable(bytes: &mut Bytes, at: WireFormat) -> Result<Option<Self>, DecodeError> {
-        let Some(length) = read_length(bytes, at)? else { return Ok(None) };
+    fn read_nullable(bytes: &mut Bytes, format: WireFormat) -> Result<Option<Self>, DecodeError> {
+        let Some(length) = read_length(bytes, format)? else { return Ok(None) };
         if length > ARRAY_ELEMENTS_MAX {
             return Err(FieldError::TooManyElements.into());
         }
@@ -443,7 +445,7 @@ impl<T: WireValue> WireValue for Vec<T> {
         }
         let mut elements = Self::with_capacity(length);
         for _ in 0..length {
-            elements.push(T::read(bytes, at)?);
+            elements.push(T::read(bytes, format)?);
         }
         Ok(Some(elements))
     }
@@ -451,11 +453,11 @@ impl<T: WireValue> WireValue for Vec<T> {
     fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
-        at: WireFormat,
+        format: WireFormat,
     ) -> Result<(), EncodeError> {
-        write_length(value.map(Vec::len), out, at)?;
+        write_length(value.map(Vec::len), out, format)?;
         for element in value.into_iter().flatten() {
-            element.write(out, at)?;
+            element.write(out, format)?;
         }
         Ok(())
     }

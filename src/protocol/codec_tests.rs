@@ -10,10 +10,11 @@ use super::StrBytes;
 use super::api::{self, ApiKey};
 use super::messages::*;
 use super::sample::generate_sample;
-use super::schema::{self, HasMessageSchema, MessageSchema, Versions};
+use super::schema::{HasMessageSchema, MessageSchema, Versions};
+use super::schema_json::all_messages;
 use super::wire::{
-    DecodeError, EncodeError, FieldError, ResponseChunk, ResponseChunks, ResponseRecords,
-    WireResponse,
+    self, DecodeError, EncodeError, FieldError, MessageCodec, ResponseChunk, ResponseChunks,
+    ResponseRecords,
 };
 use crate::env::{FileSlice, Files, OpenMode};
 
@@ -32,45 +33,45 @@ fn library_max_versions(key: ApiKey) -> (i16, i16) {
 }
 
 fn find_schema(name: &str) -> &'static MessageSchema {
-    schema::all_messages().into_iter().find(|message| message.schema.name == name).unwrap()
+    all_messages().into_iter().find(|message| message.schema.name == name).unwrap()
 }
 
 #[test]
 fn samples_round_trip_through_kafka_protocol() {
-    for row in api::supported_apis() {
-        let library_key = CrateKey::try_from(row.key as i16).unwrap();
-        let request = find_schema(&format!("{}Request", row.key));
-        let response = find_schema(&format!("{}Response", row.key));
+    for spec in api::supported_apis() {
+        let library_key = CrateKey::try_from(spec.key as i16).unwrap();
+        let request = find_schema(&format!("{}Request", spec.key));
+        let response = find_schema(&format!("{}Response", spec.key));
         for (version, seed) in
-            (row.min_version..=row.max_version).flat_map(|v| (0..20).map(move |s| (v, s)))
+            (spec.min_version..=spec.max_version).flat_map(|v| (0..20).map(move |s| (v, s)))
         {
-            let (request_max, response_max) = library_max_versions(row.key);
+            let (request_max, response_max) = library_max_versions(spec.key);
             let mut out = BytesMut::new();
             if version <= request_max {
                 let body = Bytes::from(generate_sample(request, version, seed, 3).bytes);
                 let mut rest = body.clone();
                 let decoded = RequestKind::decode(library_key, &mut rest, version).unwrap();
                 decoded.encode(&mut out, version).unwrap();
-                assert_eq!((out.split().freeze(), rest.len()), (body, 0), "{row:?} {version}");
+                assert_eq!((out.split().freeze(), rest.len()), (body, 0), "{spec:?} {version}");
             }
             if version <= response_max {
                 let body = Bytes::from(generate_sample(response, version, seed, 3).bytes);
                 let mut rest = body.clone();
                 let decoded = ResponseKind::decode(library_key, &mut rest, version).unwrap();
                 decoded.encode(&mut out, version).unwrap();
-                assert_eq!((out.split().freeze(), rest.len()), (body, 0), "{row:?} {version}");
+                assert_eq!((out.split().freeze(), rest.len()), (body, 0), "{spec:?} {version}");
             }
         }
     }
 }
 
 /// Concatenates in-memory chunks. Panics on a file chunk.
-fn concat_chunks(pieces: &[ResponseChunk]) -> Vec<u8> {
+fn concat_chunks(chunks: &[ResponseChunk]) -> Vec<u8> {
     let bytes = |chunk: &ResponseChunk| match chunk {
         ResponseChunk::Bytes(bytes) => bytes.clone(),
         ResponseChunk::File(slice) => panic!("{slice:?}"),
     };
-    pieces.iter().map(bytes).collect::<Vec<Bytes>>().concat()
+    chunks.iter().map(bytes).collect::<Vec<Bytes>>().concat()
 }
 
 /// Asserts that samples of every version re-encode to the same bytes, contiguously and as chunks.
@@ -82,12 +83,12 @@ macro_rules! assert_round_trips {
             let body = Bytes::from(generate_sample(message, version, seed, 3).bytes);
             let mut rest = body.clone();
             let value = <$message>::decode(&mut rest, version).unwrap();
-            let (mut out, mut pieces) = (BytesMut::new(), ResponseChunks::new());
+            let (mut out, mut chunks) = (BytesMut::new(), ResponseChunks::new());
             value.encode(&mut out, version).unwrap();
-            value.encode(&mut pieces, version).unwrap();
+            value.encode(&mut chunks, version).unwrap();
             let name = stringify!($message);
             assert_eq!((&out[..], rest.len()), (&body[..], 0), "{name} {version}: {value:?}");
-            assert_eq!(concat_chunks(&pieces.finish()), body, "{name} {version}");
+            assert_eq!(concat_chunks(&chunks.finish()), body, "{name} {version}");
         }
     })*};
 }
@@ -110,13 +111,13 @@ fn samples_round_trip_through_our_codecs() {
 
 #[test]
 fn tables_and_api_keys_agree_on_versions_and_flexibility() {
-    for row in api::supported_apis() {
-        let request = request_schema(row.key).unwrap();
-        let response = find_schema(&format!("{}Response", row.key));
-        for version in row.min_version..=row.max_version {
+    for spec in api::supported_apis() {
+        let request = request_schema(spec.key).unwrap();
+        let response = find_schema(&format!("{}Response", spec.key));
+        for version in spec.min_version..=spec.max_version {
             for message in [request, response] {
-                assert!(message.versions.contains(version), "{row:?} {version}");
-                assert_eq!(message.flexible.contains(version), row.is_flexible(version));
+                assert!(message.versions.contains(version), "{spec:?} {version}");
+                assert_eq!(message.flexible.contains(version), spec.is_flexible(version));
             }
         }
     }
@@ -124,11 +125,11 @@ fn tables_and_api_keys_agree_on_versions_and_flexibility() {
 
 #[test]
 fn every_sample_is_read_by_the_codec_that_serves_it() {
-    for row in api::supported_apis() {
-        for version in row.min_version..=row.max_version {
-            let sample = generate_sample(request_schema(row.key).unwrap(), version, 1, 3);
+    for spec in api::supported_apis() {
+        for version in spec.min_version..=spec.max_version {
+            let sample = generate_sample(request_schema(spec.key).unwrap(), version, 1, 3);
             let mut body = Bytes::from(sample.bytes);
-            assert_eq!(decode_any(row.key, &mut body, version), Ok(()), "{row:?} {version}");
+            assert_eq!(decode_any(spec.key, &mut body, version), Ok(()), "{spec:?} {version}");
             assert!(body.is_empty());
         }
     }
@@ -162,17 +163,18 @@ fn records_of_a_fetch_response_are_not_copied() {
     let partition = fetch::PartitionData { records: Some(stored), ..Default::default() };
     let topic = fetch::FetchableTopicResponse { partitions: vec![partition], ..Default::default() };
     let response = FetchResponse { responses: vec![topic], ..Default::default() };
-    let (mut contiguous, mut pieces) = (BytesMut::new(), ResponseChunks::new());
-    WireResponse::encode(&response, &mut contiguous, 16).unwrap();
-    response.encode_chunks(&mut pieces, 16).unwrap();
-    assert_eq!(pieces.size_bytes(), contiguous.len());
-    let pieces = pieces.finish();
-    assert_eq!(concat_chunks(&pieces), contiguous);
+    let mut contiguous = BytesMut::new();
+    let mut chunks = ResponseChunks::new();
+    wire::WireResponse::encode(&response, &mut contiguous, 16).unwrap();
+    wire::WireResponse::encode_chunks(&response, &mut chunks, 16).unwrap();
+    assert_eq!(chunks.size_bytes(), contiguous.len());
+    let chunks = chunks.finish();
+    assert_eq!(concat_chunks(&chunks), contiguous);
     let is_shared = |chunk: &ResponseChunk| match chunk {
         ResponseChunk::Bytes(bytes) => bytes.as_ptr() == records.as_ptr(),
         ResponseChunk::File(_) => false,
     };
-    assert!(pieces.iter().any(is_shared));
+    assert!(chunks.iter().any(is_shared));
 }
 
 #[test]
@@ -235,16 +237,20 @@ fn file_backed_records_become_a_separate_chunk() {
         FetchResponse { responses: vec![topic], ..Default::default() }
     };
     for version in [4, 11, 12, 18] {
-        let mut pieces = ResponseChunks::new();
-        response_with(ResponseRecords::InFile(slice.clone()))
-            .encode_chunks(&mut pieces, version)
-            .unwrap();
+        let mut chunks = ResponseChunks::new();
+        wire::WireResponse::encode_chunks(
+            &response_with(ResponseRecords::InFile(slice.clone())),
+            &mut chunks,
+            version,
+        )
+        .unwrap();
         let mut expected = BytesMut::new();
         let stored = ResponseRecords::InMemory(Bytes::from(vec![7; 80]));
-        WireResponse::encode(&response_with(stored), &mut expected, version).unwrap();
-        assert_eq!(pieces.size_bytes(), expected.len());
-        let (mut out, mut file_chunks) = (Vec::new(), 0);
-        for chunk in pieces.finish() {
+        wire::WireResponse::encode(&response_with(stored), &mut expected, version).unwrap();
+        assert_eq!(chunks.size_bytes(), expected.len());
+        let mut out = Vec::new();
+        let mut file_chunks = 0;
+        for chunk in chunks.finish() {
             match chunk {
                 ResponseChunk::Bytes(bytes) => out.extend_from_slice(&bytes),
                 ResponseChunk::File(sent) => {

@@ -12,7 +12,7 @@
 //!
 //! Versions use the notation of Kafka's schema files (`"3+"`, `"0-12"`, `"4"`). A type is one of:
 //!
-//! - Kafka's `bool int8 int16 uint16 int32 uint32 int64 float64 uuid string bytes records`;
+//! - Kafka's `bool int8 int16 uint16 int32 int64 float64 uuid string bytes records`;
 //! - the name of a struct, or `[type]` for an array;
 //! - `text`, an owned string for records that outlive their batch (`string` is a slice of the
 //!   frame);
@@ -44,7 +44,7 @@ macro_rules! schemas {
         mod $module {
             use kafka_protocol::messages::$module::*;
             $(
-                $crate::protocol::dsl::describe! { foreign $name { $($fields)* } }
+                $crate::protocol::dsl::describe! { library $name { $($fields)* } }
                 $($crate::protocol::dsl::describe! { message $name $versions $flexible })?
             )+
         }
@@ -76,7 +76,7 @@ macro_rules! define_struct {
         impl $crate::protocol::codec::WireValue for $name {
             fn read(
                 bytes: &mut bytes::Bytes,
-                at: $crate::protocol::codec::WireFormat,
+                format: $crate::protocol::codec::WireFormat,
             ) -> Result<Self, $crate::protocol::wire::DecodeError> {
                 use $crate::protocol::codec;
                 let mut this = Self::default();
@@ -85,18 +85,18 @@ macro_rules! define_struct {
                     const FIELD: &$crate::protocol::schema::Field = &$crate::protocol::dsl::field!(
                         $field: $kind, $versions $(, null $null)? $(, tag $tag)?
                     );
-                    if FIELD.is_untagged_in(at.version) {
-                        _fields.$field = codec::read_field(bytes, at, FIELD)?;
+                    if FIELD.is_untagged_in(format.version) {
+                        _fields.$field = codec::read_field(bytes, format, FIELD)?;
                     }
                 })*
-                if at.flexible {
+                if format.flexible {
                     codec::read_tagged_fields(bytes, |_tag, _value| {
                         $({
                             const FIELD: &$crate::protocol::schema::Field = &$crate::protocol::dsl::field!(
                                 $field: $kind, $versions $(, null $null)? $(, tag $tag)?
                             );
-                            if FIELD.is_tagged_as(_tag, at.version) {
-                                _fields.$field = codec::read_field(_value, at, FIELD)?;
+                            if FIELD.is_tagged_as(_tag, format.version) {
+                                _fields.$field = codec::read_field(_value, format, FIELD)?;
                             }
                         })*
                         Ok(())
@@ -108,7 +108,7 @@ macro_rules! define_struct {
             fn write<O: $crate::protocol::wire::WireOutput>(
                 &self,
                 out: &mut O,
-                at: $crate::protocol::codec::WireFormat,
+                format: $crate::protocol::codec::WireFormat,
             ) -> Result<(), $crate::protocol::wire::EncodeError> {
                 use $crate::protocol::codec;
                 let mut _tagged = codec::TaggedFieldWriter::new();
@@ -116,16 +116,16 @@ macro_rules! define_struct {
                     const FIELD: &$crate::protocol::schema::Field = &$crate::protocol::dsl::field!(
                         $field: $kind, $versions $(, null $null)? $(, tag $tag)?
                     );
-                    if FIELD.is_untagged_in(at.version) {
-                        codec::write_field(&self.$field, out, at, FIELD)?;
-                    } else if FIELD.tag.is_some() && FIELD.versions.contains(at.version) {
+                    if FIELD.is_untagged_in(format.version) {
+                        codec::write_field(&self.$field, out, format, FIELD)?;
+                    } else if FIELD.tag.is_some() && FIELD.versions.contains(format.version) {
                         let default = $crate::protocol::dsl::default_value!(
                             $(null $null)? $(= $default)?
                         );
-                        _tagged.write(&self.$field, default, at, FIELD)?;
+                        _tagged.write(&self.$field, default, format, FIELD)?;
                     }
                 })*
-                if at.flexible {
+                if format.flexible {
                     _tagged.finish(out);
                 }
                 Ok(())
@@ -133,43 +133,34 @@ macro_rules! define_struct {
 
             fn read_nullable(
                 bytes: &mut bytes::Bytes,
-                at: $crate::protocol::codec::WireFormat,
+                format: $crate::protocol::codec::WireFormat,
             ) -> Result<Option<Self>, $crate::protocol::wire::DecodeError> {
-                $crate::protocol::codec::read_nullable_struct(bytes, at)
+                $crate::protocol::codec::read_nullable_struct(bytes, format)
             }
 
             fn write_nullable<O: $crate::protocol::wire::WireOutput>(
                 value: Option<&Self>,
                 out: &mut O,
-                at: $crate::protocol::codec::WireFormat,
+                format: $crate::protocol::codec::WireFormat,
             ) -> Result<(), $crate::protocol::wire::EncodeError> {
-                $crate::protocol::codec::write_nullable_struct(value, out, at)
+                $crate::protocol::codec::write_nullable_struct(value, out, format)
             }
         }
     };
 }
 
-/// Implements `decode` and `encode` for a top-level message.
+/// Implements `MessageCodec` for a top-level message.
 macro_rules! impl_message_codec {
     ($name:ident) => {
-        impl $name {
-            /// Decodes a message from the start of `bytes`. Its strings, bytes and records are
-            /// slices of the input.
-            ///
-            /// # Errors
-            /// [`DecodeError`](crate::protocol::wire::DecodeError) if the input is malformed.
-            pub fn decode(
+        impl $crate::protocol::wire::MessageCodec for $name {
+            fn decode(
                 bytes: &mut bytes::Bytes,
                 version: i16,
             ) -> Result<Self, $crate::protocol::wire::DecodeError> {
                 $crate::protocol::codec::decode_message(bytes, version)
             }
 
-            /// Appends the message to `out`, omitting fields that do not exist in `version`.
-            ///
-            /// # Errors
-            /// [`EncodeError`](crate::protocol::wire::EncodeError); `out` is then partly written.
-            pub fn encode<O: $crate::protocol::wire::WireOutput>(
+            fn encode<O: $crate::protocol::wire::WireOutput>(
                 &self,
                 out: &mut O,
                 version: i16,
@@ -186,7 +177,7 @@ macro_rules! describe {
     (own $name:ident $fields:tt) => {
         $crate::protocol::dsl::describe! { @struct $name $fields false }
     };
-    (foreign $name:ident $fields:tt) => {
+    (library $name:ident $fields:tt) => {
         $crate::protocol::dsl::describe! { @struct $name $fields true }
     };
     (message $name:ident $versions:literal $flexible:literal) => {
@@ -201,7 +192,7 @@ macro_rules! describe {
     (@struct $name:ident { $(
         $field:ident: $kind:tt, $versions:literal
             $(, null $null:literal)? $(, tag $tag:literal)? $(= $default:expr)?;
-    )* } $is_foreign:literal) => {
+    )* } $uses_library_codec:literal) => {
         impl $crate::protocol::schema::HasSchema for $name {
             const SCHEMA: $crate::protocol::schema::Schema = $crate::protocol::schema::Schema {
                 name: stringify!($name),
@@ -209,15 +200,15 @@ macro_rules! describe {
                     $field: $kind, $versions $(, null $null)? $(, tag $tag)? $(= $default)?
                 ),)*],
                 decoded_bytes: size_of::<$name>(),
-                uses_library_codec: $is_foreign,
+                uses_library_codec: $uses_library_codec,
             };
         }
 
         impl $crate::protocol::error_codes::ErrorCodes for $name {
             #[inline]
-            fn error_codes(&self, _version: i16, _found: &mut impl FnMut(i16)) {
+            fn error_codes(&self, _version: i16, _visit: &mut impl FnMut(i16)) {
                 $(if const { $crate::protocol::schema::Versions::parse($versions) }.contains(_version) {
-                    $crate::protocol::error_codes::visit_field_error_codes!($field $kind, self.$field, _version, _found);
+                    $crate::protocol::error_codes::visit_field_error_codes!($field $kind, self.$field, _version, _visit);
                 })*
             }
         }
@@ -236,6 +227,7 @@ macro_rules! field {
                 $crate::protocol::dsl::or!("none" $(, $null)?)
             ),
             tag: $crate::protocol::dsl::or!(None $(, Some($tag))?),
+            #[cfg(any(test, feature = "internals"))]
             default: $crate::protocol::dsl::or!("" $(, stringify!($default))?),
         }
     };
@@ -248,7 +240,6 @@ macro_rules! rust_type {
     (int16) => { i16 };
     (uint16) => { u16 };
     (int32) => { i32 };
-    (uint32) => { u32 };
     (int64) => { i64 };
     (float64) => { f64 };
     (uuid) => { uuid::Uuid };
@@ -277,9 +268,6 @@ macro_rules! kind {
     };
     (int32) => {
         $crate::protocol::schema::FieldType::Int32
-    };
-    (uint32) => {
-        $crate::protocol::schema::FieldType::Uint32
     };
     (int64) => {
         $crate::protocol::schema::FieldType::Int64

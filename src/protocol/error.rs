@@ -16,6 +16,7 @@ macro_rules! error_codes {
 
         impl ErrorCode {
             /// All codes in ascending order.
+            #[cfg(any(test, feature = "internals"))]
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
             /// Kafka's name of the code, as in its documentation.
@@ -26,6 +27,7 @@ macro_rules! error_codes {
             }
 
             /// Whether a client may send the same request again.
+            #[cfg(any(test, feature = "internals"))]
             pub const fn is_retriable(self) -> bool {
                 match self {
                     $(Self::$name => error_codes!(@is_retriable $($retriable)?),)*

@@ -4,30 +4,30 @@
 /// Implemented for every struct of the schema table.
 pub trait ErrorCodes {
     /// Calls `visit` with each error code that is on the wire in `version`, including 0.
-    fn error_codes(&self, version: i16, found: &mut impl FnMut(i16));
+    fn error_codes(&self, version: i16, visit: &mut impl FnMut(i16));
 }
 
 impl<T: ErrorCodes> ErrorCodes for Vec<T> {
     #[inline]
-    fn error_codes(&self, version: i16, found: &mut impl FnMut(i16)) {
-        self.iter().for_each(|element| element.error_codes(version, found));
+    fn error_codes(&self, version: i16, visit: &mut impl FnMut(i16)) {
+        self.iter().for_each(|element| element.error_codes(version, visit));
     }
 }
 
 impl<T: ErrorCodes> ErrorCodes for Option<T> {
     #[inline]
-    fn error_codes(&self, version: i16, found: &mut impl FnMut(i16)) {
-        self.iter().for_each(|element| element.error_codes(version, found));
+    fn error_codes(&self, version: i16, visit: &mut impl FnMut(i16)) {
+        self.iter().for_each(|element| element.error_codes(version, visit));
     }
 }
 
 /// Visits a field if it is an error code, or recurses if it is an array of structs.
 macro_rules! visit_field_error_codes {
-    (error_code int16, $value:expr, $version:ident, $found:ident) => {
-        $found($value)
+    (error_code int16, $value:expr, $version:ident, $visit:ident) => {
+        $visit($value)
     };
-    (partition_error_code int16, $value:expr, $version:ident, $found:ident) => {
-        $found($value)
+    (partition_error_code int16, $value:expr, $version:ident, $visit:ident) => {
+        $visit($value)
     };
     ($field:ident [int8], $($rest:tt)*) => {};
     ($field:ident [int32], $($rest:tt)*) => {};
@@ -35,8 +35,8 @@ macro_rules! visit_field_error_codes {
     ($field:ident [uuid], $($rest:tt)*) => {};
     ($field:ident [string], $($rest:tt)*) => {};
     ($field:ident [text], $($rest:tt)*) => {};
-    ($field:ident [$element:ident], $value:expr, $version:ident, $found:ident) => {
-        $crate::protocol::error_codes::ErrorCodes::error_codes(&$value, $version, $found)
+    ($field:ident [$element:ident], $value:expr, $version:ident, $visit:ident) => {
+        $crate::protocol::error_codes::ErrorCodes::error_codes(&$value, $version, $visit)
     };
     ($($other:tt)*) => {};
 }

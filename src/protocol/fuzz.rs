@@ -16,9 +16,9 @@ pub fn requests(data: &[u8]) {
     let _ = RequestHeader::parse(&mut frame.clone());
     let [key, version, ..] = data else { return };
     let specs: Vec<&ApiSpec> = supported_apis().collect();
-    let row = specs[usize::from(*key) % specs.len()];
-    let version_offset = i16::from(*version) % (row.max_version - row.min_version + 1);
-    check_and_decode(row.key, row.min_version + version_offset, frame.slice(2..));
+    let spec = specs[usize::from(*key) % specs.len()];
+    let version_offset = i16::from(*version) % (spec.max_version - spec.min_version + 1);
+    check_and_decode(spec.key, spec.min_version + version_offset, frame.slice(2..));
 }
 
 fn check_and_decode(key: ApiKey, version: i16, mut body: Bytes) {
@@ -81,13 +81,17 @@ fn assert_round_trip(
     let (key, value) = rest.split_at(usize::from(*key_bytes).min(rest.len()));
     for value in [None, Some(value)] {
         let Some((key, value)) = reencode(key, value) else { continue };
-        assert_eq!(reencode(&key, value.as_deref()), Some((key, value)), "what we wrote");
+        assert_eq!(
+            reencode(&key, value.as_deref()),
+            Some((key, value)),
+            "our own encoding round-trips"
+        );
     }
 }
 
 pub fn metadata_records(data: &[u8]) {
     let Ok(record) = MetadataRecord::decode(data) else { return };
     let Ok(bytes) = record.encode() else { return };
-    let decoded = MetadataRecord::decode(&bytes).expect("what we wrote");
-    assert_eq!(decoded.encode().expect("again"), bytes);
+    let decoded = MetadataRecord::decode(&bytes).expect("our own encoding round-trips");
+    assert_eq!(decoded.encode().expect("re-encoded"), bytes);
 }

@@ -23,9 +23,9 @@ use crate::common::varint;
 pub enum GuardError {
     #[error("`{field}`: {error}")]
     Malformed { field: &'static str, error: FieldError },
-    #[error("decoding takes more than {charge_max} bytes")]
+    #[error("decoding would allocate more than {charge_max} bytes")]
     TooCostly { charge_max: usize },
-    #[error("{key} is not served in version {version}")]
+    #[error("{key} is not supported in version {version}")]
     Unsupported { key: ApiKey, version: i16 },
 }
 
@@ -52,7 +52,7 @@ pub fn check(
     body: &[u8],
     charge_max: usize,
 ) -> Result<usize, GuardError> {
-    let is_supported = key.row().is_some_and(|row| row.supports_version(version));
+    let is_supported = key.spec().is_some_and(|spec| spec.supports_version(version));
     let message = messages::request_schema(key).filter(|_| is_supported);
     let message = message.ok_or(GuardError::Unsupported { key, version })?;
     let mut walker = BodyWalker::new(message, version, body, charge_max);
@@ -300,7 +300,7 @@ const fn fixed_size_bytes(kind: &FieldType) -> Option<usize> {
     match kind {
         FieldType::Bool | FieldType::Int8 => Some(1),
         FieldType::Int16 | FieldType::Uint16 => Some(2),
-        FieldType::Int32 | FieldType::Uint32 => Some(4),
+        FieldType::Int32 => Some(4),
         FieldType::Int64 | FieldType::Float64 => Some(8),
         FieldType::Uuid => Some(16),
         FieldType::String

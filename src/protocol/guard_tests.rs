@@ -16,9 +16,9 @@ use super::wire::FieldError;
 const SLACK_BYTES: u64 = 64;
 
 fn every_version() -> impl Iterator<Item = (ApiKey, i16, bool)> {
-    api::supported_apis().flat_map(|row| {
-        (row.min_version..=row.max_version)
-            .map(|version| (row.key, version, row.is_flexible(version)))
+    api::supported_apis().flat_map(|spec| {
+        (spec.min_version..=spec.max_version)
+            .map(|version| (spec.key, version, spec.is_flexible(version)))
     })
 }
 
@@ -268,7 +268,7 @@ fn mutated_bodies_stay_within_the_charge() {
             accepted += usize::from(check_and_decode(key, version, &body).is_ok());
         }
     }
-    assert!(accepted > 1000, "{accepted} of the spoilt bodies are still whole");
+    assert!(accepted > 1000, "{accepted} of the mutated bodies were accepted");
 }
 
 #[test]

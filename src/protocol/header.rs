@@ -25,10 +25,10 @@ pub struct RequestHeader {
 pub enum HeaderError {
     #[error(transparent)]
     UnknownKey(#[from] UnknownApiKey),
-    #[error("{0} is not served")]
+    #[error("{0} is not supported")]
     UnsupportedKey(ApiKey),
-    #[error("{key} is served in versions {} to {}, not {version}", row.min_version, row.max_version)]
-    UnsupportedVersion { key: ApiKey, version: i16, row: &'static ApiSpec },
+    #[error("{key} is supported in versions {} to {}, not {version}", spec.min_version, spec.max_version)]
+    UnsupportedVersion { key: ApiKey, version: i16, spec: &'static ApiSpec },
     #[error("request header: {0}")]
     Malformed(#[from] DecodeError),
 }
@@ -48,15 +48,15 @@ impl RequestHeader {
         let version = i16::read(frame, HEADER_FORMAT)
             .map_err(|error| error.in_field("request_api_version"))?;
         let key = ApiKey::try_from(key)?;
-        let row = key.row().ok_or(HeaderError::UnsupportedKey(key))?;
-        if !row.supports_version(version) && key != ApiKey::ApiVersions {
-            return Err(HeaderError::UnsupportedVersion { key, version, row });
+        let spec = key.spec().ok_or(HeaderError::UnsupportedKey(key))?;
+        if !spec.supports_version(version) && key != ApiKey::ApiVersions {
+            return Err(HeaderError::UnsupportedVersion { key, version, spec });
         }
         let correlation_id =
             i32::read(frame, HEADER_FORMAT).map_err(|error| error.in_field("correlation_id"))?;
         let client_id = StrBytes::read_nullable(frame, HEADER_FORMAT)
             .map_err(|error| error.in_field("client_id"))?;
-        if row.is_flexible(version) {
+        if spec.is_flexible(version) {
             codec::read_tagged_fields(frame, |_, _| Ok(()))
                 .map_err(|error| error.in_field("header_tags"))?;
         }
@@ -68,7 +68,7 @@ impl RequestHeader {
 /// client does not yet know which versions the broker supports.
 pub fn write_response_header(key: ApiKey, version: i16, correlation_id: i32, out: &mut BytesMut) {
     out.put_i32(correlation_id);
-    let flexible = key.row().is_some_and(|row| row.is_flexible(version));
+    let flexible = key.spec().is_some_and(|spec| spec.is_flexible(version));
     if flexible && key != ApiKey::ApiVersions {
         out.put_u8(0);
     }
@@ -100,13 +100,13 @@ mod tests {
     fn an_invalid_header_is_rejected_with_a_specific_error() {
         #[rustfmt::skip]
         let table: [(&[u8], &str); 7] = [
-            (b"",                                  "request header: `request_api_key`: the bytes end inside it"),
-            (b"\0\x03\0",                          "request header: `request_api_version`: the bytes end inside it"),
+            (b"",                                  "request header: `request_api_key`: unexpected end of input"),
+            (b"\0\x03\0",                          "request header: `request_api_version`: unexpected end of input"),
             (b"\0\x5f\0\0\0\0\0\x07\0\0",        "95 is not an API key of Kafka 4.4"),
-            (b"\0\x05\0\0\0\0\0\x07\0\0",        "StopReplica is not served"),
-            (b"\0\0\0\x02\0\0\0\x07\0\0",        "Produce is served in versions 3 to 13, not 2"),
-            (b"\0\x03\0\x08\0\0\0\x07\0\x05c",    "request header: `client_id`: its length is negative or longer than what follows"),
-            (b"\0\x03\0\x09\0\0\0\x07\0\0\xff\xff\x7f", "request header: `header_tags`: it has more than 10000 tagged fields"),
+            (b"\0\x05\0\0\0\0\0\x07\0\0",        "StopReplica is not supported"),
+            (b"\0\0\0\x02\0\0\0\x07\0\0",        "Produce is supported in versions 3 to 13, not 2"),
+            (b"\0\x03\0\x08\0\0\0\x07\0\x05c",    "request header: `client_id`: the length is negative or too large"),
+            (b"\0\x03\0\x09\0\0\0\x07\0\0\xff\xff\x7f", "request header: `header_tags`: more than 10000 tagged fields"),
         ];
         for (frame, message) in table {
             let error = RequestHeader::parse(&mut Bytes::from_static(frame)).unwrap_err();

@@ -42,6 +42,8 @@ pub mod records;
 #[cfg(test)]
 mod sample;
 pub mod schema;
+#[cfg(any(test, feature = "internals"))]
+mod schema_json;
 mod schemas;
 pub mod text;
 pub mod wire;

@@ -122,7 +122,7 @@ impl SampleGenerator {
             FieldType::Bool => out.put_u8(1),
             FieldType::Int8 => out.put_u8(number),
             FieldType::Int16 | FieldType::Uint16 => out.put_u16(number.into()),
-            FieldType::Int32 | FieldType::Uint32 => out.put_u32(number.into()),
+            FieldType::Int32 => out.put_u32(number.into()),
             FieldType::Int64 => out.put_u64(number.into()),
             FieldType::Float64 => out.put_f64(number.into()),
             FieldType::Uuid => out.put_u128(u128::from(number) << 100 | 7),

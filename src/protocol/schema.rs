@@ -4,9 +4,8 @@
 //! The guard walks this table, and Ottla's codecs are generated from the same declarations. A
 //! compat test compares its JSON form with Kafka's schema files.
 
-use std::fmt::Write as _;
-
-use super::{messages, records};
+#[cfg(any(test, feature = "internals"))]
+pub use super::schema_json::to_json;
 
 /// An inclusive range of versions, which is empty if `first > last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,41 +29,28 @@ impl Versions {
             return Self { first, last: first };
         }
         if bytes[index] == b'+' {
-            assert!(index + 1 == bytes.len(), "nothing follows the plus");
+            assert!(index + 1 == bytes.len(), "nothing may follow the plus sign");
             return Self { first, last: i16::MAX };
         }
         assert!(bytes[index] == b'-', "versions are written as 3+, 0-12, 1 or none");
         let (last, end) = parse_number(bytes, index + 1);
-        assert!(end == bytes.len() && first <= last, "a range runs upwards and ends the text");
+        assert!(end == bytes.len() && first <= last, "a range must be ascending and end the text");
         Self { first, last }
     }
 
     pub const fn contains(self, version: i16) -> bool {
         self.first <= version && version <= self.last
     }
-
-    pub const fn is_empty(self) -> bool {
-        self.first > self.last
-    }
-
-    /// The inverse of [`Versions::parse`].
-    pub fn to_notation(self) -> String {
-        match self {
-            _ if self.is_empty() => "none".to_owned(),
-            Self { first, last: i16::MAX } => format!("{first}+"),
-            Self { first, last } if first == last => format!("{first}"),
-            Self { first, last } => format!("{first}-{last}"),
-        }
-    }
 }
 
 const fn parse_number(bytes: &[u8], start: usize) -> (i16, usize) {
-    let (mut value, mut index) = (0, start);
+    let mut value = 0;
+    let mut index = start;
     while index < bytes.len() && bytes[index].is_ascii_digit() {
         value = value * 10 + (bytes[index] - b'0') as i16;
         index += 1;
     }
-    assert!(index > start, "a version is a number");
+    assert!(index > start, "a version must be a number");
     (value, index)
 }
 
@@ -75,7 +61,6 @@ pub enum FieldType {
     Int16,
     Uint16,
     Int32,
-    Uint32,
     Int64,
     Float64,
     Uuid,
@@ -94,32 +79,12 @@ impl FieldType {
         match self {
             Self::Bool | Self::Int8 => 1,
             Self::Int16 | Self::Uint16 => 2,
-            Self::Int32 | Self::Uint32 => 4,
+            Self::Int32 => 4,
             Self::Int64 | Self::Float64 => 8,
             Self::Uuid => 16,
             Self::String | Self::Bytes | Self::Records => size_of::<bytes::Bytes>(),
             Self::Array(_) => size_of::<Vec<u8>>(),
             Self::Struct(schema) => schema.decoded_bytes,
-        }
-    }
-
-    /// The type's name in Kafka's schema files, such as `int32` or `[]string`.
-    pub fn name(&self) -> String {
-        match self {
-            Self::Bool => "bool".into(),
-            Self::Int8 => "int8".into(),
-            Self::Int16 => "int16".into(),
-            Self::Uint16 => "uint16".into(),
-            Self::Int32 => "int32".into(),
-            Self::Uint32 => "uint32".into(),
-            Self::Int64 => "int64".into(),
-            Self::Float64 => "float64".into(),
-            Self::Uuid => "uuid".into(),
-            Self::String => "string".into(),
-            Self::Bytes => "bytes".into(),
-            Self::Records => "records".into(),
-            Self::Struct(schema) => schema.name.into(),
-            Self::Array(element) => format!("[]{}", element.name()),
         }
     }
 }
@@ -137,6 +102,7 @@ pub struct Field {
     /// The tag of a tagged field. Untagged fields are encoded in declaration order.
     pub tag: Option<u32>,
     /// The default as Rust source text, or empty for the type's own default (0, false, "", []).
+    #[cfg(any(test, feature = "internals"))]
     pub default: &'static str,
 }
 
@@ -181,119 +147,4 @@ pub trait HasSchema {
 /// A request, response or record that the table describes.
 pub trait HasMessageSchema: HasSchema {
     const MESSAGE: MessageSchema;
-}
-
-/// Every message and record of the table.
-pub fn all_messages() -> Vec<&'static MessageSchema> {
-    [
-        messages::MESSAGES,
-        records::metadata::MESSAGES,
-        records::group::MESSAGES,
-        records::consumer_group::MESSAGES,
-        records::consumer_protocol::MESSAGES,
-        records::txn::MESSAGES,
-        records::control::MESSAGES,
-    ]
-    .concat()
-}
-
-/// Renders the table as a JSON array of messages, with the keys and version notation of Kafka's
-/// schema files but with field names in `snake_case`.
-///
-/// A message has `name`, `validVersions`, `flexibleVersions` and `fields`. A field has `name`,
-/// `type` and `versions`, and where applicable `nullableVersions`, `tag`, `default` and `fields`.
-pub fn to_json() -> String {
-    let messages = all_messages();
-    let mut out = String::from("[\n");
-    for (index, message) in messages.iter().enumerate() {
-        let _ = write!(
-            out,
-            "{{\"name\":\"{}\",\"validVersions\":\"{}\",\"flexibleVersions\":\"{}\",\"fields\":",
-            message.schema.name,
-            message.versions.to_notation(),
-            message.flexible.to_notation()
-        );
-        write_fields(&mut out, message.schema.fields);
-        out.push_str(if index + 1 < messages.len() { "},\n" } else { "}\n" });
-    }
-    out.push_str("]\n");
-    out
-}
-
-fn write_fields(out: &mut String, fields: &[Field]) {
-    out.push('[');
-    for (index, field) in fields.iter().enumerate() {
-        if index > 0 {
-            out.push(',');
-        }
-        let (kind, versions) = (field.kind.name(), field.versions.to_notation());
-        let _ = write!(
-            out,
-            "{{\"name\":\"{}\",\"type\":\"{kind}\",\"versions\":\"{versions}\"",
-            field.name
-        );
-        if !field.nullable.is_empty() {
-            let _ = write!(out, ",\"nullableVersions\":\"{}\"", field.nullable.to_notation());
-        }
-        if let Some(tag) = field.tag {
-            let _ = write!(out, ",\"tag\":{tag}");
-        }
-        match field.default {
-            "" => {}
-            "None" if matches!(field.kind, FieldType::Records) => {} // null is implied
-            "None" => out.push_str(",\"default\":\"null\""),
-            "i32::MIN" => out.push_str(",\"default\":\"-2147483648\""),
-            "i32::MAX" => out.push_str(",\"default\":\"2147483647\""),
-            "i64::MAX" => out.push_str(",\"default\":\"9223372036854775807\""),
-            other => {
-                let _ = write!(out, ",\"default\":{other:?}");
-            }
-        }
-        if let FieldType::Struct(schema) | FieldType::Array(&FieldType::Struct(schema)) = field.kind
-        {
-            out.push_str(",\"fields\":");
-            write_fields(out, schema.fields);
-        }
-        out.push('}');
-    }
-    out.push(']');
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_json_uses_the_notation_of_kafkas_schema_files() {
-        let json: serde_json::Value = serde_json::from_str(&to_json()).unwrap();
-        let messages = json.as_array().unwrap();
-        assert_eq!(messages.len(), 2 * 42 + 27 + 6 + 14 + 2 + 2 + 5);
-        let produce = &messages[0];
-        assert_eq!(produce["name"], "ProduceRequest");
-        assert_eq!(
-            (&produce["validVersions"], &produce["flexibleVersions"]),
-            (&"3-13".into(), &"9+".into())
-        );
-        let id = serde_json::json!({
-            "name": "transactional_id", "type": "string", "versions": "3+",
-            "nullableVersions": "3+", "default": "null",
-        });
-        assert_eq!(produce["fields"][0], id);
-        assert_eq!(produce["fields"][3]["fields"][2]["type"], "[]PartitionProduceData");
-    }
-
-    #[test]
-    fn versions_are_written_as_kafka_writes_them() {
-        #[rustfmt::skip]
-        let table = [
-            ("3+",   3, i16::MAX),
-            ("0-12", 0, 12),
-            ("1",    1, 1),
-            ("none", 0, -1),
-        ];
-        for (text, first, last) in table {
-            assert_eq!(Versions::parse(text), Versions { first, last });
-            assert_eq!(Versions { first, last }.to_notation(), text);
-        }
-    }
 }

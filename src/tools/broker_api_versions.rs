@@ -116,7 +116,7 @@ fn client_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
         | ApiKey::DeleteAcls
         | ApiKey::CreateDelegationToken
         | ApiKey::DescribeDelegationToken => Some(1..=3),
-        _ => key.row().map(|row| row.min_version..=row.max_version),
+        _ => key.spec().map(|spec| spec.min_version..=spec.max_version),
     }
 }
 

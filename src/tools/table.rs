@@ -101,7 +101,7 @@ mod tests {
     fn no_tool_waits_for_an_api_that_is_served() {
         for tool in TOOLS {
             if let Support::MissingApi(api) = tool.support {
-                assert!(api.row().is_none(), "{api} is served: write {}", tool.script);
+                assert!(api.spec().is_none(), "{api} is served: write {}", tool.script);
             }
         }
     }

@@ -30,12 +30,12 @@ impl Handler for Api {
             return ApiVersionsResponse { error_code: code as i16, ..Default::default() };
         }
         let on_controller = call.listener.is_controller;
-        let served =
-            api::supported_apis().filter(|row| !on_controller || row.scope == ListenerScope::Both);
-        let api_keys = served.map(|row| ApiVersion {
-            api_key: row.key as i16,
-            min_version: row.advertised_min_version(),
-            max_version: row.max_version,
+        let served = api::supported_apis()
+            .filter(|spec| !on_controller || spec.scope == ListenerScope::Both);
+        let api_keys = served.map(|spec| ApiVersion {
+            api_key: spec.key as i16,
+            min_version: spec.advertised_min_version(),
+            max_version: spec.max_version,
         });
         let api_keys = api_keys.collect();
         with_features(
@@ -49,11 +49,11 @@ impl Handler for Api {
 /// The response to an unsupported version. It is encoded as v0 and lists the supported versions of
 /// ApiVersions (KIP-511).
 pub fn unsupported_version_response() -> ApiVersionsResponse {
-    let row = ApiKey::ApiVersions.row();
-    let api_keys = row.map(|row| ApiVersion {
-        api_key: row.key as i16,
-        min_version: row.min_version,
-        max_version: row.max_version,
+    let spec = ApiKey::ApiVersions.spec();
+    let api_keys = spec.map(|spec| ApiVersion {
+        api_key: spec.key as i16,
+        min_version: spec.min_version,
+        max_version: spec.max_version,
     });
     ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion as i16,

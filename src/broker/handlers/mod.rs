@@ -168,7 +168,7 @@ const _: () = {
     let mut handled = 0;
     while at < ApiKey::ALL.len() {
         let key = ApiKey::ALL[at];
-        if key.row().is_some() {
+        if key.spec().is_some() {
             assert!(contains(HANDLED_KEYS, key), "a key of the API table has no handler");
             handled += 1;
         }

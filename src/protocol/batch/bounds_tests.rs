@@ -20,7 +20,7 @@ fn assert_bounded_memory<T>(work: impl FnOnce() -> T) -> T {
     let mut result = None;
     let peak_bytes = allocation_counter::measure(|| result = Some(work())).bytes_max;
     assert!(peak_bytes < 2 << 20, "{peak_bytes} bytes");
-    result.expect("it has run")
+    result.expect("the closure ran")
 }
 
 #[test]
@@ -60,8 +60,8 @@ fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
 #[test]
 fn the_batches_of_a_request_share_one_work_budget() {
     for compression in Compression::ALL {
-        let (batch, rules) =
-            (zero_filled_batch(compression, 600_000, 0), BatchRules::defaults(NOW_MS));
+        let batch = zero_filled_batch(compression, 600_000, 0);
+        let rules = BatchRules::defaults(NOW_MS);
         let new_budget = || CheckBudget { work_bytes: 1 << 20, ..CheckBudget::PER_REQUEST };
         let mut budget = new_budget();
         let errors = [(); 2].map(|()| check_with_budget(&batch, &rules, &mut budget).err());
@@ -82,8 +82,8 @@ fn all_rejected_records_are_counted_but_the_listed_ones_are_limited_per_request(
     let mut builder = BatchBuilder::new(0);
     (0..9).for_each(|_| builder.push(NOW_MS, None, None, &[]));
     builder.push(2 * NOW_MS, Some(b"k"), None, &[]);
-    let (batch, rules) =
-        (builder.build(), BatchRules { is_compacted: true, ..BatchRules::defaults(NOW_MS) });
+    let batch = builder.build();
+    let rules = BatchRules { is_compacted: true, ..BatchRules::defaults(NOW_MS) };
     let mut budget = CheckBudget { listed_errors: 15, ..CheckBudget::PER_REQUEST };
     for listed in [10, 5, 3] {
         let result = check_with_budget(&batch, &rules, &mut budget);

@@ -118,7 +118,8 @@ impl BatchBuilder {
     /// Creates a builder that holds one transaction marker.
     pub fn marker(base_offset: Offset, end: &TxnEnd, timestamp_ms: i64) -> Self {
         let marker = EndTxnMarker { commit: end.commit, coordinator_epoch: end.coordinator_epoch };
-        let (id, epoch) = (end.producer_id, end.producer_epoch);
+        let id = end.producer_id;
+        let epoch = end.producer_epoch;
         let producer = BatchProducer { id, epoch, base_sequence: -1, transactional: true };
         let mut builder = Self::new(base_offset).producer(producer).control();
         builder.push(timestamp_ms, Some(&marker.key()), Some(&marker.value()), &[]);
@@ -138,10 +139,11 @@ impl BatchBuilder {
             self.header.base_timestamp = timestamp_ms;
         }
         if timestamp_ms > self.max_timestamp {
-            (self.max_timestamp, self.offset_delta_of_max_timestamp) = (timestamp_ms, index);
+            self.max_timestamp = timestamp_ms;
+            self.offset_delta_of_max_timestamp = index;
         }
         let timestamp_delta = timestamp_ms.wrapping_sub(self.header.base_timestamp);
-        put_record(&mut self.records, timestamp_delta, index, (key, value), headers);
+        put_record(&mut self.records, timestamp_delta, index, key, value, headers);
         self.header.records_count = index + 1;
         self.header.last_offset_delta = index;
     }
@@ -156,6 +158,7 @@ impl BatchBuilder {
     }
 
     /// The header so far. The length and CRC are set only by [`BatchBuilder::build`].
+    #[cfg(test)]
     pub fn header(&self) -> BatchHeader {
         self.header
     }
@@ -193,7 +196,8 @@ fn put_record(
     out: &mut BytesMut,
     timestamp_delta: i64,
     offset_delta: i32,
-    (key, value): (Option<&[u8]>, Option<&[u8]>),
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
     headers: &[RecordHeader],
 ) {
     let headers_size: usize = headers

@@ -71,6 +71,7 @@ pub struct BatchRules {
     pub codec: Option<Codec>,
 }
 
+#[cfg(any(test, feature = "internals"))]
 impl BatchRules {
     /// The rules of a topic with default settings.
     pub fn defaults(now_ms: i64) -> Self {
@@ -168,6 +169,7 @@ impl CheckBudget {
 ///
 /// # Errors
 /// The same as [`check_with_budget`], except for `BudgetExceeded`.
+#[cfg(any(test, feature = "internals"))]
 pub fn check(batch: &Bytes, rules: &BatchRules) -> Result<CheckedBatch, BatchError> {
     check_with_budget(batch, rules, &mut CheckBudget::PER_REQUEST.with_unlimited_work())
 }
@@ -188,7 +190,8 @@ pub fn check_with_budget(
     if header.base_offset != 0 {
         return Err(InvalidBatchError::BaseOffset(header.base_offset).into());
     }
-    let (size_bytes, max_bytes) = (header.size_bytes(), rules.max_bytes);
+    let size_bytes = header.size_bytes();
+    let max_bytes = rules.max_bytes;
     if size_bytes > max_bytes {
         return Err(BatchError::TooLarge { size_bytes, max_bytes });
     }
@@ -217,7 +220,7 @@ pub fn check_with_budget(
         }
         None if compression != Compression::None && !validator.has_consecutive_offsets => {
             // Kafka would have to rewrite such a batch, and fails when it tries.
-            let reason = "offsets of compressed records have holes";
+            let reason = "offsets of compressed records are not consecutive";
             return Err(BatchError::Undecodable(reason.to_owned()));
         }
         None => (header, batch.clone()),
@@ -231,7 +234,8 @@ pub fn check_with_budget(
 }
 
 fn check_header(header: &BatchHeader) -> Result<(), InvalidBatchError> {
-    let (last_offset_delta, count) = (header.last_offset_delta, header.records_count);
+    let last_offset_delta = header.last_offset_delta;
+    let count = header.records_count;
     if last_offset_delta < 0 {
         return Err(InvalidBatchError::OffsetRange(last_offset_delta));
     }
@@ -320,7 +324,8 @@ impl<'a> RecordValidator<'a> {
         if rules.is_compacted && record.key_size < 0 {
             return Some(RecordErrorKind::NullKey);
         }
-        let (timestamp, offset) = (record.timestamp, i64::from(record.offset_delta));
+        let timestamp = record.timestamp;
+        let offset = i64::from(record.offset_delta);
         if rules.timestamp_type == TimestampType::CreateTime && timestamp != NO_TIMESTAMP {
             let age = rules.now_ms.wrapping_sub(timestamp);
             let is_out_of_range = age > rules.timestamp_before_max_ms

@@ -37,7 +37,7 @@ fn all_codecs() -> [Codec; 5] {
 fn a_valid_batch_keeps_its_bytes_and_gets_its_real_max_timestamp() {
     for codec in all_codecs() {
         let sent = patch(&three_records(codec).build(), 35, &0_i64.to_be_bytes());
-        let checked = check(&sent, &rules()).expect("by the rules");
+        let checked = check(&sent, &rules()).expect("a valid batch");
         assert_eq!(checked.bytes, sent, "{codec:?}");
         assert_eq!((checked.max_timestamp, checked.offset_delta_of_max_timestamp), (NOW_MS + 7, 1));
     }
@@ -108,7 +108,7 @@ fn record_count_and_bytes_must_agree_in_every_codec() {
 
 #[test]
 fn a_partition_in_a_request_must_hold_exactly_one_batch() {
-    use BatchError::{Framing as No, ZstdUnsupported};
+    use BatchError::{Framing, ZstdUnsupported};
     let valid = three_records(Codec::NONE).build();
     let join = |parts: &[&[u8]]| Bytes::from(parts.concat());
     let zstd = three_records(Codec::with_default_level(Compression::Zstd)).build();
@@ -118,8 +118,8 @@ fn a_partition_in_a_request_must_hold_exactly_one_batch() {
         ("nothing",            Bytes::new(),                       9, Err(InvalidBatchError::NoBatch.into())),
         ("cut short",          valid.slice(..valid.len() - 1),       9, Err(InvalidBatchError::NoBatch.into())),
         ("magic 1",            patch(&valid, 16, &[1]),           9, Err(InvalidBatchError::Magic(1).into())),
-        ("magic 3",            patch(&valid, 16, &[3]),           9, Err(No(BatchFramingError::Magic(3)))),
-        ("size 13",            patch(&valid, 8, &[0, 0, 0, 13]),  9, Err(No(BatchFramingError::Size(13)))),
+        ("magic 3",            patch(&valid, 16, &[3]),           9, Err(Framing(BatchFramingError::Magic(3)))),
+        ("size 13",            patch(&valid, 8, &[0, 0, 0, 13]),  9, Err(Framing(BatchFramingError::Size(13)))),
         ("two",                join(&[&valid, &valid]),              9, Err(InvalidBatchError::MultipleBatches.into())),
         ("one and a bit",      join(&[&valid, &valid[..40]]),        9, Ok(valid.clone())),
         ("zstd in v6",         zstd.clone(),                       6, Err(ZstdUnsupported { version: 6 })),
@@ -151,8 +151,7 @@ fn rejected_records_are_reported_with_kafkas_messages() {
     for codec in all_codecs() {
         let error = check(&three_records(codec).build(), &strict).expect_err("time");
         let BatchError::InvalidRecords(errors) = &error else { panic!("{error:?}") };
-        let indexes: Vec<i32> =
-            errors.listed.iter().map(|error_entry| error_entry.batch_index).collect();
+        let indexes: Vec<i32> = errors.listed.iter().map(|error| error.batch_index).collect();
         assert_eq!(indexes, [1, 2], "{codec:?}");
         assert_eq!(
             errors.listed[0].message(&"t-0"),
@@ -169,7 +168,8 @@ fn rejected_records_are_reported_with_kafkas_messages() {
 
 #[test]
 fn records_that_share_a_timestamp_are_each_validated() {
-    let (key, late) = (Some(&b"k"[..]), NOW_MS + 6);
+    let key = Some(&b"k"[..]);
+    let late = NOW_MS + 6;
     let mut builder = BatchBuilder::new(0);
     for (timestamp, key) in [(NOW_MS, key), (NOW_MS, None), (late, key), (late, key), (NOW_MS, key)]
     {
@@ -180,10 +180,7 @@ fn records_that_share_a_timestamp_are_each_validated() {
         &BatchRules { is_compacted: true, timestamp_after_max_ms: 5, ..rules() },
     );
     let Err(BatchError::InvalidRecords(errors)) = result else { panic!("{result:?}") };
-    assert_eq!(
-        errors.listed.iter().map(|error_entry| error_entry.batch_index).collect::<Vec<_>>(),
-        [1, 2, 3]
-    );
+    assert_eq!(errors.listed.iter().map(|error| error.batch_index).collect::<Vec<_>>(), [1, 2, 3]);
 }
 
 #[test]
@@ -269,14 +266,14 @@ proptest! {
     /// A mutated batch never causes a panic, and is readable if it is accepted.
     #[test]
     fn every_accepted_batch_is_readable(
-        parts in any_records(), codec in 0_usize..5, at in 61_usize..400, with: u8,
+        parts in any_records(), codec in 0_usize..5, position in 61_usize..400, byte: u8,
     ) {
         let mut builder = BatchBuilder::new(0).codec(all_codecs()[codec]);
         for (timestamp, key, value, _) in &parts {
             builder.push(*timestamp, key.as_deref(), value.as_deref(), &[]);
         }
         let batch = builder.build();
-        let mutated = patch(&batch, at.min(batch.len() - 1), &[with]);
+        let mutated = patch(&batch, position.min(batch.len() - 1), &[byte]);
         if let Ok(checked) = check(&mutated, &rules()) {
             let read: Result<Vec<_>, _> = records(&checked.bytes).collect();
             prop_assert_eq!(read.map(|r| r.len()), Ok(parts.len()));
@@ -371,7 +368,8 @@ fn block_boundaries_do_not_affect_records_or_errors() {
     builder.push(NOW_MS + 100_000, Some(b"key"), Some(&[7; 70]), &[header]);
     let valid = builder.build();
     let walk = |batch: &Bytes| {
-        let (header, mut visited) = (BatchHeader::parse(batch).expect("a header"), Vec::new());
+        let header = BatchHeader::parse(batch).expect("a header");
+        let mut visited = Vec::new();
         (
             walk_records(batch, &header, i32::MAX, &mut (1 << 20), |record| visited.push(record)),
             visited,

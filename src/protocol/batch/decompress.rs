@@ -74,7 +74,8 @@ impl Decompressor {
     /// # Errors
     /// [`BatchError::Undecodable`] if the payload does not start like a stream of this codec.
     pub fn new(compression: Compression, payload: Bytes) -> Result<Self, BatchError> {
-        let (decoder, workspace) = (BlockDecoder::Finished, CACHED_WORKSPACE.take());
+        let decoder = BlockDecoder::Finished;
+        let workspace = CACHED_WORKSPACE.take();
         let mut this = Self { payload, decoder, workspace, block_bytes: 0, output_bytes: 0 };
         this.decoder = this.open_decoder(compression).map_err(undecodable_error)?;
         Ok(this)
@@ -115,7 +116,8 @@ impl Decompressor {
     /// [`BatchError::Undecodable`] if the payload is corrupt or exceeds the output limit.
     pub fn advance(&mut self) -> Result<bool, BatchError> {
         self.block_bytes = 0;
-        let (payload, buffer) = (&mut self.payload, &mut self.workspace.buffer);
+        let payload = &mut self.payload;
+        let buffer = &mut self.workspace.buffer;
         let size = match &mut self.decoder {
             BlockDecoder::Uncompressed => {
                 payload.reader().read(output_slice(buffer, OUTPUT_BLOCK_BYTES))
@@ -178,7 +180,7 @@ fn undecodable_error(error: io::Error) -> BatchError {
 }
 
 fn truncated_error() -> io::Error {
-    io::Error::other("the compressed stream is cut short")
+    io::Error::other("the compressed stream is truncated")
 }
 
 /// Reads across concatenated gzip members and ignores any other trailing bytes.
@@ -250,7 +252,7 @@ impl Lz4Frame {
 
     fn open(payload: &mut Bytes) -> io::Result<Self> {
         if Self::read_u32(payload)? != Self::MAGIC {
-            return Err(io::Error::other("no lz4 frame"));
+            return Err(io::Error::other("invalid lz4 frame magic"));
         }
         let &[flags, sizes] = payload.first_chunk().ok_or_else(truncated_error)?;
         let optional = Self::BLOCK_CHECKSUMS | Self::CONTENT_SIZE | Self::CONTENT_CHECKSUM;
@@ -343,7 +345,8 @@ impl ZstdFrames {
 
     fn read_block(&mut self, payload: &mut Bytes, out: &mut [u8]) -> io::Result<usize> {
         loop {
-            let (mut input, mut output) = (InBuffer::around(payload), OutBuffer::around(out));
+            let mut input = InBuffer::around(payload);
+            let mut output = OutBuffer::around(out);
             let input_hint = self.context.decompress_stream(&mut output, &mut input);
             let is_frame_complete = input_hint.map_err(Self::to_io_error)? == 0;
             payload.advance(input.pos());

@@ -26,7 +26,7 @@ pub enum BatchError {
     InvalidRecords(RecordErrors),
     /// Validation ran out of budget before reaching a result. The caller should repeat it on a
     /// thread that may block.
-    #[error("the batch takes long to check")]
+    #[error("validating the batch exceeded the request's work budget")]
     BudgetExceeded,
     /// The payload cannot be decompressed. Kafka reports this as UNKNOWN_SERVER_ERROR.
     #[error("cannot decode the records: {0}")]
@@ -39,7 +39,7 @@ pub enum BatchError {
 /// See [`BatchError::Framing`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BatchFramingError {
-    #[error("size {0} is below that of any record")]
+    #[error("size {0} is below the minimum record size")]
     Size(i32),
     #[error("magic {0} is unknown")]
     Magic(i8),
@@ -68,7 +68,7 @@ pub enum InvalidBatchError {
     Sequence(i32),
     #[error("record {index}: {reason}")]
     Record { index: i32, reason: &'static str },
-    #[error("bytes are left after the last record")]
+    #[error("trailing bytes after the last record")]
     TrailingBytes,
 }
 

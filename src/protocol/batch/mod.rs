@@ -32,15 +32,15 @@ mod scan;
 mod walk;
 
 pub use builder::{BatchBuilder, BatchProducer, EndTxnMarker};
+#[cfg(any(test, feature = "internals"))]
+pub use check::check;
 pub use check::{
-    BatchRules, CheckBudget, CheckedBatch, check, check_with_budget, extract_single_batch,
+    BatchRules, CheckBudget, CheckedBatch, check_with_budget, extract_single_batch,
     find_framing_error,
 };
 pub use codec::{Codec, Compression};
-pub use error::{
-    BatchError, BatchFramingError, InvalidBatchError, RecordError, RecordErrorKind, RecordErrors,
-};
+pub use error::{BatchError, InvalidBatchError, RecordError, RecordErrorKind, RecordErrors};
 pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, compute_crc};
 pub use rebuild::{build_empty_batch, retain_records};
-pub use records::{Record, RecordHeader, RecordIter, batches, records, records_with_limit};
+pub use records::{Record, RecordHeader, batches, records, records_with_limit};
 pub use scan::{RecordScanner, RecordStamp, RecordSummary};

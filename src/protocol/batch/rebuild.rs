@@ -74,7 +74,8 @@ fn rewrite(
     mut assign_delta: impl FnMut(RecordStamp) -> Option<i32>,
 ) -> Result<(BatchHeader, Bytes), BatchError> {
     let mut scanner = RecordScanner::new(batch)?;
-    (header.records_count, header.max_timestamp) = (0, NO_TIMESTAMP);
+    header.records_count = 0;
+    header.max_timestamp = NO_TIMESTAMP;
     let payload = BoundedPayload { bytes: Vec::new(), size_bytes: HEADER_BYTES, max_bytes };
     let payload = codec.compress_into(payload, &mut |encoder| {
         let mut encoder = BufWriter::with_capacity(CHUNK_BYTES, encoder);

@@ -109,7 +109,10 @@ impl RecordCursor {
         let index = self.index;
         self.index += 1;
         let truncated = || {
-            BatchError::Invalid(InvalidBatchError::Record { index, reason: "bytes end inside it" })
+            BatchError::Invalid(InvalidBatchError::Record {
+                index,
+                reason: "unexpected end of input",
+            })
         };
         let body = match &mut self.input {
             RecordInput::Slice(rest) => {
@@ -127,7 +130,7 @@ impl RecordCursor {
             RecordInput::Stream(stream) => stream.read_record_body(index, self.bytes_max)?.into(),
         };
         parse_record(&body, &self.header, self.bytes_max).ok_or(BatchError::Invalid(
-            InvalidBatchError::Record { index, reason: "its fields do not fit its size" },
+            InvalidBatchError::Record { index, reason: "size does not match its fields" },
         ))
     }
 }

@@ -146,8 +146,8 @@ impl RecordParseError {
     #[cold]
     fn into_batch_error(self, index: i32) -> BatchError {
         let reason = match self {
-            Self::Truncated => "bytes end inside it",
-            Self::VarintTooLong => "a varint has no end",
+            Self::Truncated => "unexpected end of input",
+            Self::VarintTooLong => "a varint is too long",
             Self::TooLarge => "larger than max.decompressed.message.bytes",
             Self::NegativeHeaderCount => "negative number of headers",
             Self::NullHeaderKey => "header without a key",
@@ -229,9 +229,11 @@ impl StreamSource {
         let mut body = Vec::new();
         let size = read_length(self).and_then(|size| size.ok_or(RecordParseError::Truncated));
         if size.as_ref().is_ok_and(|size| *size > bytes_max) {
-            return Err(
-                InvalidBatchError::Record { index, reason: "it is too large to be read" }.into()
-            );
+            return Err(InvalidBatchError::Record {
+                index,
+                reason: "exceeds the reader's size limit",
+            }
+            .into());
         }
         let result =
             size.and_then(|size| self.consume(size, |bytes| body.extend_from_slice(bytes)));

@@ -35,7 +35,8 @@ pub struct StreamedDescribeConfigsResponse {
 
 impl StreamedDescribeConfigsResponse {
     pub fn new(mut results: impl Iterator<Item = DescribeConfigsResult>, version: i16) -> Self {
-        let (mut error_codes, mut bytes) = (Vec::new(), BytesMut::new());
+        let mut error_codes = Vec::new();
+        let mut bytes = BytesMut::new();
         let encoding = results.try_for_each(|result| {
             error_codes.push(result.error_code);
             result.encode(&mut bytes, version).map_err(|error| error.to_string())
@@ -45,7 +46,8 @@ impl StreamedDescribeConfigsResponse {
 
     fn write(&self, out: &mut impl WireOutput, version: i16) -> Result<(), EncodeError> {
         let to_error = |reason| EncodeError::Library { message: "DescribeConfigsResponse", reason };
-        let (results, count) = (self.results.clone().map_err(to_error)?, self.error_codes.len());
+        let results = self.results.clone().map_err(to_error)?;
+        let count = self.error_codes.len();
         out.buffer().put_i32(0); // throttle_time_ms
         if version < FIRST_FLEXIBLE_VERSION {
             out.buffer().put_i32(count as i32);
@@ -85,7 +87,8 @@ mod tests {
         let results = vec![DescribeConfigsResult::default().with_error_code(3); 200];
         let regular = DescribeConfigsResponse::default().with_results(results.clone());
         for version in 1..=4 {
-            let (mut expected, mut bytes) = (BytesMut::new(), BytesMut::new());
+            let mut expected = BytesMut::new();
+            let mut bytes = BytesMut::new();
             Encodable::encode(&regular, &mut expected, version).unwrap();
             let streamed = StreamedDescribeConfigsResponse::new(results.iter().cloned(), version);
             streamed.encode(&mut bytes, version).unwrap();

@@ -7,8 +7,9 @@ use super::group::{encode_with_prefix, split_prefix};
 use crate::common::varint;
 use crate::protocol::codec::{self, WireFormat, WireValue};
 use crate::protocol::dsl::{describe, messages};
+#[cfg(any(test, feature = "internals"))]
 use crate::protocol::schema::{HasMessageSchema, MessageSchema};
-use crate::protocol::wire::{DecodeError, EncodeError, WireOutput};
+use crate::protocol::wire::{DecodeError, EncodeError, MessageCodec, WireOutput};
 
 /// Declares each record type by its id, variant, key and value. All of them use version 0.
 macro_rules! consumer_group_records {
@@ -60,6 +61,7 @@ macro_rules! consumer_group_records {
         }
 
         /// The schemas of the records above.
+        #[cfg(any(test, feature = "internals"))]
         pub(crate) const MESSAGES: &[&MessageSchema] = &[$(&$key::MESSAGE, &$value::MESSAGE,)*];
 
         pub(super) fn schemas_for_type(kind: i16) -> Option<RecordSchemas> {
@@ -111,34 +113,34 @@ describe! {
 /// This is written by hand because a nullable struct in a tagged field encodes null as the varint 0
 /// instead of the byte -1.
 impl WireValue for ClassicMemberMetadata {
-    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
-        let session_timeout_ms = i32::read(bytes, at)?;
-        let supported_protocols = Vec::read(bytes, at)?;
+    fn read(bytes: &mut Bytes, format: WireFormat) -> Result<Self, DecodeError> {
+        let session_timeout_ms = i32::read(bytes, format)?;
+        let supported_protocols = Vec::read(bytes, format)?;
         codec::read_tagged_fields(bytes, |_, _| Ok(()))?;
         Ok(Self { session_timeout_ms, supported_protocols })
     }
 
-    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
-        self.session_timeout_ms.write(out, at)?;
-        self.supported_protocols.write(out, at)?;
+    fn write<O: WireOutput>(&self, out: &mut O, format: WireFormat) -> Result<(), EncodeError> {
+        self.session_timeout_ms.write(out, format)?;
+        self.supported_protocols.write(out, format)?;
         codec::TaggedFieldWriter::new().finish(out);
         Ok(())
     }
 
-    fn read_nullable(bytes: &mut Bytes, at: WireFormat) -> Result<Option<Self>, DecodeError> {
+    fn read_nullable(bytes: &mut Bytes, format: WireFormat) -> Result<Option<Self>, DecodeError> {
         match codec::read_varint(bytes)? {
             0 => Ok(None),
-            _ => Self::read(bytes, at).map(Some),
+            _ => Self::read(bytes, format).map(Some),
         }
     }
 
     fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
-        at: WireFormat,
+        format: WireFormat,
     ) -> Result<(), EncodeError> {
         varint::write_u32(out.buffer(), u32::from(value.is_some()));
-        value.map_or(Ok(()), |value| value.write(out, at))
+        value.map_or(Ok(()), |value| value.write(out, format))
     }
 }
 

@@ -5,8 +5,9 @@ use bytes::Bytes;
 
 use super::group::{encode_with_prefix, split_prefix};
 use crate::protocol::dsl::messages;
+#[cfg(any(test, feature = "internals"))]
 use crate::protocol::schema::{HasMessageSchema, MessageSchema};
-use crate::protocol::wire::{DecodeError, EncodeError};
+use crate::protocol::wire::{DecodeError, EncodeError, MessageCodec};
 
 const LATEST_VERSION: i16 = 3;
 
@@ -42,6 +43,7 @@ impl ConsumerProtocolAssignment {
 }
 
 /// The schemas of the messages below.
+#[cfg(any(test, feature = "internals"))]
 pub(crate) const MESSAGES: &[&MessageSchema] =
     &[&ConsumerProtocolSubscription::MESSAGE, &ConsumerProtocolAssignment::MESSAGE];
 

@@ -2,6 +2,7 @@
 //! record's type, two bytes each; a value begins with its version.
 
 use crate::protocol::dsl::messages;
+#[cfg(any(test, feature = "internals"))]
 use crate::protocol::schema::{HasMessageSchema, MessageSchema};
 
 pub const LEADER_CHANGE: i16 = 2;
@@ -22,6 +23,7 @@ pub fn control_type(key: &[u8]) -> Option<i16> {
 }
 
 /// The schemas of the records below.
+#[cfg(any(test, feature = "internals"))]
 pub(crate) const MESSAGES: &[&MessageSchema] = &[
     &LeaderChangeMessage::MESSAGE,
     &SnapshotHeaderRecord::MESSAGE,

@@ -9,8 +9,9 @@ use super::RecordSchemas;
 use super::consumer_group::{self, ConsumerGroupRecord};
 use crate::protocol::codec::{WireFormat, WireValue};
 use crate::protocol::dsl::messages;
+#[cfg(any(test, feature = "internals"))]
 use crate::protocol::schema::{HasMessageSchema, MessageSchema};
-use crate::protocol::wire::{DecodeError, EncodeError};
+use crate::protocol::wire::{DecodeError, EncodeError, MessageCodec};
 
 /// The record types, which prefix each key.
 const LEGACY_OFFSET_COMMIT: i16 = 0;
@@ -71,7 +72,8 @@ impl UnsupportedGroupRecord {
         let kind = UnsupportedGroupType::from_record_type(kind)?;
         let group_id =
             Arc::<str>::read(&mut rest, WireFormat { version: 0, flexible: false }).ok()?;
-        let (key, value) = (Bytes::copy_from_slice(key), value.map(Bytes::copy_from_slice));
+        let key = Bytes::copy_from_slice(key);
+        let value = value.map(Bytes::copy_from_slice);
         Some(Self { kind, group_id, key, value })
     }
 }
@@ -203,6 +205,7 @@ impl From<LegacyOffsetCommitValue> for OffsetCommitValue {
 }
 
 /// The schemas of the records above.
+#[cfg(any(test, feature = "internals"))]
 pub(crate) const MESSAGES: &[&MessageSchema] = &[
     &OffsetCommitKey::MESSAGE,
     &OffsetCommitValue::MESSAGE,

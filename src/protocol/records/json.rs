@@ -25,9 +25,8 @@ pub fn format_message(message: &MessageSchema, version: i16, mut bytes: Bytes) -
     if !message.versions.contains(version) {
         return Err(DecodeError::Version { message: message.schema.name, version });
     }
-    let at = WireFormat { version, flexible: message.flexible.contains(version) };
-    JsonConverter { format: at, is_consumer_protocol: false }
-        .convert_struct(message.schema, &mut bytes)
+    let format = WireFormat { version, flexible: message.flexible.contains(version) };
+    JsonConverter { format, is_consumer_protocol: false }.convert_struct(message.schema, &mut bytes)
 }
 
 /// Formats a record of the metadata log, including its type and version.
@@ -36,7 +35,7 @@ pub fn format_message(message: &MessageSchema, version: i16, mut bytes: Bytes) -
 /// [`DecodeError`] if the record is corrupt or of an unknown type.
 pub fn format_metadata_record(mut bytes: Bytes) -> JsonResult {
     let (id, version) = metadata::read_frame_header(&mut bytes)?;
-    let message = metadata::schema_of(id)?;
+    let message = metadata::schema_for_type(id)?;
     let mut kind = String::new();
     for letter in message.schema.name.chars() {
         if letter.is_ascii_uppercase() && !kind.is_empty() {
@@ -57,7 +56,8 @@ struct JsonConverter {
 
 impl JsonConverter {
     fn convert_struct(&mut self, schema: &Schema, bytes: &mut Bytes) -> JsonResult {
-        let (fields, version) = (schema.fields, self.format.version);
+        let fields = schema.fields;
+        let version = self.format.version;
         let mut members = vec![None; fields.len()];
         for (member, field) in members.iter_mut().zip(fields) {
             if field.is_untagged_in(version) {
@@ -89,31 +89,30 @@ impl JsonConverter {
     }
 
     fn convert_value(&mut self, field: &Field, kind: &FieldType, bytes: &mut Bytes) -> JsonResult {
-        let at = self.format;
-        let is_nullable = field.nullable.contains(at.version);
+        let format = self.format;
+        let is_nullable = field.nullable.contains(format.version);
         let value = match kind {
-            FieldType::Bool => convert_primitive::<bool>(bytes, at)?,
-            FieldType::Int8 => convert_primitive::<i8>(bytes, at)?,
-            FieldType::Int16 => convert_primitive::<i16>(bytes, at)?,
-            FieldType::Uint16 => convert_primitive::<u16>(bytes, at)?,
-            FieldType::Int32 => convert_primitive::<i32>(bytes, at)?,
-            FieldType::Uint32 => convert_primitive::<u32>(bytes, at)?,
-            FieldType::Int64 => convert_primitive::<i64>(bytes, at)?,
-            FieldType::Float64 => Some(format_java_double(f64::read(bytes, at)?)),
-            FieldType::Uuid => Some(quote(&format_uuid(Uuid::read(bytes, at)?))),
-            FieldType::String => Arc::<str>::read_nullable(bytes, at)?.map(|text| quote(&text)),
+            FieldType::Bool => convert_primitive::<bool>(bytes, format)?,
+            FieldType::Int8 => convert_primitive::<i8>(bytes, format)?,
+            FieldType::Int16 => convert_primitive::<i16>(bytes, format)?,
+            FieldType::Uint16 => convert_primitive::<u16>(bytes, format)?,
+            FieldType::Int32 => convert_primitive::<i32>(bytes, format)?,
+            FieldType::Int64 => convert_primitive::<i64>(bytes, format)?,
+            FieldType::Float64 => Some(format_java_double(f64::read(bytes, format)?)),
+            FieldType::Uuid => Some(quote(&format_uuid(Uuid::read(bytes, format)?))),
+            FieldType::String => Arc::<str>::read_nullable(bytes, format)?.map(|text| quote(&text)),
             FieldType::Bytes | FieldType::Records => {
-                Bytes::read_nullable(bytes, at)?.map(|content| {
+                Bytes::read_nullable(bytes, format)?.map(|content| {
                     let base64 = || quote(&openssl::base64::encode_block(&content));
                     self.convert_consumer_protocol(field, &content).unwrap_or_else(base64)
                 })
             }
             FieldType::Struct(schema) => {
                 let has_marker = is_nullable && matches!(field.kind, FieldType::Struct(_));
-                let is_present = !has_marker || i8::read(bytes, at)? > 0;
+                let is_present = !has_marker || i8::read(bytes, format)? > 0;
                 is_present.then(|| self.convert_struct(schema, bytes)).transpose()?
             }
-            FieldType::Array(element) => match codec::read_length(bytes, at)? {
+            FieldType::Array(element) => match codec::read_length(bytes, format)? {
                 None => None,
                 Some(count) if count > bytes.len() => return Err(FieldError::InvalidLength.into()),
                 Some(count) => {
@@ -140,9 +139,9 @@ impl JsonConverter {
 
 fn convert_primitive<T: WireValue + Display>(
     bytes: &mut Bytes,
-    at: WireFormat,
+    format: WireFormat,
 ) -> Result<Option<String>, DecodeError> {
-    Ok(Some(T::read(bytes, at)?.to_string()))
+    Ok(Some(T::read(bytes, format)?.to_string()))
 }
 
 fn quote(text: &str) -> String {

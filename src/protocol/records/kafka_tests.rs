@@ -91,7 +91,8 @@ fn kafkas_group_records_round_trip() {
          "000400000000000000020000000001000001a2342619e5010010db93c28198ad494eb0ea4ebb4ffb41d9"),
     ];
     for (key, value) in table {
-        let (key, value) = (from_hex(key), from_hex(value));
+        let key = from_hex(key);
+        let value = from_hex(value);
         let record = GroupRecord::decode(&key, Some(&value)).unwrap();
         assert_eq!(record.encode().unwrap(), (key, Some(value)), "{record:?}");
     }
@@ -107,7 +108,8 @@ fn kafkas_records_of_consumer_groups_are_read() {
     let current_assignment =
         "000000000002000000000002cf8d3dba9b764ba3861d1cde867d4d12020000000001000502000000020100";
     let read = |kind: &str, key: &str, value: &str| {
-        let (key, value) = (from_hex(&format!("{kind}{key}")), from_hex(value));
+        let key = from_hex(&format!("{kind}{key}"));
+        let value = from_hex(value);
         match GroupRecord::decode(&key, Some(&value)).unwrap() {
             GroupRecord::Consumer(record) => record,
             other => panic!("{other:?}"),
@@ -124,7 +126,7 @@ fn kafkas_records_of_consumer_groups_are_read() {
     };
     assert_eq!((value.epoch, value.metadata_hash), (2, 0x08cc_785a_04eb_cb62));
     let CurrentMember(_, Some(value)) = read("0008", member, current_assignment) else {
-        panic!("what it has")
+        panic!("a current assignment")
     };
     assert_eq!(value.assigned_partitions[0].assignment_epochs, Some(vec![2]));
 }

@@ -7,7 +7,7 @@ use crate::common::varint;
 use crate::protocol::codec;
 use crate::protocol::dsl::messages;
 use crate::protocol::schema::{HasMessageSchema, MessageSchema};
-use crate::protocol::wire::{DecodeError, EncodeError};
+use crate::protocol::wire::{DecodeError, EncodeError, MessageCodec};
 
 /// The only frame version that Kafka has defined so far.
 const FRAME_VERSION: u32 = 1;
@@ -15,28 +15,29 @@ const FRAME_VERSION: u32 = 1;
 macro_rules! metadata_records {
     ($(
         $(#[$doc:meta])*
-        $kinds:ident {$(
+        $enum_name:ident $(, encode if $encode_cfg:ident)? {$(
             $id:literal $variant:ident $record:ident $version:literal;
         )*}
     )+) => {
         $(
             $(#[$doc])*
             #[derive(Debug, Clone, PartialEq)]
-            pub enum $kinds {
+            pub enum $enum_name {
                 $($variant($record),)*
             }
 
-            $(impl From<$record> for $kinds {
+            $(impl From<$record> for $enum_name {
                 fn from(record: $record) -> Self {
                     Self::$variant(record)
                 }
             })*
 
-            impl $kinds {
+            impl $enum_name {
                 /// Encodes the record as the value of a log record.
                 ///
                 /// # Errors
                 /// [`EncodeError`] if a field is too long or unexpectedly null.
+                $(#[cfg($encode_cfg)])?
                 pub fn encode(&self) -> Result<Bytes, EncodeError> {
                     let mut out = BytesMut::with_capacity(64);
                     varint::write_u32(&mut out, FRAME_VERSION);
@@ -68,13 +69,14 @@ macro_rules! metadata_records {
         )+
 
         /// The schemas of the records above.
+        #[cfg(any(test, feature = "internals"))]
         pub(crate) const MESSAGES: &[&MessageSchema] = &[$($(&$record::MESSAGE,)*)+];
 
         /// The schema of the record type `id`.
         ///
         /// # Errors
         /// [`DecodeError::UnknownKind`] if there is no such type.
-        pub fn schema_of(id: u32) -> Result<&'static MessageSchema, DecodeError> {
+        pub fn schema_for_type(id: u32) -> Result<&'static MessageSchema, DecodeError> {
             match id {
                 $($($id => Ok(&$record::MESSAGE),)*)+
                 _ => Err(unknown_kind_error("metadata record type", id)),
@@ -122,7 +124,7 @@ metadata_records! {
 
     /// A metadata record that Kafka writes but Ottla's controller does not. Together with
     /// [`MetadataRecord`] this covers all record types of Kafka 4.4.
-    KafkaOnlyRecord {
+    KafkaOnlyRecord, encode if test {
         10 DelegationToken           DelegationTokenRecord           0;
         11 UserScramCredential       UserScramCredentialRecord       0;
         14 ClientQuota               ClientQuotaRecord               0;

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use super::RecordSchemas;
 use super::group::{encode_with_prefix, split_prefix};
 use crate::protocol::dsl::messages;
+#[cfg(any(test, feature = "internals"))]
 use crate::protocol::schema::{HasMessageSchema, MessageSchema};
-use crate::protocol::wire::{DecodeError, EncodeError};
+use crate::protocol::wire::{DecodeError, EncodeError, MessageCodec};
 
 /// The only record type in this topic.
 const TRANSACTION: i16 = 0;
@@ -61,6 +62,7 @@ impl TransactionRecord {
 }
 
 /// The schemas of the records above.
+#[cfg(any(test, feature = "internals"))]
 pub(crate) const MESSAGES: &[&MessageSchema] =
     &[&TransactionLogKey::MESSAGE, &TransactionLogValue::MESSAGE];
 

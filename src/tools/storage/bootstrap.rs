@@ -16,6 +16,7 @@ use crate::protocol::records::control::{
 };
 use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 use crate::protocol::wire::EncodeError;
+use crate::protocol::wire::MessageCodec;
 use crate::quorum::BootstrapCheckpoint;
 use crate::tools::feature_levels::{
     FEATURES, Feature, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, parse_name_and_level,
