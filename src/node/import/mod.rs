@@ -65,7 +65,7 @@ pub fn read_kafka_metadata(
         let Some((dir, _)) = dirs.iter().find(|(_, inspected)| inspected.has_logs) else {
             return Ok(None);
         };
-        return reject(dir, "it has partition logs but no cluster metadata".to_owned());
+        return reject(dir, "it has partition logs but no metadata log".to_owned());
     }
     match read_log_or_bootstrap(files, &log, &bootstrap, node_id)
         .and_then(|replay| replay.into_imported(node_id))
