@@ -13,7 +13,7 @@ use super::request::{
     AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, NewConfigs, Recipient,
     ReplaceConfigsParams,
 };
-use super::topic_name;
+use super::topic_name::check_topic_name;
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord};
 
@@ -287,7 +287,7 @@ impl ConfigDraft {
             if resource.name.is_empty() {
                 return Err(InvalidRequestError::DefaultResource("topic").into());
             }
-            topic_name::check(&resource.name)?;
+            check_topic_name(&resource.name)?;
         }
         let mut names = self.set_keys.iter().chain(&self.deleted_keys);
         if resource.kind == ConfigResourceType::Broker
@@ -300,12 +300,8 @@ impl ConfigDraft {
                 cordon::check_direct_change(before, &self.overrides)?;
             }
         }
-        let proposed = ProposedConfigs {
-            settings: &self.overrides,
-            set_keys: &self.set_keys,
-            deleted_keys: &self.deleted_keys,
-            image,
-        };
+        let proposed =
+            ProposedConfigs { settings: &self.overrides, set_keys: &self.set_keys, image };
         cx.inputs.rules.validate(resource, &proposed)?;
         self.check_min_isr(image, resource)?;
         if resource.kind == ConfigResourceType::Topic && image.topic(&resource.name).is_none() {

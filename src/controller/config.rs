@@ -76,7 +76,5 @@ pub struct ProposedConfigs<'a> {
     pub settings: &'a Configs,
     /// The keys that the request sets, in request order.
     pub set_keys: &'a [String],
-    /// The keys that the request deletes, in request order.
-    pub deleted_keys: &'a [String],
     pub image: &'a Image,
 }

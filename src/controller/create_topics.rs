@@ -98,7 +98,7 @@ fn create_topic(
     if **name == *METADATA_TOPIC {
         return Err(InvalidRequestError::MetadataTopic(name.clone()).into());
     }
-    topic_name::check(name)?;
+    topic_name::check_topic_name(name)?;
     if image.topic(name).is_some() {
         return Err(ControllerError::TopicExists(name.clone()));
     }
@@ -167,8 +167,7 @@ fn validate_configs(
     if !null_keys.is_empty() {
         return Err(InvalidConfigError::NullOnCreate(null_keys.join(",")).into());
     }
-    let proposed =
-        ProposedConfigs { settings: &settings, set_keys: &set_keys, deleted_keys: &[], image };
+    let proposed = ProposedConfigs { settings: &settings, set_keys: &set_keys, image };
     cx.inputs.rules.validate(&ConfigResource::topic(topic.name.clone()), &proposed)?;
     Ok(settings)
 }

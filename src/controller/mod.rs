@@ -24,7 +24,7 @@
 //! records.
 //!
 //! Wire types, Kafka error codes (`broker` maps [`ControllerError`] to them), the definition of
-//! valid config values (`config`, reached through [`ConfigRules`]), sockets and the clock do not
+//! valid config values (`config`, reached through `ConfigRules`), sockets and the clock do not
 //! belong here.
 
 mod alter_configs;
@@ -56,17 +56,15 @@ pub use bootstrap::{
     FEATURES, FeatureLevels, GROUP_FEATURE, METADATA_FEATURE, SupportedFeature, bootstrap,
     default_feature_levels, encode_metadata_batch,
 };
-pub use config::{ConfigRules, ControllerConfig, ProposedConfigs};
-pub use config_rules::KafkaConfigRules;
+pub use config::ControllerConfig;
 pub use cordon::supports_cordons;
 pub use create_topics::PARTITIONS_MAX;
 pub use error::{
-    BrokerRequestError, ControllerError, FeatureLevelError, FeatureUpdateError, InvalidConfigError,
-    InvalidRequestError, PartitionCountError, PlacementError, ReplicaAssignmentError,
-    SizeLimitError, TopicNameError,
+    BrokerRequestError, ControllerError, InvalidConfigError, InvalidRequestError,
+    PartitionCountError, PlacementError,
 };
 pub use handle::{ControllerHandle, new_runtime};
 pub use machine::{Controller, ControllerRequest};
 pub use producer_ids::{ProducerIdAllocator, ProducerIdError};
 pub use request::*;
-pub use topic_name::check as check_topic_name;
+pub use topic_name::check_topic_name;

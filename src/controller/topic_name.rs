@@ -8,7 +8,7 @@ use crate::metadata::TopicsImage;
 const NAME_BYTES_MAX: usize = 249;
 
 /// Checks that `name` is a legal topic name, regardless of which topics exist.
-pub fn check(name: &str) -> Result<(), TopicNameError> {
+pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     match name {
         "" => Err(TopicNameError::Empty),

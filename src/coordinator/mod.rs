@@ -21,7 +21,7 @@ use bytes::Bytes;
 use crate::machine::JournalRecord;
 use crate::protocol::wire::EncodeError;
 
-pub use hash::{java_hash, partition_for};
+pub use hash::java_hash;
 pub use pattern::check_subscription_pattern;
 #[cfg(any(test, feature = "internals"))]
 pub(crate) use pattern::fuzz as fuzz_patterns;

@@ -80,6 +80,7 @@ pub struct ReplayEntry<R> {
 }
 
 impl<R> ReplayEntry<R> {
+    #[cfg(test)]
     pub fn from_record(record: R) -> Self {
         Self { kind: EntryKind::Plain, record: Some(record) }
     }

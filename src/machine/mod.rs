@@ -46,9 +46,7 @@ pub use journal::{
     JournalProducerError, JournalRecord, Leadership, NotReadyError, Position, ReplayEntry,
 };
 pub use request::{Request, Ticket};
-pub use runtime::{
-    EffectHandler, ResponseFuture, Runtime, RuntimeState, SnapshotSource, SubmitError,
-};
+pub use runtime::{Runtime, RuntimeState, SubmitError};
 
 use crate::env::Instant;
 
@@ -60,7 +58,7 @@ pub trait Machine: Clone + Send + Sync + 'static {
     /// Read-only inputs of a decision other than the state, such as configs or the metadata image.
     type Inputs: Send + Sync + 'static;
     type Record: Record;
-    /// Work to start after a decision commits; see [`EffectHandler`].
+    /// Work to start after a decision commits; see [`runtime::EffectHandler`].
     type Effect: Debug + Send + 'static;
     /// Unreplicated state that a failover may lose: sessions, parked requests, timers and effects
     /// in flight.

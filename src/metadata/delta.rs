@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
 
-use super::image::{BrokerRegistration, ConfigResource, Image, PartitionRegistration, TopicImage};
-use crate::common::BrokerId;
+use super::image::{ConfigResource, Image, PartitionRegistration, TopicImage};
+use crate::common::TopicId;
 
 /// The change from one image to a later one.
 #[derive(Debug, Clone)]
@@ -70,32 +70,12 @@ impl MetadataDelta {
         })
     }
 
-    /// The brokers that registered, unregistered or changed, as (id, before, after).
-    pub fn changed_brokers(
-        &self,
-    ) -> impl Iterator<
-        Item = (BrokerId, Option<&Arc<BrokerRegistration>>, Option<&Arc<BrokerRegistration>>),
-    > {
-        self.before.brokers.diff(&self.after.brokers).map(|item| match item {
-            DiffItem::Add(id, after) => (*id, None, Some(after)),
-            DiffItem::Remove(id, before) => (*id, Some(before), None),
-            DiffItem::Update { old: (id, before), new: (_, after) } => {
-                (*id, Some(before), Some(after))
-            }
-        })
-    }
-
-    /// Whether any finalized feature level changed.
-    pub fn features_changed(&self) -> bool {
-        self.before.features != self.after.features
-    }
-
     fn topic_diffs(&self) -> impl Iterator<Item = TopicDiff<'_>> {
         self.before.topics.by_id.diff(&self.after.topics.by_id)
     }
 }
 
-type TopicDiff<'a> = DiffItem<'a, 'a, crate::common::TopicId, Arc<TopicImage>>;
+type TopicDiff<'a> = DiffItem<'a, 'a, TopicId, Arc<TopicImage>>;
 
 fn diff_partitions<'a>(
     before: Option<&'a Arc<TopicImage>>,

@@ -14,6 +14,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::brokers::ControllerSoftState;
+use super::config::{ConfigRules, ProposedConfigs};
 use super::machine::ControllerContext;
 use super::*;
 use crate::common::{BrokerId, Offset};

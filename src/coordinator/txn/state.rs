@@ -85,6 +85,7 @@ impl Transactions {
         self.by_id.range(first..).map(|(id, (txn, _))| (id, txn))
     }
 
+    #[cfg(test)]
     pub fn count(&self) -> usize {
         self.by_id.len()
     }
