@@ -58,8 +58,7 @@ impl ControllerRequest for AlterConfigsParams {
     ) -> ControllerResult<Self::Response> {
         let build_records =
             |resource: &ConfigEdits| incremental_records(image, resource, self.recipient, cx);
-        let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
-        plan_resources(&self.resources, key, build_records, self.validate_only, cx)
+        plan_resources(&self.resources, build_records, self.validate_only, cx)
     }
 }
 
@@ -88,18 +87,18 @@ impl ControllerRequest for ReplaceConfigsParams {
         let resources: Vec<_> = self.resources.iter().map(to_edits).collect();
         let build_records =
             |resource: &ConfigEdits| replacement_records(image, resource, self.recipient, cx);
-        let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
-        plan_resources(&resources, key, build_records, self.validate_only, cx)
+        plan_resources(&resources, build_records, self.validate_only, cx)
     }
 }
 
+/// Plans each resource with `build_records`. A resource that is listed twice is rejected.
 fn plan_resources(
     resources: &[ConfigEdits],
-    key: impl Fn(&ConfigEdits) -> (i8, String),
     build_records: impl Fn(&ConfigEdits) -> Result<Vec<MetadataRecord>, ControllerError>,
     validate_only: bool,
     cx: &ControllerContext<'_>,
 ) -> ControllerResult<Vec<AlterConfigResult>> {
+    let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
     let mut counts: BTreeMap<_, usize> = BTreeMap::new();
     for resource in resources {
         *counts.entry(key(resource)).or_default() += 1;
@@ -345,7 +344,7 @@ fn not_a_list_error(
     edit: &ConfigEdit,
     operation: ConfigOperation,
 ) -> InvalidConfigError {
-    let (key, name) = (edit.key.clone(), operation.name());
+    let key = edit.key.clone();
     match (resource.kind, operation) {
         (ConfigResourceType::Broker, ConfigOperation::Append) => {
             InvalidConfigError::NotABrokerList { operation: "append", key }
@@ -353,7 +352,7 @@ fn not_a_list_error(
         (ConfigResourceType::Broker, _) => {
             InvalidConfigError::NotABrokerList { operation: "subtract", key }
         }
-        _ => InvalidConfigError::NotAList { operation: name, key },
+        _ => InvalidConfigError::NotAList { operation: operation.name(), key },
     }
 }
 

@@ -22,12 +22,13 @@ impl ControllerRequest for AssignDirectoriesParams {
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         if let Err(error) = check_broker_epoch(image, self.broker, self.broker_epoch) {
-            return ControllerResult::without_records(Err(error.into()));
+            return ControllerResult::from_error(error);
         }
         let registered_dirs =
             image.broker(self.broker).map_or(&[] as &[Uuid], |broker| &broker.log_dirs);
         let election = LeaderElection { image, rules: &*cx.inputs.rules };
-        let (mut records, mut assigned_count) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut assigned_count = 0;
         for (topic, index, directory) in &self.replicas {
             let Some(topic) = image.topics().by_id(*topic) else { continue };
             let partition = topic.partition(*index).filter(|_| registered_dirs.contains(directory));
@@ -41,7 +42,7 @@ impl ControllerRequest for AssignDirectoriesParams {
             updated.directories.resize(updated.replicas.len(), Uuid::nil());
             updated.directories[replica_index] = *directory;
             if updated.directories != partition.directories {
-                let change = election.elect_if_leaderless((topic, *index, &updated));
+                let change = election.elect_if_leaderless(topic, *index, &updated);
                 let directories = Some(updated.directories);
                 records.push(PartitionChangeRecord { directories, ..change }.into());
             }

@@ -77,8 +77,8 @@ impl ControllerSoftState {
     fn has_valid_session(&self, broker: &BrokerRegistration, cx: &ControllerContext<'_>) -> bool {
         let session = self.sessions.get(&broker.id);
         cx.inputs.session_timeout.is_some()
-            && session.is_some_and(|current| {
-                current.broker_epoch == broker.epoch && cx.now < current.deadline
+            && session.is_some_and(|session| {
+                session.broker_epoch == broker.epoch && cx.now < session.deadline
             })
     }
 
@@ -87,7 +87,7 @@ impl ControllerSoftState {
     pub(super) fn expire_sessions(&mut self, image: &Image, now: Instant) -> Vec<BrokerId> {
         if self.session_timeout.is_some() {
             let is_expired = |id: &BrokerId| {
-                self.sessions.get(id).is_some_and(|current| current.deadline <= now)
+                self.sessions.get(id).is_some_and(|session| session.deadline <= now)
             };
             let expired = image.alive_brokers().map(|broker| broker.id).filter(is_expired);
             self.pending_handover.extend(expired);
@@ -96,6 +96,7 @@ impl ControllerSoftState {
         self.pending_handover.iter().copied().collect()
     }
 
+    /// When the next session expires, or a time in the past while a handover is pending.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         if !self.pending_handover.is_empty() {
             return Some(Instant::default());
@@ -130,7 +131,7 @@ impl ControllerRequest for RegisterBrokerParams {
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         if let Err(error) = check_registration(image, soft, self, cx) {
-            return ControllerResult::without_records(Err(error));
+            return ControllerResult::from_error(error);
         }
         let previous = image.broker(self.id);
         let same_incarnation =
@@ -218,18 +219,15 @@ impl ControllerRequest for BrokerHeartbeatParams {
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         if let Err(error) = check_broker_epoch(image, self.id, self.broker_epoch) {
-            return ControllerResult::without_records(Err(error.into()));
+            return ControllerResult::from_error(error);
         }
         let Some(broker) = image.broker(self.id) else {
-            return ControllerResult::without_records(Err(BrokerRequestError::NotRegistered(
-                self.id,
-            )
-            .into()));
+            return ControllerResult::from_error(BrokerRequestError::NotRegistered(self.id));
         };
         let session = soft.renew_session(self.id, self.broker_epoch, cx);
         session.metadata_offset = session.metadata_offset.max(self.metadata_offset);
-        // The epoch is the offset of the registration record, so the broker has applied all metadata
-        // from before it registered.
+        // A broker is caught up once it has applied its own registration record, whose offset is
+        // the broker epoch.
         let is_caught_up = self.metadata_offset >= broker.epoch;
         let election = LeaderElection { image, rules: &*cx.inputs.rules };
         let mut records = Vec::new();
@@ -245,12 +243,8 @@ impl ControllerRequest for BrokerHeartbeatParams {
             {
                 let unfence = UnfenceBrokerRecord { id: self.id.0, epoch: broker.epoch };
                 records.push(unfence.into());
-                records.extend(
-                    election
-                        .on_broker_unfenced(self.id)
-                        .take(PARTITION_CHANGES_MAX)
-                        .map(MetadataRecord::from),
-                );
+                let changes = election.on_broker_unfenced(self.id).take(PARTITION_CHANGES_MAX);
+                records.extend(changes.map(MetadataRecord::from));
                 result.is_fenced = false;
             }
         } else if self.wants_fence {
@@ -369,10 +363,7 @@ impl ControllerRequest for UnregisterBrokerParams {
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         let Some(broker) = image.broker(self.id) else {
-            return ControllerResult::without_records(Err(BrokerRequestError::NotRegistered(
-                self.id,
-            )
-            .into()));
+            return ControllerResult::from_error(BrokerRequestError::NotRegistered(self.id));
         };
         let election = LeaderElection { image, rules: &*cx.inputs.rules };
         let mut records: Vec<_> = election

@@ -44,7 +44,7 @@ impl ControllerConfig {
 /// Validates config keys and values, and resolves their defaults.
 pub trait ConfigRules: Send + Sync + 'static {
     /// The static default of a key of type LIST, or `None` if the key is unknown or has another
-    /// type. Kafka uses its built-in default instead, so that there an APPEND can enable deletion
+    /// type. Kafka uses its built-in default instead, so in Kafka an APPEND can enable deletion
     /// for a topic that was only compacted.
     fn list_default(&self, kind: ConfigResourceType, key: &str) -> Option<String>;
 

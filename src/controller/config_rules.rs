@@ -35,7 +35,7 @@ fn is_same_arc(a: &Option<Arc<Configs>>, b: Option<&Arc<Configs>>) -> bool {
     }
 }
 
-fn config_level(broker: &ConfigResource) -> DynamicScope {
+fn dynamic_scope(broker: &ConfigResource) -> DynamicScope {
     if broker.name.is_empty() { DynamicScope::Cluster } else { DynamicScope::Broker }
 }
 
@@ -44,7 +44,7 @@ fn is_valid_setting(resource: &ConfigResource, name: &str, value: &str) -> bool 
     match resource.kind {
         ConfigResourceType::Topic => TopicConfig::default().with_overrides([(name, value)]).is_ok(),
         ConfigResourceType::Broker => {
-            config_level(resource).check_stored_value(name, value).is_ok()
+            dynamic_scope(resource).check_stored_value(name, value).is_ok()
         }
         ConfigResourceType::Group => validate_group_setting(name, value).is_ok(),
         ConfigResourceType::ClientMetrics | ConfigResourceType::BrokerLogger => true,
@@ -62,13 +62,12 @@ impl KafkaConfigRules {
     }
 
     fn effective_config(&self, image: &Image) -> Arc<BrokerConfig> {
-        let (all_brokers, this_broker) =
-            (ConfigResource::all_brokers(), ConfigResource::broker(self.node_id));
-        let (cluster, overrides) = (image.configs(&all_brokers), image.configs(&this_broker));
+        let cluster = image.configs(&ConfigResource::all_brokers());
+        let broker = image.configs(&ConfigResource::broker(self.node_id));
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(cache) = &*cache
             && is_same_arc(&cache.cluster_overrides, cluster)
-            && is_same_arc(&cache.broker_overrides, overrides)
+            && is_same_arc(&cache.broker_overrides, broker)
         {
             return cache.config.clone();
         }
@@ -77,12 +76,10 @@ impl KafkaConfigRules {
             configs.map_or(empty.clone(), |configs| (**configs).clone())
         };
         // Invalid values are ignored here; they were reported when they entered the image.
-        let config =
-            Arc::new(self.static_config.with_dynamic(&values(cluster), &values(overrides)).0);
-        let (cluster, overrides) = (cluster.cloned(), overrides.cloned());
+        let config = Arc::new(self.static_config.with_dynamic(&values(cluster), &values(broker)).0);
         *cache = Some(CachedConfig {
-            cluster_overrides: cluster,
-            broker_overrides: overrides,
+            cluster_overrides: cluster.cloned(),
+            broker_overrides: broker.cloned(),
             config: config.clone(),
         });
         config
@@ -114,7 +111,7 @@ impl KafkaConfigRules {
 
 impl ConfigRules for KafkaConfigRules {
     fn list_default(&self, kind: ConfigResourceType, name: &str) -> Option<String> {
-        let (key, rows) = match kind {
+        let (key, entries) = match kind {
             ConfigResourceType::Topic => {
                 (topic::key(name)?, self.static_config.describe_topic(&ConfigMap::new(), &[name]))
             }
@@ -127,7 +124,7 @@ impl ConfigRules for KafkaConfigRules {
                 return None;
             }
         };
-        let value = rows.into_iter().next().and_then(|row| row.value);
+        let value = entries.into_iter().next().and_then(|entry| entry.value);
         let default = || key.default_text().unwrap_or_default().to_owned();
         (key.config_type == ConfigType::List).then(|| value.unwrap_or_else(default))
     }
@@ -145,15 +142,15 @@ impl ConfigRules for KafkaConfigRules {
         let settings = proposed.settings.iter().filter(is_checked);
         let settings: ConfigMap =
             settings.map(|(name, value)| (name.clone(), value.clone())).collect();
-        let validate_broker = |level| {
-            let checked = self.effective_config(proposed.image).check_dynamic(level, &settings);
+        let validate_broker = |scope| {
+            let checked = self.effective_config(proposed.image).check_dynamic(scope, &settings);
             checked.map_err(|error| InvalidRequestError::BrokerConfig(error.to_string()).into())
         };
         match resource.kind {
             ConfigResourceType::Topic => self
                 .validate_topic(proposed.image, &settings)
                 .map_err(|error| InvalidConfigError::Value(error.to_string()).into()),
-            ConfigResourceType::Broker => validate_broker(config_level(resource)),
+            ConfigResourceType::Broker => validate_broker(dynamic_scope(resource)),
             // Client metrics are not implemented, so every key is unknown.
             ConfigResourceType::ClientMetrics => first_key.map_or(Ok(()), |key| {
                 let text = format!("Unknown client metrics configuration: {key}");

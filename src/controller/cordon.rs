@@ -25,7 +25,7 @@ impl ControllerRequest for CordonDirectoriesParams {
         _cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         if let Err(error) = check_broker_epoch(image, self.broker, self.broker_epoch) {
-            return ControllerResult::without_records(Err(error.into()));
+            return ControllerResult::from_error(error);
         }
         let change = BrokerRegistrationChangeRecord {
             broker_id: self.broker.0,

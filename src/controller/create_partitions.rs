@@ -26,7 +26,8 @@ impl ControllerRequest for CreatePartitionsParams {
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         let random = Random::seeded(cx.seed);
-        let (mut names, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
+        let mut names = BTreeSet::new();
+        let mut duplicates = BTreeSet::new();
         for topic in &self.topics {
             if !names.insert(&topic.name) {
                 duplicates.insert(&topic.name);
@@ -48,7 +49,7 @@ impl ControllerRequest for CreatePartitionsParams {
         let mut plan = ControllerResult::without_records(Vec::with_capacity(names.len()));
         for topic in &self.topics {
             if !names.remove(&topic.name) {
-                continue; // a duplicate is answered once
+                continue; // A duplicate gets only one result.
             }
             let result = if duplicates.contains(&topic.name) {
                 Err(InvalidRequestError::DuplicateTopic.into())

@@ -33,7 +33,8 @@ impl ControllerRequest for CreateTopicsParams {
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         let random = Random::seeded(cx.seed);
-        let (mut topic_names, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
+        let mut topic_names = BTreeSet::new();
+        let mut duplicates = BTreeSet::new();
         for topic in &self.topics {
             if !topic_names.insert(&topic.name) {
                 duplicates.insert(&topic.name);
@@ -86,14 +87,13 @@ fn requested_partition_count(topic: &NewTopic, cx: &ControllerContext<'_>) -> i6
     }
 }
 
-type TopicCreation = (CreatedTopic, Vec<MetadataRecord>);
-
+/// Validates one topic. Returns its description for the response and the records that create it.
 fn create_topic(
     image: &Image,
     topic: &NewTopic,
     cx: &ControllerContext<'_>,
     random: &Random,
-) -> Result<TopicCreation, ControllerError> {
+) -> Result<(CreatedTopic, Vec<MetadataRecord>), ControllerError> {
     let name = &topic.name;
     if **name == *METADATA_TOPIC {
         return Err(InvalidRequestError::MetadataTopic(name.clone()).into());

@@ -24,7 +24,7 @@ impl ControllerRequest for DeleteTopicsParams {
         let mut plan = ControllerResult::without_records(Vec::new());
         for topic in &self.topics {
             let key = (topic.name.clone(), topic.id);
-            let result = if !cx.inputs.is_deletion_enabled {
+            let deletion = if !cx.inputs.is_deletion_enabled {
                 topic_result(topic, Err(ControllerError::DeletionDisabled))
             } else if topic.is_well_formed() && !reported.insert(key) {
                 continue; // A duplicate gets only one result.
@@ -33,10 +33,10 @@ impl ControllerRequest for DeleteTopicsParams {
             } else {
                 continue;
             };
-            if result.result.is_ok() {
-                plan.records.push(RemoveTopicRecord { topic_id: result.id.0 }.into());
+            if deletion.result.is_ok() {
+                plan.records.push(RemoveTopicRecord { topic_id: deletion.id.0 }.into());
             }
-            plan.response.push(result);
+            plan.response.push(deletion);
         }
         if !plan.fits_in_batch(cx) {
             let reject = |topic| topic_result(topic, Err(SizeLimitError::Batch.into()));

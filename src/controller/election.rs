@@ -102,7 +102,9 @@ impl LeaderElection<'_> {
         broker: BrokerId,
         is_unclean: bool,
     ) -> impl Iterator<Item = PartitionChangeRecord> {
-        self.partitions().filter_map(move |at| self.take_replica_offline(at, broker, is_unclean))
+        self.partitions().filter_map(move |(topic, index, partition)| {
+            self.take_replica_offline(topic, index, partition, broker, is_unclean)
+        })
     }
 
     /// Like a clean [`Self::on_broker_down`], but only for the replicas in `failed_dirs`.
@@ -111,15 +113,19 @@ impl LeaderElection<'_> {
         broker: BrokerId,
         failed_dirs: &[Uuid],
     ) -> impl Iterator<Item = PartitionChangeRecord> {
-        self.partitions().filter_map(move |at @ (_, _, partition)| {
+        self.partitions().filter_map(move |(topic, index, partition)| {
             let is_lost = failed_dirs.contains(&partition.replica_directory(broker));
-            is_lost.then(|| self.take_replica_offline(at, broker, false)).flatten()
+            is_lost
+                .then(|| self.take_replica_offline(topic, index, partition, broker, false))
+                .flatten()
         })
     }
 
     fn take_replica_offline(
         &self,
-        (topic, index, partition): (&TopicImage, i32, &PartitionRegistration),
+        topic: &TopicImage,
+        index: i32,
+        partition: &PartitionRegistration,
         broker: BrokerId,
         is_unclean: bool,
     ) -> Option<PartitionChangeRecord> {
@@ -143,7 +149,9 @@ impl LeaderElection<'_> {
     /// if it has one or none can be elected.
     pub fn elect_if_leaderless(
         &self,
-        (topic, index, partition): (&TopicImage, i32, &PartitionRegistration),
+        topic: &TopicImage,
+        index: i32,
+        partition: &PartitionRegistration,
     ) -> PartitionChangeRecord {
         let mut target = PartitionChangeBuilder::from_partition(partition);
         if target.leader.is_none() {
@@ -191,7 +199,7 @@ impl LeaderElection<'_> {
             let is_affected = match partition.leader {
                 // The replica is in a directory that the broker no longer has.
                 _ if !partition.is_in_online_directory(broker, online_dirs) => {
-                    return self.take_replica_offline((topic, index, partition), broker, false);
+                    return self.take_replica_offline(topic, index, partition, broker, false);
                 }
                 None if partition.isr.contains(&broker) => true,
                 // The broker may still be eligible, if it was the last ISR member and left cleanly.

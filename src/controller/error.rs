@@ -78,7 +78,8 @@ pub enum PartitionCountError {
     #[error("Topic already has {0} partition(s).")]
     Unchanged(i32),
     #[error(
-        "The topic {name} currently has {current} partition(s); {requested} would not be an increase."
+        "The topic {name} currently has {current} partition(s); {requested} would not be an \
+         increase."
     )]
     NoIncrease { name: TopicName, current: i32, requested: i32 },
 }
@@ -139,8 +140,8 @@ pub enum ReplicaAssignmentError {
     )]
     AllFenced(i32),
     #[error(
-        "Attempted to add {requested} additional partition(s), but only {given} assignment(s) were \
-         specified."
+        "Attempted to add {requested} additional partition(s), but only {given} assignment(s) \
+         were specified."
     )]
     CountMismatch { requested: i32, given: usize },
 }

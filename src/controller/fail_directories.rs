@@ -23,7 +23,7 @@ impl ControllerRequest for FailDirectoriesParams {
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         if let Err(error) = check_broker_epoch(image, self.broker, self.broker_epoch) {
-            return ControllerResult::without_records(Err(error.into()));
+            return ControllerResult::from_error(error);
         }
         let registered_dirs =
             image.broker(self.broker).map_or(&[] as &[Uuid], |broker| &broker.log_dirs);

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use super::bootstrap::encode_metadata_batch;
 use super::brokers::{ControllerSoftState, fence_stale_broker};
 use super::config::ControllerConfig;
+use super::error::ControllerError;
 use crate::common::BrokerId;
 use crate::env::Instant;
 use crate::machine::{Context, Decision, Machine, Position, ReplayEntry, Request, Ticket};
@@ -53,6 +54,13 @@ impl<R> ControllerResult<R> {
         }
         let batch = encode_metadata_batch(&self.records, cx.now_ms);
         batch.size_bytes() <= cx.batch_bytes_max
+    }
+}
+
+impl<T> ControllerResult<Result<T, ControllerError>> {
+    /// Rejects the whole request.
+    pub fn from_error(error: impl Into<ControllerError>) -> Self {
+        Self::without_records(Err(error.into()))
     }
 }
 

@@ -94,7 +94,8 @@ impl Rack {
         let rotated = |list: &[BrokerId]| {
             let mut list = list.to_vec();
             if !list.is_empty() {
-                let (count, round) = (list.len(), rotation / list.len());
+                let count = list.len();
+                let round = rotation / list.len();
                 list.rotate_left(rotation % count);
                 if count > 1 {
                     list[1..].rotate_left(round % (count - 1));

@@ -26,13 +26,11 @@ impl ControllerRequest for AllocateProducerIdsParams {
         _cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         if let Err(error) = check_broker_epoch(image, self.broker, self.broker_epoch) {
-            return ControllerResult::without_records(Err(error.into()));
+            return ControllerResult::from_error(error);
         }
         let first = image.next_producer_id();
         let Some(next) = first.checked_add(PRODUCER_ID_BLOCK_SIZE.into()) else {
-            return ControllerResult::without_records(Err(
-                BrokerRequestError::ProducerIdsExhausted.into(),
-            ));
+            return ControllerResult::from_error(BrokerRequestError::ProducerIdsExhausted);
         };
         let record = ProducerIdsRecord {
             broker_id: self.broker.0,

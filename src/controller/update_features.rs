@@ -1,8 +1,6 @@
 //! UpdateFeatures: upgrades or downgrades finalized feature levels. A request is atomic.
 
-use super::bootstrap::{
-    ELR_FEATURE as ELR, FEATURES, METADATA_FEATURE as METADATA, MIN_ISR, min_isr_record,
-};
+use super::bootstrap::{ELR_FEATURE, FEATURES, METADATA_FEATURE, MIN_ISR, min_isr_record};
 use super::brokers::ControllerSoftState;
 use super::error::{ControllerError, FeatureLevelError, FeatureUpdateError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
@@ -64,18 +62,18 @@ impl ControllerRequest for UpdateFeaturesParams {
         let mut records = Vec::new();
         for &(feature, level, upgrade_type) in &updates {
             if let Err(error) = validate_update(image, feature, level, upgrade_type, cx) {
-                return ControllerResult::without_records(Err(error.into()));
+                return ControllerResult::from_error(error);
             }
-            if feature == ELR && level > 0 && proposed_level(METADATA) < ELR_METADATA_VERSION_MIN {
+            if feature == ELR_FEATURE
+                && level > 0
+                && proposed_level(METADATA_FEATURE) < ELR_METADATA_VERSION_MIN
+            {
                 let reason = FeatureLevelError::MetadataVersionTooLow {
-                    feature: ELR,
+                    feature: ELR_FEATURE,
                     level,
                     metadata: ELR_METADATA_VERSION_MIN,
                 };
-                return ControllerResult::without_records(Err(invalid_level(
-                    feature, level, reason,
-                )
-                .into()));
+                return ControllerResult::from_error(invalid_level(feature, level, reason));
             }
             let record = FeatureLevelRecord { name: feature.into(), feature_level: level };
             records.push(record.into());
@@ -83,7 +81,7 @@ impl ControllerRequest for UpdateFeaturesParams {
         if self.validate_only {
             return ControllerResult::without_records(Ok(()));
         }
-        if updates.iter().any(|(feature, level, _)| *feature == ELR && *level > 0) {
+        if updates.iter().any(|(feature, level, _)| *feature == ELR_FEATURE && *level > 0) {
             records.splice(0..0, unify_min_isr(image, cx));
         }
         ControllerResult { records, response: Ok(()) }
@@ -99,23 +97,23 @@ fn validate_update(
 ) -> Result<(), FeatureUpdateError> {
     let current = image.feature_level(feature);
     let fail = |reason| Err(invalid_level(feature, level, reason));
-    let Some(direction) = UpgradeType::from_number(upgrade_type) else {
+    let Some(upgrade_type) = UpgradeType::from_number(upgrade_type) else {
         return fail(FeatureLevelError::UnknownUpgradeType);
     };
     if level < 0 {
         return fail(FeatureLevelError::Negative);
     }
     check_support(image, feature, level, cx).or_else(fail)?;
-    if level < current && direction == UpgradeType::Upgrade {
+    if level < current && upgrade_type == UpgradeType::Upgrade {
         return fail(FeatureLevelError::DowngradeNotAllowed);
     }
-    if level > current && direction != UpgradeType::Upgrade {
+    if level > current && upgrade_type != UpgradeType::Upgrade {
         return fail(FeatureLevelError::DowngradeToNewer);
     }
-    if feature == METADATA {
+    if feature == METADATA_FEATURE {
         let is_lossy =
             METADATA_FORMAT_CHANGES.iter().any(|change| (level + 1..=current).contains(change));
-        return match (is_lossy, direction) {
+        return match (is_lossy, upgrade_type) {
             (false, _) => Ok(()),
             (true, UpgradeType::UnsafeDowngrade) => {
                 Err(FeatureUpdateError::UnsafeDowngrade { from: current, to: level })

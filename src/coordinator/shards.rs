@@ -27,8 +27,13 @@ pub(super) struct Shards<M: Machine> {
 
 impl<M: Machine> Shards<M> {
     pub fn new(topic: &'static str, broker_id: BrokerId, journals: JournalProvider) -> Self {
-        let (by_partition, update_lock) = (ArcSwap::default(), Mutex::default());
-        Self { topic, broker_id, journals, by_partition, update_lock }
+        Self {
+            topic,
+            broker_id,
+            journals,
+            by_partition: ArcSwap::default(),
+            update_lock: Mutex::default(),
+        }
     }
 
     pub fn get(&self, partition: i32) -> Option<Arc<Runtime<M>>> {

@@ -8,9 +8,7 @@ use tokio::sync::watch;
 
 use super::inner::{ActiveMachine, MachinePhase, RuntimeInner};
 use super::runtime::{RuntimeCore, RuntimeState};
-use super::{
-    JournalEntry, JournalError, Leadership, Machine, NotReadyError, Position, Record, ReplayEntry,
-};
+use super::{JournalEntry, JournalError, Leadership, Machine, NotReadyError, Record, ReplayEntry};
 use crate::common::Offset;
 use crate::env::Instant;
 
@@ -54,7 +52,8 @@ impl From<NotReadyError> for JournalLoadError {
 }
 
 pub(super) async fn run<M: Machine>(core: Arc<RuntimeCore<M>>) {
-    let (mut leadership, mut committed) = (core.leadership.clone(), core.committed.clone());
+    let mut leadership = core.leadership.clone();
+    let mut committed = core.committed.clone();
     leadership.mark_changed();
     loop {
         if leadership.has_changed().unwrap_or(false) {
@@ -124,7 +123,8 @@ impl<M: Machine> RuntimeCore<M> {
     }
 
     fn poll_leading(&self, mut inner: MutexGuard<'_, RuntimeInner<M>>) -> DriverAction {
-        let (now, is_ready) = (self.env.clock.now(), self.journal.check_ready().is_ok());
+        let now = self.env.clock.now();
+        let is_ready = self.journal.check_ready().is_ok();
         if is_ready && inner.next_deadline().is_some_and(|due| due <= now) {
             self.fire_timers(&mut inner);
         }
@@ -174,7 +174,7 @@ impl<M: Machine> RuntimeCore<M> {
                 DriverAction::Sleep { deadline: Some(deadline), wake_on_commit: false }
             }
             Err(JournalLoadError::Undecodable { offset, reason }) => {
-                tracing::error!(offset = offset, error = reason, "journal cannot be loaded");
+                tracing::error!(offset, error = reason, "journal cannot be loaded");
                 self.unload(MachinePhase::Broken, RuntimeState::Broken);
                 DriverAction::Continue
             }
@@ -204,7 +204,7 @@ impl<M: Machine> RuntimeCore<M> {
         if skipped > 0 {
             tracing::warn!(skipped, "records of types unknown to this version were skipped");
         }
-        // The end offset lies beyond the last record if compaction removed the records before it.
+        // Compaction may have removed the last records, so the journal can end after `next_offset`.
         Ok((machine, next_offset.max(self.journal.end_offset())))
     }
 
@@ -254,10 +254,7 @@ fn replay_entry<M: Machine>(
     let decoded = M::Record::decode(record);
     match decoded.map_err(|reason| JournalLoadError::Undecodable { offset: position.0, reason })? {
         Some(record) => {
-            machine.replay(
-                ReplayEntry { kind: entry.kind, record: Some(&record) },
-                Position(position.0),
-            );
+            machine.replay(ReplayEntry { kind: entry.kind, record: Some(&record) }, position);
             Ok(true)
         }
         None => Ok(false),

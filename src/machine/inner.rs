@@ -250,7 +250,8 @@ impl<M: Machine> RuntimeCore<M> {
             return Ok(());
         }
         if records.len() > Decision::<M>::RECORDS_MAX {
-            let (count, count_max) = (records.len(), Decision::<M>::RECORDS_MAX);
+            let count = records.len();
+            let count_max = Decision::<M>::RECORDS_MAX;
             return Err(JournalError::TooManyRecords { count, count_max });
         }
         let encoded = records.iter().map(Record::encode).collect();

@@ -211,7 +211,8 @@ impl<M: Machine> Runtime<M> {
         let mut inner = core.lock();
         core.check_loaded(&inner)?;
         let MachinePhase::Leading(leading) = &inner.phase else { return Err(SubmitError::Loading) };
-        let (value, end_offset) = (query(&leading.machine), leading.end_offset);
+        let value = query(&leading.machine);
+        let end_offset = leading.end_offset;
         if end_offset <= *core.committed.borrow() {
             return Ok((value, None));
         }

@@ -211,7 +211,8 @@ impl Journal for MemoryJournal {
 
     fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError> {
         let inner = self.lock();
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         for entry in inner.entries.iter().filter(|entry| entry.position.0 >= from) {
             bytes += entry.record.as_ref().map_or(0, JournalRecord::size_bytes);
             if bytes > bytes_max && !entries.is_empty() {

@@ -2,6 +2,7 @@
 //! modules are tested with [`assert_journal_contract`].
 
 use std::sync::{Arc, Mutex};
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -31,9 +32,9 @@ pub(crate) async fn assert_journal_contract(journal: Arc<dyn Journal>) {
     committed.wait_for(|committed| *committed == end).await.expect("committed in time");
 
     let values = read_values(&*journal, base, usize::MAX);
-    assert_eq!(values, [(base, "a"), (base + 1, "bb"), (base + 2, "ccc")].map(owned));
+    assert_eq!(values, [entry(base, "a"), entry(base + 1, "bb"), entry(base + 2, "ccc")]);
     let values = read_values(&*journal, base + 1, 0);
-    assert_eq!(values.first(), Some(&owned((base + 1, "bb"))), "at least one entry is read");
+    assert_eq!(values.first(), Some(&entry(base + 1, "bb")), "at least one entry is read");
     assert_eq!(read_values(&*journal, end, usize::MAX), [], "nothing at the end");
 
     let misplaced = journal.append(epoch, base, batch(&["late"]));
@@ -61,8 +62,8 @@ fn batch(values: &[&str]) -> JournalBatch {
     }
 }
 
-fn owned((at, value): (i64, &str)) -> (i64, String) {
-    (at, value.to_owned())
+fn entry(offset: i64, value: &str) -> (i64, String) {
+    (offset, value.to_owned())
 }
 
 fn read_values(journal: &dyn Journal, from: i64, bytes_max: usize) -> Vec<(i64, String)> {
@@ -220,14 +221,25 @@ impl RuntimeFixture {
     }
 
     fn with_journal(journal: Arc<MemoryJournal>) -> Self {
-        let (env, effects) = (simulated_env(1), Arc::new(Mutex::new(Vec::new())));
-        let (sink, inputs) = (effects.clone(), Arc::new(ArcSwap::from_pointee(1)));
+        let env = simulated_env(1);
+        let effects = Arc::new(Mutex::new(Vec::new()));
+        let sink = effects.clone();
+        let inputs = Arc::new(ArcSwap::from_pointee(1));
         let on_effect = move |effect, epoch| sink.lock().expect("effects").push((effect, epoch));
         let tasks = env.tasks.clone();
         let runtime =
             Runtime::new(Adder::default(), journal.clone(), env, inputs, Box::new(on_effect));
         tasks.spawn_control(runtime.run());
         Self { journal, runtime, effects }
+    }
+
+    /// Returns the response and end offset if they are ready without any other task running.
+    fn submit_and_poll(&self, request: AdderRequest) -> Option<Result<(i64, i64), SubmitError>> {
+        let future = std::pin::pin!(self.runtime.submit(request));
+        match future.poll(&mut std::task::Context::from_waker(Waker::noop())) {
+            Poll::Ready(result) => Some(result),
+            Poll::Pending => None,
+        }
     }
 
     fn effects(&self) -> Vec<(i64, i32)> {
@@ -242,16 +254,6 @@ async fn run_until_idle() {
     }
 }
 
-/// Returns the future's output if it is ready without any other task running.
-fn poll_once<F: Future>(future: F) -> Option<F::Output> {
-    let mut future = std::pin::pin!(future);
-    let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
-    match future.as_mut().poll(&mut cx) {
-        std::task::Poll::Ready(result) => Some(result),
-        std::task::Poll::Pending => None,
-    }
-}
-
 #[test]
 fn memory_journal_satisfies_the_journal_contract() {
     on_virtual_time(assert_journal_contract(MemoryJournal::new()));
@@ -261,9 +263,9 @@ fn memory_journal_satisfies_the_journal_contract() {
 fn an_immediately_committed_response_is_ready_at_the_first_poll() {
     on_virtual_time(async {
         let fixture = RuntimeFixture::new().await;
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Add(2))), Some(Ok((2, 1))));
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Add(3))), Some(Ok((5, 2))));
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((5, 2))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Add(2)), Some(Ok((2, 1))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Add(3)), Some(Ok((5, 2))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Ok((5, 2))));
     });
 }
 
@@ -302,7 +304,7 @@ fn responses_of_different_types_reach_their_own_callers() {
         drop(fixture.runtime.submit(FormatSum));
         fixture.journal.commit_to(1);
         // This submission releases the abandoned response and must not take it for its own.
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Park)), None);
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Park), None);
         assert_eq!(number.await, Ok((2, 1)));
         assert_eq!(text.await, Ok(("2".to_owned(), 1)));
     });
@@ -312,12 +314,10 @@ fn responses_of_different_types_reach_their_own_callers() {
 fn a_later_decision_responds_to_parked_requests() {
     on_virtual_time(async {
         let fixture = RuntimeFixture::new().await;
-        let (first, second) = (
-            fixture.runtime.submit(AdderRequest::Park),
-            fixture.runtime.submit(AdderRequest::Park),
-        );
+        let first = fixture.runtime.submit(AdderRequest::Park);
+        let second = fixture.runtime.submit(AdderRequest::Park);
         run_until_idle().await;
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Unpark)), Some(Ok((0, 1))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Unpark), Some(Ok((0, 1))));
         assert_eq!((first.await, second.await), (Ok((1, 1)), Ok((1, 1))));
     });
 }
@@ -326,10 +326,8 @@ fn a_later_decision_responds_to_parked_requests() {
 fn dropping_the_future_removes_the_waiter_but_keeps_the_decision() {
     on_virtual_time(async {
         let fixture = RuntimeFixture::new().await;
-        let (dropped, waiting) = (
-            fixture.runtime.submit(AdderRequest::Park),
-            fixture.runtime.submit(AdderRequest::Park),
-        );
+        let dropped = fixture.runtime.submit(AdderRequest::Park);
+        let waiting = fixture.runtime.submit(AdderRequest::Park);
         drop(dropped);
         assert_eq!(fixture.runtime.core.lock().waiters.len(), 1);
         fixture.journal.hold_commits();
@@ -337,7 +335,7 @@ fn dropping_the_future_removes_the_waiter_but_keeps_the_decision() {
         drop(fixture.runtime.submit(AdderRequest::Unpark));
         fixture.journal.commit_to(2);
         assert_eq!(waiting.await, Ok((5, 2)));
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((5, 2))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Ok((5, 2))));
         assert!(fixture.runtime.core.lock().waiters.is_empty());
     });
 }
@@ -348,11 +346,11 @@ fn requests_are_rejected_while_the_journal_is_not_ready() {
         let fixture = RuntimeFixture::new().await;
         for error in [NotReadyError::NotEnoughReplicas, NotReadyError::Storage] {
             fixture.journal.set_not_ready(Some(error.clone()));
-            let result = poll_once(fixture.runtime.submit(AdderRequest::Add(1)));
+            let result = fixture.submit_and_poll(AdderRequest::Add(1));
             assert_eq!(result, Some(Err(SubmitError::NotReady(error))));
         }
         fixture.journal.set_not_ready(None);
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((0, 0))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Ok((0, 0))));
     });
 }
 
@@ -362,12 +360,10 @@ fn losing_leadership_interrupts_requests_and_regaining_it_reloads() {
         let fixture = RuntimeFixture::new().await;
         let done = fixture.runtime.submit(AdderRequest::Add(1));
         fixture.journal.hold_commits();
-        let (uncommitted, parked) = (
-            fixture.runtime.submit(AdderRequest::Add(2)),
-            fixture.runtime.submit(AdderRequest::Park),
-        );
+        let uncommitted = fixture.runtime.submit(AdderRequest::Add(2));
+        let parked = fixture.runtime.submit(AdderRequest::Park);
         fixture.journal.resign(2);
-        let rejected = poll_once(fixture.runtime.submit(AdderRequest::Get));
+        let rejected = fixture.submit_and_poll(AdderRequest::Get);
         assert_eq!(rejected, Some(Err(SubmitError::NotReady(NotReadyError::NotLeader))));
         assert_eq!(done.await, Ok((1, 1)));
         assert_eq!(
@@ -378,12 +374,9 @@ fn losing_leadership_interrupts_requests_and_regaining_it_reloads() {
 
         fixture.journal.truncate_to(1);
         fixture.journal.become_leader(3);
-        assert_eq!(
-            poll_once(fixture.runtime.submit(AdderRequest::Get)),
-            Some(Err(SubmitError::Loading))
-        );
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Err(SubmitError::Loading)));
         assert_eq!(fixture.runtime.wait_until_leading().await, Ok(3));
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((1, 1))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Ok((1, 1))));
         run_until_idle().await;
         assert_eq!(fixture.effects(), [(0, 1), (-1, 3)], "the effect owed is issued again");
     });
@@ -401,7 +394,7 @@ fn a_leadership_change_between_two_polls_triggers_a_reload() {
         fixture.journal.become_leader(1);
         assert_eq!(uncommitted.await, Err(SubmitError::Interrupted));
         fixture.runtime.wait_until_leading().await.expect("leads again");
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((0, 0))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Ok((0, 0))));
     });
 }
 
@@ -410,19 +403,16 @@ fn a_failure_after_the_decision_rebuilds_the_machine() {
     on_virtual_time(async {
         let fixture = RuntimeFixture::new().await;
         let parked = fixture.runtime.submit(AdderRequest::Park);
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Add(7))), Some(Ok((7, 1))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Add(7)), Some(Ok((7, 1))));
         fixture.journal.fail_next_append(JournalError::Storage("no space".into()));
         assert_eq!(
-            poll_once(fixture.runtime.submit(AdderRequest::Add(1))),
+            fixture.submit_and_poll(AdderRequest::Add(1)),
             Some(Err(SubmitError::Interrupted))
         );
-        assert_eq!(
-            poll_once(fixture.runtime.submit(AdderRequest::Get)),
-            Some(Err(SubmitError::Loading))
-        );
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Err(SubmitError::Loading)));
         assert_eq!(parked.await, Err(SubmitError::Interrupted));
         fixture.runtime.wait_until_leading().await.expect("leads again");
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((7, 1))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Ok((7, 1))));
     });
 }
 
@@ -434,10 +424,7 @@ fn a_panic_in_a_decision_rebuilds_the_machine() {
         let submit =
             std::panic::AssertUnwindSafe(|| drop(fixture.runtime.submit(AdderRequest::Panic)));
         std::panic::catch_unwind(submit).expect_err("the panic is the asker's");
-        assert_eq!(
-            poll_once(fixture.runtime.submit(AdderRequest::Get)),
-            Some(Err(SubmitError::Loading))
-        );
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Err(SubmitError::Loading)));
         assert_eq!(parked.await, Err(SubmitError::Interrupted));
         fixture.runtime.wait_until_leading().await.expect("leads again");
     });
@@ -448,18 +435,12 @@ fn timers_fire_and_their_effects_follow_the_commit() {
     on_virtual_time(async {
         let fixture = RuntimeFixture::new().await;
         let clock = simulated_env(1).clock;
-        assert_eq!(
-            poll_once(fixture.runtime.submit(AdderRequest::IncrementAfterMs(500))),
-            Some(Ok((0, 0)))
-        );
-        assert_eq!(
-            poll_once(fixture.runtime.submit(AdderRequest::IncrementAfterMs(300))),
-            Some(Ok((0, 0)))
-        );
+        assert_eq!(fixture.submit_and_poll(AdderRequest::IncrementAfterMs(500)), Some(Ok((0, 0))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::IncrementAfterMs(300)), Some(Ok((0, 0))));
         clock.sleep(Duration::from_millis(299)).await;
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((0, 0))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Ok((0, 0))));
         clock.sleep(Duration::from_millis(2)).await;
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((1, 1))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Ok((1, 1))));
         run_until_idle().await;
         assert_eq!(fixture.effects(), [(0, 1), (1, 1)]);
         fixture.journal.hold_commits();
@@ -487,7 +468,7 @@ fn markers_are_replayed_and_unknown_record_types_skipped() {
         let fixture = RuntimeFixture::with_journal(journal);
         fixture.runtime.wait_until_leading().await.expect("leads");
         assert_eq!(fixture.runtime.read(|adder| (adder.sum, adder.markers)).await, Ok((5, 1)));
-        assert_eq!(poll_once(fixture.runtime.submit(AdderRequest::Get)), Some(Ok((5, 3))));
+        assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Ok((5, 3))));
     });
 }
 
@@ -499,7 +480,8 @@ fn a_load_starts_from_the_snapshot() {
             let value = Some(Bytes::from(number));
             journal.preload(EntryKind::Plain, Some(JournalRecord { key: None, value }));
         }
-        let (env, inputs) = (simulated_env(1), Arc::new(ArcSwap::from_pointee(1)));
+        let env = simulated_env(1);
+        let inputs = Arc::new(ArcSwap::from_pointee(1));
         let snapshot_source = Box::new(|| (Adder { sum: 100, markers: 0 }, 2));
         let runtime = Runtime::with_snapshot_source(
             snapshot_source,

@@ -37,6 +37,7 @@ impl Image {
         match record {
             MetadataRecord::RegisterBroker(record) => self.register_broker(record),
             MetadataRecord::UnregisterBroker(record) => {
+                // The lookup asserts that the broker is registered with this epoch.
                 self.broker_mut(record.broker_id, record.broker_epoch);
                 self.brokers.remove(&BrokerId(record.broker_id));
             }
@@ -58,9 +59,9 @@ impl Image {
                 let topic = self.topic_mut(record.topic_id, record.partition_id);
                 let partition = topic.partitions.get_mut(&record.partition_id);
                 crate::invariant!(partition.is_some(), "{record:?} of an unknown partition");
-                partition
-                    .into_iter()
-                    .for_each(|it| apply_partition_change(Arc::make_mut(it), record));
+                if let Some(partition) = partition {
+                    apply_partition_change(Arc::make_mut(partition), record);
+                }
             }
             MetadataRecord::Config(record) => self.apply_config(record),
             MetadataRecord::FeatureLevel(record) => {
@@ -83,16 +84,16 @@ impl Image {
 
     fn register_broker(&mut self, record: &records::RegisterBrokerRecord) {
         let id = BrokerId(record.broker_id);
-        let endpoint = |it: &records::BrokerEndpoint| Endpoint {
-            name: it.name.clone(),
-            host: it.host.clone(),
-            port: it.port,
-            security_protocol: it.security_protocol,
+        let endpoint = |endpoint: &records::BrokerEndpoint| Endpoint {
+            name: endpoint.name.clone(),
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            security_protocol: endpoint.security_protocol,
         };
-        let feature = |it: &records::BrokerFeature| FeatureRange {
-            name: it.name.clone(),
-            min: it.min_supported_version,
-            max: it.max_supported_version,
+        let feature = |feature: &records::BrokerFeature| FeatureRange {
+            name: feature.name.clone(),
+            min: feature.min_supported_version,
+            max: feature.max_supported_version,
         };
         let broker = BrokerRegistration {
             id,
@@ -173,8 +174,8 @@ impl Image {
             "" => self.topics.ids_by_name.values().copied().collect(),
             name => self.topics.ids_by_name.get(name).copied().into_iter().collect(),
         };
-        let has_elr = |(index, it): (&i32, &Arc<PartitionRegistration>)| {
-            (!it.elr.is_empty() || !it.last_known_elr.is_empty()).then_some(*index)
+        let has_elr = |(index, partition): (&i32, &Arc<PartitionRegistration>)| {
+            (!partition.elr.is_empty() || !partition.last_known_elr.is_empty()).then_some(*index)
         };
         for id in topic_ids {
             let Some(topic) = self.topics.by_id.get(&id) else { continue };

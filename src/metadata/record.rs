@@ -27,7 +27,8 @@ impl Image {
         };
         let first = self.features().filter(|(name, _)| ***name == *METADATA_VERSION).map(level);
         let others = self.features().filter(|(name, _)| ***name != *METADATA_VERSION).map(level);
-        let brokers = self.brokers().map(|it| MetadataRecord::RegisterBroker(it.to_record()));
+        let brokers =
+            self.brokers().map(|broker| MetadataRecord::RegisterBroker(broker.to_record()));
         let topics = self.topics().iter().flat_map(|topic| topic.to_records());
         let configs = self.all_configs().flat_map(|(resource, entries)| {
             entries.iter().map(|(name, value)| {
@@ -53,16 +54,16 @@ impl Image {
 impl BrokerRegistration {
     /// A registration record that includes all later changes.
     pub fn to_record(&self) -> records::RegisterBrokerRecord {
-        let endpoint = |it: &Endpoint| records::BrokerEndpoint {
-            name: it.name.clone(),
-            host: it.host.clone(),
-            port: it.port,
-            security_protocol: it.security_protocol,
+        let endpoint = |endpoint: &Endpoint| records::BrokerEndpoint {
+            name: endpoint.name.clone(),
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            security_protocol: endpoint.security_protocol,
         };
-        let feature = |it: &FeatureRange| records::BrokerFeature {
-            name: it.name.clone(),
-            min_supported_version: it.min,
-            max_supported_version: it.max,
+        let feature = |feature: &FeatureRange| records::BrokerFeature {
+            name: feature.name.clone(),
+            min_supported_version: feature.min,
+            max_supported_version: feature.max,
         };
         records::RegisterBrokerRecord {
             broker_id: self.id.0,
@@ -84,8 +85,8 @@ impl TopicImage {
     /// The topic's record, followed by its partitions' records in index order.
     pub fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
         let topic = records::TopicRecord { name: self.name.clone(), topic_id: self.id.0 };
-        let partition = |(index, it): (&i32, &std::sync::Arc<PartitionRegistration>)| {
-            MetadataRecord::Partition(it.to_record(self.id.0, *index))
+        let partition = |(index, partition): (&i32, &std::sync::Arc<PartitionRegistration>)| {
+            MetadataRecord::Partition(partition.to_record(self.id.0, *index))
         };
         std::iter::once(MetadataRecord::Topic(topic)).chain(self.partitions.iter().map(partition))
     }

@@ -141,7 +141,8 @@ fn step_records(image: &Image, step: &HistoryStep) -> Vec<MetadataRecord> {
             })]
         }
         HistoryStep::Config(name, key, set) => {
-            let (name, key) = (format!("topic-{name}"), format!("key-{key}"));
+            let name = format!("topic-{name}");
+            let key = format!("key-{key}");
             vec![config(ConfigResourceType::Topic, &name, &key, set.then_some("value"))]
         }
         HistoryStep::Feature(name, level) => {
@@ -173,7 +174,8 @@ type FlatPartitions = BTreeSet<(TopicId, i32, String)>;
 
 fn flatten_partitions(image: &Image) -> FlatPartitions {
     let partitions = |topic: &Arc<TopicImage>| {
-        let (id, partitions) = (topic.id, topic.partitions.clone());
+        let id = topic.id;
+        let partitions = topic.partitions.clone();
         partitions.into_iter().map(move |(index, item)| (id, index, format!("{item:?}")))
     };
     image.topics().iter().flat_map(partitions).collect()
@@ -216,8 +218,11 @@ proptest! {
             .collect();
         prop_assert_eq!(&changed, &new.difference(&old).cloned().collect());
         let keys: BTreeSet<_> = changed.iter().map(|(id, index, _)| (*id, *index)).collect();
-        let is_unchanged = |item: &&(TopicId, i32, String)| !deleted.contains(&item.0) && !keys.contains(&(item.0, item.1));
-        prop_assert_eq!(old.iter().filter(is_unchanged).cloned().chain(changed).collect::<FlatPartitions>(), new);
+        let is_unchanged = |(id, index, _): &&(TopicId, i32, String)| {
+            !deleted.contains(id) && !keys.contains(&(*id, *index))
+        };
+        let unchanged = old.iter().filter(is_unchanged).cloned();
+        prop_assert_eq!(unchanged.chain(changed).collect::<FlatPartitions>(), new);
         let created: Vec<_> = delta.created_topics().map(|topic| topic.id).collect();
         prop_assert!(created.iter().all(|id| delta.before.topics().by_id(*id).is_none()));
         for (resource, _) in delta.after.all_configs() {
@@ -286,7 +291,8 @@ fn subscribers_are_notified_in_order_before_readers_see_the_image() {
     let publisher = Arc::new(Publisher::new());
     let notifications = Arc::new(Mutex::new(Vec::new()));
     for name in ["first", "second"] {
-        let (notifications, publisher) = (notifications.clone(), Arc::downgrade(&publisher));
+        let notifications = notifications.clone();
+        let publisher = Arc::downgrade(&publisher);
         publisher.upgrade().unwrap().subscribe(move |delta: &MetadataDelta| {
             let visible_offset = publisher.upgrade().unwrap().image().end_offset;
             let created =
@@ -301,8 +307,8 @@ fn subscribers_are_notified_in_order_before_readers_see_the_image() {
     }
     let log = entries(0, &[topic("a", 1), topic("b", 2)]);
     publisher.publish(&log[..1]).unwrap();
-    publisher.publish(&log).unwrap(); // the first entry again: skipped
-    publisher.publish(&log).unwrap(); // nothing new: nobody is told
+    publisher.publish(&log).unwrap(); // The first entry is skipped.
+    publisher.publish(&log).unwrap(); // Nothing is new, so no subscriber is notified.
     let expected = [
         ("first", vec!["a".to_owned()], 1, 0),
         ("second", vec!["a".to_owned()], 1, 0),
@@ -347,7 +353,7 @@ fn a_record_of_an_unknown_type_publishes_nothing() {
     assert_eq!(publisher.publish(&log).unwrap_err().offset, 1);
     assert!(publisher.image().topics().is_empty());
     publisher.on_commit(&log);
-    publisher.on_commit(&log[..1]); // nothing is applied behind a gap
+    publisher.on_commit(&log[..1]); // Nothing is applied after a failure.
     assert_eq!(publisher.failure().borrow().as_ref().map(|error| error.offset), Some(1));
     assert!(publisher.image().topics().is_empty());
 }
@@ -355,10 +361,9 @@ fn a_record_of_an_unknown_type_publishes_nothing() {
 #[test]
 fn clear_elr_applies_to_one_topic_or_to_all() {
     let with_elr = |topic| {
-        let (elr, last) = (Some(vec![2]), Some(vec![1]));
         MetadataRecord::PartitionChange(records::PartitionChangeRecord {
-            eligible_leader_replicas: elr,
-            last_known_elr: last,
+            eligible_leader_replicas: Some(vec![2]),
+            last_known_elr: Some(vec![1]),
             ..change(topic, 0)
         })
     };

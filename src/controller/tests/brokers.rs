@@ -31,7 +31,8 @@ fn with_topics(mut fixture: ControllerFixture) -> ControllerFixture {
 
 fn keep_alive(fixture: &mut ControllerFixture, ids: &[i32]) {
     for id in ids {
-        let (epoch, end) = (current_epoch(fixture, *id), fixture.end_offset());
+        let epoch = current_epoch(fixture, *id);
+        let end = fixture.end_offset();
         fixture.submit(heartbeat(*id, epoch, end)).unwrap();
     }
 }
@@ -88,11 +89,11 @@ fn a_broker_is_fenced_until_it_has_caught_up() {
         .broker_epoch;
     #[rustfmt::skip] // columns
     let table = [
-        // heartbeat                                               caught up, fenced, stop
-        (heartbeat(2, epoch, epoch - 1),                                 false,     true,   false),
+        // heartbeat                                                                 caught up, fenced, stop
+        (heartbeat(2, epoch, epoch - 1),                                             false,     true,   false),
         (BrokerHeartbeatParams { wants_fence: true, ..heartbeat(2, epoch, epoch) },  true,      true,   false),
-        (heartbeat(2, epoch, epoch),                                     true,      false,  false),
-        (heartbeat(2, epoch, epoch - 1),                                 false,     false,  false),
+        (heartbeat(2, epoch, epoch),                                                 true,      false,  false),
+        (heartbeat(2, epoch, epoch - 1),                                             false,     false,  false),
         (BrokerHeartbeatParams { wants_fence: true, ..heartbeat(2, epoch, epoch) },  true,      true,   false),
         (BrokerHeartbeatParams { wants_shutdown: true, ..heartbeat(2, epoch, 99) },  true,      true,   true),
     ];
@@ -116,7 +117,7 @@ fn a_broker_is_fenced_until_it_has_caught_up() {
 }
 
 #[test]
-fn a_silent_broker_is_fenced_and_its_partitions_move() {
+fn a_broker_without_heartbeats_is_fenced_and_loses_its_leaderships() {
     #[rustfmt::skip] // columns
     let table = [
         ("without ELR", ControllerFixture::new(3),      "isr 1 elr  leader none epoch 1", "isr 1 elr  leader 1 epoch 2"),
@@ -200,7 +201,7 @@ fn leadership_after_a_restart_depends_on_whether_the_shutdown_was_clean() {
 }
 
 #[test]
-fn controlled_shutdown_hands_over_before_it_ends() {
+fn controlled_shutdown_moves_leaderships_before_the_broker_may_stop() {
     let mut fixture = with_topics(ControllerFixture::new(3));
     let epoch = current_epoch(&fixture, 1);
     let stop = BrokerHeartbeatParams { wants_shutdown: true, ..heartbeat(1, epoch, 99) };
@@ -312,7 +313,7 @@ fn a_formatted_cluster_begins_at_the_levels_it_was_given() {
     let image = fixture.image();
     let features: Vec<_> = image.features().map(|(name, level)| (&**name, level)).collect();
     assert_eq!(features, [("metadata.version", 30)]);
-    // What all brokers must agree on with eligible leader replicas they need not without.
+    // Without ELR, no cluster-wide `min.insync.replicas` is written.
     assert_eq!(image.configs(&ConfigResource::all_brokers()), None);
     assert!(image.broker(BrokerId(1)).is_some());
 }
@@ -333,7 +334,8 @@ fn replicas_in_a_failed_directory_cannot_lead_until_it_is_back() {
     fixture.create_topic("new", 1, 3);
     let broker = BrokerId(1);
     let id = |fixture: &ControllerFixture, name: &str| fixture.image().topic(name).unwrap().id;
-    let (first, second) = (id(&fixture, "one"), id(&fixture, "two"));
+    let first = id(&fixture, "one");
+    let second = id(&fixture, "two");
     let replicas =
         vec![(first, 0, dirs[0]), (second, 0, dirs[0]), (id(&fixture, "three"), 0, dirs[1])];
     let broker_epoch = current_epoch(&fixture, 1);
@@ -388,7 +390,8 @@ fn a_replica_reassigned_to_an_online_directory_leads_again() {
     fixture.config.session_timeout = None;
     fixture.submit(RegisterBrokerParams { log_dirs: dirs.to_vec(), ..registration(1, 2) }).unwrap();
     fixture.create_topic("one", 1, 1);
-    let (broker, topic) = (BrokerId(1), fixture.image().topic("one").unwrap().id);
+    let broker = BrokerId(1);
+    let topic = fixture.image().topic("one").unwrap().id;
     let broker_epoch = current_epoch(&fixture, 1);
     let assign = |dir: Uuid| AssignDirectoriesParams {
         broker,

@@ -163,8 +163,8 @@ fn per_broker_and_cluster_wide_configs_are_separate() {
 
 #[test]
 fn legacy_alter_replaces_all_settings() {
-    type New = (i8, &'static str, Vec<(&'static str, Option<&'static str>)>);
-    let replace = |fixture: &mut ControllerFixture, requested: Vec<New>, validate_only| {
+    type ResourceRow = (i8, &'static str, Vec<(&'static str, Option<&'static str>)>);
+    let replace = |fixture: &mut ControllerFixture, requested: Vec<ResourceRow>, validate_only| {
         let resources = requested.into_iter().map(|(kind, name, configs)| NewConfigs {
             kind,
             name: name.to_owned(),
@@ -186,7 +186,7 @@ fn legacy_alter_replaces_all_settings() {
     let both = [("retention.ms", SET, Some("1")), ("cleanup.policy", SET, Some("compact"))];
     alter(&mut fixture, vec![edits(TOPIC, "t", &both)], false);
     #[rustfmt::skip] // columns
-    let table: Vec<(New, bool, i16, &str, &str)> = vec![
+    let table: Vec<(ResourceRow, bool, i16, &str, &str)> = vec![
         ((TOPIC, "t", vec![]), true,  0,  "", "cleanup.policy=compact retention.ms=1"),
         ((TOPIC, "t", vec![("retention.ms", Some("x"))]), false, 40, "Invalid value x for configuration retention.ms", "cleanup.policy=compact retention.ms=1"),
         ((TOPIC, "t", vec![("retention.ms", None)]), false, 42, "Null value not supported for : retention.ms", "cleanup.policy=compact retention.ms=1"),

@@ -81,7 +81,8 @@ fn upgrades_and_downgrades_match_kafka() {
         let levels = |fixture: &ControllerFixture| {
             [fixture.image().feature_level(MV), fixture.image().feature_level(ELR)]
         };
-        let (before, end) = (levels(&fixture), fixture.end_offset());
+        let before = levels(&fixture);
+        let end = fixture.end_offset();
         let validated = fixture.submit(update_request(&updates, true));
         assert_eq!(code_and_message(&validated), (code, message.clone()), "{updates:?} validated");
         assert_eq!(fixture.end_offset(), end, "{updates:?} validated wrote a record");

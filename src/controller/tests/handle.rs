@@ -16,7 +16,8 @@ struct HandleFixture {
 
 async fn start_controller() -> HandleFixture {
     let env = simulated_env(1);
-    let (journal, publisher) = (MemoryJournal::new(), Arc::new(Publisher::new()));
+    let journal = MemoryJournal::new();
+    let publisher = Arc::new(Publisher::new());
     let config = ControllerConfig { session_timeout: None, ..controller_config() };
     let config = Arc::new(ArcSwap::from_pointee(config));
     let runtime = Arc::new(new_runtime(journal.clone(), publisher.clone(), env.clone(), config));

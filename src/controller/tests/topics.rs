@@ -198,7 +198,7 @@ fn a_request_that_exceeds_one_batch_is_rejected_entirely() {
 
 #[test]
 fn create_partitions_returns_a_result_per_topic() {
-    let more = |name: &str, count, assignments: Option<&[&[i32]]>| NewPartitions {
+    let grow = |name: &str, count, assignments: Option<&[&[i32]]>| NewPartitions {
         name: name.into(),
         count,
         assignments: assignments
@@ -206,37 +206,39 @@ fn create_partitions_returns_a_result_per_topic() {
     };
     let no_increase = |name: &str, current, requested| {
         format!(
-            "The topic {name} currently has {current} partition(s); {requested} would not be an increase."
+            "The topic {name} currently has {current} partition(s); {requested} would not be an \
+             increase."
         )
     };
     let count = |requested, given| {
         format!(
-            "Attempted to add {requested} additional partition(s), but only {given} assignment(s) were specified."
+            "Attempted to add {requested} additional partition(s), but only {given} assignment(s) \
+             were specified."
         )
     };
     #[rustfmt::skip] // columns
     let table = [
-        (more("a", 5, None),                  0,  String::new(), 5),
-        (more("b", 3, None),                  37, "Topic already has 3 partition(s).".into(), 3),
-        (more("c", 2, None),                  37, no_increase("c", 3, 2), 3),
-        (more("d", 0, None),                  37, no_increase("d", 3, 0), 3),
-        (more("e", -1, None),                 37, no_increase("e", 3, -1), 3),
-        (more("f", 5, Some(&[&[1]])),         39, count(2, 1), 3),
-        (more("g", 4, Some(&[&[1], &[1]])),   39, count(1, 2), 3),
-        (more("h", 4, Some(&[])),             39, count(1, 0), 3),
-        (more("i", 4, Some(&[&[2]])),         39, format!("{MANUAL}broker 2, but no such broker is registered."), 3),
-        (more("j", 4, Some(&[&[1, 1]])),      39, format!("{MANUAL}the broker 1 more than once."), 3),
-        (more("k", 4, Some(&[&[]])),          39, format!("{MANUAL}an empty replica list."), 3),
-        (more("l", 4, Some(&[&[1]])),         0,  String::new(), 4),
-        (more("m", 3, Some(&[&[1]])),         37, "Topic already has 3 partition(s).".into(), 3),
-        (more("ghost", 3, None),              3,  "This server does not host this topic-partition.".into(), 0),
+        (grow("a", 5, None),                  0,  String::new(), 5),
+        (grow("b", 3, None),                  37, "Topic already has 3 partition(s).".into(), 3),
+        (grow("c", 2, None),                  37, no_increase("c", 3, 2), 3),
+        (grow("d", 0, None),                  37, no_increase("d", 3, 0), 3),
+        (grow("e", -1, None),                 37, no_increase("e", 3, -1), 3),
+        (grow("f", 5, Some(&[&[1]])),         39, count(2, 1), 3),
+        (grow("g", 4, Some(&[&[1], &[1]])),   39, count(1, 2), 3),
+        (grow("h", 4, Some(&[])),             39, count(1, 0), 3),
+        (grow("i", 4, Some(&[&[2]])),         39, format!("{MANUAL}broker 2, but no such broker is registered."), 3),
+        (grow("j", 4, Some(&[&[1, 1]])),      39, format!("{MANUAL}the broker 1 more than once."), 3),
+        (grow("k", 4, Some(&[&[]])),          39, format!("{MANUAL}an empty replica list."), 3),
+        (grow("l", 4, Some(&[&[1]])),         0,  String::new(), 4),
+        (grow("m", 3, Some(&[&[1]])),         37, "Topic already has 3 partition(s).".into(), 3),
+        (grow("ghost", 3, None),              3,  "This server does not host this topic-partition.".into(), 0),
     ];
     let mut fixture = ControllerFixture::new(1);
     for name in "abcdefghijklm".chars() {
         fixture.create_topic(&name.to_string(), 3, 1);
     }
     let mut topics: Vec<_> = table.iter().map(|row| row.0.clone()).collect();
-    topics.extend([more("twice", 1, None), more("twice", 2, None)]);
+    topics.extend([grow("twice", 1, None), grow("twice", 2, None)]);
     for validate_only in [true, false] {
         let before = fixture.image().clone();
         let results =
@@ -244,10 +246,10 @@ fn create_partitions_returns_a_result_per_topic() {
         assert_eq!(results.len(), table.len() + 1, "one per distinct name");
         for ((requested, code, message, current), result) in table.iter().zip(&results) {
             assert_eq!(code_and_message(&result.result), (*code, message.clone()), "{requested:?}");
-            let found =
+            let actual =
                 fixture.image().topic(&requested.name).map_or(0, |topic| topic.partition_count());
             let current = if validate_only && *current > 0 { 3 } else { *current };
-            assert_eq!(found, current, "{requested:?}");
+            assert_eq!(actual, current, "{requested:?}");
         }
         assert_eq!(
             code_and_message(&results[table.len()].result),
@@ -255,7 +257,7 @@ fn create_partitions_returns_a_result_per_topic() {
         );
         assert_eq!(*fixture.image() == before, validate_only);
     }
-    let topics = vec![more("a", 9_000, None), more("b", 9_000, None)];
+    let topics = vec![grow("a", 9_000, None), grow("b", 9_000, None)];
     let results = fixture.submit(CreatePartitionsParams { topics, validate_only: true });
     let message = "Excessively large number of additional partitions per request.";
     assert_eq!(code_and_message(&results[1].result), (44, message.into()));
@@ -268,23 +270,26 @@ fn delete_topics_by_name_and_id() {
         fixture.create_topic(name, 2, 1);
     }
     let id = |name: &str| fixture.image().topics().id(name).unwrap();
-    let (ghost, none) = (TopicId(Uuid::from_u128(77)), TopicId::NONE);
-    let (two, three, four) = (id("two"), id("three"), id("four"));
+    let ghost = TopicId(Uuid::from_u128(77));
+    let none = TopicId::NONE;
+    let two = id("two");
+    let three = id("three");
+    let four = id("four");
     let one = id("one");
-    let by = |name: Option<&str>, id| TopicReference { name: name.map(Into::into), id };
+    let reference = |name: Option<&str>, id| TopicReference { name: name.map(Into::into), id };
     #[rustfmt::skip] // columns
     let requested = [
-        by(Some("one"), none),
-        by(None, two),
-        by(Some("three"), none), by(None, three),                    // a name and its id
-        by(Some("five"), none), by(Some("five"), none),
-        by(None, four), by(None, four),
-        by(Some("ghost"), none),
-        by(None, ghost),
-        by(Some("x"), ghost),
-        by(None, none), by(None, none),
-        by(Some("a b"), none),
-        by(Some("__cluster_metadata"), none),
+        reference(Some("one"), none),
+        reference(None, two),
+        reference(Some("three"), none), reference(None, three),                    // a name and its id
+        reference(Some("five"), none), reference(Some("five"), none),
+        reference(None, four), reference(None, four),
+        reference(Some("ghost"), none),
+        reference(None, ghost),
+        reference(Some("x"), ghost),
+        reference(None, none), reference(None, none),
+        reference(Some("a b"), none),
+        reference(Some("__cluster_metadata"), none),
     ];
     #[rustfmt::skip] // columns
     let expected = [
@@ -388,7 +393,9 @@ proptest! {
         }
         let replication_factor = replication_factor.min(racks.len());
         let random = Random::seeded(seed);
-        let placed = placement::place_replicas(fixture.image(), 0, partitions, replication_factor as i32, &random);
+        let image = fixture.image();
+        let placed =
+            placement::place_replicas(image, 0, partitions, replication_factor as i32, &random);
         if racks.iter().all(|(_, is_fenced)| *is_fenced) {
             prop_assert!(placed.is_err());
             return Ok(());

@@ -12,7 +12,7 @@ use super::describe::DescribeTxnParams;
 use super::error::{RetriableTxnError, TxnCoordinatorError, TxnError};
 use super::machine::{TxnAttempt, TxnConfig, TxnEffect, TxnInputs, TxnRequest, validate_request};
 use super::markers::{MarkerQueue, MarkerWriter};
-use super::state::Transactions;
+use super::state::TxnMachine;
 use super::types::{
     AddPartitionsParams, EndTxnParams, InitProducerIdParams, ProducerIdAndEpoch, TxnDescription,
     TxnFilter, TxnListing, VerifyPartitionsParams,
@@ -40,7 +40,7 @@ pub(super) struct TxnCoordinatorInner {
     image: ArcSwap<Image>,
     producer_ids: ProducerIdSource,
     pub marker_queue: Arc<MarkerQueue>,
-    shards: Shards<Transactions>,
+    shards: Shards<TxnMachine>,
 }
 
 impl TxnCoordinator {
@@ -57,7 +57,8 @@ impl TxnCoordinator {
         let inputs = TxnInputs { config, transaction_version: AtomicI16::new(0) };
         let inputs = Arc::new(ArcSwap::from_pointee(inputs));
         let shards = Shards::new(TXN_TOPIC, broker_id, journals);
-        let (image, marker_queue) = (ArcSwap::default(), Arc::new(MarkerQueue::default()));
+        let image = ArcSwap::default();
+        let marker_queue = Arc::new(MarkerQueue::default());
         let inner = TxnCoordinatorInner {
             env: env.clone(),
             inputs,
@@ -82,7 +83,7 @@ impl TxnCoordinator {
     }
 
     /// The shard for `id`, if this broker has a replica of its partition.
-    pub(super) fn shard(&self, id: &str) -> Option<Arc<Runtime<Transactions>>> {
+    pub(super) fn shard(&self, id: &str) -> Option<Arc<Runtime<TxnMachine>>> {
         self.inner.shards.get(self.coordinator_partition(id))
     }
 
@@ -103,8 +104,7 @@ impl TxnCoordinator {
     /// epoch.
     ///
     /// # Errors
-    /// [`TxnCoordinatorError`]. Nothing has changed, except that an ongoing transaction may have
-    /// been aborted.
+    /// [`TxnCoordinatorError`]. The request may still have aborted an ongoing transaction.
     pub async fn init_producer_id(
         &self,
         mut request: InitProducerIdParams,
@@ -122,7 +122,7 @@ impl TxnCoordinator {
     /// Handles AddPartitionsToTxn and AddOffsetsToTxn. Either all partitions are added or none.
     ///
     /// # Errors
-    /// [`TxnCoordinatorError`]; no partition was added.
+    /// [`TxnCoordinatorError`].
     pub async fn add_partitions(
         &self,
         request: AddPartitionsParams,
@@ -211,12 +211,13 @@ impl MetadataSubscriber for TxnCoordinator {
 }
 
 impl TxnCoordinatorInner {
-    fn start_shard(&self, journal: Arc<dyn Journal>) -> Runtime<Transactions> {
-        let (env, inputs, marker_queue) =
-            (self.env.clone(), self.inputs.clone(), self.marker_queue.clone());
+    fn start_shard(&self, journal: Arc<dyn Journal>) -> Runtime<TxnMachine> {
+        let env = self.env.clone();
+        let inputs = self.inputs.clone();
+        let marker_queue = self.marker_queue.clone();
         let on_effect =
             Box::new(move |TxnEffect::WriteMarkers(markers), _epoch| marker_queue.push(markers));
-        let runtime = Runtime::new(Transactions::default(), journal, env, inputs, on_effect);
+        let runtime = Runtime::new(TxnMachine::default(), journal, env, inputs, on_effect);
         self.env.tasks.spawn_data(runtime.run());
         runtime
     }

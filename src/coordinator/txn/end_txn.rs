@@ -51,9 +51,8 @@ impl TxnDecider<'_> {
         let txn = self.txn_for_producer(&request.transactional_id, request.producer)?.clone();
         match txn.state {
             TxnState::Ongoing => {
-                let none = ProducerId::NONE;
-                self.prepare(request, &txn, TransactionVersion::default(), none, txn.start_ms)
-                    .map(drop)
+                let version = TransactionVersion::default();
+                self.prepare(request, &txn, version, ProducerId::NONE, txn.start_ms).map(drop)
             }
             state if state == TxnState::for_complete(request.commit) => Ok(()),
             _ => self
@@ -89,6 +88,7 @@ impl TxnDecider<'_> {
         Ok(TxnAttempt::Done(Some(producer_after_completion(&prepared))))
     }
 
+    /// Writes the prepare record and schedules its markers. Returns the prepared metadata.
     fn prepare(
         &mut self,
         request: &EndTxnParams,
@@ -97,7 +97,8 @@ impl TxnDecider<'_> {
         next_producer_id: ProducerId,
         start_ms: i64,
     ) -> Result<TxnMetadata, TxnError> {
-        let (id, now_ms) = (&request.transactional_id, self.cx.now_ms);
+        let id = &request.transactional_id;
+        let now_ms = self.cx.now_ms;
         let producer = if client_version.supports_epoch_bump() {
             txn.producer.with_bumped_epoch()
         } else {
@@ -129,20 +130,20 @@ impl TxnDecider<'_> {
         let client_version =
             Some(self.transaction_version()).filter(|version| version.supports_epoch_bump());
         let client_version = client_version.unwrap_or_default();
-        let (producer, commit, new_producer_id) = (txn.producer, false, None);
         let request = EndTxnParams {
             transactional_id: id.clone(),
-            producer,
-            commit,
+            producer: txn.producer,
+            commit: false,
             client_version,
-            new_producer_id,
+            new_producer_id: None,
         };
-        let (none, start_ms) = (ProducerId::NONE, txn.start_ms);
         if client_version.supports_epoch_bump() {
-            return self.prepare(&request, txn, client_version, none, start_ms).map(drop);
+            return self
+                .prepare(&request, txn, client_version, ProducerId::NONE, txn.start_ms)
+                .map(drop);
         }
-        let fenced = TxnMetadata { producer: producer.with_bumped_epoch(), ..txn.clone() };
-        self.prepare(&request, &fenced, client_version, none, start_ms)?;
+        let fenced = TxnMetadata { producer: txn.producer.with_bumped_epoch(), ..txn.clone() };
+        self.prepare(&request, &fenced, client_version, ProducerId::NONE, txn.start_ms)?;
         self.soft.last_epochs.remove(id);
         Ok(())
     }

@@ -3,6 +3,7 @@
 /// Why a request to the transaction coordinator failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TxnCoordinatorError {
+    /// The request was rejected and its change was not applied.
     #[error(transparent)]
     Txn(#[from] TxnError),
     /// The same request may succeed later or on another broker.

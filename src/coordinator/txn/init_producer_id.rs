@@ -41,6 +41,7 @@ impl TxnRequest for InitProducerIdParams {
 }
 
 impl TxnDecider<'_> {
+    /// Gives the client the next epoch, or a new producer id, and resets the state to Empty.
     fn take_over(
         &mut self,
         request: &InitProducerIdParams,

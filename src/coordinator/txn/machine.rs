@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 
 use super::error::TxnError;
 use super::record::TxnRecord;
-use super::state::{Transactions, TxnMetadata};
+use super::state::{TxnMachine, TxnMetadata};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{ProducerIdAndEpoch, TransactionVersion, TxnMarkers};
 use crate::common::{ProducerEpoch, TransactionalId};
@@ -43,16 +43,16 @@ pub trait TxnRequest {
     fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response;
 }
 
-impl<R: TxnRequest> Request<Transactions> for R {
+impl<R: TxnRequest> Request<TxnMachine> for R {
     type Response = R::Response;
 
     fn decide(
         self,
-        state: &Transactions,
+        state: &TxnMachine,
         soft: &mut TxnSoftState,
         ticket: Ticket<R::Response>,
         cx: &TxnContext<'_>,
-    ) -> Decision<Transactions> {
+    ) -> Decision<TxnMachine> {
         let mut decider = TxnDecider::new(state, soft, cx);
         let response = self.handle(&mut decider);
         decider.decision.respond(ticket, response);
@@ -94,15 +94,15 @@ pub enum TxnEffect {
 /// The unreplicated state, which a failover loses.
 #[derive(Debug)]
 pub struct TxnSoftState {
-    /// Each producer's previous epoch, if the producer itself requested the bump. It identifies
-    /// retries (KIP-360).
+    /// Each producer's epoch before its latest bump, if the producer may still continue from it.
+    /// InitProducerId uses it to recognize a retry (KIP-360).
     pub(super) last_epochs: BTreeMap<TransactionalId, ProducerEpoch>,
     pub(super) sweeps: [Sweep; 2],
 }
 
 pub(super) type TxnContext<'a> = Context<'a, TxnInputs>;
 
-impl Machine for Transactions {
+impl Machine for TxnMachine {
     type Inputs = TxnInputs;
     type Record = TxnRecord;
     type Effect = TxnEffect;
@@ -149,17 +149,17 @@ impl Machine for Transactions {
 
 /// Builds one decision.
 pub struct TxnDecider<'a> {
-    pub state: &'a Transactions,
+    pub state: &'a TxnMachine,
     pub soft: &'a mut TxnSoftState,
     pub config: Arc<TxnConfig>,
     pub cx: &'a TxnContext<'a>,
-    pub decision: Decision<Transactions>,
+    pub decision: Decision<TxnMachine>,
     /// An upper bound for the size of the decision's batch so far.
     batch_bytes: usize,
 }
 
 impl<'a> TxnDecider<'a> {
-    fn new(state: &'a Transactions, soft: &'a mut TxnSoftState, cx: &'a TxnContext<'a>) -> Self {
+    fn new(state: &'a TxnMachine, soft: &'a mut TxnSoftState, cx: &'a TxnContext<'a>) -> Self {
         let config = cx.inputs.config.load_full();
         let batch_bytes = JournalBatch::HEADER_BYTES;
         Self { state, soft, config, cx, decision: Decision::default(), batch_bytes }
@@ -198,8 +198,8 @@ impl<'a> TxnDecider<'a> {
         txn: Option<TxnMetadata>,
     ) -> Result<Position, TxnError> {
         let record = TxnRecord { transactional_id: id.clone(), value: txn.map(Arc::new) };
-        let (bytes_max, bytes) =
-            (self.cx.batch_bytes_max, self.batch_bytes + record.size_bytes_max());
+        let bytes_max = self.cx.batch_bytes_max;
+        let bytes = self.batch_bytes + record.size_bytes_max();
         if bytes > bytes_max {
             return Err(TxnError::TooLarge { bytes, bytes_max });
         }

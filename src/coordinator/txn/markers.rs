@@ -111,6 +111,7 @@ impl MarkerQueue {
 
 impl Drop for TxnCoordinatorInner {
     fn drop(&mut self) {
+        // Wake the sender task so that it exits.
         self.marker_queue.wake.notify_one();
     }
 }

@@ -11,7 +11,7 @@ use crate::machine::Position;
 
 /// The transactional ids of one partition, each with its latest transaction.
 #[derive(Debug, Clone, Default)]
-pub struct Transactions {
+pub struct TxnMachine {
     /// Each id's metadata, with the position of the record that stored it.
     by_id: OrdMap<TransactionalId, (Arc<TxnMetadata>, Position)>,
 }
@@ -57,7 +57,7 @@ impl TxnMetadata {
     }
 }
 
-impl Transactions {
+impl TxnMachine {
     pub(super) fn get(&self, id: &str) -> Option<&Arc<TxnMetadata>> {
         self.by_id.get(id).map(|(txn, _)| txn)
     }

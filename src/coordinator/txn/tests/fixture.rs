@@ -12,7 +12,7 @@ use super::super::machine::{
     TxnAttempt, TxnConfig, TxnEffect, TxnInputs, TxnRequest, TxnSoftState,
 };
 use super::super::record::TxnRecord;
-use super::super::state::{Transactions, TxnMetadata};
+use super::super::state::{TxnMachine, TxnMetadata};
 use super::super::*;
 use crate::common::{ProducerId, TopicPartition, TransactionalId};
 use crate::config::BrokerConfig;
@@ -30,7 +30,7 @@ pub fn config() -> TxnConfig {
 
 /// Submits requests, and collects the records written and the markers issued.
 pub struct TxnFixture {
-    pub txns: Transactions,
+    pub txns: TxnMachine,
     soft: TxnSoftState,
     pub log: Vec<TxnRecord>,
     pub pending_markers: Vec<TxnMarkers>,
@@ -46,7 +46,7 @@ impl TxnFixture {
     pub fn new(version: i16) -> Self {
         let config = Arc::new(ArcSwap::from_pointee(config()));
         let inputs = TxnInputs { config, transaction_version: AtomicI16::new(version) };
-        let txns = Transactions::default();
+        let txns = TxnMachine::default();
         let (soft, _) = txns.on_elected(&context(&inputs, Duration::ZERO, 1, 0));
         Self {
             txns,
@@ -61,7 +61,7 @@ impl TxnFixture {
         }
     }
 
-    fn apply_decision(&mut self, decision: Decision<Transactions>) {
+    fn apply_decision(&mut self, decision: Decision<TxnMachine>) {
         let mut bytes = JournalBatch::HEADER_BYTES;
         for record in decision.records {
             bytes += assert_round_trip(&record, record.size_bytes_max());
@@ -87,11 +87,11 @@ impl TxnFixture {
 
     /// Simulates a new leader, which rebuilds the state from the log and loses the soft state.
     pub fn fail_over(&mut self) {
-        let mut txns = Transactions::default();
+        let mut txns = TxnMachine::default();
         for (position, record) in self.log.iter().enumerate() {
             txns.replay(ReplayEntry::from_record(record), Position(position as i64));
         }
-        let entries = |txns: &Transactions| {
+        let entries = |txns: &TxnMachine| {
             txns.iter().map(|(id, txn)| (id.clone(), txn.clone())).collect::<Vec<_>>()
         };
         assert_eq!(entries(&txns), entries(&self.txns), "the state is what the log says");
@@ -167,7 +167,8 @@ impl TxnFixture {
         client_version: i16,
         commit: bool,
     ) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
-        let (transactional_id, client_version) = (ID.into(), TransactionVersion(client_version));
+        let transactional_id = ID.into();
+        let client_version = TransactionVersion(client_version);
         let mut request = EndTxnParams {
             transactional_id,
             producer,

@@ -53,8 +53,10 @@ struct TxnCoordinatorFixture {
 impl TxnCoordinatorFixture {
     /// Starts a coordinator that leads the only partition of `__transaction_state`.
     async fn start() -> Self {
-        let (env, journal) = (simulated_env(1), MemoryJournal::new());
-        let (fake_writer, shard_journal) = (Arc::<FakeMarkerWriter>::default(), journal.clone());
+        let env = simulated_env(1);
+        let journal = MemoryJournal::new();
+        let fake_writer = Arc::<FakeMarkerWriter>::default();
+        let shard_journal = journal.clone();
         let config = Arc::new(ArcSwap::from_pointee(config()));
         let journals = Box::new(move |_| Some(shard_journal.clone() as Arc<dyn Journal>));
         let producer_ids: ProducerIdSource =
@@ -87,7 +89,8 @@ impl TxnCoordinatorFixture {
     }
 
     async fn init(&self, id: &str) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
-        let (transactional_id, timeout_ms) = (id.into(), 60_000);
+        let transactional_id = id.into();
+        let timeout_ms = 60_000;
         let request = InitProducerIdParams {
             transactional_id,
             timeout_ms,
@@ -103,7 +106,8 @@ impl TxnCoordinatorFixture {
         partitions: &[i32],
     ) -> Result<(), TxnCoordinatorError> {
         let partitions = partitions.iter().map(|index| TopicPartition::new("t", *index));
-        let (partitions, client_version) = (partitions.collect(), TransactionVersion::default());
+        let partitions = partitions.collect();
+        let client_version = TransactionVersion::default();
         let request = AddPartitionsParams {
             transactional_id: ID.into(),
             producer,
@@ -117,7 +121,8 @@ impl TxnCoordinatorFixture {
         &self,
         producer: ProducerIdAndEpoch,
     ) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
-        let (transactional_id, client_version) = (ID.into(), TransactionVersion::default());
+        let transactional_id = ID.into();
+        let client_version = TransactionVersion::default();
         let request = EndTxnParams {
             transactional_id,
             producer,

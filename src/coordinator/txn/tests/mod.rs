@@ -102,8 +102,8 @@ fn a_v2_client_may_abort_without_an_ongoing_transaction() {
 /// In every row, the current producer has id 1001 and epoch 5.
 #[test]
 fn the_end_txn_response_depends_on_state_and_epoch() {
-    type Begin = fn(&mut TxnFixture, ProducerIdAndEpoch);
-    let setups: [(&str, Begin); 4] = [
+    type FixtureSetup = fn(&mut TxnFixture, ProducerIdAndEpoch);
+    let setups: [(&str, FixtureSetup); 4] = [
         ("empty", |_, _| {}),
         ("ongoing", |fixture, producer| fixture.add(producer, 0, 0).unwrap()),
         ("prepared to commit", |fixture, producer| {
@@ -117,17 +117,29 @@ fn the_end_txn_response_depends_on_state_and_epoch() {
         }),
     ];
     let mapping = Err(InvalidProducerIdMapping);
-    let (fenced, state) = (Err(ProducerFenced), Err(InvalidTxnState));
-    let (concurrent, done) = (Err(ConcurrentTransactions), Ok(None));
+    let fenced = Err(ProducerFenced);
+    let state = Err(InvalidTxnState);
+    let concurrent = Err(ConcurrentTransactions);
+    let done = Ok(None);
     #[rustfmt::skip]
     let table = [
         // index of the state, producer id, epoch, commit, expected result
-        (0, 1001, 5, true,  state), (0, 1001, 5, false, state), (0, 1001, 4, true, fenced),
-        (0, 1001, 6, true,  fenced), (0, 1002, 5, true, mapping),
-        (1, 1001, 5, true,  done),  (1, 1001, 5, false, done), (1, 1001, 4, true, fenced),
-        (1, 1001, 6, false, fenced), (1, 7, 5, false, mapping),
-        (2, 1001, 5, true,  concurrent), (2, 1001, 5, false, concurrent), (2, 1001, 4, true, fenced),
-        (3, 1001, 5, true,  state), (3, 1001, 5, false, done),  (3, 1001, 6, false, fenced),
+        (0, 1001, 5, true,  state),
+        (0, 1001, 5, false, state),
+        (0, 1001, 4, true,  fenced),
+        (0, 1001, 6, true,  fenced),
+        (0, 1002, 5, true,  mapping),
+        (1, 1001, 5, true,  done),
+        (1, 1001, 5, false, done),
+        (1, 1001, 4, true,  fenced),
+        (1, 1001, 6, false, fenced),
+        (1, 7,    5, false, mapping),
+        (2, 1001, 5, true,  concurrent),
+        (2, 1001, 5, false, concurrent),
+        (2, 1001, 4, true,  fenced),
+        (3, 1001, 5, true,  state),
+        (3, 1001, 5, false, done),
+        (3, 1001, 6, false, fenced),
     ];
     for (setup_index, id, epoch, commit, expected) in table {
         let mut fixture = TxnFixture::new(0);
@@ -345,7 +357,7 @@ fn transactions_are_listed_by_state_producer_and_age() {
     let producer = fixture.init().unwrap();
     fixture.add(producer, 0, 3).unwrap();
     fixture.advance(Duration::from_secs(1));
-    let listed =
+    let count_matches =
         |fixture: &mut TxnFixture, states: Option<&[TxnState]>, ids: &[i64], longer_than_ms| {
             let producer_ids = ids.iter().copied().map(ProducerId).collect();
             let filter = TxnFilter {
@@ -369,16 +381,16 @@ fn transactions_are_listed_by_state_producer_and_age() {
         (any,                &[],     1000, 0),
     ];
     for (states, ids, longer_than_ms, count) in table {
-        let actual = listed(&mut fixture, states, ids, longer_than_ms);
+        let actual = count_matches(&mut fixture, states, ids, longer_than_ms);
         assert_eq!(actual, count, "{states:?} {ids:?} {longer_than_ms}");
     }
     let describe = |id: &str| DescribeTxnParams { transactional_id: id.into() };
-    let described = fixture.submit(describe(ID)).unwrap();
+    let description = fixture.submit(describe(ID)).unwrap();
     assert_eq!(
-        (described.producer, described.state, described.timeout_ms),
+        (description.producer, description.state, description.timeout_ms),
         (producer, Ongoing, 60_000)
     );
-    assert_eq!((described.start_ms, described.partitions.len()), (fixture::START_MS, 1));
+    assert_eq!((description.start_ms, description.partitions.len()), (fixture::START_MS, 1));
     assert_eq!(fixture.submit(describe("other")), Err(TxnError::TransactionalIdNotFound));
 }
 

@@ -84,7 +84,8 @@ impl TxnSimulation {
 
     fn add(&mut self, index: usize) {
         let Some(producer) = self.clients[index].producer else { return self.init(index) };
-        let (version, partition) = (self.clients[index].version, self.random.below(4) as i32);
+        let version = self.clients[index].version;
+        let partition = self.random.below(4) as i32;
         if self.fixture.add(producer, version, partition) == Err(TxnError::ProducerFenced) {
             self.clients[index].producer = None;
         }
@@ -110,7 +111,8 @@ impl TxnSimulation {
         }
         let (producer, commit) =
             client.sent_ends[self.random.below(client.sent_ends.len() as u64) as usize];
-        let (current, before) = (self.fixture.producer(), self.fixture.log.len());
+        let current = self.fixture.producer();
+        let before = self.fixture.log.len();
         let _ = self.fixture.end(producer, client.version, commit);
         let may_write = producer == current;
         assert!(
@@ -152,7 +154,8 @@ fn assert_valid_transitions(log: &[TxnRecord], first: usize) {
             (_, state) => matches!(state, TxnState::Empty | TxnState::Ongoing),
         };
         assert!(is_valid, "{after:?} follows {before:?}");
-        let (old, new) = (before.producer, after.producer);
+        let old = before.producer;
+        let new = after.producer;
         let is_later = if old.id == new.id { old.epoch <= new.epoch } else { new.epoch.0 == 0 };
         assert!(is_later, "{new:?} follows {old:?}");
         assert_eq!(after.previous_producer_id, old.id);
