@@ -46,7 +46,7 @@ impl ControllerRequest for AllocateProducerIdsParams {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProducerIdError {
     /// The controller is temporarily unavailable; the client may retry.
-    #[error("a block of producer ids: {0}")]
+    #[error("cannot allocate a block of producer ids: {0}")]
     Retriable(#[from] SubmitError),
     /// The broker must register (again) first, or all ids are used up.
     #[error(transparent)]

@@ -34,7 +34,7 @@ fn expect_encoded(encoded: Result<(Bytes, Option<Bytes>), EncodeError>) -> Journ
         Ok((key, value)) => JournalRecord { key: Some(key), value },
         Err(error) => crate::common::broken_invariant(
             concat!(file!(), ":", line!()),
-            "a decided record can be written",
+            "a validated record can be encoded",
             &error.to_string(),
         ),
     }

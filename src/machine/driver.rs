@@ -169,12 +169,20 @@ impl<M: Machine> RuntimeCore<M> {
         match loaded {
             Ok(()) | Err(JournalLoadError::Superseded) => DriverAction::Continue,
             Err(JournalLoadError::Retriable(error)) => {
-                tracing::warn!(error, epoch = current.epoch, "journal not loaded, trying again");
+                tracing::warn!(
+                    error,
+                    epoch = current.epoch,
+                    "failed to load the journal, retrying"
+                );
                 let deadline = self.env.clock.deadline_in(RETRY_BACKOFF);
                 DriverAction::Sleep { deadline: Some(deadline), wake_on_commit: false }
             }
             Err(JournalLoadError::Undecodable { offset, reason }) => {
-                tracing::error!(offset, error = reason, "journal cannot be loaded");
+                tracing::error!(
+                    offset,
+                    error = reason,
+                    "cannot decode a journal record; it is corrupt or needs a newer version"
+                );
                 self.unload(MachinePhase::Broken, RuntimeState::Broken);
                 DriverAction::Continue
             }
@@ -233,7 +241,7 @@ impl<M: Machine> RuntimeCore<M> {
         let appended = self.run_decision(&mut inner, &inputs, |_, _, _| decision);
         if appended.is_err() || !inner.is_leading() {
             return Err(JournalLoadError::Retriable(
-                "the records of the election were not appended".into(),
+                "failed to append the new leader's initial records".into(),
             ));
         }
         self.state.send_replace(RuntimeState::Leading { epoch: leadership.epoch });

@@ -68,7 +68,7 @@ pub enum JournalProducerError {
     StaleEpoch,
     #[error("the transaction coordinator's epoch is below the current one")]
     StaleCoordinatorEpoch,
-    #[error("the partition is in no open transaction of the producer")]
+    #[error("the partition is not part of the producer's ongoing transaction")]
     NoTransaction,
 }
 
@@ -93,7 +93,7 @@ impl<R> ReplayEntry<R> {
             (kind, _) => crate::common::broken_invariant(
                 concat!(file!(), ":", line!()),
                 "plain entry",
-                &format!("a {kind:?} entry stands in a journal of plain records"),
+                &format!("found a {kind:?} entry in a journal of plain records"),
             ),
         }
     }
@@ -149,13 +149,13 @@ pub enum NotReadyError {
 /// [`JournalError::ProducerRejected`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JournalError {
-    #[error("epoch {epoch} is not the current leadership")]
+    #[error("this node is not the journal's leader in epoch {epoch}")]
     NotLeader { epoch: i32 },
-    #[error("the journal ends at {actual}, the decision was made at {expected}")]
+    #[error("expected the journal to end at offset {expected}, but it ends at {actual}")]
     OffsetMismatch { expected: Offset, actual: Offset },
-    #[error("a batch of {count} records, at most {count_max} are allowed")]
+    #[error("the batch has {count} records, but the limit is {count_max}")]
     TooManyRecords { count: usize, count_max: usize },
-    #[error("a batch of {size_bytes} bytes, at most {bytes_max} are allowed")]
+    #[error("the batch has {size_bytes} bytes, but the limit is {bytes_max}")]
     TooLarge { size_bytes: usize, bytes_max: usize },
     #[error("storage: {0}")]
     Storage(String),

@@ -22,7 +22,7 @@ pub(crate) async fn assert_journal_contract(journal: Arc<dyn Journal>) {
     let epoch = journal.leadership().borrow().epoch;
     assert_eq!(journal.check_ready(), Ok(()), "a leader is ready");
     let base = journal.end_offset();
-    assert_eq!(*journal.committed().borrow(), base, "starts with all committed");
+    assert_eq!(*journal.committed().borrow(), base, "the journal starts fully committed");
 
     let end = journal.append(epoch, base, batch(&["a", "bb"])).expect("appended");
     assert_eq!(end, base + 2, "an append returns the new end");
@@ -44,8 +44,9 @@ pub(crate) async fn assert_journal_contract(journal: Arc<dyn Journal>) {
     let large = "x".repeat(journal.batch_bytes_max());
     let large = journal.append(epoch, end, batch(&[&large]));
     assert!(matches!(large, Err(JournalError::TooLarge { .. })), "{large:?}");
-    assert_eq!(journal.end_offset(), end, "what was refused changed nothing");
-    let end = journal.append(epoch, end, batch(&["next"])).expect("goes on after a refusal");
+    assert_eq!(journal.end_offset(), end, "rejected appends change nothing");
+    let end =
+        journal.append(epoch, end, batch(&["next"])).expect("appending works after a rejection");
     assert_eq!(end, base + 4);
     committed.wait_for(|committed| *committed == end).await.expect("committed in time");
 }
@@ -93,8 +94,10 @@ impl Record for AddRecord {
     fn decode(record: &JournalRecord) -> Result<Option<Self>, String> {
         let text = String::from_utf8_lossy(record.value.as_deref().unwrap_or_default());
         match &*text {
-            "of a later version" => Ok(None),
-            text => text.parse().map(|n| Some(Self(n))).map_err(|_| format!("`{text}`: no number")),
+            "unknown record type" => Ok(None),
+            text => {
+                text.parse().map(|n| Some(Self(n))).map_err(|_| format!("`{text}` is not a number"))
+            }
         }
     }
 }
@@ -216,7 +219,7 @@ struct RuntimeFixture {
 impl RuntimeFixture {
     async fn new() -> Self {
         let fixture = Self::with_journal(MemoryJournal::new());
-        fixture.runtime.wait_until_leading().await.expect("leads");
+        fixture.runtime.wait_until_leading().await.expect("the machine loads");
         fixture
     }
 
@@ -284,9 +287,13 @@ fn a_read_only_response_waits_for_earlier_writes_to_commit() {
         assert_eq!(
             clock.timeout_at(deadline, &mut response).await,
             None,
-            "told of what may be lost"
+            "a response exposed uncommitted state"
         );
-        assert_eq!(clock.timeout_at(clock.now(), &mut read).await, None, "read what may be lost");
+        assert_eq!(
+            clock.timeout_at(clock.now(), &mut read).await,
+            None,
+            "a read exposed uncommitted state"
+        );
         fixture.journal.commit_to(1);
         assert_eq!(response.await, Ok((2, 1)));
         assert_eq!(read.await, Ok(2));
@@ -378,7 +385,7 @@ fn losing_leadership_interrupts_requests_and_regaining_it_reloads() {
         assert_eq!(fixture.runtime.wait_until_leading().await, Ok(3));
         assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Ok((1, 1))));
         run_until_idle().await;
-        assert_eq!(fixture.effects(), [(0, 1), (-1, 3)], "the effect owed is issued again");
+        assert_eq!(fixture.effects(), [(0, 1), (-1, 3)], "each new leader issues its effect");
     });
 }
 
@@ -393,7 +400,7 @@ fn a_leadership_change_between_two_polls_triggers_a_reload() {
         fixture.journal.resign(1);
         fixture.journal.become_leader(1);
         assert_eq!(uncommitted.await, Err(SubmitError::Interrupted));
-        fixture.runtime.wait_until_leading().await.expect("leads again");
+        fixture.runtime.wait_until_leading().await.expect("the machine reloads");
         assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Ok((0, 0))));
     });
 }
@@ -411,7 +418,7 @@ fn a_failure_after_the_decision_rebuilds_the_machine() {
         );
         assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Err(SubmitError::Loading)));
         assert_eq!(parked.await, Err(SubmitError::Interrupted));
-        fixture.runtime.wait_until_leading().await.expect("leads again");
+        fixture.runtime.wait_until_leading().await.expect("the machine reloads");
         assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Ok((7, 1))));
     });
 }
@@ -423,10 +430,10 @@ fn a_panic_in_a_decision_rebuilds_the_machine() {
         let parked = fixture.runtime.submit(AdderRequest::Park);
         let submit =
             std::panic::AssertUnwindSafe(|| drop(fixture.runtime.submit(AdderRequest::Panic)));
-        std::panic::catch_unwind(submit).expect_err("the panic is the asker's");
+        std::panic::catch_unwind(submit).expect_err("the panic reaches the caller");
         assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Err(SubmitError::Loading)));
         assert_eq!(parked.await, Err(SubmitError::Interrupted));
-        fixture.runtime.wait_until_leading().await.expect("leads again");
+        fixture.runtime.wait_until_leading().await.expect("the machine reloads");
     });
 }
 
@@ -446,7 +453,7 @@ fn timers_fire_and_their_effects_follow_the_commit() {
         fixture.journal.hold_commits();
         clock.sleep(Duration::from_millis(300)).await;
         assert_eq!(fixture.journal.entries().len(), 2);
-        assert_eq!(fixture.effects().len(), 2, "an effect of what may be lost");
+        assert_eq!(fixture.effects().len(), 2, "an effect was released before its commit");
         fixture.journal.commit_to(2);
         run_until_idle().await;
         assert_eq!(fixture.effects(), [(0, 1), (1, 1), (2, 1)]);
@@ -463,10 +470,10 @@ fn markers_are_replayed_and_unknown_record_types_skipped() {
         };
         let (producer_id, producer_epoch) = Default::default();
         journal.preload(EntryKind::Transactional { producer_id, producer_epoch }, record("5"));
-        journal.preload(EntryKind::Plain, record("of a later version"));
+        journal.preload(EntryKind::Plain, record("unknown record type"));
         journal.preload(EntryKind::Marker { producer_id, producer_epoch, commit: true }, None);
         let fixture = RuntimeFixture::with_journal(journal);
-        fixture.runtime.wait_until_leading().await.expect("leads");
+        fixture.runtime.wait_until_leading().await.expect("the machine loads");
         assert_eq!(fixture.runtime.read(|adder| (adder.sum, adder.markers)).await, Ok((5, 1)));
         assert_eq!(fixture.submit_and_poll(AdderRequest::Get), Some(Ok((5, 3))));
     });
@@ -491,7 +498,7 @@ fn a_load_starts_from_the_snapshot() {
             Box::new(|_, _| {}),
         );
         env.tasks.spawn_control(runtime.run());
-        runtime.wait_until_leading().await.expect("leads");
+        runtime.wait_until_leading().await.expect("the machine loads");
         assert_eq!(runtime.submit(AdderRequest::Get).await, Ok((103, 3)));
     });
 }

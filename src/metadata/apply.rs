@@ -58,7 +58,7 @@ impl Image {
             MetadataRecord::PartitionChange(record) => {
                 let topic = self.topic_mut(record.topic_id, record.partition_id);
                 let partition = topic.partitions.get_mut(&record.partition_id);
-                crate::invariant!(partition.is_some(), "{record:?} of an unknown partition");
+                crate::invariant!(partition.is_some(), "{record:?} is for an unknown partition");
                 if let Some(partition) = partition {
                     apply_partition_change(Arc::make_mut(partition), record);
                 }
@@ -134,7 +134,7 @@ impl Image {
             !self.topics.ids_by_name.contains_key(&name),
             "topic {name} is created twice"
         );
-        crate::invariant!(!self.topics.by_id.contains_key(&id), "topic id {id} is given twice");
+        crate::invariant!(!self.topics.by_id.contains_key(&id), "topic id {id} is already in use");
         let topic = TopicImage { name: name.clone(), id, partitions: Default::default() };
         self.topics.ids_by_name.insert(name, id);
         self.topics.by_id.insert(id, Arc::new(topic));
@@ -143,7 +143,7 @@ impl Image {
     /// Removes a topic together with its partitions and configs.
     fn remove_topic(&mut self, id: TopicId) {
         let topic = self.topics.by_id.remove(&id);
-        crate::invariant!(topic.is_some(), "unknown topic {id} is removed");
+        crate::invariant!(topic.is_some(), "cannot remove unknown topic {id}");
         if let Some(topic) = topic {
             self.topics.ids_by_name.remove(&topic.name);
             self.configs.remove(&ConfigResource::topic(topic.name.clone()));

@@ -87,7 +87,7 @@ impl Publisher {
             }
             crate::invariant!(
                 entry.position.0 == after.end_offset,
-                "gap: {:?} after {}",
+                "gap in the metadata log: got {:?}, expected offset {}",
                 entry.position,
                 after.end_offset
             );

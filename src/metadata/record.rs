@@ -125,7 +125,7 @@ impl Record for MetadataRecord {
             Ok(value) => JournalRecord { key: None, value: Some(value) },
             Err(error) => crate::common::broken_invariant(
                 concat!(file!(), ":", line!()),
-                "whoever decides a record keeps its texts within their lengths",
+                "the controller limits the length of every string in a record",
                 &format!("{error}: {self:?}"),
             ),
         }

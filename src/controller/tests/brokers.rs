@@ -77,7 +77,7 @@ fn invalid_registrations_are_rejected() {
         );
     }
     fixture.now = Instant(Duration::from_secs(10));
-    assert!(fixture.submit(registration(1, 9)).is_ok(), "the former session is over");
+    assert!(fixture.submit(registration(1, 9)).is_ok(), "the previous session has expired");
 }
 
 #[test]
@@ -140,10 +140,10 @@ fn a_broker_without_heartbeats_is_fenced_and_loses_its_leaderships() {
         assert_eq!(
             fixture.partition_summary("two", 0),
             "isr 2 elr  leader 2 epoch 1",
-            "{case}: no way back by itself"
+            "{case}: unfencing does not restore ISR membership"
         );
         fixture.now = Instant(Duration::from_secs(17));
-        assert!(fixture.fire_timers().is_empty(), "{case}: nobody is silent");
+        assert!(fixture.fire_timers().is_empty(), "{case}: no session has expired");
     }
 }
 
@@ -210,11 +210,11 @@ fn controlled_shutdown_moves_leaderships_before_the_broker_may_stop() {
     assert_eq!(fixture.submit(stop), Ok(must_wait));
     assert_eq!(fixture.partition_summary("two", 0), "isr 2 elr  leader 2 epoch 1");
     assert_eq!(fixture.partition_summary("one", 0), "isr 1 elr  leader none epoch 1");
-    assert_eq!(fixture.submit(stop), Ok(must_wait), "the others have not applied it");
+    assert_eq!(fixture.submit(stop), Ok(must_wait), "the other brokers have not caught up");
     keep_alive(&mut fixture, &[2, 3]);
     let may_stop = BrokerHeartbeatResult { is_fenced: true, should_shut_down: true, ..must_wait };
     assert_eq!(fixture.submit(stop), Ok(may_stop));
-    assert!(fixture.submit(registration(1, 2)).is_ok(), "its session holds nobody up");
+    assert!(fixture.submit(registration(1, 2)).is_ok(), "the old session is no obstacle");
 }
 
 #[test]
@@ -356,7 +356,7 @@ fn replicas_in_a_failed_directory_cannot_lead_until_it_is_back() {
         "isr 123 elr  leader 1 epoch 0",
         "another directory"
     );
-    assert_eq!(fixture.partition_summary("new", 0), before, "not known where it is");
+    assert_eq!(fixture.partition_summary("new", 0), before, "the directory is unassigned");
     let online = |fixture: &ControllerFixture, name: &str| {
         let partition = fixture.image().topic(name).unwrap().partition(0).unwrap();
         fixture.image().has_online_replica(partition, broker)
@@ -365,12 +365,12 @@ fn replicas_in_a_failed_directory_cannot_lead_until_it_is_back() {
         ["one", "two", "three", "new"].map(|name| online(&fixture, name)),
         [false, false, true, true]
     );
-    assert_eq!(fixture.submit_with_records(request), (Ok(true), vec![]), "told twice");
+    assert_eq!(fixture.submit_with_records(request), (Ok(true), vec![]), "a repeated report");
     let all = fail(&fixture, &dirs);
     assert_eq!(
         fixture.submit_with_records(all),
         (Ok(true), vec![]),
-        "the last one ends the broker"
+        "a broker without directories shuts itself down"
     );
     let stale = FailDirectoriesParams { broker_epoch: 0, ..fail(&fixture, &dirs[1..]) };
     assert_eq!(code_and_message(&fixture.submit(stale)).0, 77);

@@ -85,7 +85,7 @@ fn upgrades_and_downgrades_match_kafka() {
         let end = fixture.end_offset();
         let validated = fixture.submit(update_request(&updates, true));
         assert_eq!(code_and_message(&validated), (code, message.clone()), "{updates:?} validated");
-        assert_eq!(fixture.end_offset(), end, "{updates:?} validated wrote a record");
+        assert_eq!(fixture.end_offset(), end, "{updates:?}: validate_only wrote a record");
         let result = fixture.submit(update_request(&updates, false));
         assert_eq!(
             code_and_message(&result),

@@ -56,7 +56,7 @@ fn a_response_waits_until_the_local_image_has_the_change() {
         let mut response = Box::pin(fixture.handle.submit(fixture.create_request("t")));
         tokio::select! {
             biased;
-            _ = &mut response => panic!("answered before it was applied"),
+            _ = &mut response => panic!("responded before the change was applied"),
             () = tokio::task::yield_now() => {}
         }
         assert!(fixture.handle.image().topic("t").is_none(), "committed, but not applied here");
@@ -79,7 +79,7 @@ fn a_new_leadership_starts_from_the_committed_image() {
         let mut lost = Box::pin(fixture.handle.submit(fixture.create_request("lost")));
         tokio::select! {
             biased;
-            _ = &mut lost => panic!("answered before it was committed"),
+            _ = &mut lost => panic!("responded before the change was committed"),
             () = tokio::task::yield_now() => {}
         }
         fixture.journal.truncate_to(1);
@@ -115,6 +115,6 @@ fn producer_ids_are_never_reused() {
         assert_eq!(fixture.handle.image().next_producer_id(), 2_000);
         let other = ProducerIdAllocator::new(fixture.handle.clone(), BrokerId(1));
         let (id, ()) = tokio::join!(other.allocate(), async { fixture.publish() });
-        assert_eq!(id.unwrap().0, 2_000, "the rest of a block is lost with its process");
+        assert_eq!(id.unwrap().0, 2_000, "a new allocator starts a new block");
     });
 }

@@ -14,7 +14,7 @@ pub enum TxnCoordinatorError {
 /// Why the coordinator cannot serve a request right now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RetriableTxnError {
-    #[error("the coordinator is reading its partition, or waits for producer ids")]
+    #[error("the coordinator is loading its partition or waiting for producer ids")]
     Loading,
     #[error("another broker coordinates this transactional id")]
     NotCoordinator,
@@ -27,22 +27,22 @@ pub enum RetriableTxnError {
 pub enum TxnError {
     #[error("the transactional id must not be empty")]
     InvalidRequest,
-    #[error("the transaction's timeout is not above 0, or above transaction.max.timeout.ms")]
+    #[error("the transaction timeout must be between 1 and transaction.max.timeout.ms")]
     InvalidTransactionTimeout,
     #[error("the producer id does not belong to the transactional id")]
     InvalidProducerIdMapping,
     /// A newer incarnation of the producer has taken over the transactional id.
     #[error("the producer epoch is not the current one")]
     ProducerFenced,
-    #[error("the transaction before is not complete yet")]
+    #[error("the previous transaction has not completed yet")]
     ConcurrentTransactions,
-    #[error("the transaction is in no state for that")]
+    #[error("the request is not valid in the transaction's current state")]
     InvalidTxnState,
-    #[error("the partition is in no transaction of this producer")]
+    #[error("the partition is not part of the producer's transaction")]
     TransactionAbortable,
     #[error("no such transactional id")]
     TransactionalIdNotFound,
     /// The transaction has too many partitions to fit in one record.
-    #[error("{bytes} bytes of a record do not fit a batch of __transaction_state ({bytes_max})")]
+    #[error("a batch of {bytes} bytes exceeds the limit of {bytes_max} for __transaction_state")]
     TooLarge { bytes: usize, bytes_max: usize },
 }

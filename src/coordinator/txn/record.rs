@@ -43,7 +43,7 @@ impl Record for TxnRecord {
     }
 
     fn decode(record: &JournalRecord) -> Result<Option<Self>, String> {
-        let Some(key) = &record.key else { return Err("a record without a key".to_owned()) };
+        let Some(key) = &record.key else { return Err("the record has no key".to_owned()) };
         let decoded = stored::TransactionRecord::decode(key, record.value.as_deref());
         match decoded.map_err(|error| error.to_string())? {
             stored::TransactionRecord::Transaction(key, value) => {
@@ -96,7 +96,7 @@ impl TryFrom<stored::TransactionLogValue> for TxnMetadata {
             previous_producer_id: ProducerId(value.previous_producer_id),
             next_producer_id: ProducerId(value.next_producer_id),
             timeout_ms: value.transaction_timeout_ms,
-            state: state.ok_or_else(|| format!("there is no state {number} of transactions"))?,
+            state: state.ok_or_else(|| format!("unknown transaction state {number}"))?,
             partitions,
             start_ms: value.transaction_start_timestamp_ms,
             last_update_ms: value.transaction_last_update_timestamp_ms,

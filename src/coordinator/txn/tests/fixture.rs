@@ -94,7 +94,7 @@ impl TxnFixture {
         let entries = |txns: &TxnMachine| {
             txns.iter().map(|(id, txn)| (id.clone(), txn.clone())).collect::<Vec<_>>()
         };
-        assert_eq!(entries(&txns), entries(&self.txns), "the state is what the log says");
+        assert_eq!(entries(&txns), entries(&self.txns), "replaying the log restores the state");
         self.epoch += 1;
         self.pending_markers.clear();
         let cx = context(&self.inputs, self.now, self.epoch, self.log.len());
@@ -195,16 +195,16 @@ impl TxnFixture {
     }
 
     pub fn producer(&self) -> ProducerIdAndEpoch {
-        self.txns.get(ID).expect("is known").producer
+        self.txns.get(ID).expect("the id exists").producer
     }
 
     pub fn state(&self) -> TxnState {
-        self.txns.get(ID).expect("is known").state
+        self.txns.get(ID).expect("the id exists").state
     }
 
     /// Writes a record with the producer epoch `epoch`, as if that many transactions had run.
     pub fn set_producer_epoch(&mut self, epoch: i16) -> ProducerIdAndEpoch {
-        let mut txn = TxnMetadata::clone(self.txns.get(ID).expect("is known"));
+        let mut txn = TxnMetadata::clone(self.txns.get(ID).expect("the id exists"));
         txn.producer.epoch.0 = epoch;
         let producer = txn.producer;
         let record = TxnRecord { transactional_id: ID.into(), value: Some(Arc::new(txn)) };

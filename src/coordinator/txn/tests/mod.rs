@@ -33,14 +33,10 @@ fn a_producer_commits_one_transaction_and_aborts_the_next() {
         fixture.add(producer, version, 0).unwrap();
         fixture.add(producer, version, 1).unwrap();
         assert_eq!(fixture.state(), Ongoing);
-        assert_eq!(fixture.end(producer, version, true), Ok(None), "the client stays who it is");
+        assert_eq!(fixture.end(producer, version, true), Ok(None), "the epoch is unchanged");
         assert_eq!(fixture.state(), PrepareCommit);
         assert_eq!(fixture.add(producer, version, 2), Err(ConcurrentTransactions));
-        assert_eq!(
-            fixture.end(producer, version, true),
-            Err(ConcurrentTransactions),
-            "asked again"
-        );
+        assert_eq!(fixture.end(producer, version, true), Err(ConcurrentTransactions), "a retry");
         let markers = fixture.write_markers();
         assert_eq!(
             (markers.producer, markers.commit, markers.coordinator_epoch),
@@ -49,7 +45,7 @@ fn a_producer_commits_one_transaction_and_aborts_the_next() {
         let partitions = [TopicPartition::new("t", 0), TopicPartition::new("t", 1)];
         assert_eq!(markers.partitions, partitions.into_iter().collect());
         assert_eq!(fixture.state(), CompleteCommit);
-        assert_eq!(fixture.end(producer, version, true), Ok(None), "asked again, late");
+        assert_eq!(fixture.end(producer, version, true), Ok(None), "a retry after completion");
         fixture.add(producer, version, 5).unwrap();
         fixture.end(producer, version, false).unwrap();
         let markers = fixture.write_markers();
@@ -65,20 +61,20 @@ fn end_txn_v2_bumps_the_epoch_and_the_markers_carry_it() {
     fixture.add(producer, 2, 0).unwrap();
     let next = fixture.end(producer, 2, true).unwrap().unwrap();
     assert_eq!(next, id_and_epoch(producer.id.0, 1));
-    assert_eq!(fixture.end(producer, 2, true), Err(ConcurrentTransactions), "asked again");
+    assert_eq!(fixture.end(producer, 2, true), Err(ConcurrentTransactions), "a retry");
     assert_eq!(fixture.write_markers().producer, next);
-    assert_eq!(fixture.end(producer, 2, true), Ok(Some(next)), "asked again, late");
+    assert_eq!(fixture.end(producer, 2, true), Ok(Some(next)), "a retry after completion");
     assert_eq!(fixture.end(producer, 2, false), Err(InvalidTxnState), "it was committed");
     assert_eq!(
         fixture.add(producer, 2, 1),
         Err(ProducerFenced),
-        "the epoch of the transaction before"
+        "the previous transaction's epoch"
     );
     fixture.add(next, 2, 1).unwrap();
     assert_eq!(
         fixture.end(producer, 2, false),
         Err(ProducerFenced),
-        "a late end cannot hit the next one"
+        "a late EndTxn must not end the next transaction"
     );
     assert_eq!(fixture.state(), Ongoing);
 }
@@ -92,11 +88,11 @@ fn a_v2_client_may_abort_without_an_ongoing_transaction() {
     assert_eq!(fixture.write_markers().partitions.len(), 0);
     assert_eq!((next, fixture.state()), (id_and_epoch(producer.id.0, 1), CompleteAbort));
     let again = fixture.end(next, 2, false).unwrap().unwrap();
-    assert_eq!(again, id_and_epoch(producer.id.0, 2), "not a retry, but the next one");
+    assert_eq!(again, id_and_epoch(producer.id.0, 2), "a new abort, not a retry");
     fixture.write_markers();
     let mut fixture = TxnFixture::new(0);
     let producer = fixture.init().unwrap();
-    assert_eq!(fixture.end(producer, 0, false), Err(InvalidTxnState), "older clients may not");
+    assert_eq!(fixture.end(producer, 0, false), Err(InvalidTxnState), "this requires version 2");
 }
 
 /// In every row, the current producer has id 1001 and epoch 5.
@@ -161,9 +157,9 @@ fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
         let mut fixture = TxnFixture::new(version);
         let old = fixture.init().unwrap();
         fixture.add(old, version, 0).unwrap();
-        assert_eq!(fixture.init(), Err(ConcurrentTransactions), "it is aborted first");
+        assert_eq!(fixture.init(), Err(ConcurrentTransactions), "the transaction is aborted first");
         assert_eq!(fixture.state(), PrepareAbort);
-        assert_eq!(fixture.init(), Err(ConcurrentTransactions), "until its markers are written");
+        assert_eq!(fixture.init(), Err(ConcurrentTransactions), "the markers are still pending");
         assert_eq!(fixture.end(old, version, true), Err(late));
         let markers = fixture.write_markers();
         assert_eq!((markers.commit, markers.producer.epoch.0), (false, 1));
@@ -179,16 +175,16 @@ fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
 fn a_client_can_bump_its_own_epoch_and_retry_the_bump() {
     let mut fixture = TxnFixture::new(0);
     let producer = fixture.init_as(Some(id_and_epoch(55, 3)), 60_000).unwrap();
-    assert_eq!(producer, id_and_epoch(1001, 0), "an id that nobody knows any more");
+    assert_eq!(producer, id_and_epoch(1001, 0), "an unknown id gets a new producer id");
     let next = fixture.init_as(Some(producer), 60_000).unwrap();
     assert_eq!(next, id_and_epoch(1001, 1));
-    assert_eq!(
-        fixture.init_as(Some(producer), 60_000),
-        Ok(next),
-        "asked again, the answer was lost"
-    );
+    assert_eq!(fixture.init_as(Some(producer), 60_000), Ok(next), "a retry after a lost response");
     fixture.init().unwrap();
-    assert_eq!(fixture.init_as(Some(next), 60_000), Err(ProducerFenced), "another took it over");
+    assert_eq!(
+        fixture.init_as(Some(next), 60_000),
+        Err(ProducerFenced),
+        "another producer took over"
+    );
     assert_eq!(fixture.init_as(Some(id_and_epoch(7, 0)), 60_000), Err(ProducerFenced));
 }
 
@@ -200,7 +196,7 @@ fn an_exhausted_epoch_rotates_the_producer_id() {
     let new = fixture.init_as(Some(last), 60_000).unwrap();
     assert_eq!(new, id_and_epoch(1002, 0));
     assert_eq!(fixture.add(last, 0, 0), Err(InvalidProducerIdMapping));
-    assert_eq!(fixture.init_as(Some(last), 60_000), Ok(new), "asked again, the answer was lost");
+    assert_eq!(fixture.init_as(Some(last), 60_000), Ok(new), "a retry after a lost response");
 
     let mut fixture = TxnFixture::new(2);
     fixture.init().unwrap();
@@ -211,9 +207,9 @@ fn an_exhausted_epoch_rotates_the_producer_id() {
     assert_eq!(
         fixture.write_markers().producer,
         id_and_epoch(1001, i16::MAX),
-        "the markers are the old one's"
+        "the markers carry the old producer id"
     );
-    assert_eq!(fixture.end(last, 2, true), Ok(Some(next)), "asked again, late");
+    assert_eq!(fixture.end(last, 2, true), Ok(Some(next)), "a retry after completion");
     fixture.add(next, 2, 0).unwrap();
 }
 
@@ -251,7 +247,7 @@ fn a_producer_fenced_in_its_last_epoch_gets_a_new_id() {
         while !fixture.pending_markers.is_empty() {
             fixture.write_markers();
         }
-        assert_eq!(recover(&mut fixture, last), new, "asked again, the answer was lost");
+        assert_eq!(recover(&mut fixture, last), new, "a retry after a lost response");
         fixture.add(new, 2, 0).unwrap();
     }
 }
@@ -274,14 +270,14 @@ fn a_transaction_that_is_open_for_too_long_is_aborted() {
     let mut fixture = TxnFixture::new(2);
     let producer = fixture.init_as(None, 15_000).unwrap();
     fixture.advance(Duration::from_secs(3600));
-    assert_eq!(fixture.state(), Empty, "none is open");
+    assert_eq!(fixture.state(), Empty, "no transaction is ongoing");
     fixture.add(producer, 2, 0).unwrap();
     fixture.advance(Duration::from_secs(10));
     fixture.add(producer, 2, 1).unwrap();
     fixture.advance(Duration::from_secs(5));
     assert_eq!(fixture.state(), Ongoing);
     fixture.advance(Duration::from_secs(11));
-    assert_eq!(fixture.state(), PrepareAbort, "counted from its begin");
+    assert_eq!(fixture.state(), PrepareAbort, "the timeout runs from the first partition");
     assert_eq!(fixture.write_markers().partitions.len(), 2);
     assert_eq!(fixture.end(producer, 2, true), Err(InvalidTxnState));
 }
@@ -294,7 +290,7 @@ fn an_idle_transactional_id_expires() {
     fixture.add(producer, 0, 0).unwrap();
     fixture.end(producer, 0, true).unwrap();
     fixture.advance(2 * week);
-    assert_eq!(fixture.state(), PrepareCommit, "markers are owed however long it takes");
+    assert_eq!(fixture.state(), PrepareCommit, "a prepared transaction never expires");
     fixture.write_markers();
     fixture.advance(week - Duration::from_secs(1));
     assert_eq!(fixture.txns.count(), 1);
@@ -328,7 +324,7 @@ fn a_new_leader_resends_the_markers_of_prepared_transactions() {
         fixture.fail_over();
         assert_eq!((fixture.state(), fixture.pending_markers.len()), (CompleteCommit, 0));
         fixture.complete(ID.into(), written.prepare_position);
-        assert_eq!(fixture.log.len(), 4, "said twice it changes nothing");
+        assert_eq!(fixture.log.len(), 4, "a repeated completion writes nothing");
     }
 }
 

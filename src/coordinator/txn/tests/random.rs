@@ -38,7 +38,7 @@ fn run(seed: u64) -> (usize, usize) {
         clients,
         completed_positions: Vec::new(),
     };
-    simulation.fixture.init().expect("the first");
+    simulation.fixture.init().expect("the first InitProducerId succeeds");
     simulation.fixture.set_producer_epoch([0, i16::MAX - 4][simulation.random.below(2) as usize]);
     for _ in 0..STEPS {
         let before = simulation.fixture.log.len();
@@ -117,7 +117,7 @@ impl TxnSimulation {
         let may_write = producer == current;
         assert!(
             may_write || self.fixture.log.len() == before,
-            "{producer:?} ended what is {current:?}'s"
+            "{producer:?} ended a transaction of {current:?}"
         );
     }
 
@@ -125,7 +125,7 @@ impl TxnSimulation {
         if let Some(position) = self.completed_positions.last().copied() {
             let before = self.fixture.log.len();
             self.fixture.complete(ID.into(), position);
-            assert_eq!(self.fixture.log.len(), before, "the next transaction owes its own");
+            assert_eq!(self.fixture.log.len(), before, "a repeated completion wrote a record");
         }
     }
 }
@@ -138,8 +138,8 @@ fn assert_fenceable(producer: ProducerIdAndEpoch) -> ProducerIdAndEpoch {
 /// Asserts that each record from index `first` on is a valid successor of the previous one.
 fn assert_valid_transitions(log: &[TxnRecord], first: usize) {
     for index in first..log.len() {
-        let pair =
-            [&log[index - 1], &log[index]].map(|record| record.value.as_ref().expect("is there"));
+        let pair = [&log[index - 1], &log[index]]
+            .map(|record| record.value.as_ref().expect("no id expires"));
         let [before, after] = pair;
         let is_valid = match (before.state, after.state) {
             (TxnState::PrepareCommit, state) => state == TxnState::CompleteCommit,
@@ -167,5 +167,5 @@ fn transactions_complete_as_prepared_in_any_request_order() {
     let ends: Vec<(usize, usize)> = seeds::run_each(0..1000, run).collect();
     let (committed, aborted) =
         ends.iter().fold((0, 0), |sum, ended| (sum.0 + ended.0, sum.1 + ended.1));
-    assert!(committed > 500 && aborted > 500, "{committed} and {aborted} are too few to tell");
+    assert!(committed > 500 && aborted > 500, "only {committed} commits and {aborted} aborts");
 }
