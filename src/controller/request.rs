@@ -184,6 +184,7 @@ pub struct RegisterBrokerResult {
 
 /// Renews a broker's session. Source: BrokerHeartbeat (key 63).
 #[derive(Debug, Clone, Copy)]
+#[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
 pub struct BrokerHeartbeatParams {
     pub id: BrokerId,
     pub broker_epoch: i64,
@@ -204,6 +205,7 @@ pub struct BrokerHeartbeatResult {
 
 /// Removes a broker permanently, on an operator's request. Source: UnregisterBroker (key 64).
 #[derive(Debug, Clone, Copy)]
+#[cfg_attr(not(test), expect(dead_code, reason = "a single node does not serve UnregisterBroker"))]
 pub struct UnregisterBrokerParams {
     pub id: BrokerId,
 }
