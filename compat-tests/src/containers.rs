@@ -1,9 +1,9 @@
 //! The container suites, which build the image around the binary under test and start it the way
 //! users do. This module only invokes the scripts in `containers/` and `containers-more/`.
 
-use crate::folder::SuiteDir;
-use crate::folder::script::Script;
-use crate::places::RunContext;
+use crate::context::RunContext;
+use crate::suite_dir::SuiteDir;
+use crate::suite_dir::script::Script;
 use crate::verdict::TestResult;
 use std::time::Duration;
 

@@ -3,10 +3,10 @@
 //! the files after further writes.
 
 use crate::broker::{Broker, BrokerKind, StopSignal};
-use crate::folder::SuiteDir;
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::restart::state::{Client, create_topic, init_producer_id};
 use crate::restart::tools;
+use crate::suite_dir::SuiteDir;
 use crate::verdict::TestResult;
 use crate::wire::batch;
 use crate::wire::codec::to_hex;

@@ -1,8 +1,8 @@
 //! The `install` suite: runs `install/run.sh`, which tries each way to install Ottla.
 
-use crate::folder::SuiteDir;
-use crate::folder::script::Script;
-use crate::places::RunContext;
+use crate::context::RunContext;
+use crate::suite_dir::SuiteDir;
+use crate::suite_dir::script::Script;
 use crate::verdict::TestResult;
 use std::time::Duration;
 

@@ -2,9 +2,9 @@
 //! or Ottla cluster. The class lists and the Java harness are in the `kafka-tests*/` directories.
 
 use crate::broker::BrokerKind;
-use crate::folder::SuiteDir;
-use crate::folder::script::Script;
-use crate::places::RunContext;
+use crate::context::RunContext;
+use crate::suite_dir::SuiteDir;
+use crate::suite_dir::script::Script;
 use crate::verdict::TestResult;
 use std::time::Duration;
 

@@ -5,28 +5,29 @@
 //! share `broker` (processes), `wire` (an independent protocol client), `suite_dir` (scripts and
 //! recorded results) and `context` (paths).
 
-mod alone;
 mod broker;
 mod compaction;
 mod containers;
+mod context;
 mod differential;
 mod faults;
-mod folder;
 mod formats;
 mod from_kafka;
+mod fuzz;
 mod hostile;
 mod install;
 mod jbod;
 mod kafka_tests;
 mod metrics;
 mod options;
-mod places;
 mod proxy;
 mod report;
 mod restart;
 mod retention;
 mod self_check;
+mod simulation;
 mod suite;
+mod suite_dir;
 mod tables;
 mod tools;
 mod torture;
@@ -34,10 +35,8 @@ mod verdict;
 mod wire;
 
 use broker::BrokerKind;
-use folder::judge::{self, Comparison};
-use folder::{expect, oracle::Oracle};
+use context::RunContext;
 use options::{Mode, Options};
-use places::RunContext;
 use report::ReportRow;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -45,6 +44,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 use suite::{Suite, SuiteKind};
+use suite_dir::compare::{self, Comparison};
+use suite_dir::{expect, oracle::Oracle};
 use verdict::{TestResult, Verdict};
 
 fn main() -> ExitCode {
@@ -206,7 +207,7 @@ fn run_on_ottla(
     };
     let allowed = expect::load(&suite.dir.path)?;
     let serves = |name: &str| serves.iter().any(|served| served == name);
-    let comparison = judge::compare_results(&kafka, &tests, &allowed, serves);
+    let comparison = compare::compare_results(&kafka, &tests, &allowed, serves);
     let ottla = Some(report::count_tests(&tests));
     let kafka = Some(report::count_verdicts(kafka.values()));
     Ok(ReportRow { suite: String::new(), kafka, ottla, comparison, elapsed: Default::default() })

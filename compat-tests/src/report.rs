@@ -1,6 +1,6 @@
 //! The summary printed at the end of a run.
 
-use crate::folder::judge::Comparison;
+use crate::suite_dir::compare::Comparison;
 use crate::verdict::{TestResult, Verdict};
 use std::time::Duration;
 

@@ -3,12 +3,12 @@
 
 use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind, ports};
-use crate::folder::judge::Comparison;
-use crate::folder::script::Script;
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::proxy::Proxy;
 use crate::report::ReportRow;
 use crate::suite::{Suite, SuiteKind};
+use crate::suite_dir::compare::Comparison;
+use crate::suite_dir::script::Script;
 use crate::verdict::{TestResult, Verdict};
 use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;

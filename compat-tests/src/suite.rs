@@ -2,13 +2,13 @@
 
 use crate::broker::control::ControlServer;
 use crate::broker::{Broker, BrokerKind};
-use crate::folder::SuiteDir;
-use crate::folder::script::Script;
-use crate::places::RunContext;
+use crate::context::RunContext;
+use crate::suite_dir::SuiteDir;
+use crate::suite_dir::script::Script;
 use crate::verdict::TestResult;
 use crate::{
-    alone, compaction, containers, differential, faults, formats, from_kafka, hostile, jbod,
-    kafka_tests, metrics, restart, retention, tables, tools, torture,
+    compaction, containers, differential, faults, formats, from_kafka, fuzz, hostile, jbod,
+    kafka_tests, metrics, restart, retention, simulation, tables, tools, torture,
 };
 use std::path::Path;
 use std::time::Duration;
@@ -100,9 +100,9 @@ pub fn all(context: &RunContext) -> Result<Vec<Suite>, String> {
         standalone("tools-security", Tier::All, tools::run_with_security),
         standalone("containers", Tier::Ci, containers::run),
         standalone("containers-more", Tier::All, containers::run_more),
-        standalone("fuzz", Tier::All, alone::run_fuzz),
-        standalone("fuzz-long", Tier::Long, alone::run_long_fuzz),
-        standalone("simulation", Tier::Long, alone::run_simulation),
+        standalone("fuzz", Tier::All, fuzz::run),
+        standalone("fuzz-long", Tier::Long, fuzz::run_long),
+        standalone("simulation", Tier::Long, simulation::run),
         standalone("install", Tier::All, crate::install::run),
     ]);
     let clients = context.root_dir.join("clients");

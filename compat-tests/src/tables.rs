@@ -1,7 +1,7 @@
 //! The `tables` suite: compares Ottla's message and record schemas, at every version, and its error
 //! codes with those in Kafka's jars.
 
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::verdict::TestResult;
 use crate::wire::codec::default_value;
 use crate::wire::schema::{Field, FieldType, Message, Schemas};

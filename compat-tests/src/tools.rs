@@ -3,9 +3,9 @@
 
 use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind, ports};
-use crate::folder::SuiteDir;
-use crate::folder::script::Script;
-use crate::places::RunContext;
+use crate::context::RunContext;
+use crate::suite_dir::SuiteDir;
+use crate::suite_dir::script::Script;
 use crate::verdict::TestResult;
 use std::process::Command;
 use std::time::Duration;

@@ -10,7 +10,7 @@
 
 use super::settings::Settings;
 use super::{Broker, BrokerKind, StopSignal};
-use crate::places::RunContext;
+use crate::context::RunContext;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};

@@ -5,13 +5,13 @@
 //! exposes a broker to scripts and `data_dir` inspects its files. Test logic does not belong here.
 
 pub mod control;
-pub mod data;
+pub mod data_dir;
 mod kafka;
 mod ottla;
 pub mod ports;
 pub mod settings;
 
-use crate::places::RunContext;
+use crate::context::RunContext;
 use settings::Settings;
 use std::fs::File;
 use std::path::{Path, PathBuf};

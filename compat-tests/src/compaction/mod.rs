@@ -7,11 +7,11 @@
 
 mod load;
 
-use crate::broker::{Broker, BrokerKind, StopSignal, data};
-use crate::folder::SuiteDir;
-use crate::places::RunContext;
+use crate::broker::{Broker, BrokerKind, StopSignal, data_dir};
+use crate::context::RunContext;
 use crate::restart::state::{self, Client};
 use crate::restart::{capture_stdout, find_python, tools};
+use crate::suite_dir::SuiteDir;
 use crate::verdict::TestResult;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -93,9 +93,9 @@ fn check_same_records(actual: &[String], expected: &[String]) -> Result<(), Stri
 fn wait_until_compacted(broker: &Broker, topic: &str) -> Result<i64, String> {
     let deadline = Instant::now() + COMPACTION_TIMEOUT;
     loop {
-        let active = data::list_base_offsets(&broker.data_dir(), topic, ".log").last().copied();
+        let active = data_dir::list_base_offsets(&broker.data_dir(), topic, ".log").last().copied();
         let cleaned_to =
-            data::read_checkpoint(&broker.data_dir(), "cleaner-offset-checkpoint", topic);
+            data_dir::read_checkpoint(&broker.data_dir(), "cleaner-offset-checkpoint", topic);
         if let (Some(active @ 1..), Some(cleaned_to)) = (active, cleaned_to)
             && cleaned_to == active
         {
@@ -127,7 +127,7 @@ fn check_commits_survive(context: &RunContext, broker: &mut Broker) -> Result<()
 
 /// Checks that compaction left no temporary files behind after a shutdown.
 fn check_no_swap_files(broker: &Broker) -> Result<(), String> {
-    let names = data::list_files(&broker.data_dir(), TOPIC);
+    let names = data_dir::list_files(&broker.data_dir(), TOPIC);
     if names.is_empty() {
         return Err("the partition has no files".into());
     }

@@ -15,7 +15,7 @@ mod scenario;
 
 use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind};
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::verdict::TestResult;
 use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;

@@ -6,18 +6,18 @@
 //! broker must log what happened. These are Ottla's own guarantees, so the tests are skipped on
 //! Kafka.
 
-mod bits;
+mod bit_flips;
 pub mod disk;
-mod errors;
-mod full;
-mod power;
-pub mod wire;
+mod full_disk;
+mod io_errors;
+pub mod ledger;
+mod power_loss;
 
 use crate::broker::{Broker, BrokerKind, StopSignal};
-use crate::folder::SuiteDir;
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::restart::load::Load;
 use crate::suite::Tier;
+use crate::suite_dir::SuiteDir;
 use crate::verdict::{TestResult, Verdict};
 
 const KILL_LOOP_TEST: &str = "kill -9 in a loop loses, doubles and moves nothing";
@@ -30,8 +30,8 @@ pub fn run(
     suite_dir: &SuiteDir,
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
-    let names = std::iter::once(KILL_LOOP_TEST).chain(power::NAMES).chain(full::NAMES);
-    let names = names.chain(errors::names()).chain(bits::names());
+    let names = std::iter::once(KILL_LOOP_TEST).chain(power_loss::NAMES).chain(full_disk::NAMES);
+    let names = names.chain(io_errors::names()).chain(bit_flips::names());
     if kind == BrokerKind::Kafka {
         let skip = |name: &str| TestResult {
             name: name.into(),
@@ -43,10 +43,10 @@ pub fn run(
     let scenario = FaultScenario { context, suite_dir, seed: seed() };
     println!("    seed {}", scenario.seed);
     let mut tests = vec![report_activity(KILL_LOOP_TEST, scenario.run_kill_loop())];
-    tests.extend(power::run(&scenario));
-    tests.extend(full::run(&scenario));
-    tests.extend(errors::run(&scenario));
-    tests.extend(bits::run(&scenario));
+    tests.extend(power_loss::run(&scenario));
+    tests.extend(full_disk::run(&scenario));
+    tests.extend(io_errors::run(&scenario));
+    tests.extend(bit_flips::run(&scenario));
     Ok(tests)
 }
 
@@ -86,9 +86,9 @@ impl FaultScenario<'_> {
             "faults-kills",
             &self.suite_dir.settings()?,
         )?;
-        let mut client = wire::open(self.context, &broker.bootstrap())?;
+        let mut client = ledger::open(self.context, &broker.bootstrap())?;
         // Use small segments, so that some kills interrupt a segment roll.
-        wire::ensure_topic(&mut client, "kills", 4, &[("segment.bytes", "1048576")])?;
+        ledger::ensure_topic(&mut client, "kills", 4, &[("segment.bytes", "1048576")])?;
         let (outages, records) = if self.is_long() { (200, 50_000) } else { (20, 500) };
         let load = Load {
             name: "kills",

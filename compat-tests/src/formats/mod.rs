@@ -4,21 +4,21 @@
 //!
 //! `create` builds a fixture and `snapshot` captures what a client sees of it.
 
-mod make;
-mod seen;
+mod create;
+mod snapshot;
 
 use crate::broker::{Broker, BrokerKind, StopSignal};
-use crate::folder::SuiteDir;
+use crate::context::RunContext;
 use crate::from_kafka::{compare_snapshots, idempotent_batch_spec, produce, produce_request};
-use crate::places::RunContext;
 use crate::restart::capture_stdout;
 use crate::restart::state::{Client, init_producer_id};
 use crate::restart::tools;
 use crate::self_check;
+use crate::suite_dir::SuiteDir;
 use crate::verdict::TestResult;
-pub use make::create_fixtures;
-use seen::Snapshot;
+pub use create::create_fixtures;
 use serde_json::json;
+use snapshot::Snapshot;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -64,7 +64,7 @@ fn unpack(context: &RunContext, fixture: &str, name: &str) -> Result<UnpackedFix
         .map_err(|e| format!("{SNAPSHOT_FILE}: {e}"))?;
     let mut snapshot: Snapshot =
         serde_json::from_str(&text).map_err(|e| format!("{fixture}, {SNAPSHOT_FILE}: {e}"))?;
-    let producer = snapshot.remove(seen::PRODUCER_KEY).and_then(|id| id.as_i64());
+    let producer = snapshot.remove(snapshot::PRODUCER_KEY).and_then(|id| id.as_i64());
     let producer = producer.ok_or_else(|| format!("{fixture}, {SNAPSHOT_FILE}: no producer"))?;
     Ok(UnpackedFixture { data: work_dir.join("data"), snapshot, producer })
 }
@@ -78,7 +78,7 @@ fn check_fixture(context: &RunContext, fixture: &str) -> Result<Vec<TestResult>,
     let test =
         |label: &str, outcome| TestResult::from_result(format!("{fixture}: {label}"), outcome);
     let mut tests = vec![
-        test("all is as it was", compare_snapshots(&before, &seen::capture(&mut client)?)),
+        test("all is as it was", compare_snapshots(&before, &snapshot::capture(&mut client)?)),
         test("its producer goes on", check_producer_resumes(&mut client, producer)),
         test("a new producer id is new", check_new_producer_id(&mut client, producer)),
         test(
@@ -98,18 +98,19 @@ fn check_fixture(context: &RunContext, fixture: &str) -> Result<Vec<TestResult>,
 /// Checks that a retry of the last batch is deduplicated, the next sequence is accepted, and a
 /// sequence gap is rejected.
 fn check_producer_resumes(client: &mut Client, id: i64) -> Result<(), String> {
-    for sequence in [make::NEXT_SEQUENCE - 1, make::NEXT_SEQUENCE] {
+    for sequence in [create::NEXT_SEQUENCE - 1, create::NEXT_SEQUENCE] {
         let offset = produce(
             client,
-            make::IDEMPOTENT_TOPIC,
-            &make::with_far_future_timestamp(idempotent_batch_spec(id, sequence)),
+            create::IDEMPOTENT_TOPIC,
+            &create::with_far_future_timestamp(idempotent_batch_spec(id, sequence)),
         )?;
         if offset != sequence {
             return Err(format!("sequence {sequence} is answered with offset {offset}"));
         }
     }
-    let gap = make::with_far_future_timestamp(idempotent_batch_spec(id, make::NEXT_SEQUENCE + 5));
-    let request = produce_request(make::IDEMPOTENT_TOPIC, &gap)?;
+    let gap =
+        create::with_far_future_timestamp(idempotent_batch_spec(id, create::NEXT_SEQUENCE + 5));
+    let request = produce_request(create::IDEMPOTENT_TOPIC, &gap)?;
     let response = client.call("Produce", 9, request)?.to_string();
     if response.contains(OUT_OF_ORDER) { Ok(()) } else { Err(format!("after a gap: {response}")) }
 }
@@ -122,17 +123,17 @@ fn check_new_producer_id(client: &mut Client, old: i64) -> Result<(), String> {
 /// Appends to every topic and commits an offset, then checks both after SIGKILL and after SIGTERM.
 fn check_new_writes_survive(context: &RunContext, broker: &mut Broker) -> Result<(), String> {
     let mut client = Client::open(context, &broker.bootstrap())?;
-    for topic in make::TOPICS {
+    for topic in create::TOPICS {
         let spec = json!({ "records": [{ "key": "on top", "value": "x", "times": 1000 }] });
         produce(&mut client, topic, &spec)?;
     }
-    make::commit(&mut client, 1, 1, "on top")?;
-    let mut before = seen::capture(&mut client)?;
+    create::commit(&mut client, 1, 1, "on top")?;
+    let mut before = snapshot::capture(&mut client)?;
     for signal in [StopSignal::Kill, StopSignal::Term] {
         broker.restart(signal)?;
-        let after = seen::capture(&mut Client::open(context, &broker.bootstrap())?)?;
+        let after = snapshot::capture(&mut Client::open(context, &broker.bootstrap())?)?;
         // Ignore the compacted topic, which the cleaner may still be changing.
-        before.retain(|name, _| !name.starts_with(make::COMPACTED_TOPIC));
+        before.retain(|name, _| !name.starts_with(create::COMPACTED_TOPIC));
         compare_snapshots(&before, &after)
             .map_err(|reason| format!("after {signal:?}: {reason}"))?;
     }
@@ -157,7 +158,7 @@ pub fn self_check(context: &RunContext) -> Result<(), String> {
         let settings = SuiteDir::built_in(context, SUITE_NAME).settings()?;
         let broker = Broker::start(BrokerKind::Ottla, context, &name, &settings)?;
         let mut client = Client::open(context, &broker.bootstrap())?;
-        if compare_snapshots(&before, &seen::capture(&mut client)?).is_ok() {
+        if compare_snapshots(&before, &snapshot::capture(&mut client)?).is_ok() {
             return Err(format!("{fixture}: a record that is gone is not missed"));
         }
     }

@@ -4,8 +4,8 @@
 use super::member::{NONE, error_code, expect_body, expect_eq};
 use super::{HostileFixture, RESPONSE_TIMEOUT, TOPIC};
 use crate::broker::{Broker, BrokerKind};
-use crate::folder::SuiteDir;
-use crate::places::RunContext;
+use crate::context::RunContext;
+use crate::suite_dir::SuiteDir;
 use crate::wire::batch;
 use crate::wire::codec::to_hex;
 use crate::wire::connection::Connection;

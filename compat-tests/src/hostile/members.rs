@@ -7,8 +7,8 @@ use super::member::{
 };
 use super::{HostileFixture, consumers, run_on_ottla_only};
 use crate::broker::{Broker, BrokerKind};
-use crate::folder::SuiteDir;
-use crate::places::RunContext;
+use crate::context::RunContext;
+use crate::suite_dir::SuiteDir;
 use crate::verdict::TestResult;
 use crate::wire::schema::Schemas;
 use std::collections::HashSet;

@@ -13,9 +13,9 @@ mod member;
 mod members;
 
 use crate::broker::{Broker, BrokerKind};
+use crate::context::RunContext;
 use crate::differential;
-use crate::folder::SuiteDir;
-use crate::places::RunContext;
+use crate::suite_dir::SuiteDir;
 use crate::verdict::{TestResult, Verdict};
 use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;

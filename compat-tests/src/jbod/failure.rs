@@ -5,9 +5,9 @@
 use super::JbodScenario;
 use crate::broker::{Broker, StopSignal};
 use crate::faults::disk::LoopDisk;
-use crate::faults::wire::{self, KAFKA_STORAGE_ERROR, Ledger};
-use crate::folder::SuiteDir;
+use crate::faults::ledger::{self, KAFKA_STORAGE_ERROR, Ledger};
 use crate::restart::state::{self, Client};
+use crate::suite_dir::SuiteDir;
 use crate::verdict::TestResult;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -29,7 +29,7 @@ pub fn run(
     broker: &mut Broker,
     disk: &mut LoopDisk,
 ) -> Result<Vec<TestResult>, String> {
-    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
     let topics: Vec<String> = (0..TOPICS).map(|number| format!("topic{number}")).collect();
     let mut ledger = Ledger::default();
     for topic in &topics {
@@ -141,11 +141,11 @@ fn check_without_directory(
     ledger: &mut Ledger,
     (healthy, affected): (&[&str], &[&str]),
 ) -> Result<(), String> {
-    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
     check_leaders(&mut client, healthy, affected)?;
     for topic in healthy {
         let topic_partition = (topic.to_string(), 0);
-        let contents = wire::read_partition(&mut client, &topic_partition, true)?;
+        let contents = ledger::read_partition(&mut client, &topic_partition, true)?;
         ledger.check(&topic_partition, &contents, true)?;
         produce_expecting(&mut client, ledger, topic, 0)?;
     }
@@ -157,14 +157,14 @@ fn check_all_recovered(
     broker: &Broker,
     ledger: &mut Ledger,
 ) -> Result<(), String> {
-    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
     for topic_partition in ledger.partitions() {
         let request =
             json!({ "topics": [{ "name": topic_partition.0 }], "allowAutoTopicCreation": false });
         let has_leaders =
             |response: &Value| response["topics"][0]["partitions"][0]["leaderId"] == 1;
         client.call_until("Metadata", 12, request, has_leaders)?;
-        let contents = wire::read_partition(&mut client, &topic_partition, true)?;
+        let contents = ledger::read_partition(&mut client, &topic_partition, true)?;
         ledger.check(&topic_partition, &contents, true)?;
         produce_expecting(&mut client, ledger, &topic_partition.0, 0)?;
     }

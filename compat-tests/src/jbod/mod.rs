@@ -5,11 +5,11 @@
 mod failure;
 
 use crate::broker::{Broker, BrokerKind, StopSignal};
+use crate::context::RunContext;
 use crate::faults::disk::LoopDisk;
-use crate::folder::SuiteDir;
-use crate::places::RunContext;
 use crate::restart::load::{Load, script_command};
 use crate::restart::{capture_stdout, history, state, tools};
+use crate::suite_dir::SuiteDir;
 use crate::verdict::TestResult;
 use serde_json::Value;
 use std::path::PathBuf;

@@ -5,7 +5,7 @@ mod compare;
 
 use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind, ports};
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::verdict::{TestResult, Verdict};
 use crate::wire::codec::to_hex;
 use serde_json::Value;

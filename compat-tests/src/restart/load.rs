@@ -3,7 +3,7 @@
 
 use super::{capture_stdout, find_python, history};
 use crate::broker::Broker;
-use crate::places::RunContext;
+use crate::context::RunContext;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};

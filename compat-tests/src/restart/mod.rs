@@ -12,8 +12,8 @@ mod sync_calls;
 pub mod tools;
 
 use crate::broker::{Broker, BrokerKind, StopSignal};
-use crate::folder::SuiteDir;
-use crate::places::RunContext;
+use crate::context::RunContext;
+use crate::suite_dir::SuiteDir;
 use crate::verdict::TestResult;
 use load::{Load, script_command};
 use std::path::PathBuf;

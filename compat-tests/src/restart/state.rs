@@ -2,7 +2,7 @@
 //! configs, log end offsets, committed offsets and allocated producer ids.
 
 use crate::broker::{Broker, StopSignal};
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::wire::batch;
 use crate::wire::codec::to_hex;
 use crate::wire::connection::{Connection, Response};

@@ -1,8 +1,8 @@
 //! Uses strace to count Ottla's sync calls between exec and the ready line.
 
 use crate::broker::{Broker, BrokerKind, StopSignal};
-use crate::folder::SuiteDir;
-use crate::places::RunContext;
+use crate::context::RunContext;
+use crate::suite_dir::SuiteDir;
 use crate::verdict::{TestResult, Verdict};
 
 const FRESH_START_SYNCS_MAX: usize = 4;

@@ -3,7 +3,7 @@
 
 use super::capture_stdout;
 use crate::broker::Broker;
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::verdict::TestResult;
 use std::path::{Path, PathBuf};
 use std::process::Command;

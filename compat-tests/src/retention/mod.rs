@@ -5,15 +5,15 @@
 //! `scenarios` defines the loads, `inspector` reads the state and `offsets` covers offset expiry.
 //! This file runs them, followed by Kafka's tools.
 
-mod look;
+mod inspector;
 mod offsets;
-mod scenes;
+mod scenarios;
 
 use crate::broker::{Broker, StopSignal};
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::restart::{capture_stdout, tools};
 use crate::verdict::TestResult;
-use look::Inspector;
+use inspector::Inspector;
 use std::time::{Duration, Instant};
 
 /// How long a broker may take to reach a state. Both run retention every 400 ms.
@@ -25,7 +25,7 @@ pub fn run(
     other: &mut Broker,
 ) -> Result<Vec<TestResult>, String> {
     let play = |broker: &Broker| -> Vec<(String, Result<(), String>)> {
-        let scenarios = scenes::all();
+        let scenarios = scenarios::all();
         let mut inspector = match Inspector::new(context, broker) {
             Ok(inspector) => inspector,
             Err(reason) => return vec![("a connection".into(), Err(reason))],
@@ -58,14 +58,18 @@ pub fn run(
 
 /// Verifies that different partition states compare as unequal.
 pub fn self_check() -> Result<(), String> {
-    let state =
-        look::PartitionState { earliest: 2, latest: 9, segments: vec![2, 5], ..Default::default() };
+    let state = inspector::PartitionState {
+        earliest: 2,
+        latest: 9,
+        segments: vec![2, 5],
+        ..Default::default()
+    };
     let changed = [
-        look::PartitionState { earliest: 3, ..state.clone() },
-        look::PartitionState { latest: 8, ..state.clone() },
-        look::PartitionState { segments: vec![2], ..state.clone() },
-        look::PartitionState { error_below_start: 1, ..state.clone() },
-        look::PartitionState { checkpoint: Some(1), ..state.clone() },
+        inspector::PartitionState { earliest: 3, ..state.clone() },
+        inspector::PartitionState { latest: 8, ..state.clone() },
+        inspector::PartitionState { segments: vec![2], ..state.clone() },
+        inspector::PartitionState { error_below_start: 1, ..state.clone() },
+        inspector::PartitionState { checkpoint: Some(1), ..state.clone() },
     ];
     match changed.iter().find(|other| **other == state) {
         None => Ok(()),
@@ -80,7 +84,7 @@ fn check_shell_tools(
 ) -> Vec<(&'static str, Result<(), String>)> {
     let bootstrap = broker.bootstrap();
     let setup = Inspector::new(context, broker).and_then(|mut inspector| {
-        inspector.create_topic("tools", scenes::UNLIMITED_RETENTION)?;
+        inspector.create_topic("tools", scenarios::UNLIMITED_RETENTION)?;
         (0..5).try_for_each(|_| inspector.produce("tools", &["v"], None).map(|_| ()))
     });
     if let Err(reason) = setup {

@@ -2,7 +2,7 @@
 //! so the commits carry their own, shorter retention time.
 
 use crate::broker::Broker;
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::restart::state::Client;
 use crate::wire::codec::to_hex;
 use serde_json::{Value, json};

@@ -5,24 +5,24 @@
 //! `copier` supervises the clients, `delay` injects the network faults, `offsets` samples committed
 //! offsets and `history` checks the result.
 
-mod clients;
+mod copier;
+mod delay;
 mod history;
-mod late;
 mod offsets;
 
 use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind, StopSignal, ports};
+use crate::context::RunContext;
 use crate::faults::{ActivityCounts, FaultScenario, report_activity, seed};
-use crate::folder::SuiteDir;
-use crate::places::RunContext;
 use crate::proxy::Proxy;
 use crate::restart::load::{Load, script_command};
 use crate::restart::{capture_stdout, history as source, state};
 use crate::suite::Tier;
+use crate::suite_dir::SuiteDir;
 use crate::verdict::TestResult;
-use clients::Copier;
+use copier::Copier;
+use delay::DelayingRelay;
 use history::{CopiedRecord, History};
-use late::DelayingRelay;
 use offsets::{OffsetHistory, OffsetWatcher};
 use std::collections::BTreeMap;
 use std::path::Path;

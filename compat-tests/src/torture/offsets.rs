@@ -1,6 +1,6 @@
 //! Samples the committed offsets of the copiers' groups, which must never decrease.
 
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;
 use serde_json::{Value, json};

@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn every_message_round_trips_at_every_version() {
-        let context = crate::places::RunContext::from_env().unwrap();
+        let context = crate::context::RunContext::from_env().unwrap();
         if !context.schemas_dir().exists() {
             return; // The schemas exist only after `setup`; `run` exercises them too.
         }

@@ -3,7 +3,7 @@
 //! must log the error and neither acknowledge nor retry the operation. All acknowledged data must
 //! be present after a restart.
 
-use super::wire::{self, KAFKA_STORAGE_ERROR, Ledger};
+use super::ledger::{self, KAFKA_STORAGE_ERROR, Ledger};
 use super::{ActivityCounts, FaultScenario, report_activity};
 use crate::broker::{Broker, BrokerKind};
 use crate::restart::state::Client;
@@ -77,9 +77,9 @@ fn fail_only_directory(
     let name = format!("faults-{}", case.name.replace(' ', "-"));
     let mut broker =
         Broker::start(BrokerKind::Ottla, scenario.context, &name, &scenario.suite_dir.settings()?)?;
-    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
     let configs = [("flush.messages", case.flush_messages), ("segment.bytes", "1048576")];
-    wire::ensure_topic(&mut client, TOPIC, 1, &configs)?;
+    ledger::ensure_topic(&mut client, TOPIC, 1, &configs)?;
     let mut ledger = Ledger::default();
     // Write little enough that Fetch copies the records instead of using `sendfile`.
     for _ in 0..10 {
@@ -98,12 +98,12 @@ fn fail_only_directory(
         return Err(format!("the log does not say `{}` and why", case.log_message));
     }
     broker.start_again()?;
-    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
     let topic_partition = (TOPIC.to_string(), 0);
-    let contents = wire::read_partition(&mut client, &topic_partition, true)?;
+    let contents = ledger::read_partition(&mut client, &topic_partition, true)?;
     expect_code(contents.error_code, 0)?;
     ledger.check(&topic_partition, &contents, true)?;
-    let missing = wire::find_missing_topics(&mut client, &topics)?;
+    let missing = ledger::find_missing_topics(&mut client, &topics)?;
     if !missing.is_empty() {
         return Err(format!("acknowledged topics are lost: {missing:?}"));
     }
@@ -135,14 +135,14 @@ fn run_operation(
             }
             Err("nothing was flushed".into())
         }
-        Operation::Fetch => match wire::read_partition(client, &(TOPIC.to_string(), 0), true) {
+        Operation::Fetch => match ledger::read_partition(client, &(TOPIC.to_string(), 0), true) {
             Ok(contents) if contents.error_code == 0 => Err("the read is answered".into()),
             Ok(_) | Err(_) => Ok(()),
         },
         Operation::CreateTopics => {
             for number in 0..3 {
                 let name = format!("created-{number}-{}", scenario.seed);
-                match wire::create_topic(client, &name, 1, &[]) {
+                match ledger::create_topic(client, &name, 1, &[]) {
                     Ok(0) => topics.push(name),
                     Ok(_) | Err(_) => return Ok(()),
                 }
@@ -166,11 +166,11 @@ fn fail_one_of_two_directories(scenario: &FaultScenario) -> Result<ActivityCount
     let metadata = work_dir.join("metadata").display().to_string();
     settings.properties.insert("metadata.log.dir".into(), metadata);
     let mut broker = Broker::start(BrokerKind::Ottla, scenario.context, "faults-two", &settings)?;
-    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
     let topics: Vec<String> = (0..4).map(|number| format!("{TOPIC}{number}")).collect();
     let mut ledger = Ledger::default();
     for topic in &topics {
-        wire::ensure_topic(&mut client, topic, 1, &[("flush.messages", "1")])?;
+        ledger::ensure_topic(&mut client, topic, 1, &[("flush.messages", "1")])?;
         expect_code(ledger.produce(&mut client, (topic, 0), 5, 200)?, 0)?;
     }
     let is_in_a = |topic: &&String| dirs[0].join(format!("{topic}-0")).exists();
@@ -196,9 +196,9 @@ fn fail_one_of_two_directories(scenario: &FaultScenario) -> Result<ActivityCount
     let injected = injection.count()?;
     drop(injection);
     broker.restart(crate::broker::StopSignal::Kill)?;
-    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
     for topic_partition in ledger.partitions() {
-        let contents = wire::read_partition(&mut client, &topic_partition, true)?;
+        let contents = ledger::read_partition(&mut client, &topic_partition, true)?;
         ledger.check(&topic_partition, &contents, true)?;
         expect_code(ledger.produce(&mut client, (&topic_partition.0, 0), 5, 200)?, 0)?;
     }

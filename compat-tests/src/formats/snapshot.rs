@@ -1,7 +1,7 @@
 //! Captures everything a client can observe of a fixture, as named values. The names are stored in
 //! the fixtures and must not change.
 
-use super::make;
+use super::create;
 use crate::restart::state::Client;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -13,11 +13,11 @@ pub const PRODUCER_KEY: &str = "producer";
 const DYNAMIC_TOPIC_CONFIG: i64 = 1;
 const DYNAMIC_DEFAULT_BROKER_CONFIG: i64 = 3;
 /// ListOffsets timestamps: earliest, latest, and two lookups by time.
-const LOOKUP_TIMESTAMPS: [i64; 4] = [-2, -1, 0, make::SECOND_TIMESTAMP_MS];
+const LOOKUP_TIMESTAMPS: [i64; 4] = [-2, -1, 0, create::SECOND_TIMESTAMP_MS];
 
 pub fn capture(client: &mut Client) -> Result<Snapshot, String> {
     let mut snapshot = Snapshot::new();
-    for topic in make::TOPICS {
+    for topic in create::TOPICS {
         let partitions = capture_topic_metadata(client, topic, &mut snapshot)?;
         for partition in 0..partitions {
             for timestamp in LOOKUP_TIMESTAMPS {
@@ -34,11 +34,11 @@ pub fn capture(client: &mut Client) -> Result<Snapshot, String> {
     let configs = describe_configs(client, 4, "", DYNAMIC_DEFAULT_BROKER_CONFIG)?;
     snapshot.insert("broker configs".into(), configs);
     let request =
-        json!({ "topics": [{ "name": make::DELETED_TOPIC }], "allowAutoTopicCreation": false });
+        json!({ "topics": [{ "name": create::DELETED_TOPIC }], "allowAutoTopicCreation": false });
     let deleted = client.call("Metadata", 12, request)?;
     snapshot.insert("code of a deleted topic".into(), deleted["topics"][0]["errorCode"].clone());
-    let topics = json!([{ "name": make::COMMITTED_TOPIC, "partitionIndexes": [0, 1] }]);
-    let request = json!({ "groupId": make::GROUP, "topics": topics });
+    let topics = json!([{ "name": create::COMMITTED_TOPIC, "partitionIndexes": [0, 1] }]);
+    let request = json!({ "groupId": create::GROUP, "topics": topics });
     let committed =
         client.call_until("OffsetFetch", 7, request, |response| response["errorCode"] == 0)?;
     snapshot.insert("commits".into(), committed["topics"].clone());

@@ -3,7 +3,7 @@
 //! flushes every record, for an unflushed topic, and for topic creation.
 
 use super::disk::LoopDisk;
-use super::wire::{self, Ledger, TopicPartition};
+use super::ledger::{self, Ledger, TopicPartition};
 use super::{ActivityCounts, FaultScenario, report_activity};
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::restart::load::Load;
@@ -74,10 +74,10 @@ fn run_under_load(
         "faults-power",
         &scenario.suite_dir.settings()?,
     )?;
-    let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
     let small_segments = ("segment.bytes", "1048576");
-    wire::ensure_topic(&mut client, "flushed", 4, &[("flush.messages", "1"), small_segments])?;
-    wire::ensure_topic(&mut client, "plain", PARTITIONS, &[small_segments])?;
+    ledger::ensure_topic(&mut client, "flushed", 4, &[("flush.messages", "1"), small_segments])?;
+    ledger::ensure_topic(&mut client, "plain", PARTITIONS, &[small_segments])?;
     let (unflushed, topics) = (Ok(()), Ok(()));
     let outages = outages.insert(Outages {
         disk,
@@ -154,9 +154,9 @@ impl Outages {
         broker: &Broker,
         background: &Mutex<BackgroundWrites>,
     ) -> Result<(), String> {
-        let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+        let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
         let mut background = background.lock().map_err(|_| "the writer panicked")?;
-        let missing = wire::find_missing_topics(&mut client, &background.topics)?;
+        let missing = ledger::find_missing_topics(&mut client, &background.topics)?;
         if !missing.is_empty() && self.topics_result.is_ok() {
             self.topics_result = Err(format!("after power loss {}: {missing:?}", self.losses));
         }
@@ -164,7 +164,7 @@ impl Outages {
             let topic_partition: TopicPartition = ("plain".into(), partition);
             let before = background.unflushed.acked_count();
             let result =
-                wire::read_partition(&mut client, &topic_partition, true).and_then(|contents| {
+                ledger::read_partition(&mut client, &topic_partition, true).and_then(|contents| {
                     if contents.error_code != 0 {
                         return Err(format!("{topic_partition:?} answers {}", contents.error_code));
                     }
@@ -195,7 +195,7 @@ impl BackgroundWriter {
         background: &Arc<Mutex<BackgroundWrites>>,
     ) -> Result<BackgroundWriter, String> {
         let stop_requested = Arc::new(AtomicBool::new(false));
-        let mut client = wire::open(scenario.context, &broker.bootstrap())?;
+        let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
         let (stop_flag, background) = (stop_requested.clone(), background.clone());
         let thread = std::thread::spawn(move || {
             let mut round = 0;
@@ -234,7 +234,7 @@ impl BackgroundWrites {
         if round.is_multiple_of(40) {
             self.topics_requested += 1;
             let name = format!("topic-{}", self.topics_requested);
-            if wire::create_topic(client, &name, 1, &[])? == 0 {
+            if ledger::create_topic(client, &name, 1, &[])? == 0 {
                 self.topics.push(name);
             }
         }

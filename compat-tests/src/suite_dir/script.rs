@@ -3,7 +3,7 @@
 //! cache, a scratch directory and `$BROKER_CTL` (see `broker::control`).
 
 use super::SuiteDir;
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::verdict::{TestResult, Verdict};
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;

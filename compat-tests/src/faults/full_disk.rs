@@ -2,7 +2,7 @@
 //! the condition, and recover on its own once space is freed.
 
 use super::disk::LoopDisk;
-use super::wire::{self, KAFKA_STORAGE_ERROR, Ledger};
+use super::ledger::{self, KAFKA_STORAGE_ERROR, Ledger};
 use super::{ActivityCounts, FaultScenario, report_activity};
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::restart::state::Client;
@@ -49,13 +49,13 @@ impl<'a> SmallDiskFixture<'a> {
         let mut client = fixture.connect()?;
         for (topic, flush) in TOPICS {
             let configs = [("flush.messages", flush), ("segment.bytes", "1048576")];
-            wire::ensure_topic(&mut client, topic, 2, &configs)?;
+            ledger::ensure_topic(&mut client, topic, 2, &configs)?;
         }
         Ok(fixture)
     }
 
     fn connect(&self) -> Result<Client, String> {
-        wire::open(self.scenario.context, &self.broker.bootstrap())
+        ledger::open(self.scenario.context, &self.broker.bootstrap())
     }
 
     /// Produces one batch to each partition and returns the error codes.
@@ -105,7 +105,7 @@ impl<'a> SmallDiskFixture<'a> {
 
     fn check_records(&self, client: &mut Client) -> Result<(), String> {
         for topic_partition in self.ledger.partitions() {
-            let contents = wire::read_partition(client, &topic_partition, true)?;
+            let contents = ledger::read_partition(client, &topic_partition, true)?;
             if contents.error_code != 0 {
                 return Err(format!("{topic_partition:?} answers {}", contents.error_code));
             }
@@ -135,7 +135,7 @@ fn fill_to_reserve(scenario: &FaultScenario) -> Result<ActivityCounts, String> {
     fixture.check_log_contains(DISK_FULL_MESSAGE, true)?;
     // Fetching, creating topics and committing offsets must still work.
     fixture.check_records(&mut client)?;
-    wire::ensure_topic(&mut client, "made-when-short", 2, &[])?;
+    ledger::ensure_topic(&mut client, "made-when-short", 2, &[])?;
     commit(&mut client)?;
     let rejected = fixture.rejected_batches();
     fixture.disk.remove_ballast()?;
@@ -172,7 +172,7 @@ fn fill_to_last_block(scenario: &FaultScenario) -> Result<ActivityCounts, String
     let mut created_topics = Vec::new();
     for number in 0..4 {
         let name = format!("at-the-end-{number}");
-        if let Ok(0) = wire::create_topic(&mut fixture.connect()?, &name, 3, &[]) {
+        if let Ok(0) = ledger::create_topic(&mut fixture.connect()?, &name, 3, &[]) {
             created_topics.push(name);
         }
     }
@@ -192,7 +192,7 @@ fn fill_to_last_block(scenario: &FaultScenario) -> Result<ActivityCounts, String
     }
     let mut client = fixture.connect()?;
     fixture.write_until_accepted(&mut client)?;
-    let missing = wire::find_missing_topics(&mut client, &created_topics)?;
+    let missing = ledger::find_missing_topics(&mut client, &created_topics)?;
     if !missing.is_empty() {
         return Err(format!("acknowledged topics are lost: {missing:?}"));
     }

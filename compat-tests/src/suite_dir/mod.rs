@@ -3,13 +3,13 @@
 //!
 //! A recording is used only while its hash matches the suite's inputs. Tests do not belong here.
 
+pub mod compare;
 pub mod expect;
-pub mod judge;
 pub mod oracle;
 pub mod script;
 
 use crate::broker::settings::Settings;
-use crate::places::RunContext;
+use crate::context::RunContext;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

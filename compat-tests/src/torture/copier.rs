@@ -1,6 +1,6 @@
 //! Supervises the client programs that copy the source topic, and replaces, kills or pauses them.
 
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::restart::{capture_stdout, find_python};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};

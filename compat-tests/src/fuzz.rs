@@ -1,6 +1,6 @@
 //! The `fuzz` and `fuzz-long` suites: build the libFuzzer binary and run every target.
 
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::verdict::{TestResult, Verdict};
 use ottla::internals::fuzz::TARGETS;
 use std::collections::BTreeMap;
@@ -20,16 +20,14 @@ const SECONDS_PER_TARGET: u64 = 60;
 /// The long run repeats rounds until all targets together reach this many executions.
 const LONG_RUN_EXECUTIONS: u64 = 1_000_000_000;
 const LONG_RUN_SECONDS_PER_TARGET: u64 = 300;
-const SEEDS: std::ops::Range<u64> = 0..100_000;
-const SEEDS_PER_PROCESS: usize = 1_000;
 
 /// Fuzzes each target for a minute.
-pub fn run_fuzz(context: &RunContext) -> Result<Vec<TestResult>, String> {
+pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
     Ok(fuzz_all_targets(context, &build_fuzzer(context)?, SECONDS_PER_TARGET).0)
 }
 
 /// Fuzzes all targets in rounds of equal time until one fails or the execution goal is reached.
-pub fn run_long_fuzz(context: &RunContext) -> Result<Vec<TestResult>, String> {
+pub fn run_long(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let binary = build_fuzzer(context)?;
     let (mut executions, mut tests) = (0, Vec::new());
     while executions < LONG_RUN_EXECUTIONS
@@ -112,35 +110,4 @@ fn fuzz_target(
             Err(format!("broken; keep the input of {artifact_dir} in fuzz/findings/{name}"))
         }
     }
-}
-
-/// The start of each simulation's summary line. The test runner may print dots before it.
-const SUMMARY_PREFIXES: [&str; 2] = ["simulation:", "simulation of groups:"];
-
-/// Runs the seeds in chunks, one process per chunk, because every simulated crash leaks the file
-/// descriptors of its runtime.
-pub fn run_simulation(context: &RunContext) -> Result<Vec<TestResult>, String> {
-    SEEDS.step_by(SEEDS_PER_PROCESS).map(|first_seed| simulate_seeds(context, first_seed)).collect()
-}
-
-fn simulate_seeds(context: &RunContext, first_seed: u64) -> Result<TestResult, String> {
-    let seeds = format!("{first_seed}..{}", first_seed + SEEDS_PER_PROCESS as u64);
-    let output = Command::new("cargo")
-        .args(["test", "--release", "--quiet", "-p", "ottla", "--lib", "simulation_of_many"])
-        .args(["--", "--ignored", "--nocapture"])
-        .env("OTTLA_SIM_SEEDS", &seeds)
-        .current_dir(context.root_dir.join(".."))
-        .output()
-        .map_err(|e| format!("cargo: {e}"))?;
-    let printed = String::from_utf8_lossy(&output.stdout);
-    let summaries = SUMMARY_PREFIXES
-        .map(|name| printed.lines().find_map(|line| line.find(name).map(|index| &line[index..])));
-    for (name, line) in SUMMARY_PREFIXES.iter().zip(summaries) {
-        println!("{}", line.unwrap_or(&format!("{name} not at its end")));
-    }
-    let result = match output.status.success() && summaries.iter().all(Option::is_some) {
-        true => Ok(()),
-        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
-    };
-    Ok(TestResult::from_result(format!("simulation of seeds {seeds}"), result))
 }

@@ -1,7 +1,7 @@
 //! Modifies a partition and observes it, both over the wire and in its directory.
 
-use crate::broker::{Broker, data};
-use crate::places::RunContext;
+use crate::broker::{Broker, data_dir};
+use crate::context::RunContext;
 use crate::restart::state::Client;
 use crate::wire::batch;
 use crate::wire::codec::{from_hex, to_hex};
@@ -152,7 +152,7 @@ impl Inspector {
         let latest = self.list_offset(topic, -1)?;
         let segments = self.list_base_offsets(topic, ".log");
         let checkpoint =
-            data::read_checkpoint(&self.data_dir, "log-start-offset-checkpoint", topic);
+            data_dir::read_checkpoint(&self.data_dir, "log-start-offset-checkpoint", topic);
         Ok(PartitionState {
             earliest,
             latest,
@@ -165,6 +165,6 @@ impl Inspector {
 
     /// Returns the base offsets of partition 0's files with the given suffix.
     pub fn list_base_offsets(&self, topic: &str, suffix: &str) -> Vec<i64> {
-        data::list_base_offsets(&self.data_dir, topic, suffix)
+        data_dir::list_base_offsets(&self.data_dir, topic, suffix)
     }
 }

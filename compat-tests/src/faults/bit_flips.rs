@@ -2,7 +2,7 @@
 //! it. The broker must never serve altered records. It must rebuild the files that it can, and
 //! otherwise name the corrupt file and reject its contents.
 
-use super::wire::{self, CORRUPT_MESSAGE, Ledger, TopicPartition};
+use super::ledger::{self, CORRUPT_MESSAGE, Ledger, TopicPartition};
 use super::{ActivityCounts, FaultScenario, report_activity};
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::restart::capture_stdout;
@@ -76,7 +76,7 @@ struct FlipFixture<'a> {
     timestamp_lookups: Vec<Value>,
 }
 
-const FIRST_TIMESTAMP_MS: i64 = wire::FIRST_TIMESTAMP_MS as i64;
+const FIRST_TIMESTAMP_MS: i64 = ledger::FIRST_TIMESTAMP_MS as i64;
 
 const PARTITIONS: [(&str, i32); 2] = [("bits", 0), ("bits", 1)];
 
@@ -96,7 +96,7 @@ impl<'a> FlipFixture<'a> {
             timestamp_lookups: times,
         };
         let mut client = fixture.connect()?;
-        wire::ensure_topic(&mut client, "bits", 2, &[("segment.bytes", "1048576")])?;
+        ledger::ensure_topic(&mut client, "bits", 2, &[("segment.bytes", "1048576")])?;
         for round in 0..80 {
             for topic_partition in PARTITIONS {
                 // Vary the batch size, so that only some batches get an index entry.
@@ -124,7 +124,7 @@ impl<'a> FlipFixture<'a> {
     }
 
     fn connect(&self) -> Result<Client, String> {
-        wire::open(self.scenario.context, &self.broker.bootstrap())
+        ledger::open(self.scenario.context, &self.broker.bootstrap())
     }
 
     fn flip_bits(&mut self, target: &FlipTarget, salt: u64) -> Result<ActivityCounts, String> {
@@ -206,7 +206,7 @@ impl<'a> FlipFixture<'a> {
         let mut all_complete = true;
         for (topic, partition) in PARTITIONS {
             let topic_partition: TopicPartition = (topic.into(), partition);
-            let contents = wire::read_partition(&mut client, &topic_partition, true)?;
+            let contents = ledger::read_partition(&mut client, &topic_partition, true)?;
             if ![0, CORRUPT_MESSAGE].contains(&contents.error_code) {
                 return Err(format!("{topic_partition:?} answers {}", contents.error_code));
             }

@@ -1,14 +1,14 @@
 //! Creates fixtures with the current Ottla. Run `compat-tests/run keep-format NAME` before changing
 //! an on-disk format.
 
-use super::seen::{self, PRODUCER_KEY};
+use super::snapshot::{self, PRODUCER_KEY};
 use super::{ARCHIVE_SUFFIX, SNAPSHOT_FILE, SUITE_NAME};
-use crate::broker::{Broker, BrokerKind, StopSignal, data};
-use crate::folder::SuiteDir;
+use crate::broker::{Broker, BrokerKind, StopSignal, data_dir};
+use crate::context::RunContext;
 use crate::from_kafka::{idempotent_batch_spec, produce};
-use crate::places::RunContext;
 use crate::restart::capture_stdout;
 use crate::restart::state::{Client, init_producer_id};
+use crate::suite_dir::SuiteDir;
 use serde_json::{Value, json};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -53,7 +53,7 @@ pub fn create_fixtures(context: &RunContext, name: &str) -> Result<(), String> {
         let mut broker = Broker::start(BrokerKind::Ottla, context, &broker_name, &settings)?;
         let mut client = Client::open(context, &broker.bootstrap())?;
         let producer = populate(&mut client, &broker)?;
-        let mut snapshot = seen::capture(&mut client)?;
+        let mut snapshot = snapshot::capture(&mut client)?;
         broker.stop(signal)?;
         snapshot.insert(PRODUCER_KEY.into(), json!(producer));
         let text = serde_json::to_string_pretty(&snapshot).map_err(|e| e.to_string())?;
@@ -160,7 +160,7 @@ fn compact(client: &mut Client, broker: &Broker) -> Result<(), String> {
         )?;
     }
     wait_for_checkpoint(broker, "cleaner-offset-checkpoint", COMPACTED_TOPIC, || {
-        data::list_base_offsets(&broker.data_dir(), COMPACTED_TOPIC, ".log").pop()
+        data_dir::list_base_offsets(&broker.data_dir(), COMPACTED_TOPIC, ".log").pop()
     })
 }
 
@@ -174,7 +174,7 @@ fn wait_for_checkpoint(
     let deadline = Instant::now() + CHECKPOINT_TIMEOUT;
     loop {
         let (actual, expected) =
-            (data::read_checkpoint(&broker.data_dir(), file, topic), expected());
+            (data_dir::read_checkpoint(&broker.data_dir(), file, topic), expected());
         if actual.is_some() && actual == expected {
             return Ok(());
         }

@@ -2,7 +2,7 @@
 //! hand.
 
 use super::SuiteDir;
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::verdict::{TestResult, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! A minimal producer that tracks acknowledged records, and a reader that verifies the CRC, offsets
 //! and records of every batch.
 
-use crate::places::RunContext;
+use crate::context::RunContext;
 use crate::restart::state::Client;
 use crate::wire::batch;
 use crate::wire::codec::{from_hex, to_hex};

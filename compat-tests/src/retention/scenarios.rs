@@ -1,6 +1,6 @@
 //! The retention and rolling scenarios, with the states that both brokers must reach.
 
-use super::look::{Inspector, PartitionState};
+use super::inspector::{Inspector, PartitionState};
 use super::poll_until;
 
 /// The size of each record's value. A one-record batch is slightly larger.
