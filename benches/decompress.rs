@@ -25,7 +25,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         let file = rustix::fs::open(path, OFlags::RDONLY, Mode::empty())?;
         std::fs::File::from(file).read_to_end(&mut log)?;
     }
-    let (mut out, mut gzip, mut total) = (vec![0; 1 << 20], GzDecoder::new(&[][..]), 0);
+    let mut out = vec![0; 1 << 20];
+    let mut gzip = GzDecoder::new(&[][..]);
+    let mut total = 0;
     for _ in 0..passes {
         let mut rest = &log[..];
         while !rest.is_empty() {

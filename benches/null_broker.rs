@@ -126,7 +126,8 @@ enum Piece {
 
 impl Connection {
     fn new(socket: OwnedFd) -> Self {
-        let (inbound, outbound) = (Vec::with_capacity(INBOUND_BYTES), VecDeque::new());
+        let inbound = Vec::with_capacity(INBOUND_BYTES);
+        let outbound = VecDeque::new();
         Self { socket, inbound, outbound, blocked: false }
     }
 
@@ -144,7 +145,8 @@ impl Connection {
             Err(Errno::AGAIN | Errno::INTR) => return Some(false),
             Err(_) => return None,
         }
-        let (mut used, mut appended) = (0, false);
+        let mut used = 0;
+        let mut appended = false;
         while let Some(size) = self.inbound[used..].first_chunk::<4>() {
             let size = usize::try_from(i32::from_be_bytes(*size)).ok()?;
             let Some(frame) = self.inbound.get(used + 4..used + 4 + size) else {
@@ -222,7 +224,9 @@ struct Request<'a> {
 impl<'a> Request<'a> {
     fn read(frame: &'a [u8]) -> Option<Self> {
         let mut body = Reader(frame);
-        let (key, version, correlation_id) = (body.i16()?, body.i16()?, body.i32()?);
+        let key = body.i16()?;
+        let version = body.i16()?;
+        let correlation_id = body.i32()?;
         body.string()?; // client id
         let is_supported = API_VERSION_RANGES
             .iter()
@@ -278,7 +282,8 @@ impl Broker {
             FETCH => {
                 let raw_body = body.0;
                 if self.topics.fetch(&mut body, &mut out)? == 0 {
-                    let (correlation_id, body) = (request.correlation_id, raw_body.to_vec());
+                    let correlation_id = request.correlation_id;
+                    let body = raw_body.to_vec();
                     self.delayed_fetches.push(DelayedFetch { connection, correlation_id, body });
                     return Some(Vec::new());
                 }
@@ -416,7 +421,9 @@ impl Topics {
         let mut record_bytes = 0;
         out.i32(0); // throttle
         for_each_partition(body, out, |name, body, out| {
-            let (index, offset, bytes_max) = (body.i32()?, body.i64()?, body.i32()?);
+            let index = body.i32()?;
+            let offset = body.i64()?;
+            let bytes_max = body.i32()?;
             let log = self.log(name, index)?;
             let bytes_max = usize::try_from(bytes_max).ok()?.min(budget);
             let (position, size) = log.find(offset, bytes_max, record_bytes == 0);
@@ -438,7 +445,8 @@ impl Topics {
         const EARLIEST: i64 = -2;
         body.i32()?; // replica id
         for_each_partition(body, out, |name, body, out| {
-            let (index, timestamp) = (body.i32()?, body.i64()?);
+            let index = body.i32()?;
+            let timestamp = body.i64()?;
             let end = self.log(name, index)?.end_offset();
             out.i32(index);
             out.i16(0);

@@ -59,7 +59,9 @@ fn drive(port: u16, connections: u32, duration: Duration) -> Result<f64, String>
     }
     let clock = Clock::real();
     let mut events: Vec<Event> = Vec::with_capacity(producers.len());
-    let (mut response_count, mut start, mut measured_count) = (0, clock.now(), 0_u64);
+    let mut response_count = 0;
+    let mut start = clock.now();
+    let mut measured_count = 0_u64;
     loop {
         events.clear();
         epoll::wait(&poll, spare_capacity(&mut events), Some(&RESPONSE_TIMEOUT))

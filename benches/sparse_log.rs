@@ -50,8 +50,8 @@ fn fill(dir: &Path, topic: &str, segments: usize) -> std::io::Result<()> {
     let file = |base: usize, extension: &str| partition_dir.join(format!("{base:020}.{extension}"));
     let short = batch(SHORT_VALUE_BYTES);
     let long = batch(long_value_bytes(short.len()));
-    let (short, long) =
-        (BatchPrefix::new(&short, short.len()), BatchPrefix::new(&long, PREFIX_BYTES));
+    let short = BatchPrefix::new(&short, short.len());
+    let long = BatchPrefix::new(&long, PREFIX_BYTES);
     for segment in 0..segments {
         let base = segment * STEPS * OFFSETS_PER_STEP;
         write_segment(base, &short, &long, |extension| file(base, extension))?;
@@ -115,15 +115,17 @@ fn write_segment(
     path: impl Fn(&str) -> PathBuf,
 ) -> std::io::Result<()> {
     let files = Files::Real;
-    let (mut offsets, mut times) = (Vec::new(), Vec::new());
+    let mut offsets = Vec::new();
+    let mut times = Vec::new();
     let log = files.open(&path("log"), OpenMode::Create)?;
     log.set_len(SEGMENT_BYTES as u64)?;
     for step in 0..STEPS {
-        let (relative, position) = (step * OFFSETS_PER_STEP, step * STEP_BYTES);
+        let relative = step * OFFSETS_PER_STEP;
+        let position = step * STEP_BYTES;
         let offset = base + relative;
         let timestamp = NOW_MS + (offset / OFFSETS_PER_STEP) as i64;
-        let (short, long) =
-            (short.encode_at(offset, timestamp), long.encode_at(offset + 1, timestamp));
+        let short = short.encode_at(offset, timestamp);
+        let long = long.encode_at(offset + 1, timestamp);
         log.write_all_at(&[&short, &long], position as u64)?;
         if step > 0 {
             offsets.put_u32(relative as u32);

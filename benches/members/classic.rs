@@ -197,7 +197,8 @@ fn encode_versioned(version: i16, message: &impl Encodable) -> BenchResult<Bytes
 
 /// Returns the members of all groups once they have joined.
 async fn create_stable_groups(port: u16, groups: usize, size: usize) -> BenchResult<Vec<Member>> {
-    let (ids, mut members) = ((0..groups).collect::<Vec<_>>(), Vec::with_capacity(groups * size));
+    let ids = (0..groups).collect::<Vec<_>>();
+    let mut members = Vec::with_capacity(groups * size);
     for chunk in ids.chunks(CONCURRENT_GROUPS) {
         let mut new_members = Vec::new();
         for group in chunk.iter().map(|index| Group::new(format!("classic-{size}-{index}"), size)) {
@@ -218,7 +219,8 @@ pub async fn measure_heartbeats(
 ) -> BenchResult<()> {
     let members = create_stable_groups(port, groups, size).await?;
     let requests = leave_requests(&members);
-    let (response_count, count) = (Arc::new(AtomicU64::new(0)), members.len() as u32);
+    let response_count = Arc::new(AtomicU64::new(0));
+    let count = members.len() as u32;
     let mut tasks = JoinSet::new();
     for (index, member) in (0..).zip(members) {
         tasks.spawn(
@@ -226,7 +228,8 @@ pub async fn measure_heartbeats(
         );
     }
     run_for(&mut tasks, HEARTBEAT_INTERVAL).await?;
-    let (window, before) = (MeasurementWindow::begin()?, response_count.load(Ordering::Relaxed));
+    let window = MeasurementWindow::begin()?;
+    let before = response_count.load(Ordering::Relaxed);
     run_for(&mut tasks, duration).await?;
     window.end(response_count.load(Ordering::Relaxed) - before)?;
     tasks.shutdown().await;

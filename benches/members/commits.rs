@@ -70,7 +70,8 @@ pub async fn run(
         ));
     }
     run_for(&mut tasks, WARM_UP).await?;
-    let (window, before) = (MeasurementWindow::begin()?, committed.load(Ordering::Relaxed));
+    let window = MeasurementWindow::begin()?;
+    let before = committed.load(Ordering::Relaxed);
     run_for(&mut tasks, duration).await?;
     window.end(committed.load(Ordering::Relaxed) - before)
 }

@@ -145,9 +145,11 @@ pub async fn run(
     for _ in 0..members {
         clients.push(Client::connect(port).await?);
     }
-    let (mut tasks, window) = (JoinSet::new(), MeasurementWindow::begin()?);
+    let mut tasks = JoinSet::new();
+    let window = MeasurementWindow::begin()?;
     for (index, client) in clients.into_iter().enumerate() {
-        let (group, id) = (group.clone(), format!("member-{index}").into());
+        let group = group.clone();
+        let id = format!("member-{index}").into();
         tasks.spawn(Member { client, group, index, id, epoch: 0 }.run());
     }
     tokio::select! {
@@ -159,8 +161,8 @@ pub async fn run(
     }
     window.end(group.response_count.load(Ordering::Relaxed))?;
     check_epoch(port, &group).await?;
-    let (window, before) =
-        (MeasurementWindow::begin()?, group.response_count.load(Ordering::Relaxed));
+    let window = MeasurementWindow::begin()?;
+    let before = group.response_count.load(Ordering::Relaxed);
     run_for(&mut tasks, duration).await?;
     window.end(group.response_count.load(Ordering::Relaxed) - before)?;
     tasks.shutdown().await;

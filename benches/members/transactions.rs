@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use ottla::internals::common::{ProducerEpoch, ProducerId};
 use ottla::internals::env::Clock;
-use ottla::internals::protocol::batch::{BatchBuilder, BatchProducer as Written};
+use ottla::internals::protocol::batch::{BatchBuilder, BatchProducer};
 use ottla::internals::protocol::error::ErrorCode;
 use tokio::task::JoinSet;
 
@@ -52,7 +52,8 @@ impl Producer {
         loop {
             let response = client.call(5, &request).await?;
             if !back_off_if_retriable("InitProducerId", response.error_code).await? {
-                let (producer_id, epoch) = (*response.producer_id, response.producer_epoch);
+                let producer_id = *response.producer_id;
+                let epoch = response.producer_epoch;
                 return Ok(Self { client, id, producer_id, epoch, next_partition: number });
             }
         }
@@ -95,7 +96,7 @@ impl Producer {
 
     /// The base sequence is always 0, because every transaction has a new epoch.
     fn build_batch(&self, records: usize) -> Bytes {
-        let mut builder = BatchBuilder::new(0).producer(Written {
+        let mut builder = BatchBuilder::new(0).producer(BatchProducer {
             id: ProducerId(self.producer_id),
             epoch: ProducerEpoch(self.epoch),
             base_sequence: 0,
@@ -176,7 +177,8 @@ pub async fn run(
     let mut tasks = JoinSet::new();
     let interval = |index: usize| Duration::from_secs_f64(index as f64 / rate.max(1) as f64);
     for (index, producer) in create_producers(port, count).await?.into_iter().enumerate() {
-        let pace = (rate > 0).then(|| (interval(index), interval(count)));
+        let pace =
+            (rate > 0).then(|| Pace { initial_delay: interval(index), interval: interval(count) });
         tasks.spawn(run_commit_loop(producer, records, pace, progress.clone()));
     }
     run_for(&mut tasks, WARM_UP).await?;
@@ -198,17 +200,24 @@ pub async fn run(
     Ok(())
 }
 
+/// The schedule of a rate-limited producer.
+#[derive(Clone, Copy)]
+struct Pace {
+    initial_delay: Duration,
+    interval: Duration,
+}
+
 /// Commits until stopped, back to back unless a `pace` is given.
 async fn run_commit_loop(
     mut producer: Producer,
     records: usize,
-    pace: Option<(Duration, Duration)>,
+    pace: Option<Pace>,
     progress: Arc<RunProgress>,
 ) -> BenchResult<()> {
     let clock = Clock::real();
-    let mut next = clock.deadline_in(pace.map_or(Duration::ZERO, |(first, _)| first));
+    let mut next = clock.deadline_in(pace.map_or(Duration::ZERO, |pace| pace.initial_delay));
     while !progress.stop_requested.load(Ordering::Relaxed) {
-        if let Some((_, interval)) = pace {
+        if let Some(Pace { interval, .. }) = pace {
             clock.sleep_until(next).await;
             next = next + interval;
         }

@@ -37,19 +37,19 @@ pub fn run(
     let metadata = read_dir_contents(&metadata_dir)?;
     broker.start_as(kind, &settings)?;
     let mut client = Client::open(context, &broker.bootstrap())?;
-    let mut tests = vec![TestResult::from_result(
+    let mut tests = vec![TestResult::new(
         "all is as Kafka left it",
         compare_snapshots(&before, &capture_snapshot(&mut client)?),
     )];
-    tests.push(TestResult::from_result(
+    tests.push(TestResult::new(
         "a retried batch has its first offset",
         check_retry_is_deduplicated(&mut client, producer),
     ));
-    tests.push(TestResult::from_result(
+    tests.push(TestResult::new(
         "a new producer id is new",
         check_new_producer_id(&mut client, producer),
     ));
-    tests.push(TestResult::from_result(
+    tests.push(TestResult::new(
         "new records go on behind",
         check_new_writes_survive(context, &mut broker),
     ));
@@ -59,7 +59,7 @@ pub fn run(
         }
         _ => Ok(()),
     };
-    tests.push(TestResult::from_result("the metadata log of Kafka is left alone", metadata_result));
+    tests.push(TestResult::new("the metadata log of Kafka is left alone", metadata_result));
     broker.stop(StopSignal::Term)?;
     tests.extend(tools::check_dump_log(context, &broker));
     Ok(tests)
@@ -139,7 +139,8 @@ fn write_in_transaction(client: &mut Client) -> Result<(), String> {
         "transactionalId": TRANSACTIONAL, "transactionTimeoutMs": 60000, "producerId": -1, "producerEpoch": -1
     });
     let producer = client.call_until("InitProducerId", 4, request, is_success)?;
-    let (id, epoch) = (&producer["producerId"], &producer["producerEpoch"]);
+    let id = &producer["producerId"];
+    let epoch = &producer["producerEpoch"];
     let request = json!({
         "v3AndBelowTransactionalId": TRANSACTIONAL, "v3AndBelowProducerId": id, "v3AndBelowProducerEpoch": epoch,
         "v3AndBelowTopics": [{ "name": TRANSACTIONAL, "partitions": [0] }]

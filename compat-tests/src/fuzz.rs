@@ -29,7 +29,8 @@ pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
 /// Fuzzes all targets in rounds of equal time until one fails or the execution goal is reached.
 pub fn run_long(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let binary = build_fuzzer(context)?;
-    let (mut executions, mut tests) = (0, Vec::new());
+    let mut executions = 0;
+    let mut tests = Vec::new();
     while executions < LONG_RUN_EXECUTIONS
         && !tests.iter().any(|test: &TestResult| test.verdict == Verdict::Fail)
     {
@@ -69,10 +70,11 @@ fn fuzz_all_targets(context: &RunContext, binary: &Path, seconds: u64) -> (Vec<T
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
         (0..workers).for_each(|_| drop(scope.spawn(work)));
     });
-    let (mut executions, mut tests) = (0, Vec::new());
+    let mut executions = 0;
+    let mut tests = Vec::new();
     for (name, result) in results.into_inner().unwrap_or_else(PoisonError::into_inner) {
         executions += result.as_ref().copied().unwrap_or(0);
-        tests.push(TestResult::from_result(format!("fuzz {name}"), result.map(drop)));
+        tests.push(TestResult::new(format!("fuzz {name}"), result.map(drop)));
     }
     println!("fuzz: {executions} executions of {} targets", tests.len());
     (tests, executions)

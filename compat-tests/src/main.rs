@@ -139,7 +139,8 @@ fn run_concurrently(
     suites: &[&Suite],
     run: impl Fn(&Suite) -> SuiteResult + Sync,
 ) -> Vec<ReportRow> {
-    let (next, rows) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
+    let next = AtomicUsize::new(0);
+    let rows = Mutex::new(BTreeMap::new());
     let worker = || {
         while let Some((index, suite)) = claim_next(&next, suites) {
             let row = run_timed(suite, &run);

@@ -31,7 +31,8 @@ const USAGE: &str = "usage: compat-tests/run [--all|--long] [--only NAME]... [--
 impl Options {
     pub fn parse(args: &[String]) -> Result<Options, String> {
         let mut options = Options { mode: Mode::Ottla, tier: Tier::Ci, only: Vec::new() };
-        let (mut oracle, mut self_check) = (false, false);
+        let mut oracle = false;
+        let mut self_check = false;
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             match arg.as_str() {

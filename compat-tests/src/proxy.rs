@@ -50,8 +50,9 @@ impl Proxy {
         let proxy_port = Arc::new(AtomicU16::new(0));
         let shared_port = proxy_port.clone();
         let proxy = Proxy::serve(broker_port, move |client, broker| {
-            let ports = (broker_port, shared_port.load(Ordering::Relaxed));
-            CorruptingRelay { schemas: schemas.clone(), ports }.start(client, broker)
+            let proxy_port = shared_port.load(Ordering::Relaxed);
+            CorruptingRelay { schemas: schemas.clone(), broker_port, proxy_port }
+                .start(client, broker)
         })?;
         proxy_port.store(proxy.port, Ordering::Relaxed);
         Ok(proxy)
@@ -79,7 +80,8 @@ impl Drop for Proxy {
 
 struct CorruptingRelay {
     schemas: Arc<Schemas>,
-    ports: (u16, u16),
+    broker_port: u16,
+    proxy_port: u16,
 }
 
 /// The API key and version of each request that awaits a response.
@@ -88,8 +90,9 @@ type InFlightRequests = Arc<Mutex<VecDeque<(i16, i16)>>>;
 impl CorruptingRelay {
     fn start(self, client: TcpStream, broker: TcpStream) -> std::io::Result<()> {
         let in_flight = InFlightRequests::default();
-        let (mut from, mut to, shared_in_flight) =
-            (client.try_clone()?, broker.try_clone()?, in_flight.clone());
+        let mut from = client.try_clone()?;
+        let mut to = broker.try_clone()?;
+        let shared_in_flight = in_flight.clone();
         std::thread::spawn(move || {
             while let Some(frame) = read_frame(&mut from) {
                 if let (Some(head), Ok(mut queue)) = (frame.get(..4), shared_in_flight.lock()) {
@@ -102,7 +105,8 @@ impl CorruptingRelay {
             }
             let _ = to.shutdown(std::net::Shutdown::Both);
         });
-        let (mut from, mut to) = (broker, client);
+        let mut from = broker;
+        let mut to = client;
         std::thread::spawn(move || {
             while let Some(frame) = read_frame(&mut from) {
                 let next = in_flight.lock().ok().and_then(|mut queue| queue.pop_front());
@@ -135,7 +139,9 @@ impl CorruptingRelay {
             Value::Object(fields) => {
                 for (name, value) in fields {
                     match name.as_str() {
-                        "port" if *value == json!(self.ports.0) => *value = json!(self.ports.1),
+                        "port" if *value == json!(self.broker_port) => {
+                            *value = json!(self.proxy_port)
+                        }
                         "errorCode" if inject_errors => *value = json!(-1),
                         _ => self.rewrite_fields(value, inject_errors),
                     }

@@ -35,7 +35,8 @@ pub fn print_summary(rows: &[ReportRow]) -> bool {
         let format_counts = |counts: Option<(usize, usize)>| {
             counts.map_or("-".into(), |(passed, failed)| format!("{passed}/{failed}"))
         };
-        let (unexpected, allowed) = (row.comparison.problems.len(), row.comparison.allowed);
+        let unexpected = row.comparison.problems.len();
+        let allowed = row.comparison.allowed;
         println!(
             "{:<24} {:>13} {:>13} {:>18} {:>8.1}",
             row.suite,

@@ -51,32 +51,26 @@ pub fn run(context: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<Repo
         SuiteKind::Tools if kind == BrokerKind::Kafka => Vec::new(),
         SuiteKind::Tools => tools::run(context, &suite.dir, kind, &["--self-check"])?,
         SuiteKind::Differential => {
-            vec![TestResult::from_result(
-                "differences are found",
-                differential::self_check(context),
-            )]
+            vec![TestResult::new("differences are found", differential::self_check(context))]
         }
         SuiteKind::SideBySide(_) => {
-            vec![TestResult::from_result("other states are told apart", retention::self_check())]
+            vec![TestResult::new("other states are told apart", retention::self_check())]
         }
         // Given an address, these tests use that broker instead of starting a cluster.
         SuiteKind::SingleBroker(_) if suite.dir.name.starts_with("kafka-tests") => {
             check_client_suite(context, suite, kind)?
         }
         SuiteKind::SingleBroker(_) if suite.dir.name == "restart" => {
-            vec![TestResult::from_result("planted anomalies are named", restart::self_check())]
+            vec![TestResult::new("planted anomalies are named", restart::self_check())]
         }
         SuiteKind::SingleBroker(_) if suite.dir.name == "torture" => {
-            vec![TestResult::from_result("planted anomalies are named", torture::self_check())]
+            vec![TestResult::new("planted anomalies are named", torture::self_check())]
         }
         SuiteKind::SingleBroker(_) if suite.dir.name == "compaction" => {
-            vec![TestResult::from_result("planted anomalies are named", compaction::self_check())]
+            vec![TestResult::new("planted anomalies are named", compaction::self_check())]
         }
         SuiteKind::Standalone(_) if suite.dir.name == "formats" => {
-            vec![TestResult::from_result(
-                "what is not as it was is told",
-                formats::self_check(context),
-            )]
+            vec![TestResult::new("what is not as it was is told", formats::self_check(context))]
         }
         SuiteKind::Standalone(_) if suite.dir.name == "metrics" => metrics::self_check(context)?,
         SuiteKind::Standalone(_) if suite.dir.name.starts_with("containers") => {
@@ -122,9 +116,8 @@ fn check_client_suite(
         script(format!("127.0.0.1:{}", proxy.port), "spoiled", CORRUPTED_RUN_TIMEOUT)
             .run(is_fail)?
     };
-    let to_result = |name: &str, problem: Option<String>| {
-        TestResult::from_result(name, problem.map_or(Ok(()), Err))
-    };
+    let to_result =
+        |name: &str, problem: Option<String>| TestResult::new(name, problem.map_or(Ok(()), Err));
     let passed =
         dead_port_results.iter().find(|t| is_pass(t)).map(|t| format!("`{}` passes", t.name));
     let undetected = (!corrupted_results.iter().any(|t| is_fail(t) && t.name != "run.sh"))

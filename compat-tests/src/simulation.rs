@@ -36,5 +36,5 @@ fn simulate_seeds(context: &RunContext, first_seed: u64) -> Result<TestResult, S
         true => Ok(()),
         false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
     };
-    Ok(TestResult::from_result(format!("simulation of seeds {seeds}"), result))
+    Ok(TestResult::new(format!("simulation of seeds {seeds}"), result))
 }

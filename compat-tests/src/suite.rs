@@ -7,8 +7,8 @@ use crate::suite_dir::SuiteDir;
 use crate::suite_dir::script::Script;
 use crate::verdict::TestResult;
 use crate::{
-    compaction, containers, differential, faults, formats, from_kafka, fuzz, hostile, jbod,
-    kafka_tests, metrics, restart, retention, simulation, tables, tools, torture,
+    compaction, containers, differential, faults, formats, from_kafka, fuzz, hostile, install,
+    jbod, kafka_tests, metrics, restart, retention, simulation, tables, tools, torture,
 };
 use std::path::Path;
 use std::time::Duration;
@@ -53,58 +53,42 @@ pub struct Suite {
 /// The time limit of a suite's script. A `limit` file in its directory overrides it, in seconds.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
 
+/// The name, tier and kind of every suite outside `clients/`, in the order in which they start.
+const BUILT_IN: &[(&str, Tier, SuiteKind)] = &[
+    ("tables", Tier::Ci, SuiteKind::Standalone(tables::run)),
+    ("differential", Tier::Ci, SuiteKind::Differential),
+    ("probes", Tier::Ci, SuiteKind::Probes),
+    ("tools", Tier::Ci, SuiteKind::Tools),
+    ("retention", Tier::Ci, SuiteKind::SideBySide(retention::run)),
+    ("hostile", Tier::Ci, SuiteKind::SingleBroker(hostile::run)),
+    ("restart", Tier::Ci, SuiteKind::SingleBroker(restart::run)),
+    ("compaction", Tier::Ci, SuiteKind::SingleBroker(compaction::run)),
+    ("faults", Tier::Ci, SuiteKind::SingleBroker(faults::run)),
+    ("torture", Tier::Ci, SuiteKind::SingleBroker(torture::run)),
+    ("jbod", Tier::Ci, SuiteKind::SingleBroker(jbod::run)),
+    ("from-kafka", Tier::Ci, SuiteKind::SingleBroker(from_kafka::run)),
+    ("kafka-tests", Tier::Ci, SuiteKind::SingleBroker(kafka_tests::run)),
+    ("kafka-tests-more", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),
+    ("kafka-tests-admin", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),
+    ("kafka-tests-streams", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),
+    ("kafka-tests-connect", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),
+    ("formats", Tier::Ci, SuiteKind::Standalone(formats::run)),
+    ("metrics", Tier::Ci, SuiteKind::Standalone(metrics::run)),
+    ("tools-security", Tier::All, SuiteKind::Standalone(tools::run_with_security)),
+    ("containers", Tier::Ci, SuiteKind::Standalone(containers::run)),
+    ("containers-more", Tier::All, SuiteKind::Standalone(containers::run_more)),
+    ("fuzz", Tier::All, SuiteKind::Standalone(fuzz::run)),
+    ("fuzz-long", Tier::Long, SuiteKind::Standalone(fuzz::run_long)),
+    ("simulation", Tier::Long, SuiteKind::Standalone(simulation::run)),
+    ("install", Tier::All, SuiteKind::Standalone(install::run)),
+];
+
+/// Returns the built-in suites, followed by one suite per directory in `clients/`.
 pub fn all(context: &RunContext) -> Result<Vec<Suite>, String> {
-    let built_in = |name: &str, kind: SuiteKind| Suite {
-        dir: SuiteDir::built_in(context, name),
-        tier: Tier::Ci,
-        kind,
-    };
-    let mut suites = vec![
-        built_in("tables", SuiteKind::Standalone(tables::run)),
-        built_in("differential", SuiteKind::Differential),
-        built_in("probes", SuiteKind::Probes),
-        built_in("tools", SuiteKind::Tools),
-        built_in("retention", SuiteKind::SideBySide(retention::run)),
-        built_in("hostile", SuiteKind::SingleBroker(hostile::run)),
-        built_in("restart", SuiteKind::SingleBroker(restart::run)),
-        built_in("compaction", SuiteKind::SingleBroker(compaction::run)),
-        built_in("faults", SuiteKind::SingleBroker(faults::run)),
-        built_in("torture", SuiteKind::SingleBroker(torture::run)),
-        built_in("jbod", SuiteKind::SingleBroker(jbod::run)),
-        built_in("from-kafka", SuiteKind::SingleBroker(from_kafka::run)),
-    ];
-    let standalone = |name: &str, tier: Tier, run: StandaloneFn| Suite {
-        tier,
-        ..built_in(name, SuiteKind::Standalone(run))
-    };
-    suites.extend([
-        built_in("kafka-tests", SuiteKind::SingleBroker(kafka_tests::run)),
-        Suite {
-            tier: Tier::All,
-            ..built_in("kafka-tests-more", SuiteKind::SingleBroker(kafka_tests::run))
-        },
-        Suite {
-            tier: Tier::All,
-            ..built_in("kafka-tests-admin", SuiteKind::SingleBroker(kafka_tests::run))
-        },
-        Suite {
-            tier: Tier::All,
-            ..built_in("kafka-tests-streams", SuiteKind::SingleBroker(kafka_tests::run))
-        },
-        Suite {
-            tier: Tier::All,
-            ..built_in("kafka-tests-connect", SuiteKind::SingleBroker(kafka_tests::run))
-        },
-        standalone("formats", Tier::Ci, formats::run),
-        standalone("metrics", Tier::Ci, metrics::run),
-        standalone("tools-security", Tier::All, tools::run_with_security),
-        standalone("containers", Tier::Ci, containers::run),
-        standalone("containers-more", Tier::All, containers::run_more),
-        standalone("fuzz", Tier::All, fuzz::run),
-        standalone("fuzz-long", Tier::Long, fuzz::run_long),
-        standalone("simulation", Tier::Long, simulation::run),
-        standalone("install", Tier::All, crate::install::run),
-    ]);
+    let mut suites: Vec<Suite> = BUILT_IN
+        .iter()
+        .map(|&(name, tier, kind)| Suite { dir: SuiteDir::built_in(context, name), tier, kind })
+        .collect();
     let clients = context.root_dir.join("clients");
     let entries = std::fs::read_dir(&clients).map_err(|e| format!("{clients:?}: {e}"))?;
     let mut names: Vec<String> =
@@ -143,7 +127,8 @@ impl Suite {
                 differential::run(context, &kafka, &other)
             }
             SuiteKind::SideBySide(run) => {
-                let (settings, name) = (self.dir.settings()?, &self.dir.name);
+                let settings = self.dir.settings()?;
+                let name = &self.dir.name;
                 let oracle = format!("{name}-oracle");
                 let mut kafka = Broker::start(BrokerKind::Kafka, context, &oracle, &settings)?;
                 let mut other = Broker::start(kind, context, name, &settings)?;

@@ -15,13 +15,10 @@ pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let mut tests: Vec<TestResult> = ours
         .all()
         .map(|message| {
-            TestResult::from_result(
-                format!("schema {}", message.name),
-                compare_schema(&kafka, message),
-            )
+            TestResult::new(format!("schema {}", message.name), compare_schema(&kafka, message))
         })
         .collect();
-    tests.push(TestResult::from_result("error codes", compare_error_codes(context)));
+    tests.push(TestResult::new("error codes", compare_error_codes(context)));
     Ok(tests)
 }
 
@@ -35,14 +32,16 @@ fn compare_schema(kafka: &Schemas, ours: &Message) -> Result<(), String> {
         if flexible(theirs) != flexible(ours) {
             return Err(format!("v{version}: flexible with Kafka: {}", flexible(theirs)));
         }
-        let (mut left, mut right) = (Vec::new(), Vec::new());
+        let mut left = Vec::new();
+        let mut right = Vec::new();
         describe_fields(&theirs.fields, version, "", &mut left);
         describe_fields(&ours.fields, version, "", &mut right);
         let index = left.iter().zip(&right).position(|(l, r)| l != r);
         if let Some(index) =
             index.or((left.len() != right.len()).then_some(left.len().min(right.len())))
         {
-            let (left, right) = (left.get(index), right.get(index));
+            let left = left.get(index);
+            let right = right.get(index);
             return Err(format!("v{version}: Kafka {left:?}, ours {right:?}"));
         }
     }

@@ -27,6 +27,12 @@ impl TestResult {
         TestResult { name: name.into(), verdict: Verdict::Fail, detail: detail.into() }
     }
 
+    /// The result on Kafka of a test for a guarantee that only Ottla gives.
+    pub fn skipped_on_kafka(name: &str) -> TestResult {
+        let detail = "applies only to Ottla".into();
+        TestResult { name: name.into(), verdict: Verdict::Skip, detail }
+    }
+
     /// Whether this reports a failure of `run.sh` or `setup` as a whole, rather than of one test.
     pub fn is_script_failure(&self) -> bool {
         TestResult::denotes_script_failure(&self.name, self.verdict)
@@ -36,7 +42,8 @@ impl TestResult {
         verdict == Verdict::Fail && ["run.sh", "setup"].contains(&name)
     }
 
-    pub fn from_result(name: impl Into<String>, result: Result<(), String>) -> TestResult {
+    /// A pass for `Ok`, and a failure with the error as its detail for `Err`.
+    pub fn new(name: impl Into<String>, result: Result<(), String>) -> TestResult {
         match result {
             Ok(()) => TestResult::pass(name),
             Err(detail) => TestResult::fail(name, detail),

@@ -34,7 +34,8 @@ impl ControlServer {
         let listener = UnixListener::bind(&socket).map_err(|e| format!("{socket:?}: {e}"))?;
         let stop_requested = Arc::new(AtomicBool::new(false));
         let stop_flag = stop_requested.clone();
-        let (kind, context) = (broker.kind, context.clone());
+        let kind = broker.kind;
+        let context = context.clone();
         let mut supervisor =
             Supervisor { context, kind, settings, broker, spawned: Vec::new(), spawn_count: 0 };
         let thread = std::thread::spawn(move || {

@@ -40,27 +40,28 @@ pub fn run(
         active_base_offsets.push(wait_until_compacted(broker, TOPIC)?);
     }
     let read = |broker: &Broker| read_all(context, suite_dir, broker);
-    let (retained, retained_by_kafka) = (read(&broker)?, read(&kafka)?);
-    tests.push(TestResult::from_result(
+    let retained = read(&broker)?;
+    let retained_by_kafka = read(&kafka)?;
+    tests.push(TestResult::new(
         "each key has its last value",
         load::check_compacted(&sent, &retained, active_base_offsets[0]),
     ));
-    tests.push(TestResult::from_result(
+    tests.push(TestResult::new(
         "what is left is what Kafka leaves",
         check_same_records(&retained, &retained_by_kafka),
     ));
     drop(kafka);
-    tests.push(TestResult::from_result(
+    tests.push(TestResult::new(
         "committed offsets outlive compaction",
         check_commits_survive(context, &mut broker),
     ));
     let after_restart = read(&broker)?;
-    tests.push(TestResult::from_result(
+    tests.push(TestResult::new(
         "kill -9 changes nothing that is left",
         check_same_records(&after_restart, &retained),
     ));
     broker.stop(StopSignal::Term)?;
-    tests.push(TestResult::from_result("files of the swap are gone", check_no_swap_files(&broker)));
+    tests.push(TestResult::new("files of the swap are gone", check_no_swap_files(&broker)));
     tests.extend(tools::check_dump_log(context, &broker));
     Ok(tests)
 }

@@ -105,8 +105,8 @@ impl Masks {
             (Value::Array(left), Value::Array(right)) => {
                 let (left, right) = align_arrays(rule, left, right);
                 if left.len() != right.len() {
-                    let (l, r) =
-                        (abbreviate(&Value::Array(left)), abbreviate(&Value::Array(right)));
+                    let l = abbreviate(&Value::Array(left));
+                    let r = abbreviate(&Value::Array(right));
                     out.push(format!("{path}: Kafka {l}, here {r}"));
                     return;
                 }
@@ -153,7 +153,8 @@ fn align_arrays(
     left: &[Value],
     right: &[Value],
 ) -> (Vec<Value>, Vec<Value>) {
-    let (mut left, mut right) = (left.to_vec(), right.to_vec());
+    let mut left = left.to_vec();
+    let mut right = right.to_vec();
     let (MaskRule::SortBy(key) | MaskRule::SubsetBy(key) | MaskRule::OwnBy(key)) = (match rule {
         Some(rule) => rule,
         None => return (left, right),

@@ -18,7 +18,7 @@ use crate::broker::{Broker, BrokerKind};
 use crate::context::RunContext;
 use crate::verdict::TestResult;
 use crate::wire::connection::{Connection, Response};
-use crate::wire::schema::Schemas;
+use crate::wire::schema::{Schemas, Versions};
 use masks::Masks;
 use play::{ApiVersions, Player, RecordedResponse};
 use serde_json::{Value, json};
@@ -63,10 +63,7 @@ pub fn run(
     });
     let other_responses = other_responses.map_err(|_| "the player of the other broker panicked")?;
     for ((item, kafka), other) in items.iter().zip(&kafka_responses).zip(&other_responses) {
-        tests.push(TestResult::from_result(
-            item.name(),
-            compare(&masks, item.name_prefix(), kafka, other),
-        ));
+        tests.push(TestResult::new(item.name(), compare(&masks, item.name_prefix(), kafka, other)));
     }
     tests.extend(check_coverage(&cases, &api_versions));
     Ok(tests)
@@ -95,7 +92,9 @@ pub fn fetch_api_versions(schemas: &Schemas, address: &str) -> Result<ApiVersion
     let number = |value: &Value| value.as_i64().unwrap_or(-1) as i16;
     let ranges = rows.iter().filter_map(|row| {
         let api = schemas.api_name(number(&row["apiKey"]))?;
-        Some((api.to_string(), (number(&row["minVersion"]), number(&row["maxVersion"]))))
+        let min = number(&row["minVersion"]);
+        let max = number(&row["maxVersion"]);
+        Some((api.to_string(), Versions { min, max }))
     });
     Ok(ranges.collect())
 }
@@ -169,7 +168,7 @@ fn check_coverage(cases: &[scenario::Case], api_versions: &ApiVersions) -> Vec<T
     let has_case = |api: &str| cases.iter().any(|case| case.api_under_test() == Some(api));
     let test = |api: &String| {
         let result = if has_case(api) { Ok(()) } else { Err("no table has a case for it".into()) };
-        TestResult::from_result(format!("table for {api}"), result)
+        TestResult::new(format!("table for {api}"), result)
     };
     api_versions.keys().map(test).collect()
 }

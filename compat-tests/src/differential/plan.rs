@@ -1,4 +1,4 @@
-//! Builds the ordered list of things to send: generated requests first, while the brokers are still
+//! Builds the ordered list of requests and cases: generated requests first, while the brokers are still
 //! empty, then the scripted cases.
 
 use super::play::{ApiVersions, Player, RecordedResponse};
@@ -6,7 +6,7 @@ use super::sample;
 use super::scenario::Case;
 use crate::wire::codec::encode;
 use crate::wire::connection::Connection;
-use crate::wire::schema::{Message, Schemas};
+use crate::wire::schema::{Schemas, Versions};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -56,7 +56,8 @@ pub fn build<'a>(
             items.push(PlanItem::Case { case, version: None, name_prefix: format!("case{index}") });
             continue;
         };
-        let (min, max) = encodable_versions(schemas.request(subject)?, api_versions[subject]);
+        let Versions { min, max } =
+            api_versions[subject].intersect(schemas.request(subject)?.valid);
         let (first, last) = case.versions.unwrap_or((min, max));
         for version in min.max(first)..=max.min(last) {
             let name_prefix = format!("case{index}-v{version}");
@@ -66,20 +67,15 @@ pub fn build<'a>(
     Ok(items)
 }
 
-/// Restricts the advertised versions to those in the schema. The two differ for Produce, which is
-/// advertised from version 0 for old clients.
-fn encodable_versions(message: &Message, (min, max): (i16, i16)) -> (i16, i16) {
-    (min.max(message.valid.min), max.min(message.valid.max))
-}
-
 fn add_generated_requests(
     schemas: &Schemas,
     api: &str,
-    advertised: (i16, i16),
+    advertised: Versions,
     items: &mut Vec<PlanItem<'_>>,
 ) -> Result<(), String> {
     let message = schemas.request(api)?;
-    let (min, max) = encodable_versions(message, advertised);
+    // Produce is advertised from version 0 for old clients, but its schema starts later.
+    let Versions { min, max } = advertised.intersect(message.valid);
     let mut add = |version: i16, name: &str, bytes: Vec<u8>| {
         items.push(PlanItem::Body { api: api.into(), version, name: name.into(), bytes });
     };
@@ -102,8 +98,8 @@ fn add_generated_requests(
         }
     }
     let newest = encode(message, max, &json!({}))?.bytes;
-    for version in BTreeSet::from([-1, i16::MIN, advertised.0 - 1, max + 1, i16::MAX]) {
-        if version < advertised.0 || version > max {
+    for version in BTreeSet::from([-1, i16::MIN, advertised.min - 1, max + 1, i16::MAX]) {
+        if version < advertised.min || version > max {
             add(version, "is not served", newest.clone());
         }
     }

@@ -5,7 +5,7 @@ use super::scenario::{Case, CaseStep, SendMode, VersionSelector};
 use crate::wire::batch;
 use crate::wire::codec::{from_hex, to_hex};
 use crate::wire::connection::{Connection, Response};
-use crate::wire::schema::Schemas;
+use crate::wire::schema::{Schemas, Versions};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ pub struct RecordedResponse {
 }
 
 /// The minimum and maximum version of each API, by name.
-pub type ApiVersions = BTreeMap<String, (i16, i16)>;
+pub type ApiVersions = BTreeMap<String, Versions>;
 
 pub struct Player<'a> {
     pub schemas: &'a Schemas,
@@ -66,7 +66,8 @@ impl Player<'_> {
         let long = Value::String("x".repeat(5000));
         let variables = [("t", prefixed("")), ("g", prefixed("-group")), ("long", long)];
         let variables = variables.map(|(name, value)| (name.to_string(), value)).into();
-        let (connections, in_flight) = (BTreeMap::new(), BTreeMap::new());
+        let connections = BTreeMap::new();
+        let in_flight = BTreeMap::new();
         let mut run = CaseRun {
             player: self,
             connections,
@@ -157,7 +158,7 @@ impl CaseRun<'_> {
             VersionSelector::Each => version_under_test,
             VersionSelector::Number(number) => *number,
             VersionSelector::Max => {
-                self.player.api_versions.get(api).ok_or(format!("{api} is not served"))?.1
+                self.player.api_versions.get(api).ok_or(format!("{api} is not served"))?.max
             }
         })
     }

@@ -193,7 +193,8 @@ fn parse_step(line: &str) -> Result<CaseStep, String> {
 
 fn topic_steps(text: &str) -> Result<Vec<CaseStep>, String> {
     let mut parts = text.splitn(3, ' ');
-    let (name, count) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    let name = parts.next().unwrap_or_default();
+    let count = parts.next().unwrap_or_default();
     let count: i32 = count.parse().map_err(|_| format!("`{text}`: how many partitions?"))?;
     let configs: Value =
         serde_json::from_str(parts.next().unwrap_or("{}")).map_err(|e| format!("`{text}`: {e}"))?;
@@ -241,7 +242,8 @@ fn topic_steps(text: &str) -> Result<Vec<CaseStep>, String> {
 
 fn parse_request(connection_name: &str, mode: SendMode, text: &str) -> Result<CaseStep, String> {
     let mut parts = text.splitn(3, ' ');
-    let (api, version) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    let api = parts.next().unwrap_or_default();
+    let version = parts.next().unwrap_or_default();
     let body = parts.next().unwrap_or("{}");
     let version = match version {
         "*" => VersionSelector::Each,

@@ -8,6 +8,7 @@ use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::restart::capture_stdout;
 use crate::restart::state::Client;
 use crate::verdict::TestResult;
+use DamageEffect::{Rebuilt, RecordsLost, StartupFails};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -16,6 +17,7 @@ struct FlipTarget {
     name: &'static str,
     /// The path within the data directory. `*` stands for a segment's base offset.
     file: &'static str,
+    /// Whether `*` selects the newest matching file rather than the oldest.
     use_newest: bool,
     allowed_effect: DamageEffect,
 }
@@ -30,22 +32,32 @@ enum DamageEffect {
     StartupFails,
 }
 
+const fn target(
+    name: &'static str,
+    file: &'static str,
+    use_newest: bool,
+    allowed_effect: DamageEffect,
+) -> FlipTarget {
+    FlipTarget { name, file, use_newest, allowed_effect }
+}
+
 #[rustfmt::skip] // columns
 const TARGETS: [FlipTarget; 14] = [
-    FlipTarget { name: "a sealed log", file: "bits-0/*.log", use_newest: false, allowed_effect: DamageEffect::RecordsLost },
-    FlipTarget { name: "the active log", file: "bits-0/*.log", use_newest: true, allowed_effect: DamageEffect::RecordsLost },
-    FlipTarget { name: "a sealed index", file: "bits-0/*.index", use_newest: false, allowed_effect: DamageEffect::Rebuilt },
-    FlipTarget { name: "the active index", file: "bits-0/*.index", use_newest: true, allowed_effect: DamageEffect::Rebuilt },
-    FlipTarget { name: "a sealed time index", file: "bits-0/*.timeindex", use_newest: false, allowed_effect: DamageEffect::Rebuilt },
-    FlipTarget { name: "the active time index", file: "bits-0/*.timeindex", use_newest: true, allowed_effect: DamageEffect::Rebuilt },
-    FlipTarget { name: "a producer snapshot", file: "bits-0/*.snapshot", use_newest: true, allowed_effect: DamageEffect::Rebuilt },
-    FlipTarget { name: "leader epochs", file: "bits-0/leader-epoch-checkpoint", use_newest: true, allowed_effect: DamageEffect::Rebuilt },
-    FlipTarget { name: "a topic id", file: "bits-0/partition.metadata", use_newest: true, allowed_effect: DamageEffect::Rebuilt },
-    FlipTarget { name: "recovery points", file: "recovery-point-offset-checkpoint", use_newest: true, allowed_effect: DamageEffect::Rebuilt },
-    FlipTarget { name: "high watermarks", file: "replication-offset-checkpoint", use_newest: true, allowed_effect: DamageEffect::Rebuilt },
-    FlipTarget { name: "meta.properties", file: "meta.properties", use_newest: true, allowed_effect: DamageEffect::StartupFails },
-    FlipTarget { name: "the clean mark", file: ".kafka_cleanshutdown", use_newest: true, allowed_effect: DamageEffect::Rebuilt },
-    FlipTarget { name: "the metadata log", file: "__ottla_metadata/quorum.log", use_newest: true, allowed_effect: DamageEffect::StartupFails },
+    //     test name                file                                newest allowed effect
+    target("a sealed log",          "bits-0/*.log",                     false, RecordsLost),
+    target("the active log",        "bits-0/*.log",                     true,  RecordsLost),
+    target("a sealed index",        "bits-0/*.index",                   false, Rebuilt),
+    target("the active index",      "bits-0/*.index",                   true,  Rebuilt),
+    target("a sealed time index",   "bits-0/*.timeindex",               false, Rebuilt),
+    target("the active time index", "bits-0/*.timeindex",               true,  Rebuilt),
+    target("a producer snapshot",   "bits-0/*.snapshot",                true,  Rebuilt),
+    target("leader epochs",         "bits-0/leader-epoch-checkpoint",   true,  Rebuilt),
+    target("a topic id",            "bits-0/partition.metadata",        true,  Rebuilt),
+    target("recovery points",       "recovery-point-offset-checkpoint", true,  Rebuilt),
+    target("high watermarks",       "replication-offset-checkpoint",    true,  Rebuilt),
+    target("meta.properties",       "meta.properties",                  true,  StartupFails),
+    target("the clean mark",        ".kafka_cleanshutdown",             true,  Rebuilt),
+    target("the metadata log",      "__ottla_metadata/quorum.log",      true,  StartupFails),
 ];
 
 pub fn names() -> impl Iterator<Item = &'static str> {
@@ -53,11 +65,10 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 }
 
 pub fn run(scenario: &FaultScenario) -> Vec<TestResult> {
-    let fixture = match FlipFixture::create(scenario) {
+    let mut fixture = match FlipFixture::create(scenario) {
         Ok(fixture) => fixture,
         Err(reason) => return names().map(|name| TestResult::fail(name, reason.clone())).collect(),
     };
-    let mut fixture = fixture;
     let numbered = TARGETS.iter().enumerate();
     numbered
         .map(|(index, target)| {
@@ -87,23 +98,22 @@ impl<'a> FlipFixture<'a> {
         settings.properties.insert(interval_key.into(), "200".into());
         let broker = Broker::start(BrokerKind::Ottla, scenario.context, "faults-bits", &settings)?;
         let pristine = ["clean", "killed"].map(|name| broker.work_dir.join(name));
-        let (ledger, times) = (Ledger::default(), Vec::new());
         let mut fixture = FlipFixture {
             scenario,
             broker,
             pristine_dirs: pristine,
-            ledger,
-            timestamp_lookups: times,
+            ledger: Ledger::default(),
+            timestamp_lookups: Vec::new(),
         };
         let mut client = fixture.connect()?;
         ledger::ensure_topic(&mut client, "bits", 2, &[("segment.bytes", "1048576")])?;
         for round in 0..80 {
-            for topic_partition in PARTITIONS {
+            for (topic, partition) in PARTITIONS {
                 // Vary the batch size, so that only some batches get an index entry.
                 let code =
-                    fixture.ledger.produce(&mut client, topic_partition, 1 + round % 9, 4_000)?;
+                    fixture.ledger.produce(&mut client, topic, partition, 1 + round % 9, 4_000)?;
                 if code != 0 {
-                    return Err(format!("{topic_partition:?} answers {code}"));
+                    return Err(format!("{topic}-{partition} answers {code}"));
                 }
             }
         }
@@ -114,8 +124,8 @@ impl<'a> FlipFixture<'a> {
         fixture.broker.start_again()?;
         // Write more, then wait until the restarted broker has written its checkpoints.
         let mut client = fixture.connect()?;
-        for topic_partition in PARTITIONS {
-            fixture.ledger.produce(&mut client, topic_partition, 3, 4_000)?;
+        for (topic, partition) in PARTITIONS {
+            fixture.ledger.produce(&mut client, topic, partition, 3, 4_000)?;
         }
         std::thread::sleep(std::time::Duration::from_millis(600));
         fixture.broker.stop(StopSignal::Kill)?;
@@ -124,13 +134,14 @@ impl<'a> FlipFixture<'a> {
     }
 
     fn connect(&self) -> Result<Client, String> {
-        ledger::open(self.scenario.context, &self.broker.bootstrap())
+        Client::open(self.scenario.context, &self.broker.bootstrap())
     }
 
     fn flip_bits(&mut self, target: &FlipTarget, salt: u64) -> Result<ActivityCounts, String> {
         let mut random = self.scenario.random(100 + salt);
         let rounds = if self.scenario.is_long() { 200 } else { 8 };
-        let (mut flipped, mut reported) = (0, 0);
+        let mut flipped = 0;
+        let mut reported = 0;
         for round in 0..rounds {
             let pristine = self.pristine_dirs[round % 2].clone();
             let data = self.broker.data_dir();
@@ -143,7 +154,8 @@ impl<'a> FlipFixture<'a> {
             }
             // Half of the flips target the start of the file, which the broker reads first.
             let range_len = if round % 4 < 2 { bytes.len().min(80) } else { bytes.len() };
-            let (position, bit) = (random(range_len as u64) as usize, random(8));
+            let position = random(range_len as u64) as usize;
+            let bit = random(8);
             // The first byte of every file is validated, so always include it.
             let position = if round < 2 { 0 } else { position };
             bytes[position] ^= 1 << bit;
@@ -177,7 +189,7 @@ impl<'a> FlipFixture<'a> {
     ) -> Result<bool, String> {
         let log_start = self.broker.log().len();
         if let Err(reason) = self.broker.start_again() {
-            if target.allowed_effect != DamageEffect::StartupFails || !reason.contains(file) {
+            if target.allowed_effect != StartupFails || !reason.contains(file) {
                 return Err(format!("it does not start: {reason}"));
             }
             return Ok(true);
@@ -205,10 +217,10 @@ impl<'a> FlipFixture<'a> {
         let mut client = self.connect()?;
         let mut all_complete = true;
         for (topic, partition) in PARTITIONS {
-            let topic_partition: TopicPartition = (topic.into(), partition);
-            let contents = ledger::read_partition(&mut client, &topic_partition, true)?;
+            let topic_partition = TopicPartition::new(topic, partition);
+            let contents = ledger::read_partition(&mut client, &topic_partition)?;
             if ![0, CORRUPT_MESSAGE].contains(&contents.error_code) {
-                return Err(format!("{topic_partition:?} answers {}", contents.error_code));
+                return Err(format!("{topic_partition} answers {}", contents.error_code));
             }
             self.ledger.check(&topic_partition, &contents, false)?;
             // The last batches were written after the copy of the clean shutdown was taken.
@@ -218,15 +230,15 @@ impl<'a> FlipFixture<'a> {
                 self.ledger.end_offset(&topic_partition) - if is_clean { 3 } else { 0 };
             let complete = has_all_acked || (contents.error_code == 0 && end >= expected_end);
             all_complete &= complete;
-            if !complete && target.allowed_effect != DamageEffect::RecordsLost {
+            if !complete && target.allowed_effect != RecordsLost {
                 return Err(format!(
-                    "{topic_partition:?} ends at {end} with code {}",
+                    "{topic_partition} ends at {end} with code {}",
                     contents.error_code
                 ));
             }
         }
         let mut times = look_up_timestamps(&mut client)?;
-        if !is_clean || target.allowed_effect == DamageEffect::RecordsLost {
+        if !is_clean || target.allowed_effect == RecordsLost {
             times.clear();
         }
         for (now, before) in times.iter().zip(&self.timestamp_lookups) {

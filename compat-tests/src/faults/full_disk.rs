@@ -55,7 +55,7 @@ impl<'a> SmallDiskFixture<'a> {
     }
 
     fn connect(&self) -> Result<Client, String> {
-        ledger::open(self.scenario.context, &self.broker.bootstrap())
+        Client::open(self.scenario.context, &self.broker.bootstrap())
     }
 
     /// Produces one batch to each partition and returns the error codes.
@@ -63,7 +63,7 @@ impl<'a> SmallDiskFixture<'a> {
         let mut codes = Vec::new();
         for (topic, _) in TOPICS {
             for partition in 0..2 {
-                codes.push(self.ledger.produce(client, (topic, partition), 8, 4_000)?);
+                codes.push(self.ledger.produce(client, topic, partition, 8, 4_000)?);
             }
         }
         Ok(codes)
@@ -105,9 +105,9 @@ impl<'a> SmallDiskFixture<'a> {
 
     fn check_records(&self, client: &mut Client) -> Result<(), String> {
         for topic_partition in self.ledger.partitions() {
-            let contents = ledger::read_partition(client, &topic_partition, true)?;
+            let contents = ledger::read_partition(client, &topic_partition)?;
             if contents.error_code != 0 {
-                return Err(format!("{topic_partition:?} answers {}", contents.error_code));
+                return Err(format!("{topic_partition} answers {}", contents.error_code));
             }
             self.ledger.check(&topic_partition, &contents, true)?;
         }
@@ -198,7 +198,7 @@ fn fill_to_last_block(scenario: &FaultScenario) -> Result<ActivityCounts, String
     }
     for name in &created_topics {
         let deadline = Instant::now() + TIMEOUT;
-        while fixture.ledger.produce(&mut client, (name, 2), 1, 100)? != 0 {
+        while fixture.ledger.produce(&mut client, name, 2, 1, 100)? != 0 {
             if Instant::now() > deadline {
                 return Err(format!("{name} is not served with space again"));
             }

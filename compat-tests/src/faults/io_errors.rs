@@ -3,7 +3,7 @@
 //! must log the error and neither acknowledge nor retry the operation. All acknowledged data must
 //! be present after a restart.
 
-use super::ledger::{self, KAFKA_STORAGE_ERROR, Ledger};
+use super::ledger::{self, KAFKA_STORAGE_ERROR, Ledger, TopicPartition};
 use super::{ActivityCounts, FaultScenario, report_activity};
 use crate::broker::{Broker, BrokerKind};
 use crate::restart::state::Client;
@@ -44,15 +44,63 @@ const NEVER_FLUSH: &str = "9223372036854775807";
 const DIR_OFFLINE_MESSAGE: &str = "log directory offline";
 const QUORUM_FAILED_MESSAGE: &str = "metadata quorum failed";
 
-#[rustfmt::skip] // columns
 const CASES: [IoErrorCase; 7] = [
-    IoErrorCase { name: "EIO of an append", syscalls: "pwritev,pwrite64", file: SEGMENT_FILE, flush_messages: NEVER_FLUSH, operation: Operation::Produce, log_message: DIR_OFFLINE_MESSAGE },
-    IoErrorCase { name: "EIO of a flushed append", syscalls: "pwritev,pwrite64", file: SEGMENT_FILE, flush_messages: "1", operation: Operation::Produce, log_message: DIR_OFFLINE_MESSAGE },
-    IoErrorCase { name: "a failed fsync before an acknowledgement", syscalls: "fdatasync,fsync", file: SEGMENT_FILE, flush_messages: "1", operation: Operation::Produce, log_message: DIR_OFFLINE_MESSAGE },
-    IoErrorCase { name: "a failed fsync in the background", syscalls: "fdatasync,fsync", file: SEGMENT_FILE, flush_messages: NEVER_FLUSH, operation: Operation::ProduceSegments, log_message: DIR_OFFLINE_MESSAGE },
-    IoErrorCase { name: "EIO of a read", syscalls: "pread64,preadv,sendfile", file: SEGMENT_FILE, flush_messages: NEVER_FLUSH, operation: Operation::Fetch, log_message: DIR_OFFLINE_MESSAGE },
-    IoErrorCase { name: "EIO of a metadata write", syscalls: "pwritev,pwrite64", file: QUORUM_LOG_FILE, flush_messages: NEVER_FLUSH, operation: Operation::CreateTopics, log_message: QUORUM_FAILED_MESSAGE },
-    IoErrorCase { name: "a failed fsync of metadata", syscalls: "fdatasync,fsync", file: QUORUM_LOG_FILE, flush_messages: NEVER_FLUSH, operation: Operation::CreateTopics, log_message: QUORUM_FAILED_MESSAGE },
+    IoErrorCase {
+        name: "EIO of an append",
+        syscalls: "pwritev,pwrite64",
+        file: SEGMENT_FILE,
+        flush_messages: NEVER_FLUSH,
+        operation: Operation::Produce,
+        log_message: DIR_OFFLINE_MESSAGE,
+    },
+    IoErrorCase {
+        name: "EIO of a flushed append",
+        syscalls: "pwritev,pwrite64",
+        file: SEGMENT_FILE,
+        flush_messages: "1",
+        operation: Operation::Produce,
+        log_message: DIR_OFFLINE_MESSAGE,
+    },
+    IoErrorCase {
+        name: "a failed fsync before an acknowledgement",
+        syscalls: "fdatasync,fsync",
+        file: SEGMENT_FILE,
+        flush_messages: "1",
+        operation: Operation::Produce,
+        log_message: DIR_OFFLINE_MESSAGE,
+    },
+    IoErrorCase {
+        name: "a failed fsync in the background",
+        syscalls: "fdatasync,fsync",
+        file: SEGMENT_FILE,
+        flush_messages: NEVER_FLUSH,
+        operation: Operation::ProduceSegments,
+        log_message: DIR_OFFLINE_MESSAGE,
+    },
+    IoErrorCase {
+        name: "EIO of a read",
+        syscalls: "pread64,preadv,sendfile",
+        file: SEGMENT_FILE,
+        flush_messages: NEVER_FLUSH,
+        operation: Operation::Fetch,
+        log_message: DIR_OFFLINE_MESSAGE,
+    },
+    IoErrorCase {
+        name: "EIO of a metadata write",
+        syscalls: "pwritev,pwrite64",
+        file: QUORUM_LOG_FILE,
+        flush_messages: NEVER_FLUSH,
+        operation: Operation::CreateTopics,
+        log_message: QUORUM_FAILED_MESSAGE,
+    },
+    IoErrorCase {
+        name: "a failed fsync of metadata",
+        syscalls: "fdatasync,fsync",
+        file: QUORUM_LOG_FILE,
+        flush_messages: NEVER_FLUSH,
+        operation: Operation::CreateTopics,
+        log_message: QUORUM_FAILED_MESSAGE,
+    },
 ];
 const ONE_OF_TWO_TEST: &str = "EIO in one of two directories";
 
@@ -77,13 +125,13 @@ fn fail_only_directory(
     let name = format!("faults-{}", case.name.replace(' ', "-"));
     let mut broker =
         Broker::start(BrokerKind::Ottla, scenario.context, &name, &scenario.suite_dir.settings()?)?;
-    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
+    let mut client = Client::open(scenario.context, &broker.bootstrap())?;
     let configs = [("flush.messages", case.flush_messages), ("segment.bytes", "1048576")];
     ledger::ensure_topic(&mut client, TOPIC, 1, &configs)?;
     let mut ledger = Ledger::default();
     // Write little enough that Fetch copies the records instead of using `sendfile`.
     for _ in 0..10 {
-        expect_code(ledger.produce(&mut client, (TOPIC, 0), 5, 200)?, 0)?;
+        expect_code(ledger.produce(&mut client, TOPIC, 0, 5, 200)?, 0)?;
     }
     let injection =
         EioInjection::start(&broker, case.syscalls, &broker.data_dir().join(case.file))?;
@@ -98,16 +146,16 @@ fn fail_only_directory(
         return Err(format!("the log does not say `{}` and why", case.log_message));
     }
     broker.start_again()?;
-    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
-    let topic_partition = (TOPIC.to_string(), 0);
-    let contents = ledger::read_partition(&mut client, &topic_partition, true)?;
+    let mut client = Client::open(scenario.context, &broker.bootstrap())?;
+    let topic_partition = TopicPartition::new(TOPIC, 0);
+    let contents = ledger::read_partition(&mut client, &topic_partition)?;
     expect_code(contents.error_code, 0)?;
     ledger.check(&topic_partition, &contents, true)?;
     let missing = ledger::find_missing_topics(&mut client, &topics)?;
     if !missing.is_empty() {
         return Err(format!("acknowledged topics are lost: {missing:?}"));
     }
-    expect_code(ledger.produce(&mut client, (TOPIC, 0), 5, 200)?, 0)?;
+    expect_code(ledger.produce(&mut client, TOPIC, 0, 5, 200)?, 0)?;
     Ok(vec![("faults injected", injected), ("records acknowledged", ledger.acked_count())])
 }
 
@@ -121,13 +169,13 @@ fn run_operation(
     topics: &mut Vec<String>,
 ) -> Result<(), String> {
     match case.operation {
-        Operation::Produce => match ledger.produce(client, (TOPIC, 0), 5, 200) {
+        Operation::Produce => match ledger.produce(client, TOPIC, 0, 5, 200) {
             Ok(KAFKA_STORAGE_ERROR) | Err(_) => Ok(()),
             Ok(code) => Err(format!("the append is answered with {code}")),
         },
         Operation::ProduceSegments => {
             for _ in 0..2_000 {
-                match ledger.produce(client, (TOPIC, 0), 10, 400) {
+                match ledger.produce(client, TOPIC, 0, 10, 400) {
                     Ok(0) => {}
                     Ok(KAFKA_STORAGE_ERROR) | Err(_) => return Ok(()),
                     Ok(code) => return Err(format!("an append is answered with {code}")),
@@ -135,7 +183,7 @@ fn run_operation(
             }
             Err("nothing was flushed".into())
         }
-        Operation::Fetch => match ledger::read_partition(client, &(TOPIC.to_string(), 0), true) {
+        Operation::Fetch => match ledger::read_partition(client, &TopicPartition::new(TOPIC, 0)) {
             Ok(contents) if contents.error_code == 0 => Err("the read is answered".into()),
             Ok(_) | Err(_) => Ok(()),
         },
@@ -166,25 +214,26 @@ fn fail_one_of_two_directories(scenario: &FaultScenario) -> Result<ActivityCount
     let metadata = work_dir.join("metadata").display().to_string();
     settings.properties.insert("metadata.log.dir".into(), metadata);
     let mut broker = Broker::start(BrokerKind::Ottla, scenario.context, "faults-two", &settings)?;
-    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
+    let mut client = Client::open(scenario.context, &broker.bootstrap())?;
     let topics: Vec<String> = (0..4).map(|number| format!("{TOPIC}{number}")).collect();
     let mut ledger = Ledger::default();
     for topic in &topics {
         ledger::ensure_topic(&mut client, topic, 1, &[("flush.messages", "1")])?;
-        expect_code(ledger.produce(&mut client, (topic, 0), 5, 200)?, 0)?;
+        expect_code(ledger.produce(&mut client, topic, 0, 5, 200)?, 0)?;
     }
     let is_in_a = |topic: &&String| dirs[0].join(format!("{topic}-0")).exists();
     let affected_topic = topics.iter().find(is_in_a).ok_or("no partition is in a")?;
     let file = dirs[0].join(format!("{affected_topic}-0/00000000000000000000.log"));
     let injection = EioInjection::start(&broker, "fdatasync,fsync", &file)?;
-    match ledger.produce(&mut client, (affected_topic, 0), 5, 200) {
+    match ledger.produce(&mut client, affected_topic, 0, 5, 200) {
         Ok(KAFKA_STORAGE_ERROR) => {}
         other => return Err(format!("the append in the failing directory: {other:?}")),
     }
-    let (mut accepted, mut rejected) = (0, 1);
+    let mut accepted = 0;
+    let mut rejected = 1;
     for topic in &topics {
         let expected = if is_in_a(&topic) { KAFKA_STORAGE_ERROR } else { 0 };
-        expect_code(ledger.produce(&mut client, (topic, 0), 5, 200)?, expected)?;
+        expect_code(ledger.produce(&mut client, topic, 0, 5, 200)?, expected)?;
         if expected == 0 { accepted += 1 } else { rejected += 1 }
     }
     if !broker.is_running() || !broker.log().contains(DIR_OFFLINE_MESSAGE) {
@@ -196,11 +245,11 @@ fn fail_one_of_two_directories(scenario: &FaultScenario) -> Result<ActivityCount
     let injected = injection.count()?;
     drop(injection);
     broker.restart(crate::broker::StopSignal::Kill)?;
-    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
+    let mut client = Client::open(scenario.context, &broker.bootstrap())?;
     for topic_partition in ledger.partitions() {
-        let contents = ledger::read_partition(&mut client, &topic_partition, true)?;
+        let contents = ledger::read_partition(&mut client, &topic_partition)?;
         ledger.check(&topic_partition, &contents, true)?;
-        expect_code(ledger.produce(&mut client, (&topic_partition.0, 0), 5, 200)?, 0)?;
+        expect_code(ledger.produce(&mut client, &topic_partition.topic, 0, 5, 200)?, 0)?;
     }
     Ok(vec![
         ("faults injected", injected),
@@ -218,7 +267,8 @@ struct EioInjection {
 impl EioInjection {
     fn start(broker: &Broker, syscalls: &str, file: &Path) -> Result<EioInjection, String> {
         let trace = broker.work_dir.join("injected");
-        let (pid, path) = (broker.pid().to_string(), file.display().to_string());
+        let pid = broker.pid().to_string();
+        let path = file.display().to_string();
         let mut strace = Command::new("strace");
         strace.args(["-f", "-qq", "-p", &pid, "-P", &path, "-o"]).arg(&trace);
         strace.args([

@@ -1,12 +1,12 @@
 //! A minimal producer that tracks acknowledged records, and a reader that verifies the CRC, offsets
 //! and records of every batch.
 
-use crate::context::RunContext;
 use crate::restart::state::Client;
 use crate::wire::batch;
 use crate::wire::codec::{from_hex, to_hex};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::fmt;
 
 pub const KAFKA_STORAGE_ERROR: i64 = 56;
 pub const CORRUPT_MESSAGE: i64 = 2;
@@ -19,7 +19,23 @@ pub const FIRST_TIMESTAMP_MS: u64 = 1_700_000_000_000;
 /// The size limit of one Fetch response.
 const FETCH_BYTES: i64 = 4 << 20;
 
-pub type TopicPartition = (String, i32);
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TopicPartition {
+    pub topic: String,
+    pub partition: i32,
+}
+
+impl TopicPartition {
+    pub fn new(topic: &str, partition: i32) -> TopicPartition {
+        TopicPartition { topic: topic.to_owned(), partition }
+    }
+}
+
+impl fmt::Display for TopicPartition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic, self.partition)
+    }
+}
 
 /// Tracks the value acknowledged at each offset of each partition.
 #[derive(Default)]
@@ -34,10 +50,6 @@ pub struct PartitionContents {
     pub values: BTreeMap<i64, String>,
     /// The error that stopped the read before the high watermark, or 0.
     pub error_code: i64,
-}
-
-pub fn open(context: &RunContext, bootstrap: &str) -> Result<Client, String> {
-    Client::open(context, bootstrap)
 }
 
 /// Returns the error code of the response.
@@ -86,7 +98,8 @@ impl Ledger {
     pub fn produce(
         &mut self,
         client: &mut Client,
-        (topic, partition): (&str, i32),
+        topic: &str,
+        partition: i32,
         count: usize,
         record_bytes: usize,
     ) -> Result<i64, String> {
@@ -106,11 +119,11 @@ impl Ledger {
         let request = json!({ "acks": -1, "timeoutMs": 3000, "topicData": [data] });
         let response = client.call("Produce", 9, request)?;
         let partition_response = &response["responses"][0]["partitionResponses"][0];
-        let (code, base) =
-            (partition_response["errorCode"].as_i64(), partition_response["baseOffset"].as_i64());
+        let code = partition_response["errorCode"].as_i64();
+        let base = partition_response["baseOffset"].as_i64();
         let (Some(code), Some(base)) = (code, base) else { return Err(format!("{response}")) };
         if code == 0 {
-            let acked = self.acked.entry((topic.to_string(), partition)).or_default();
+            let acked = self.acked.entry(TopicPartition::new(topic, partition)).or_default();
             acked.extend((base..).zip(values));
         } else {
             *self.rejections_by_code.entry(code).or_default() += 1;
@@ -147,7 +160,7 @@ impl Ledger {
         contents: &PartitionContents,
         require_all: bool,
     ) -> Result<(), String> {
-        let (topic, partition) = topic_partition;
+        let TopicPartition { topic, partition } = topic_partition;
         let prefix = format!("{topic}/{partition}/");
         let foreign = contents.values.iter().find(|(_, value)| !value.starts_with(&prefix));
         if let Some((offset, value)) = foreign {
@@ -161,10 +174,8 @@ impl Ledger {
                     return Err(format!("{prefix}{offset}: {actual:.40}, not {value:.40}"));
                 }
                 None if require_all => {
-                    let (lost, last) = (
-                        self.count_lost(topic_partition, contents),
-                        contents.values.keys().next_back(),
-                    );
+                    let lost = self.count_lost(topic_partition, contents);
+                    let last = contents.values.keys().next_back();
                     return Err(format!(
                         "{prefix}{offset} and {lost} in all are lost, the last is {last:?}"
                     ));
@@ -181,14 +192,16 @@ impl Ledger {
     }
 }
 
-/// Reads a partition from offset 0. See [`read_from`].
+/// Reads a partition from offset 0 to its high watermark.
+///
+/// # Errors
+/// A batch has an invalid CRC, or offsets go backwards or have a gap.
 pub fn read_partition(
     client: &mut Client,
     topic_partition: &TopicPartition,
-    contiguous: bool,
 ) -> Result<PartitionContents, String> {
     // A new leader responds with OFFSET_NOT_AVAILABLE until it knows its high watermark.
-    let (topic, partition) = topic_partition;
+    let TopicPartition { topic, partition } = topic_partition;
     let row = json!({ "partitionIndex": partition, "timestamp": -1 });
     let topics = json!([{ "name": topic, "partitions": [row] }]);
     let is_available = |response: &Value| {
@@ -200,25 +213,20 @@ pub fn read_partition(
         json!({ "replicaId": -1, "topics": topics }),
         is_available,
     )?;
-    read_from(client, topic_partition, 0, contiguous)
+    fetch_all(client, topic_partition)
 }
 
-/// Reads a partition up to its high watermark.
-///
-/// # Errors
-/// A batch has an invalid CRC, offsets go backwards or, if `contiguous`, offsets have a gap.
-pub fn read_from(
+fn fetch_all(
     client: &mut Client,
     topic_partition: &TopicPartition,
-    from: i64,
-    contiguous: bool,
 ) -> Result<PartitionContents, String> {
-    let (topic, partition) = topic_partition;
-    let (mut values, mut next) = (BTreeMap::new(), from);
+    let TopicPartition { topic, partition } = topic_partition;
+    let mut values = BTreeMap::new();
+    let mut next = 0;
     loop {
-        let request = json!({ "partition": partition, "fetchOffset": next, "partitionMaxBytes": FETCH_BYTES });
+        let row = json!({ "partition": partition, "fetchOffset": next, "partitionMaxBytes": FETCH_BYTES });
         let request = json!({ "replicaId": -1, "maxWaitMs": 0, "minBytes": 0, "maxBytes": FETCH_BYTES,
-            "topics": [{ "topic": topic, "partitions": [request] }] });
+            "topics": [{ "topic": topic, "partitions": [row] }] });
         let response = client.call("Fetch", 11, request)?;
         let part = &response["responses"][0]["partitions"][0];
         let code = part["errorCode"].as_i64().ok_or_else(|| format!("{response}"))?;
@@ -227,7 +235,7 @@ pub fn read_from(
             from_hex(part["records"].as_str().unwrap_or("")).ok_or("records are not hex")?;
         let before = next;
         if code == 0 {
-            next = decode_batches(&bytes, next, contiguous, &mut values)
+            next = decode_batches(&bytes, next, &mut values)
                 .map_err(|reason| format!("{topic}/{partition} from {next} on: {reason}"))?;
         }
         if code != 0 || next >= end {
@@ -245,7 +253,6 @@ pub fn read_from(
 fn decode_batches(
     bytes: &[u8],
     from: i64,
-    contiguous: bool,
     values: &mut BTreeMap<i64, String>,
 ) -> Result<i64, String> {
     let mut next = from;
@@ -255,7 +262,7 @@ fn decode_batches(
         if batch["crcIsRight"] != true {
             return Err(format!("the batch at {base} has a wrong CRC"));
         }
-        if last < next || (contiguous && base > next) {
+        if last < next || base > next {
             return Err(format!("the batch of {base} to {last} stands where {next} is expected"));
         }
         let body = from_hex(batch["body"].as_str().unwrap_or("")).ok_or("no body")?;
@@ -287,7 +294,8 @@ fn decode_record(rest: &mut &[u8]) -> Option<(i64, String)> {
 }
 
 fn decode_varint(rest: &mut &[u8]) -> Option<i64> {
-    let (mut value, mut shift) = (0u64, 0);
+    let mut value = 0u64;
+    let mut shift = 0;
     loop {
         let (byte, after) = rest.split_first()?;
         *rest = after;

@@ -16,9 +16,10 @@ mod power_loss;
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::context::RunContext;
 use crate::restart::load::Load;
+use crate::restart::state::Client;
 use crate::suite::Tier;
 use crate::suite_dir::SuiteDir;
-use crate::verdict::{TestResult, Verdict};
+use crate::verdict::TestResult;
 
 const KILL_LOOP_TEST: &str = "kill -9 in a loop loses, doubles and moves nothing";
 
@@ -33,12 +34,7 @@ pub fn run(
     let names = std::iter::once(KILL_LOOP_TEST).chain(power_loss::NAMES).chain(full_disk::NAMES);
     let names = names.chain(io_errors::names()).chain(bit_flips::names());
     if kind == BrokerKind::Kafka {
-        let skip = |name: &str| TestResult {
-            name: name.into(),
-            verdict: Verdict::Skip,
-            detail: "not asked of Kafka".into(),
-        };
-        return Ok(names.map(skip).collect());
+        return Ok(names.map(TestResult::skipped_on_kafka).collect());
     }
     let scenario = FaultScenario { context, suite_dir, seed: seed() };
     println!("    seed {}", scenario.seed);
@@ -86,7 +82,7 @@ impl FaultScenario<'_> {
             "faults-kills",
             &self.suite_dir.settings()?,
         )?;
-        let mut client = ledger::open(self.context, &broker.bootstrap())?;
+        let mut client = Client::open(self.context, &broker.bootstrap())?;
         // Use small segments, so that some kills interrupt a segment roll.
         ledger::ensure_topic(&mut client, "kills", 4, &[("segment.bytes", "1048576")])?;
         let (outages, records) = if self.is_long() { (200, 50_000) } else { (20, 500) };
@@ -123,5 +119,5 @@ pub fn report_activity(
             None => Ok(()),
         }
     });
-    TestResult::from_result(name, result)
+    TestResult::new(name, result)
 }

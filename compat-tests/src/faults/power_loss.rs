@@ -7,6 +7,7 @@ use super::ledger::{self, Ledger, TopicPartition};
 use super::{ActivityCounts, FaultScenario, report_activity};
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::restart::load::Load;
+use crate::restart::state::Client;
 use crate::verdict::TestResult;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -50,7 +51,9 @@ pub fn run(scenario: &FaultScenario) -> Vec<TestResult> {
         return NAMES.iter().map(|name| TestResult::fail(*name, reason.clone())).collect();
     };
     let topics = background.lock().map_or(0, |background| background.topics.len());
-    let (losses, lost, retained) = (outages.losses, outages.records_lost, outages.records_retained);
+    let losses = outages.losses;
+    let lost = outages.records_lost;
+    let retained = outages.records_retained;
     let unflushed_counts =
         |()| vec![("power losses", losses), ("records kept", retained), ("records lost", lost)];
     let topic_counts = |()| vec![("power losses", losses), ("topics acknowledged", topics)];
@@ -74,11 +77,12 @@ fn run_under_load(
         "faults-power",
         &scenario.suite_dir.settings()?,
     )?;
-    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
+    let mut client = Client::open(scenario.context, &broker.bootstrap())?;
     let small_segments = ("segment.bytes", "1048576");
     ledger::ensure_topic(&mut client, "flushed", 4, &[("flush.messages", "1"), small_segments])?;
     ledger::ensure_topic(&mut client, "plain", PARTITIONS, &[small_segments])?;
-    let (unflushed, topics) = (Ok(()), Ok(()));
+    let unflushed = Ok(());
+    let topics = Ok(());
     let outages = outages.insert(Outages {
         disk,
         losses: 0,
@@ -154,19 +158,19 @@ impl Outages {
         broker: &Broker,
         background: &Mutex<BackgroundWrites>,
     ) -> Result<(), String> {
-        let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
+        let mut client = Client::open(scenario.context, &broker.bootstrap())?;
         let mut background = background.lock().map_err(|_| "the writer panicked")?;
         let missing = ledger::find_missing_topics(&mut client, &background.topics)?;
         if !missing.is_empty() && self.topics_result.is_ok() {
             self.topics_result = Err(format!("after power loss {}: {missing:?}", self.losses));
         }
         for partition in 0..PARTITIONS {
-            let topic_partition: TopicPartition = ("plain".into(), partition);
+            let topic_partition = TopicPartition::new("plain", partition);
             let before = background.unflushed.acked_count();
             let result =
-                ledger::read_partition(&mut client, &topic_partition, true).and_then(|contents| {
+                ledger::read_partition(&mut client, &topic_partition).and_then(|contents| {
                     if contents.error_code != 0 {
-                        return Err(format!("{topic_partition:?} answers {}", contents.error_code));
+                        return Err(format!("{topic_partition} answers {}", contents.error_code));
                     }
                     background.unflushed.check(&topic_partition, &contents, false)?;
                     background.unflushed.truncate_to(&topic_partition, &contents);
@@ -195,8 +199,9 @@ impl BackgroundWriter {
         background: &Arc<Mutex<BackgroundWrites>>,
     ) -> Result<BackgroundWriter, String> {
         let stop_requested = Arc::new(AtomicBool::new(false));
-        let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
-        let (stop_flag, background) = (stop_requested.clone(), background.clone());
+        let mut client = Client::open(scenario.context, &broker.bootstrap())?;
+        let stop_flag = stop_requested.clone();
+        let background = background.clone();
         let thread = std::thread::spawn(move || {
             let mut round = 0;
             while !stop_flag.load(Ordering::Relaxed) {
@@ -225,12 +230,8 @@ impl Drop for BackgroundWriter {
 }
 
 impl BackgroundWrites {
-    fn write_next(
-        &mut self,
-        client: &mut crate::restart::state::Client,
-        round: usize,
-    ) -> Result<(), String> {
-        self.unflushed.produce(client, ("plain", round as i32 % PARTITIONS), 5, 300)?;
+    fn write_next(&mut self, client: &mut Client, round: usize) -> Result<(), String> {
+        self.unflushed.produce(client, "plain", round as i32 % PARTITIONS, 5, 300)?;
         if round.is_multiple_of(40) {
             self.topics_requested += 1;
             let name = format!("topic-{}", self.topics_requested);

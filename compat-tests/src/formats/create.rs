@@ -173,8 +173,8 @@ fn wait_for_checkpoint(
 ) -> Result<(), String> {
     let deadline = Instant::now() + CHECKPOINT_TIMEOUT;
     loop {
-        let (actual, expected) =
-            (data_dir::read_checkpoint(&broker.data_dir(), file, topic), expected());
+        let actual = data_dir::read_checkpoint(&broker.data_dir(), file, topic);
+        let expected = expected();
         if actual.is_some() && actual == expected {
             return Ok(());
         }

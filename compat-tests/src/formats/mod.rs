@@ -75,8 +75,7 @@ fn check_fixture(context: &RunContext, fixture: &str) -> Result<Vec<TestResult>,
     let settings = SuiteDir::built_in(context, SUITE_NAME).settings()?;
     let mut broker = Broker::start(BrokerKind::Ottla, context, &name, &settings)?;
     let mut client = Client::open(context, &broker.bootstrap())?;
-    let test =
-        |label: &str, outcome| TestResult::from_result(format!("{fixture}: {label}"), outcome);
+    let test = |label: &str, outcome| TestResult::new(format!("{fixture}: {label}"), outcome);
     let mut tests = vec![
         test("all is as it was", compare_snapshots(&before, &snapshot::capture(&mut client)?)),
         test("its producer goes on", check_producer_resumes(&mut client, producer)),

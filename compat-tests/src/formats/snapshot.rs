@@ -87,7 +87,8 @@ fn fetch_batches(
     partition: i64,
     from: i64,
 ) -> Result<Value, String> {
-    let (mut batches, mut next) = (Vec::new(), from);
+    let mut batches = Vec::new();
+    let mut next = from;
     loop {
         let request =
             json!({ "partition": partition, "fetchOffset": next, "partitionMaxBytes": 1_000_000 });

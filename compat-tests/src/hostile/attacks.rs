@@ -5,7 +5,7 @@ use crate::differential::play::ApiVersions;
 use crate::differential::sample;
 use crate::wire::codec::{encode, put_varint};
 use crate::wire::connection::encode_frame;
-use crate::wire::schema::{Message, Schemas};
+use crate::wire::schema::{Message, Schemas, Versions};
 use serde_json::json;
 
 pub struct Attack {
@@ -27,10 +27,10 @@ pub fn all(
     for (api, range) in api_versions {
         let message = schemas.request(api)?;
         tests.push((format!("bodies {api}"), malformed_bodies(schemas, api, message, *range)?));
-        if message.flexible.contains(range.1) {
+        if message.flexible.contains(range.max) {
             tests.push((
                 format!("tagged floods {api}"),
-                tagged_field_floods(schemas, api, range.1)?,
+                tagged_field_floods(schemas, api, range.max)?,
             ));
         }
     }
@@ -52,10 +52,11 @@ fn malformed_bodies(
     schemas: &Schemas,
     api: &str,
     message: &Message,
-    (min, max): (i16, i16),
+    advertised: Versions,
 ) -> Result<Vec<Attack>, String> {
     let mut attacks = Vec::new();
-    for version in min.max(message.valid.min)..=max.min(message.valid.max) {
+    let Versions { min, max } = advertised.intersect(message.valid);
+    for version in min..=max {
         let encoded = encode(message, version, &sample::body(message, version, "a/b"))?;
         for (name, body) in sample::malformed_bodies(&encoded) {
             let bytes = encode_frame(schemas, api, version, 1, &body)?;

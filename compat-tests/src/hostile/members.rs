@@ -53,7 +53,7 @@ pub fn run(
     groups.try_for_each(|group| endpoint(group).wait_for_coordinator())?;
     let (mut tests, bystander) = thread::scope(|scope| {
         let case = |(name, case): &(&'static str, MemberCase)| {
-            TestResult::from_result(*name, case(endpoint(name)))
+            TestResult::new(*name, case(endpoint(name)))
         };
         let cases: Vec<_> = CASES.iter().map(|entry| scope.spawn(move || case(entry))).collect();
         let bystander = run_bystander_while(&mut fixture, endpoint(BYSTANDER_GROUP), || {
@@ -63,7 +63,7 @@ pub fn run(
         let results = cases.into_iter().map(|c| c.join().unwrap_or_else(panic_result));
         (results.collect::<Vec<_>>(), bystander)
     });
-    tests.push(TestResult::from_result("a neighbour's group beside them", bystander));
+    tests.push(TestResult::new("a neighbour's group beside them", bystander));
     tests.push(run_on_ottla_only(kind, "resident peak of members", || {
         fixture.check_peak_memory(PEAK_ABOVE_IDLE_KIB)
     }));
@@ -133,7 +133,8 @@ fn disconnect_before_join(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
 /// Each invalid request must get its specific error code and leave the real member unaffected.
 fn send_invalid_identities(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
     let mut member = Member::new_joined(endpoint)?;
-    let (id, generation) = (member.id.clone(), member.generation);
+    let id = member.id.clone();
+    let generation = member.generation;
     type Ask = fn(&mut Member<'_>) -> Result<i64, String>;
     let calls: [(&str, Ask); 3] = [
         ("sync", |member| member.sync(&[])),
@@ -175,7 +176,8 @@ fn send_large_metadata(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
         member_list.iter().filter_map(|m| m["metadata"].as_str()).map(str::len).sum();
     expect_eq("hex digits told to the leader", bytes as i64, 4 << 20)?;
     follower.receive_join()?;
-    let (leader_id, follower_id) = (leader.id.clone(), follower.id.clone());
+    let leader_id = leader.id.clone();
+    let follower_id = follower.id.clone();
     leader.send_sync(&[(&leader_id, vec![1; 1 << 20]), (&follower_id, vec![2; 1 << 20])])?;
     follower.send_sync(&[])?;
     expect_eq("the sync of the leader", error_code(&leader.receive()?), UNKNOWN_SERVER_ERROR)?;

@@ -16,7 +16,7 @@ use crate::broker::{Broker, BrokerKind};
 use crate::context::RunContext;
 use crate::differential;
 use crate::suite_dir::SuiteDir;
-use crate::verdict::{TestResult, Verdict};
+use crate::verdict::TestResult;
 use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;
 use attacks::Attack;
@@ -43,15 +43,12 @@ pub fn run(
         differential::fetch_tested_versions(context, &schemas, &fixture.broker.bootstrap())?;
     for (name, attacks) in attacks::all(&schemas, &api_versions)? {
         let result = attacks.iter().try_for_each(|attack| fixture.send_attack(attack));
-        tests.push(TestResult::from_result(name, result));
+        tests.push(TestResult::new(name, result));
         fixture.replace_dead_broker(context, suite_dir)?;
     }
-    tests.push(TestResult::from_result(
-        "record batches",
-        batches::check_malformed_batches(&mut fixture),
-    ));
+    tests.push(TestResult::new("record batches", batches::check_malformed_batches(&mut fixture)));
     for codec in ["gzip", "snappy", "xerial", "lz4", "zstd"] {
-        tests.push(TestResult::from_result(
+        tests.push(TestResult::new(
             format!("compression bomb {codec}"),
             batches::check_compression_bomb(&mut fixture, codec),
         ));
@@ -90,11 +87,8 @@ fn run_on_ottla_only(
     test: impl FnOnce() -> Result<(), String>,
 ) -> TestResult {
     match kind {
-        BrokerKind::Ottla => TestResult::from_result(name, test()),
-        BrokerKind::Kafka => {
-            let detail = "not asked of Kafka".into();
-            TestResult { name: name.into(), verdict: Verdict::Skip, detail }
-        }
+        BrokerKind::Ottla => TestResult::new(name, test()),
+        BrokerKind::Kafka => TestResult::skipped_on_kafka(name),
     }
 }
 
@@ -104,13 +98,12 @@ pub struct HostileFixture<'a> {
     pub broker: Broker,
     bystander: Connection,
     idle_kib: u64,
-    worst_kib: u64,
 }
 
 impl<'a> HostileFixture<'a> {
     fn new(schemas: &'a Schemas, broker: Broker) -> Result<HostileFixture<'a>, String> {
         let bystander = Connection::open(&broker.bootstrap(), RESPONSE_TIMEOUT)?;
-        let mut fixture = HostileFixture { schemas, broker, bystander, idle_kib: 0, worst_kib: 0 };
+        let mut fixture = HostileFixture { schemas, broker, bystander, idle_kib: 0 };
         let topic =
             json!({ "topics": [{ "name": TOPIC, "numPartitions": 1, "replicationFactor": 1 }] });
         fixture.bystander.call(schemas, "CreateTopics", 5, &topic)?;
@@ -130,10 +123,7 @@ impl<'a> HostileFixture<'a> {
         }
         let name = format!("hostile-after-{}", self.broker.port);
         let broker = Broker::start(self.broker.kind, context, &name, &suite_dir.settings()?)?;
-        *self = HostileFixture {
-            worst_kib: self.worst_kib,
-            ..HostileFixture::new(self.schemas, broker)?
-        };
+        *self = HostileFixture::new(self.schemas, broker)?;
         Ok(())
     }
 
@@ -188,7 +178,7 @@ impl<'a> HostileFixture<'a> {
     }
 
     fn check_peak_memory(&self, above_idle_kib: u64) -> Result<(), String> {
-        let peak = self.broker.memory_kib("VmHWM")?.max(self.worst_kib);
+        let peak = self.broker.memory_kib("VmHWM")?;
         if peak <= self.idle_kib + above_idle_kib {
             return Ok(());
         }

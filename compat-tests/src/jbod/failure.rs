@@ -5,20 +5,13 @@
 use super::JbodScenario;
 use crate::broker::{Broker, StopSignal};
 use crate::faults::disk::LoopDisk;
-use crate::faults::ledger::{self, KAFKA_STORAGE_ERROR, Ledger};
+use crate::faults::ledger::{self, KAFKA_STORAGE_ERROR, Ledger, TopicPartition};
 use crate::restart::state::{self, Client};
 use crate::suite_dir::SuiteDir;
 use crate::verdict::TestResult;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-const NAMES: [&str; 5] = [
-    "only the failed directory's partitions are refused",
-    "the tool names the directory that failed",
-    "nobody leads its partitions",
-    "a start without the directory serves the others",
-    "with the directory back all is there",
-];
 const TOPICS: usize = 6;
 const TIMEOUT: Duration = Duration::from_secs(30);
 const LEADER_NOT_AVAILABLE: i64 = 5;
@@ -29,7 +22,7 @@ pub fn run(
     broker: &mut Broker,
     disk: &mut LoopDisk,
 ) -> Result<Vec<TestResult>, String> {
-    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
+    let mut client = Client::open(scenario.context, &broker.bootstrap())?;
     let topics: Vec<String> = (0..TOPICS).map(|number| format!("topic{number}")).collect();
     let mut ledger = Ledger::default();
     for topic in &topics {
@@ -55,22 +48,31 @@ pub fn run(
         }
         Ok(())
     };
-    tests.push(TestResult::from_result(NAMES[0], check_rejections()));
-    tests.push(TestResult::from_result(NAMES[1], check_failure_is_reported(scenario, broker)));
-    tests.push(TestResult::from_result(NAMES[2], check_leaders(&mut client, &healthy, &affected)));
+    tests.push(TestResult::new(
+        "only the failed directory's partitions are refused",
+        check_rejections(),
+    ));
+    tests.push(TestResult::new(
+        "the tool names the directory that failed",
+        check_failure_is_reported(scenario, broker),
+    ));
+    tests.push(TestResult::new(
+        "nobody leads its partitions",
+        check_leaders(&mut client, &healthy, &affected),
+    ));
     broker.stop(StopSignal::Kill)?;
     disk.unmount()?;
     let missing_dir = &scenario.dirs[1];
     std::fs::write(missing_dir, "no directory").map_err(|e| format!("{missing_dir:?}: {e}"))?;
     broker.start_again()?;
-    let result = check_without_directory(scenario, broker, &mut ledger, (&healthy, &affected));
-    tests.push(TestResult::from_result(NAMES[3], result));
+    let result = check_without_directory(scenario, broker, &mut ledger, &healthy, &affected);
+    tests.push(TestResult::new("a start without the directory serves the others", result));
     broker.stop(StopSignal::Term)?;
     std::fs::remove_file(missing_dir).map_err(|e| format!("{missing_dir:?}: {e}"))?;
     disk.mount("")?;
     broker.start_again()?;
-    tests.push(TestResult::from_result(
-        NAMES[4],
+    tests.push(TestResult::new(
+        "with the directory back all is there",
         check_all_recovered(scenario, broker, &mut ledger),
     ));
     Ok(tests)
@@ -82,7 +84,7 @@ fn produce_expecting(
     topic: &str,
     expected: i64,
 ) -> Result<(), String> {
-    let code = ledger.produce(client, (topic, 0), 5, 200)?;
+    let code = ledger.produce(client, topic, 0, 5, 200)?;
     if code == expected { Ok(()) } else { Err(format!("{topic} is answered with {code}")) }
 }
 
@@ -95,7 +97,7 @@ fn wait_for_storage_error(
 ) -> Result<(), String> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        match ledger.produce(client, (topic, 0), 5, 200)? {
+        match ledger.produce(client, topic, 0, 5, 200)? {
             KAFKA_STORAGE_ERROR => return Ok(()),
             0 => return Err(format!("{topic}: an append is acknowledged")),
             code if Instant::now() > deadline => {
@@ -108,11 +110,11 @@ fn wait_for_storage_error(
 
 fn check_failure_is_reported(scenario: &JbodScenario, broker: &Broker) -> Result<(), String> {
     let rows = scenario.describe(broker)?;
-    let is_right = |row: &&Value| {
+    let is_correct = |row: &&Value| {
         let failed = row["logDir"] == scenario.dirs[1].display().to_string();
         row["error"].as_str().is_some_and(|error| error.contains("KafkaStorageException")) == failed
     };
-    let wrong = rows.iter().find(|row| !is_right(row));
+    let wrong = rows.iter().find(|row| !is_correct(row));
     wrong.map_or(Ok(()), |row| Err(row.to_string()))
 }
 
@@ -139,13 +141,14 @@ fn check_without_directory(
     scenario: &JbodScenario,
     broker: &Broker,
     ledger: &mut Ledger,
-    (healthy, affected): (&[&str], &[&str]),
+    healthy: &[&str],
+    affected: &[&str],
 ) -> Result<(), String> {
-    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
+    let mut client = Client::open(scenario.context, &broker.bootstrap())?;
     check_leaders(&mut client, healthy, affected)?;
     for topic in healthy {
-        let topic_partition = (topic.to_string(), 0);
-        let contents = ledger::read_partition(&mut client, &topic_partition, true)?;
+        let topic_partition = TopicPartition::new(topic, 0);
+        let contents = ledger::read_partition(&mut client, &topic_partition)?;
         ledger.check(&topic_partition, &contents, true)?;
         produce_expecting(&mut client, ledger, topic, 0)?;
     }
@@ -157,16 +160,15 @@ fn check_all_recovered(
     broker: &Broker,
     ledger: &mut Ledger,
 ) -> Result<(), String> {
-    let mut client = ledger::open(scenario.context, &broker.bootstrap())?;
+    let mut client = Client::open(scenario.context, &broker.bootstrap())?;
     for topic_partition in ledger.partitions() {
-        let request =
-            json!({ "topics": [{ "name": topic_partition.0 }], "allowAutoTopicCreation": false });
+        let request = json!({ "topics": [{ "name": topic_partition.topic }], "allowAutoTopicCreation": false });
         let has_leaders =
             |response: &Value| response["topics"][0]["partitions"][0]["leaderId"] == 1;
         client.call_until("Metadata", 12, request, has_leaders)?;
-        let contents = ledger::read_partition(&mut client, &topic_partition, true)?;
+        let contents = ledger::read_partition(&mut client, &topic_partition)?;
         ledger.check(&topic_partition, &contents, true)?;
-        produce_expecting(&mut client, ledger, &topic_partition.0, 0)?;
+        produce_expecting(&mut client, ledger, &topic_partition.topic, 0)?;
     }
     Ok(())
 }

@@ -37,20 +37,14 @@ pub fn run(
     let scenario = JbodScenario { context, dirs };
     state::create_topic(context, &broker.bootstrap(), TOPIC, 4)?;
     let mut tests = vec![
-        TestResult::from_result(
+        TestResult::new(
             "the tool describes three directories",
             scenario.check_description(&broker),
         ),
-        TestResult::from_result(
-            "replicas move under load",
-            scenario.check_moves_under_load(&mut broker),
-        ),
+        TestResult::new("replicas move under load", scenario.check_moves_under_load(&mut broker)),
     ];
     broker.restart(StopSignal::Term)?;
-    tests.push(TestResult::from_result(
-        "all is there after a restart",
-        scenario.check_records(&broker),
-    ));
+    tests.push(TestResult::new("all is there after a restart", scenario.check_records(&broker)));
     tests.extend(failure::run(&scenario, suite_dir, &mut broker, &mut disk)?);
     Ok(tests)
 }
@@ -135,7 +129,8 @@ impl JbodScenario<'_> {
             records_per_second: 2000,
         };
         let load_result = load.run(self.context, broker, |broker, round| {
-            let (partition, name) = (round % 2, format!("{TOPIC}-{}", round % 2));
+            let partition = round % 2;
+            let name = format!("{TOPIC}-{}", round % 2);
             let to = &self.dirs[(self.find_dir_index(&name)? + 1) % self.dirs.len()];
             self.move_to(broker, partition, to)
         });
@@ -145,7 +140,8 @@ impl JbodScenario<'_> {
         let to_history_line = |line: &str| {
             let mut fields = line.split('\t');
             let mut number = |prefix: &str| fields.next()?.strip_prefix(prefix);
-            let (partition, offset) = (number("Partition:")?, number("Offset:")?);
+            let partition = number("Partition:")?;
+            let offset = number("Offset:")?;
             Some(format!("{partition} {offset} {}\n", fields.next()?))
         };
         let lines: String = text.lines().filter_map(to_history_line).collect();

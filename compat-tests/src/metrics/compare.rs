@@ -27,7 +27,8 @@ pub fn compare_pages(
     ottla: &str,
     differences: &str,
 ) -> Result<Vec<TestResult>, String> {
-    let (kafka, ottla) = (parse_families(kafka)?, parse_families(ottla)?);
+    let kafka = parse_families(kafka)?;
+    let ottla = parse_families(ottla)?;
     let differences = Differences::parse(differences);
     let mut tests = Vec::new();
     for name in kafka.keys().chain(ottla.keys()).collect::<BTreeSet<_>>() {
@@ -39,14 +40,11 @@ pub fn compare_pages(
                 differences.find_rule(&["own"], name).map(drop).ok_or("only Ottla has it".into())
             }
         };
-        tests.push(TestResult::from_result(*name, result));
+        tests.push(TestResult::new(*name, result));
     }
     let unused = differences.0.iter().filter(|line| !line.is_used.get());
     let unused = unused.map(|line| format!("{} {}", line.rule, line.pattern));
-    tests.push(TestResult::from_result(
-        "each listed difference applies",
-        fail_if_any(unused.collect()),
-    ));
+    tests.push(TestResult::new("each listed difference applies", fail_if_any(unused.collect())));
     Ok(tests)
 }
 

@@ -23,7 +23,7 @@ pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let mut tests = compare_with_kafka(context, &page)?;
     for file in ["deploy/grafana/ottla.json", "deploy/prometheus/alerts.yml"] {
         let queries = read(&context.root_dir.join("..").join(file))?;
-        tests.push(TestResult::from_result(
+        tests.push(TestResult::new(
             format!("the metrics of {file} exist"),
             check_queried_metrics_exist(&page, &queries),
         ));
@@ -76,7 +76,8 @@ pub fn self_check(context: &RunContext) -> Result<Vec<TestResult>, String> {
 /// Records a new scrape of Kafka. `rules` is the path of the exporter's `kafka-kraft-3_0_0.yml`.
 pub fn record(context: &RunContext, rules: &str) -> Result<(), String> {
     let rules_hash = hash(&read(rules.as_ref())?);
-    let (version, plugin) = (context.pin("JMX_EXPORTER")?, context.pin("MAVEN_DEPENDENCY_PLUGIN")?);
+    let version = context.pin("JMX_EXPORTER")?;
+    let plugin = context.pin("MAVEN_DEPENDENCY_PLUGIN")?;
     let work_dir = context.scratch_dir("exporter")?.display().to_string();
     capture_stdout(Command::new("mvn").args(["-q", "-B"]).args([
         format!("org.apache.maven.plugins:maven-dependency-plugin:{plugin}:copy"),

@@ -32,7 +32,9 @@ pub fn check(acked: &[HistoryEntry], stored: &[HistoryEntry]) -> Result<(), Stri
     let replaced = acked.iter().filter(|(p, o, n)| number_at(p, o).is_some_and(|m| m != *n));
     anomalies.extend(describe_first("another record stands there", replaced));
     let mut last: BTreeMap<i32, (i64, u64)> = BTreeMap::new();
-    let (mut duplicates, mut reordered, mut gaps) = (Vec::new(), Vec::new(), Vec::new());
+    let mut duplicates = Vec::new();
+    let mut reordered = Vec::new();
+    let mut gaps = Vec::new();
     for line @ (partition, offset, number) in stored {
         if let Some((previous_offset, previous)) = last.insert(*partition, (*offset, *number)) {
             match number {

@@ -39,7 +39,8 @@ impl Load<'_> {
     ) -> Result<usize, String> {
         let work_dir = context.scratch_dir(&format!("{}-load", self.name))?;
         let path = |name: &str| work_dir.join(name).display().to_string();
-        let (acked, stored) = (path("acked"), path("found"));
+        let acked = path("acked");
+        let stored = path("found");
         let bootstrap = broker.bootstrap();
         let log = File::create(work_dir.join("load.log")).map_err(|e| e.to_string())?;
         let rate = self.records_per_second.to_string();
@@ -92,7 +93,8 @@ impl Load<'_> {
         acked: &Path,
         ack_file: &mut Option<File>,
     ) -> Result<(), String> {
-        let (mut count, mut buffer) = (0, Vec::new());
+        let mut count = 0;
+        let mut buffer = Vec::new();
         for _ in 0..PROGRESS_TIMEOUT.as_millis() / POLL_INTERVAL.as_millis() {
             std::thread::sleep(POLL_INTERVAL);
             if ack_file.is_none() {

@@ -28,19 +28,18 @@ pub fn run(
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
     let mut tests =
-        vec![TestResult::from_result("the checker names planted anomalies", history::self_check())];
-    let scenario = RestartScenario { context };
+        vec![TestResult::new("the checker names planted anomalies", history::self_check())];
     let mut broker = Broker::start(kind, context, "restart", &suite_dir.settings()?)?;
-    tests.push(TestResult::from_result(
+    tests.push(TestResult::new(
         "idempotent load through kill -9",
         check_load_survives_kills(context, &mut broker),
     ));
     for (signal, name) in [(StopSignal::Term, "SIGTERM"), (StopSignal::Kill, "kill -9")] {
-        tests.push(TestResult::from_result(
+        tests.push(TestResult::new(
             format!("a group resumes after {name}"),
-            scenario.check_group_resumes(&mut broker, signal, name),
+            check_group_resumes(context, &mut broker, signal, name),
         ));
-        tests.push(TestResult::from_result(
+        tests.push(TestResult::new(
             format!("state after {name}"),
             state::check_survives_restart(context, &mut broker, signal),
         ));
@@ -52,7 +51,7 @@ pub fn run(
         (BrokerKind::Kafka, Some(0 | 143)) | (BrokerKind::Ottla, Some(0)) => Ok(()),
         (_, code) => Err(format!("exit code {code:?}")),
     });
-    tests.push(TestResult::from_result("SIGTERM ends well", exit_result));
+    tests.push(TestResult::new("SIGTERM ends well", exit_result));
     tests.extend(tools::check_dump_log(context, &broker));
     drop(broker);
     tests.extend(sync_calls::run(context, suite_dir, kind));
@@ -81,35 +80,29 @@ fn check_load_survives_kills(context: &RunContext, broker: &mut Broker) -> Resul
     load.run(context, broker, |broker, _| broker.restart(StopSignal::Kill)).map(|_| ())
 }
 
-struct RestartScenario<'a> {
-    context: &'a RunContext,
-}
-
-impl RestartScenario<'_> {
-    fn check_group_resumes(
-        &self,
-        broker: &mut Broker,
-        signal: StopSignal,
-        name: &str,
-    ) -> Result<(), String> {
-        let topic = format!("group-{}", name.replace(' ', ""));
-        let bootstrap = broker.bootstrap();
-        state::create_topic(self.context, &bootstrap, &topic, 1)?;
-        state::produce(self.context, &bootstrap, &topic, &["a", "b", "c"])?;
-        let read = |count: &str| {
-            capture_stdout(script_command(
-                self.context,
-                "group.py",
-                &[&bootstrap, &topic, &format!("g-{topic}"), count],
-            )?)
-        };
-        let before = read("2")?;
-        broker.restart(signal)?;
-        let after = read("1")?;
-        match (before.trim(), after.trim()) {
-            ("a b", "c") => Ok(()),
-            pair => Err(format!("read {pair:?}")),
-        }
+fn check_group_resumes(
+    context: &RunContext,
+    broker: &mut Broker,
+    signal: StopSignal,
+    name: &str,
+) -> Result<(), String> {
+    let topic = format!("group-{}", name.replace(' ', ""));
+    let bootstrap = broker.bootstrap();
+    state::create_topic(context, &bootstrap, &topic, 1)?;
+    state::produce(context, &bootstrap, &topic, &["a", "b", "c"])?;
+    let read = |count: &str| {
+        capture_stdout(script_command(
+            context,
+            "group.py",
+            &[&bootstrap, &topic, &format!("g-{topic}"), count],
+        )?)
+    };
+    let before = read("2")?;
+    broker.restart(signal)?;
+    let after = read("1")?;
+    match (before.trim(), after.trim()) {
+        ("a b", "c") => Ok(()),
+        pair => Err(format!("read {pair:?}")),
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::context::RunContext;
 use crate::suite_dir::SuiteDir;
-use crate::verdict::{TestResult, Verdict};
+use crate::verdict::TestResult;
 
 const FRESH_START_SYNCS_MAX: usize = 4;
 const WARM_START_SYNCS_MAX: usize = 1;
@@ -11,12 +11,7 @@ const WARM_START_SYNCS_MAX: usize = 1;
 pub fn run(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> Vec<TestResult> {
     let names = ["sync calls of a fresh start", "sync calls of a warm start"];
     if kind == BrokerKind::Kafka {
-        let skip = |name: &str| TestResult {
-            name: name.into(),
-            verdict: Verdict::Skip,
-            detail: "not asked of Kafka".into(),
-        };
-        return names.map(skip).into();
+        return names.map(TestResult::skipped_on_kafka).into();
     }
     let counts = count_sync_calls(context, suite_dir);
     let check = |counts: &Result<(usize, usize), String>, fresh: bool| match counts {
@@ -31,8 +26,8 @@ pub fn run(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> Vec<
         }
     };
     vec![
-        TestResult::from_result(names[0], check(&counts, true)),
-        TestResult::from_result(names[1], check(&counts, false)),
+        TestResult::new(names[0], check(&counts, true)),
+        TestResult::new(names[1], check(&counts, false)),
     ]
 }
 

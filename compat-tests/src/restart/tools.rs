@@ -42,8 +42,8 @@ pub fn check_console_consumer(context: &RunContext, broker: &Broker) -> Vec<Test
         &["\"group\":\"g-group-SIGTERM\"", "\"generation\":1"],
     );
     vec![
-        TestResult::from_result("console consumer reads offsets", offsets),
-        TestResult::from_result("console consumer reads groups", groups),
+        TestResult::new("console consumer reads offsets", offsets),
+        TestResult::new("console consumer reads groups", groups),
     ]
 }
 
@@ -79,7 +79,7 @@ pub fn check_dump_log(context: &RunContext, broker: &Broker) -> Vec<TestResult> 
     };
     [("log", 4), ("index", 4), ("timeindex", 4), ("snapshot", 1)]
         .map(|(extension, files_min)| {
-            TestResult::from_result(
+            TestResult::new(
                 format!("the log dumper reads .{extension}"),
                 test(extension, files_min),
             )

@@ -25,7 +25,7 @@ pub fn run(
     other: &mut Broker,
 ) -> Result<Vec<TestResult>, String> {
     let play = |broker: &Broker| -> Vec<(String, Result<(), String>)> {
-        let scenarios = scenarios::all();
+        let scenarios = scenarios::SCENARIOS;
         let mut inspector = match Inspector::new(context, broker) {
             Ok(inspector) => inspector,
             Err(reason) => return vec![("a connection".into(), Err(reason))],
@@ -35,7 +35,8 @@ pub fn run(
             .map(|scenario| (scenario.name.to_string(), scenario.play(&mut inspector)));
         results.chain(offsets::play(context, broker)).collect()
     };
-    let (oracle, subject) = (&*kafka, &*other);
+    let oracle = &*kafka;
+    let subject = &*other;
     let (kafka_results, other_results) = std::thread::scope(|scope| {
         let other_results = scope.spawn(|| play(subject));
         (play(oracle), other_results.join())
@@ -44,11 +45,11 @@ pub fn run(
     let mut tests = Vec::new();
     for ((name, kafka), (_, other)) in kafka_results.into_iter().zip(other_results) {
         let both = kafka.map_err(|reason| format!("Kafka: {reason}")).and(other);
-        tests.push(TestResult::from_result(name, both));
+        tests.push(TestResult::new(name, both));
     }
     for (broker, label) in [(oracle, "Kafka"), (subject, "the other")] {
         for (name, result) in check_shell_tools(context, broker) {
-            tests.push(TestResult::from_result(format!("{name}, {label}"), result));
+            tests.push(TestResult::new(format!("{name}, {label}"), result));
         }
     }
     other.stop(StopSignal::Term)?;

@@ -2,6 +2,7 @@
 
 use super::inspector::{Inspector, PartitionState};
 use super::poll_until;
+use RetentionStep::*;
 
 /// The size of each record's value. A one-record batch is slightly larger.
 const VALUE_BYTES: usize = 500;
@@ -34,193 +35,190 @@ pub struct RetentionScenario {
     pub name: &'static str,
     topic: &'static str,
     configs: &'static [(&'static str, &'static str)],
-    steps: Vec<RetentionStep>,
+    steps: &'static [RetentionStep],
 }
 
-/// Returns all scenarios. Their topics have unlimited retention unless they configure otherwise.
-pub fn all() -> Vec<RetentionScenario> {
-    use RetentionStep::*;
-    let scenario = |name, topic, configs, steps| RetentionScenario { name, topic, configs, steps };
-    const TWO_BATCH_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "1200");
-    vec![
-        scenario(
-            "segments over retention.bytes go, whole ones only",
-            "by-size",
-            &[TWO_BATCH_SEGMENTS],
-            vec![
-                Produce(10, 0),
-                Expect(0, 10, &[0, 2, 4, 6, 8], Some(0), None),
-                SetTopicConfig("retention.bytes", "3000"),
-                Expect(4, 10, &[4, 6, 8], Some(4), None),
-                ExpectDeletedFiles,
-                ExpectUnchanged(4, 10, &[4, 6, 8]),
-            ],
-        ),
-        scenario(
-            "retention.bytes=0 empties the log",
-            "to-nothing",
-            &[TWO_BATCH_SEGMENTS],
-            vec![
-                Produce(3, 0),
-                SetTopicConfig("retention.bytes", "0"),
-                Expect(3, 3, &[3], None, None),
-                Produce(1, 0),
-                Expect(4, 4, &[4], None, None),
-            ],
-        ),
-        scenario(
-            "segments whose newest record is too old go",
-            "by-time",
-            &[TWO_BATCH_SEGMENTS],
-            vec![
-                Produce(5, -3 * HOUR_MS),
-                Produce(3, 0),
-                SetTopicConfig("retention.ms", "3600000"),
-                Expect(4, 8, &[4, 6], Some(4), None),
-            ],
-        ),
-        scenario(
-            "a record of the future keeps its segment",
-            "by-future",
-            &[TWO_BATCH_SEGMENTS],
-            vec![
-                Produce(2, -3 * HOUR_MS),
-                Produce(1, HOUR_MS / 2),
-                Produce(3, -3 * HOUR_MS),
-                SetTopicConfig("retention.ms", "3600000"),
-                Expect(2, 6, &[2, 4], Some(2), None),
-            ],
-        ),
-        scenario(
-            "a log that is all too old is empty, its active segment too",
-            "all-old",
-            &[TWO_BATCH_SEGMENTS],
-            vec![
-                Produce(3, -3 * HOUR_MS),
-                SetTopicConfig("retention.ms", "3600000"),
-                Expect(3, 3, &[3], None, None),
-                ExpectDeletedFiles,
-                Produce(1, 0),
-                Expect(3, 4, &[3], Some(3), None),
-            ],
-        ),
-        scenario(
-            "without timestamps the time of the file counts",
-            "unstamped",
-            &[TWO_BATCH_SEGMENTS],
-            vec![
-                ProduceWithoutTimestamp,
-                ProduceWithoutTimestamp,
-                ProduceWithoutTimestamp,
-                SetTopicConfig("retention.ms", "3600000"),
-                ExpectUnchanged(0, 3, &[0, 2]),
-                SetTopicConfig("retention.ms", "1000"),
-                Expect(3, 3, &[3], None, None),
-            ],
-        ),
-        scenario(
-            "segments below the log start go",
-            "by-start",
-            &[TWO_BATCH_SEGMENTS],
-            vec![
-                Produce(8, 0),
-                DeleteRecords(5),
-                Expect(5, 8, &[4, 6], Some(5), Some(5)),
-                DeleteRecords(-1),
-                Expect(8, 8, &[6], None, Some(8)),
-            ],
-        ),
-        scenario(
-            "an empty cleanup.policy keeps everything above the log start",
-            "no-policy",
-            &[
-                TWO_BATCH_SEGMENTS,
-                ("cleanup.policy", ""),
-                ("retention.ms", "1"),
-                ("retention.bytes", "1"),
-            ],
-            vec![
-                Produce(6, -3 * HOUR_MS),
-                ExpectUnchanged(0, 6, &[0, 2, 4]),
-                DeleteRecords(3),
-                Expect(3, 6, &[2, 4], Some(3), Some(3)),
-                SetTopicConfig("cleanup.policy", "delete"),
-                Expect(6, 6, &[6], None, None),
-            ],
-        ),
-        scenario(
-            "a default of the broker reaches running logs",
-            "by-default",
-            &[TWO_BATCH_SEGMENTS],
-            vec![
-                Produce(8, -3 * HOUR_MS),
-                SetTopicConfig("retention.ms", "-"),
-                SetTopicConfig("retention.bytes", "-"),
-                SetBrokerDefault("log.retention.bytes", "3000"),
-                Expect(2, 8, &[2, 4, 6], Some(2), None),
-                SetBrokerDefault("log.retention.bytes", "-"),
-                SetBrokerDefault("log.retention.ms", "3600000"),
-                Expect(8, 8, &[8], None, None),
-                SetBrokerDefault("log.retention.ms", "-"),
-            ],
-        ),
-        scenario(
-            "a segment rolls when its first record is segment.ms old",
-            "roll-time",
-            &[("segment.ms", "1000")],
-            vec![
-                ProduceAt(0),
-                ProduceAt(1000),
-                ProduceAt(1001),
-                ProduceAt(500),
-                ProduceAt(2002),
-                Expect(0, 5, &[0, 2, 4], Some(0), None),
-            ],
-        ),
-        scenario(
-            "a changed segment.ms reaches a running log",
-            "roll-changed",
-            &[],
-            vec![
-                ProduceAt(0),
-                ProduceAt(5000),
-                SetTopicConfig("segment.ms", "1000"),
-                ProduceAt(5001),
-                Expect(0, 3, &[0, 2], Some(0), None),
-            ],
-        ),
-        scenario(
-            "a segment rolls when its indexes are full",
-            "roll-index",
-            &[("segment.index.bytes", "48"), ("index.interval.bytes", "1")],
-            vec![
-                ProduceAt(0),
-                ProduceAt(1),
-                ProduceAt(2),
-                ProduceAt(3),
-                ProduceAt(4),
-                ProduceAt(5),
-                ProduceAt(6),
-                ProduceAt(7),
-                ProduceAt(8),
-                ProduceAt(9),
-                Expect(0, 10, &[0, 4, 8], Some(0), None),
-            ],
-        ),
-        scenario(
-            "a changed segment size reaches a running log",
-            "roll-size",
-            &[],
-            vec![
-                Produce(5, 0),
-                Expect(0, 5, &[0], Some(0), None),
-                SetTopicConfig("internal.segment.bytes", "1200"),
-                Produce(3, 0),
-                Expect(0, 8, &[0, 5, 7], Some(0), None),
-            ],
-        ),
-    ]
-}
+const TWO_BATCH_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "1200");
+
+/// Each topic has unlimited retention unless its scenario configures otherwise.
+pub const SCENARIOS: &[RetentionScenario] = &[
+    RetentionScenario {
+        name: "segments over retention.bytes go, whole ones only",
+        topic: "by-size",
+        configs: &[TWO_BATCH_SEGMENTS],
+        steps: &[
+            Produce(10, 0),
+            Expect(0, 10, &[0, 2, 4, 6, 8], Some(0), None),
+            SetTopicConfig("retention.bytes", "3000"),
+            Expect(4, 10, &[4, 6, 8], Some(4), None),
+            ExpectDeletedFiles,
+            ExpectUnchanged(4, 10, &[4, 6, 8]),
+        ],
+    },
+    RetentionScenario {
+        name: "retention.bytes=0 empties the log",
+        topic: "to-nothing",
+        configs: &[TWO_BATCH_SEGMENTS],
+        steps: &[
+            Produce(3, 0),
+            SetTopicConfig("retention.bytes", "0"),
+            Expect(3, 3, &[3], None, None),
+            Produce(1, 0),
+            Expect(4, 4, &[4], None, None),
+        ],
+    },
+    RetentionScenario {
+        name: "segments whose newest record is too old go",
+        topic: "by-time",
+        configs: &[TWO_BATCH_SEGMENTS],
+        steps: &[
+            Produce(5, -3 * HOUR_MS),
+            Produce(3, 0),
+            SetTopicConfig("retention.ms", "3600000"),
+            Expect(4, 8, &[4, 6], Some(4), None),
+        ],
+    },
+    RetentionScenario {
+        name: "a record of the future keeps its segment",
+        topic: "by-future",
+        configs: &[TWO_BATCH_SEGMENTS],
+        steps: &[
+            Produce(2, -3 * HOUR_MS),
+            Produce(1, HOUR_MS / 2),
+            Produce(3, -3 * HOUR_MS),
+            SetTopicConfig("retention.ms", "3600000"),
+            Expect(2, 6, &[2, 4], Some(2), None),
+        ],
+    },
+    RetentionScenario {
+        name: "a log that is all too old is empty, its active segment too",
+        topic: "all-old",
+        configs: &[TWO_BATCH_SEGMENTS],
+        steps: &[
+            Produce(3, -3 * HOUR_MS),
+            SetTopicConfig("retention.ms", "3600000"),
+            Expect(3, 3, &[3], None, None),
+            ExpectDeletedFiles,
+            Produce(1, 0),
+            Expect(3, 4, &[3], Some(3), None),
+        ],
+    },
+    RetentionScenario {
+        name: "without timestamps the time of the file counts",
+        topic: "unstamped",
+        configs: &[TWO_BATCH_SEGMENTS],
+        steps: &[
+            ProduceWithoutTimestamp,
+            ProduceWithoutTimestamp,
+            ProduceWithoutTimestamp,
+            SetTopicConfig("retention.ms", "3600000"),
+            ExpectUnchanged(0, 3, &[0, 2]),
+            SetTopicConfig("retention.ms", "1000"),
+            Expect(3, 3, &[3], None, None),
+        ],
+    },
+    RetentionScenario {
+        name: "segments below the log start go",
+        topic: "by-start",
+        configs: &[TWO_BATCH_SEGMENTS],
+        steps: &[
+            Produce(8, 0),
+            DeleteRecords(5),
+            Expect(5, 8, &[4, 6], Some(5), Some(5)),
+            DeleteRecords(-1),
+            Expect(8, 8, &[6], None, Some(8)),
+        ],
+    },
+    RetentionScenario {
+        name: "an empty cleanup.policy keeps everything above the log start",
+        topic: "no-policy",
+        configs: &[
+            TWO_BATCH_SEGMENTS,
+            ("cleanup.policy", ""),
+            ("retention.ms", "1"),
+            ("retention.bytes", "1"),
+        ],
+        steps: &[
+            Produce(6, -3 * HOUR_MS),
+            ExpectUnchanged(0, 6, &[0, 2, 4]),
+            DeleteRecords(3),
+            Expect(3, 6, &[2, 4], Some(3), Some(3)),
+            SetTopicConfig("cleanup.policy", "delete"),
+            Expect(6, 6, &[6], None, None),
+        ],
+    },
+    RetentionScenario {
+        name: "a default of the broker reaches running logs",
+        topic: "by-default",
+        configs: &[TWO_BATCH_SEGMENTS],
+        steps: &[
+            Produce(8, -3 * HOUR_MS),
+            SetTopicConfig("retention.ms", "-"),
+            SetTopicConfig("retention.bytes", "-"),
+            SetBrokerDefault("log.retention.bytes", "3000"),
+            Expect(2, 8, &[2, 4, 6], Some(2), None),
+            SetBrokerDefault("log.retention.bytes", "-"),
+            SetBrokerDefault("log.retention.ms", "3600000"),
+            Expect(8, 8, &[8], None, None),
+            SetBrokerDefault("log.retention.ms", "-"),
+        ],
+    },
+    RetentionScenario {
+        name: "a segment rolls when its first record is segment.ms old",
+        topic: "roll-time",
+        configs: &[("segment.ms", "1000")],
+        steps: &[
+            ProduceAt(0),
+            ProduceAt(1000),
+            ProduceAt(1001),
+            ProduceAt(500),
+            ProduceAt(2002),
+            Expect(0, 5, &[0, 2, 4], Some(0), None),
+        ],
+    },
+    RetentionScenario {
+        name: "a changed segment.ms reaches a running log",
+        topic: "roll-changed",
+        configs: &[],
+        steps: &[
+            ProduceAt(0),
+            ProduceAt(5000),
+            SetTopicConfig("segment.ms", "1000"),
+            ProduceAt(5001),
+            Expect(0, 3, &[0, 2], Some(0), None),
+        ],
+    },
+    RetentionScenario {
+        name: "a segment rolls when its indexes are full",
+        topic: "roll-index",
+        configs: &[("segment.index.bytes", "48"), ("index.interval.bytes", "1")],
+        steps: &[
+            ProduceAt(0),
+            ProduceAt(1),
+            ProduceAt(2),
+            ProduceAt(3),
+            ProduceAt(4),
+            ProduceAt(5),
+            ProduceAt(6),
+            ProduceAt(7),
+            ProduceAt(8),
+            ProduceAt(9),
+            Expect(0, 10, &[0, 4, 8], Some(0), None),
+        ],
+    },
+    RetentionScenario {
+        name: "a changed segment size reaches a running log",
+        topic: "roll-size",
+        configs: &[],
+        steps: &[
+            Produce(5, 0),
+            Expect(0, 5, &[0], Some(0), None),
+            SetTopicConfig("internal.segment.bytes", "1200"),
+            Produce(3, 0),
+            Expect(0, 8, &[0, 5, 7], Some(0), None),
+        ],
+    },
+];
 
 impl RetentionScenario {
     /// # Errors
@@ -246,26 +244,20 @@ impl RetentionScenario {
     ) -> Result<(), String> {
         let topic = self.topic;
         match step {
-            RetentionStep::Produce(count, from_now) => {
+            Produce(count, from_now) => {
                 let timestamp = now_ms() + from_now;
                 (0..*count).try_for_each(|_| {
                     inspector.produce(topic, &[value], Some(timestamp)).map(|_| ())
                 })
             }
-            RetentionStep::ProduceAt(delta_ms) => {
+            ProduceAt(delta_ms) => {
                 inspector.produce(topic, &[value], Some(1_700_000_000_000 + delta_ms)).map(|_| ())
             }
-            RetentionStep::ProduceWithoutTimestamp => {
-                inspector.produce(topic, &[value], Some(-1)).map(|_| ())
-            }
-            RetentionStep::SetTopicConfig(key, new_value) => {
-                inspector.alter_config(2, topic, key, new_value)
-            }
-            RetentionStep::SetBrokerDefault(key, new_value) => {
-                inspector.alter_config(4, "", key, new_value)
-            }
-            RetentionStep::DeleteRecords(offset) => inspector.delete_records(topic, *offset),
-            RetentionStep::ExpectDeletedFiles => {
+            ProduceWithoutTimestamp => inspector.produce(topic, &[value], Some(-1)).map(|_| ()),
+            SetTopicConfig(key, new_value) => inspector.alter_config(2, topic, key, new_value),
+            SetBrokerDefault(key, new_value) => inspector.alter_config(4, "", key, new_value),
+            DeleteRecords(offset) => inspector.delete_records(topic, *offset),
+            ExpectDeletedFiles => {
                 let is_gone = |inspector: &mut Inspector| {
                     inspector.list_base_offsets(topic, ".log.deleted").is_empty()
                 };
@@ -275,7 +267,7 @@ impl RetentionScenario {
                 poll_until(|| Ok(require(!is_gone(inspector), "no file is called .deleted")))?;
                 poll_until(|| Ok(require(is_gone(inspector), "deleted files stay")))
             }
-            RetentionStep::Expect(earliest, latest, segments, first, checkpoint) => {
+            Expect(earliest, latest, segments, first, checkpoint) => {
                 let expected = PartitionState {
                     earliest: *earliest,
                     latest: *latest,
@@ -290,7 +282,7 @@ impl RetentionScenario {
                     Ok(if state == expected { Ok(()) } else { Err(mismatch()) })
                 })
             }
-            RetentionStep::ExpectUnchanged(earliest, latest, segments) => {
+            ExpectUnchanged(earliest, latest, segments) => {
                 std::thread::sleep(std::time::Duration::from_millis(1500));
                 let state = inspector.read_state(topic)?;
                 let actual = (state.earliest, state.latest, &*state.segments);

@@ -30,7 +30,8 @@ impl Copier {
         let jars = context
             .cache_dir
             .join(format!("java-client-{}/libs/*", context.pin("JAVA_CLIENT_NEW")?));
-        let (jars, classes) = (path_string(jars), path_string(work_dir.join("classes")));
+        let jars = path_string(jars);
+        let classes = path_string(work_dir.join("classes"));
         let mut javac = Command::new("javac");
         javac.args(["-nowarn", "-d", &classes, "-cp", &jars]).arg(dir.join("Copy.java"));
         capture_stdout(javac)?;

@@ -46,7 +46,9 @@ impl DelayingRelay {
     }
 
     pub fn start(self: &Arc<Self>, client: TcpStream, broker: TcpStream) -> std::io::Result<()> {
-        let (mut from, mut to, this) = (client.try_clone()?, broker.try_clone()?, self.clone());
+        let mut from = client.try_clone()?;
+        let mut to = broker.try_clone()?;
+        let this = self.clone();
         std::thread::spawn(move || {
             while let Some(frame) = read_frame(&mut from) {
                 this.maybe_delay(&frame);
@@ -57,7 +59,8 @@ impl DelayingRelay {
             }
             let _ = to.shutdown(Shutdown::Both);
         });
-        let (mut from, mut to) = (broker, client);
+        let mut from = broker;
+        let mut to = client;
         std::thread::spawn(move || {
             let _ = std::io::copy(&mut from, &mut to);
             let _ = to.shutdown(Shutdown::Both);
@@ -84,7 +87,8 @@ impl DelayingRelay {
         if !is_replayable || !self.should_inject(REPLAY_ONE_IN) {
             return;
         }
-        let (this, frame) = (self.clone(), frame.to_vec());
+        let this = self.clone();
+        let frame = frame.to_vec();
         let delay = Duration::from_millis(self.random_below(REPLAY_DELAY_MS_MAX));
         std::thread::spawn(move || {
             std::thread::sleep(delay);

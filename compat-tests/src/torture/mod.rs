@@ -16,7 +16,7 @@ use crate::context::RunContext;
 use crate::faults::{ActivityCounts, FaultScenario, report_activity, seed};
 use crate::proxy::Proxy;
 use crate::restart::load::{Load, script_command};
-use crate::restart::{capture_stdout, history as source, state};
+use crate::restart::{capture_stdout, history as source_history, state};
 use crate::suite::Tier;
 use crate::suite_dir::SuiteDir;
 use crate::verdict::TestResult;
@@ -48,7 +48,7 @@ pub fn run(
     let scenario = FaultScenario { context, suite_dir, seed: seed() };
     println!("    seed {}", scenario.seed);
     let self_check_result =
-        TestResult::from_result("the checker names planted anomalies", history::self_check());
+        TestResult::new("the checker names planted anomalies", history::self_check());
     let result = run_workload(&scenario, kind)?;
     let copies = result.histories.iter().map(|(name, history)| {
         let committed = history.txns.values().filter(|txn| txn.committed).count();
@@ -77,7 +77,7 @@ fn run_workload(scenario: &FaultScenario<'_>, kind: BrokerKind) -> Result<Tortur
     let port = ports::find_free()?;
     let relay = DelayingRelay::new(port, scenario.seed);
     let shared_relay = relay.clone();
-    let proxy = Proxy::serve(port, move |copier, broker| shared_relay.start(copier, broker))?;
+    let proxy = Proxy::serve(port, move |client, broker| shared_relay.start(client, broker))?;
     let mut broker =
         Broker::start(kind, context, "torture", &settings(scenario, port, proxy.port)?)?;
     let mut copiers = Copier::all(context, &format!("127.0.0.1:{}", proxy.port), work_dir.clone())?;
@@ -104,7 +104,7 @@ fn run_workload(scenario: &FaultScenario<'_>, kind: BrokerKind) -> Result<Tortur
     relay.disable();
     // Restart the copiers as a supervisor would, in case an outage left one hanging.
     copiers.iter_mut().try_for_each(Copier::kill_and_restart)?;
-    let originals = source::parse(&read_all(context, &broker, "in")?)?;
+    let originals = source_history::parse(&read_all(context, &broker, "in")?)?;
     catch_up(context, &broker, &mut copiers, &originals)?;
     copiers.iter_mut().try_for_each(Copier::stop)?;
     drop(live_reader);
@@ -113,7 +113,7 @@ fn run_workload(scenario: &FaultScenario<'_>, kind: BrokerKind) -> Result<Tortur
     let histories = copiers.iter().map(|copier| {
         Ok((
             copier.name,
-            collect_history(context, &broker, copier, &originals, (&live_reads, &offsets))?,
+            collect_history(context, &broker, copier, &originals, &live_reads, &offsets)?,
         ))
     });
     let histories: BTreeMap<_, _> = histories.collect::<Result<_, String>>()?;
@@ -182,8 +182,8 @@ impl FaultInjector {
             copier.signal("-CONT");
             copier.ensure_running()?;
         }
-        let copier = (self.random)(copiers.len() as u64) as usize;
-        let copier = &mut copiers[copier];
+        let index = (self.random)(copiers.len() as u64) as usize;
+        let copier = &mut copiers[index];
         let label = match (self.random)(8) {
             0 | 1 => {
                 copier.replace()?;
@@ -212,7 +212,7 @@ fn catch_up(
     context: &RunContext,
     broker: &Broker,
     copiers: &mut [Copier],
-    originals: &[source::HistoryEntry],
+    originals: &[source_history::HistoryEntry],
 ) -> Result<(), String> {
     let end_offsets: BTreeMap<i32, i64> =
         originals.iter().map(|(partition, offset, _)| (*partition, offset + 1)).collect();
@@ -250,8 +250,9 @@ fn collect_history(
     context: &RunContext,
     broker: &Broker,
     copier: &Copier,
-    originals: &[source::HistoryEntry],
-    (live_reads, offsets): (&Path, &OffsetHistory),
+    originals: &[source_history::HistoryEntry],
+    live_reads: &Path,
+    offsets: &OffsetHistory,
 ) -> Result<History, String> {
     let mut history = History {
         source: originals.to_vec(),

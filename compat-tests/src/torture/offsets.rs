@@ -31,7 +31,8 @@ impl OffsetWatcher {
         let stop_requested = Arc::new(AtomicBool::new(false));
         let stop_flag = stop_requested.clone();
         let thread = std::thread::spawn(move || {
-            let (mut history, mut connection) = (OffsetHistory::new(), None);
+            let mut history = OffsetHistory::new();
+            let mut connection = None;
             while !stop_flag.load(Ordering::Relaxed) {
                 std::thread::sleep(POLL_INTERVAL);
                 if connection.is_none() {
@@ -90,7 +91,8 @@ fn fetch_offsets(
         let id = group["groupId"].as_str()?;
         let topics = group["topics"].as_array().into_iter().flatten();
         for entry in topics.flat_map(|topic| topic["partitions"].as_array().into_iter().flatten()) {
-            let (partition, offset) = (&entry["partitionIndex"], &entry["committedOffset"]);
+            let partition = &entry["partitionIndex"];
+            let offset = &entry["committedOffset"];
             if entry["errorCode"] == 0 && offset.as_i64() >= Some(0) {
                 offsets.push((id.to_string(), partition.as_i64()? as i32, offset.as_i64()?));
             }

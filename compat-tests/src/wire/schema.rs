@@ -18,6 +18,10 @@ impl Versions {
         (self.min..=self.max).contains(&version)
     }
 
+    pub fn intersect(self, other: Versions) -> Versions {
+        Versions { min: self.min.max(other.min), max: self.max.min(other.max) }
+    }
+
     /// Parses `3`, `0-9`, `2+` and `none`.
     fn parse(text: &str) -> Versions {
         let number = |part: &str| part.trim().parse::<i16>().ok();
