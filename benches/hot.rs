@@ -79,7 +79,9 @@ fn bench_log(criterion: &mut Criterion) {
     }
     let end = log.end_offset();
     group.bench_function("plan a fetch", |bench| {
-        bench.iter(|| log.read(black_box(end / 2), end, 1 << 20, true).expect("in the log"));
+        bench.iter(|| {
+            log.read(black_box(end / 2), end, 1 << 20, true).expect("the offset is in the log")
+        });
     });
     group.finish();
 }
@@ -92,20 +94,21 @@ fn bench_searches(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("find a batch");
     let active = log.active_base_offset();
     for (name, offset) in [("sealed", end / 2 + 7), ("active", active + (end - active) / 2)] {
-        let plan = log.plan_read(offset, end).expect("in the log");
+        let plan = log.plan_read(offset, end).expect("the offset is in the log");
         group.bench_function(format!("by offset, {name}"), |bench| {
-            bench.iter(|| black_box(&plan).locate(1, true).expect("a file of ours"));
+            bench.iter(|| black_box(&plan).locate(1, true).expect("the bench's log is accessible"));
         });
         // Timestamps advance by one millisecond per offset.
         let plan = log.plan_timestamp_search(NOW_MS + offset);
         group.bench_function(format!("by time, {name}"), |bench| {
-            let lookup = || black_box(&plan).first_at_or_after().expect("a file of ours");
+            let lookup =
+                || black_box(&plan).first_at_or_after().expect("the bench's log is accessible");
             assert_eq!(lookup().map(|lookup| lookup.offset), Some(offset));
             bench.iter(lookup);
         });
     }
     group.bench_function("plan by offset", |bench| {
-        bench.iter(|| log.plan_read(black_box(end / 2), end).expect("in the log"));
+        bench.iter(|| log.plan_read(black_box(end / 2), end).expect("the offset is in the log"));
     });
     group.bench_function("plan by time", |bench| {
         bench.iter(|| log.plan_timestamp_search(black_box(NOW_MS + end / 2)));
@@ -128,14 +131,14 @@ fn build_search_log(path: &std::path::Path) -> Log {
             NOW_MS,
             None,
         )
-        .expect("space");
+        .expect("the disk has space");
     }
     log
 }
 
 /// Encodes a handler's response into the buffers that are written to the socket.
 fn bench_responses(criterion: &mut Criterion) {
-    let mut group = criterion.benchmark_group("encode an answer");
+    let mut group = criterion.benchmark_group("encode a response");
     for partitions in [1, 100] {
         let produce = produce_response(partitions);
         group.bench_function(format!("produce v12, partitions: {partitions}"), |bench| {
@@ -151,7 +154,7 @@ fn bench_responses(criterion: &mut Criterion) {
 
 fn encode_response(response: &impl WireResponse, version: i16) -> usize {
     let mut pieces = ResponseChunks::new();
-    response.encode_chunks(&mut pieces, version).expect("a sound answer");
+    response.encode_chunks(&mut pieces, version).expect("a valid response");
     black_box(pieces.finish()).len()
 }
 
@@ -188,15 +191,15 @@ fn fetch_response(partitions: i32, records: &Bytes) -> FetchResponse {
 }
 
 fn validate(batch: &Bytes) -> CheckedBatch {
-    check(batch, &BatchRules::defaults(NOW_MS)).expect("a sound batch")
+    check(batch, &BatchRules::defaults(NOW_MS)).expect("a valid batch")
 }
 
 fn append(log: &mut Log, batch: &CheckedBatch) {
     if log.size_bytes() > LOG_BYTES_MAX {
-        log.truncate_fully(0, NOW_MS).expect("a file of ours");
+        log.truncate_fully(0, NOW_MS).expect("the bench's log is accessible");
     }
     log.append(batch, VerificationGuard::NotRequired, LeaderEpoch(0), NOW_MS, None)
-        .expect("space on the disk");
+        .expect("the disk has space");
 }
 
 fn new_log(path: &std::path::Path, config: LogConfig) -> Log {

@@ -104,7 +104,7 @@ fn run_case(args: &[String]) -> Result<ExitCode, String> {
                 serve(&dispatch, full.clone()).await?;
                 fetch_frame(0, full.len() as i32)
             }
-            other => return Err(format!("no case is called `{other}`")),
+            other => return Err(format!("unknown case `{other}`")),
         };
         for _ in 0..requests {
             serve(&dispatch, frame.clone()).await?;
@@ -120,7 +120,7 @@ async fn start_node(dir: &str) -> Result<Node, String> {
         ProcessContext { variables: Vec::new(), files: Files::Real, ephemeral_dir: String::new() };
     let parsed =
         cli::parse(args.map(Into::into), &cli_context).map_err(|failure| failure.to_string())?;
-    let cli::Command::Run(run) = parsed else { return Err("not asked to run".to_owned()) };
+    let cli::Command::Run(run) = parsed else { return Err("expected a run command".to_owned()) };
     let env = Env {
         clock: Clock::real(),
         random: Random::seeded(1),
@@ -149,6 +149,6 @@ async fn serve(dispatch: &Dispatcher, frame: Bytes) -> Result<(), String> {
     };
     match dispatch.call(incoming).await {
         RequestProgress::Done(Reply::Frame { .. }) => Ok(()),
-        _ => Err("the request was not answered at once".to_owned()),
+        _ => Err("the request did not complete immediately".to_owned()),
     }
 }

@@ -67,7 +67,7 @@ fn drive(port: u16, connections: u32, duration: Duration) -> Result<f64, String>
         epoll::wait(&poll, spare_capacity(&mut events), Some(&RESPONSE_TIMEOUT))
             .map_err(|error| error.to_string())?;
         if events.is_empty() {
-            return Err("no answer came".to_owned());
+            return Err("timed out waiting for a response".to_owned());
         }
         for event in &events {
             let producer = &mut producers[event.data.u64() as usize];
@@ -128,7 +128,7 @@ impl Producer {
                 self.inbound.clear();
                 Ok(true)
             }
-            code => Err(format!("a Produce was answered with the error {code:?}")),
+            code => Err(format!("Produce returned error {code:?}")),
         }
     }
 }

@@ -90,7 +90,7 @@ struct BatchPrefix {
 impl BatchPrefix {
     fn new(batch: &[u8], prefix_bytes: usize) -> Self {
         let (prefix, zeros) = batch.split_at(prefix_bytes);
-        assert!(zeros.iter().all(|byte| *byte == 0), "only zeros follow the front");
+        assert!(zeros.iter().all(|byte| *byte == 0), "only zeros follow the prefix");
         Self { bytes: prefix.to_vec(), zeros: zeros.len(), zeros_crc: crc32c::crc32c(zeros) }
     }
 

@@ -155,7 +155,7 @@ impl Member {
             clock.sleep_until(next).await;
             next = next + HEARTBEAT_INTERVAL;
             if !self.heartbeat().await? {
-                return Err("a group that had settled began to rebalance".to_owned());
+                return Err("a stable group started to rebalance".to_owned());
             }
             response_count.fetch_add(1, Ordering::Relaxed);
         }

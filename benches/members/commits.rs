@@ -88,7 +88,7 @@ async fn run_pipeline(
     client.send(&frame.repeat(depth)).await?;
     loop {
         if client.receive().await? != expected {
-            return Err("an OffsetCommit was refused".to_owned());
+            return Err("an OffsetCommit was rejected".to_owned());
         }
         committed.fetch_add(PARTITIONS as u64, Ordering::Relaxed);
         client.send(&frame).await?;

@@ -155,7 +155,7 @@ pub async fn run(
     tokio::select! {
         failed = run_for(&mut tasks, STABILIZATION_TIMEOUT) => {
             failed?;
-            return Err("the group does not become stable".to_owned());
+            return Err("the group did not become stable in time".to_owned());
         }
         () = group.stable.notified() => {}
     }

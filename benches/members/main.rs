@@ -57,7 +57,7 @@ fn main() -> ExitCode {
 async fn run(args: &[String]) -> BenchResult<()> {
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let [port, workload, numbers @ ..] = &args[..] else {
-        return Err("usage: members PORT WHAT NUMBER...".to_owned());
+        return Err("usage: members PORT WORKLOAD NUMBER...".to_owned());
     };
     let port = port.parse().map_err(error_text)?;
     let numbers: Vec<usize> =
@@ -87,7 +87,7 @@ async fn run(args: &[String]) -> BenchResult<()> {
         ("read", [transactions, records, readings]) => {
             readers::run(port, *transactions, *records, *readings).await
         }
-        _ => Err(format!("unknown, or not as many numbers: {workload}")),
+        _ => Err(format!("unknown workload or wrong number of arguments: {workload}")),
     }
 }
 

@@ -63,7 +63,7 @@ async fn read_topic(client: &mut Client, isolation: i8) -> BenchResult<ReadTotal
                 return Err(format!("Fetch: error {}", part.error_code));
             }
             let records = part.records.unwrap_or_default();
-            let offset = offsets.get_mut(&part.partition_index).ok_or("a strange partition")?;
+            let offset = offsets.get_mut(&part.partition_index).ok_or("unexpected partition")?;
             for batch in batches(&records) {
                 let (header, batch) = batch.map_err(error_text)?;
                 *offset = header.next_offset();

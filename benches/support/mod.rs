@@ -55,7 +55,7 @@ pub fn fetch_frame(offset: i64, bytes_max: i32) -> Bytes {
 pub fn parse_and_guard(mut frame: Bytes) -> (RequestHeader, Bytes) {
     let header = RequestHeader::parse(&mut frame).expect("a header");
     let charge_max = guard::charge_max(frame.len());
-    guard::check(header.key, header.version, &frame, charge_max).expect("a sound body");
+    guard::check(header.key, header.version, &frame, charge_max).expect("a valid body");
     (header, frame)
 }
 

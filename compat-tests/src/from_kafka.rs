@@ -55,7 +55,7 @@ pub fn run(
     ));
     let metadata_result = match kind {
         BrokerKind::Ottla if read_dir_contents(&metadata_dir)? != metadata => {
-            Err("it was changed".to_string())
+            Err("Kafka's metadata log was modified".to_string())
         }
         _ => Ok(()),
     };

@@ -51,7 +51,7 @@ fn build_fuzzer(context: &RunContext) -> Result<PathBuf, String> {
         .current_dir(&crate_dir)
         .status();
     if !status.map_err(|e| format!("cargo: {e}"))?.success() {
-        return Err("the fuzz targets cannot be built".to_owned());
+        return Err("cargo failed to build the fuzz targets".to_owned());
     }
     Ok(context.cache_dir.join("fuzz").join(TARGET_TRIPLE).join("release/ottla-fuzz"))
 }
@@ -109,7 +109,9 @@ fn fuzz_target(
         true => Ok(count),
         false => {
             let artifact_dir = artifact_dir.display();
-            Err(format!("broken; keep the input of {artifact_dir} in fuzz/findings/{name}"))
+            Err(format!(
+                "the target failed; copy the input from {artifact_dir} to fuzz/findings/{name}"
+            ))
         }
     }
 }

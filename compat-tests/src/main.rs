@@ -109,7 +109,7 @@ fn run(options: &Options) -> Result<u8, String> {
     if all_passed {
         let _ = std::fs::remove_dir_all(&context.work_dir);
     } else {
-        eprintln!("what brokers and clients wrote: {}", context.work_dir.display());
+        eprintln!("broker and client logs are in {}", context.work_dir.display());
     }
     let skipped: Vec<&str> = suites
         .iter()

@@ -20,13 +20,14 @@ pub struct Options {
     only: Vec<String>,
 }
 
-const USAGE: &str = "usage: compat-tests/run [--all|--long] [--only NAME]... [--oracle|--self-check]
-  without arguments   the set that CI runs
-  --all, --long       every folder; with the long ones too
-  --only NAME         this folder only; prints NOT RUN for the rest and exits 3
-  --oracle            runs Apache Kafka instead and records oracle.json, or fails if a record no longer holds
-  --self-check        runs the folders against spoiled answers and a dead port: each must fail
-                      (with --oracle too, Kafka's answers are the ones that are spoiled)";
+const USAGE: &str =
+    "usage: compat-tests/run [--all|--long] [--only NAME]... [--oracle|--self-check]
+  without arguments   runs the suites that CI runs
+  --all, --long       adds the slower suites; --long adds the longest too
+  --only NAME         runs only this suite; prints NOT RUN for the rest and exits 3
+  --oracle            runs Apache Kafka instead and records or verifies oracle.json
+  --self-check        verifies that each suite fails on corrupted responses and on a dead port
+                      (with --oracle, Kafka's responses are corrupted instead of Ottla's)";
 
 impl Options {
     pub fn parse(args: &[String]) -> Result<Options, String> {
@@ -41,10 +42,10 @@ impl Options {
                 "--oracle" => oracle = true,
                 "--self-check" => self_check = true,
                 "--only" => {
-                    let names = args.next().ok_or("--only needs the name of a folder")?;
+                    let names = args.next().ok_or("--only needs the name of a suite")?;
                     options.only.extend(names.split(',').map(String::from));
                 }
-                other => return Err(format!("`{other}` is no option\n{USAGE}")),
+                other => return Err(format!("unknown option `{other}`\n{USAGE}")),
             }
         }
         options.mode = match (self_check, oracle) {
@@ -65,7 +66,7 @@ impl Options {
         if self.is_partial() {
             let names = suites.iter().map(|s| s.dir.name.as_str()).collect::<Vec<_>>().join(", ");
             let selected = self.only.iter().map(|name| {
-                find_suite(name).ok_or(format!("no folder is called `{name}`; there are {names}"))
+                find_suite(name).ok_or(format!("unknown suite `{name}`; choose from {names}"))
             });
             return selected.collect();
         }

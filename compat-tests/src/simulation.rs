@@ -30,7 +30,7 @@ fn simulate_seeds(context: &RunContext, first_seed: u64) -> Result<TestResult, S
     let summaries = SUMMARY_PREFIXES
         .map(|name| printed.lines().find_map(|line| line.find(name).map(|index| &line[index..])));
     for (name, line) in SUMMARY_PREFIXES.iter().zip(summaries) {
-        println!("{}", line.unwrap_or(&format!("{name} not at its end")));
+        println!("{}", line.unwrap_or(&format!("{name} did not finish")));
     }
     let result = match output.status.success() && summaries.iter().all(Option::is_some) {
         true => Ok(()),

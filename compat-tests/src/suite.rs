@@ -165,7 +165,8 @@ impl Suite {
         match first_line(&self.dir.path.join("limit")) {
             None => Ok(DEFAULT_TIMEOUT),
             Some(text) => {
-                let seconds = text.parse().map_err(|_| format!("limit: `{text}` is no number"))?;
+                let seconds =
+                    text.parse().map_err(|_| format!("limit: `{text}` is not a number"))?;
                 Ok(Duration::from_secs(seconds))
             }
         }

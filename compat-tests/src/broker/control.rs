@@ -92,7 +92,7 @@ impl Supervisor {
             "start" => self.broker.start_again()?,
             "spawn" => return self.spawn(argument),
             "end" => self.spawned.retain(|broker| broker.bootstrap() != argument),
-            other => return Err(format!("no order is called `{other}`")),
+            other => return Err(format!("unknown command `{other}`")),
         }
         Ok(String::new())
     }

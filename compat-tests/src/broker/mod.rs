@@ -135,7 +135,7 @@ impl Broker {
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        Err(format!("the threads of {pid} do not stop"))
+        Err(format!("the threads of process {pid} did not stop"))
     }
 
     fn signal(&self, signal: &str) -> Result<(), String> {
@@ -174,7 +174,7 @@ impl Broker {
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        Err(format!("{} goes on", self.kind))
+        Err(format!("{} is still running", self.kind))
     }
 
     /// Starts the stopped broker again on the same port and data.
@@ -248,7 +248,7 @@ fn launch(
             return Ok(child);
         }
         if has_exited {
-            return Err(format!("{kind} ended while starting: {}", last_lines(new_output)));
+            return Err(format!("{kind} exited during startup: {}", last_lines(new_output)));
         }
         std::thread::sleep(Duration::from_millis(if kind == BrokerKind::Kafka { 50 } else { 2 }));
     }

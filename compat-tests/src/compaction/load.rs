@@ -91,7 +91,9 @@ pub fn check_compacted(
     let mut actual = BTreeSet::new();
     for line in retained {
         let args: Vec<&str> = line.split(' ').collect();
-        let [offset, _, key, digest] = args[..] else { return Err(format!("`{line}` is cut")) };
+        let [offset, _, key, digest] = args[..] else {
+            return Err(format!("`{line}` is truncated"));
+        };
         let offset: usize = offset.parse().map_err(|e| format!("`{line}`: {e}"))?;
         let record = sent.get(offset).ok_or_else(|| format!("`{line}` was never sent"))?;
         if record.key != key || record.digest() != digest {
@@ -104,7 +106,7 @@ pub fn check_compacted(
     }
     let superseded = actual.difference(&expected).next();
     superseded.map_or(Ok(()), |superseded| {
-        Err(format!("record {superseded} is superseded and still there"))
+        Err(format!("record {superseded} is superseded but was not removed"))
     })
 }
 
@@ -119,7 +121,7 @@ pub fn self_check() -> Result<(), String> {
     };
     let lines = |offsets: &[usize]| offsets.iter().map(|index| line(*index)).collect::<Vec<_>>();
     let valid = lines(&[51, 52, 53, 54, 55, 56, 57, 58, 59]);
-    check_compacted(&sent, &valid, 54).map_err(|e| format!("a good history is refused: {e}"))?;
+    check_compacted(&sent, &valid, 54).map_err(|e| format!("a valid history was rejected: {e}"))?;
     let all: Vec<usize> = (0..60).collect();
     let replace_in_valid = |from: &str, to: &str| -> Vec<String> {
         valid.iter().map(|line| line.replace(from, to)).collect()
@@ -134,7 +136,7 @@ pub fn self_check() -> Result<(), String> {
     for (name, retained) in anomalies {
         match check_compacted(&sent, &retained, 54) {
             Err(report) if report.contains(name) => {}
-            report => return Err(format!("`{name}` planted: {report:?}")),
+            report => return Err(format!("injected `{name}` was missed: {report:?}")),
         }
     }
     Ok(())

@@ -104,7 +104,9 @@ fn wait_until_compacted(broker: &Broker, topic: &str) -> Result<i64, String> {
         }
         if Instant::now() > deadline {
             let kind = broker.kind;
-            return Err(format!("{kind}: {topic} is compacted to {cleaned_to:?}, of {active:?}"));
+            return Err(format!(
+                "{kind}: {topic} is compacted to {cleaned_to:?}, expected {active:?}"
+            ));
         }
         std::thread::sleep(Duration::from_millis(50));
     }
@@ -133,5 +135,5 @@ fn check_no_swap_files(broker: &Broker) -> Result<(), String> {
         return Err("the partition has no files".into());
     }
     let is_temporary = |name: &&String| name.ends_with(".cleaned") || name.ends_with(".swap");
-    names.iter().find(is_temporary).map_or(Ok(()), |name| Err(format!("{name} is left")))
+    names.iter().find(is_temporary).map_or(Ok(()), |name| Err(format!("{name} was left behind")))
 }

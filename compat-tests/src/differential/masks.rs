@@ -134,13 +134,14 @@ fn retain_case_elements(value: &mut Value, fields: &[&str], key: &str, case: &st
 /// Parses `RULE PATH [by KEY] REASON`. The reason is mandatory.
 fn parse_row(line: &str) -> Result<(MaskRule, String), String> {
     let args: Vec<&str> = line.split_whitespace().collect();
-    let key = || args.get(3).map(|key| key.to_string()).ok_or(format!("`{line}`: by what?"));
+    let key =
+        || args.get(3).map(|key| key.to_string()).ok_or(format!("`{line}`: missing `by KEY`"));
     let (rule, reason_index) = match args.first() {
         Some(&"mask") => (MaskRule::Mask, 2),
         Some(&"sort") => (MaskRule::SortBy(key()?), 4),
         Some(&"subset") => (MaskRule::SubsetBy(key()?), 4),
         Some(&"own") => (MaskRule::OwnBy(key()?), 4),
-        _ => return Err(format!("`{line}`: mask, sort, subset or own?")),
+        _ => return Err(format!("`{line}`: expected mask, sort, subset or own")),
     };
     match (args.get(1), args.get(reason_index)) {
         (Some(path), Some(_)) => Ok((rule, path.to_string())),
@@ -178,7 +179,7 @@ fn describe_shape(value: &Value) -> String {
         Value::Null => "null".into(),
         Value::Bool(_) => "a boolean".into(),
         Value::Number(_) => "a number".into(),
-        Value::String(_) => "a text".into(),
+        Value::String(_) => "a string".into(),
         Value::Array(elements) => format!("{} elements", elements.len()),
         Value::Object(_) => "an object".into(),
     }

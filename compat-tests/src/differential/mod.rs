@@ -61,7 +61,8 @@ pub fn run(
         let other_thread = scope.spawn(|| play(other));
         (play(kafka), other_thread.join())
     });
-    let other_responses = other_responses.map_err(|_| "the player of the other broker panicked")?;
+    let other_responses =
+        other_responses.map_err(|_| "the thread for the broker under test panicked")?;
     for ((item, kafka), other) in items.iter().zip(&kafka_responses).zip(&other_responses) {
         tests.push(TestResult::new(item.name(), compare(&masks, item.name_prefix(), kafka, other)));
     }
@@ -85,7 +86,7 @@ pub fn fetch_api_versions(schemas: &Schemas, address: &str) -> Result<ApiVersion
     let mut connection = Connection::open(address, Duration::from_secs(15))?;
     let request = json!({ "clientSoftwareName": "compat", "clientSoftwareVersion": "1" });
     let Response::Body(response) = connection.call(schemas, "ApiVersions", 3, &request)? else {
-        return Err(format!("{address} does not answer ApiVersions"));
+        return Err(format!("{address} did not respond to ApiVersions"));
     };
     let empty = Vec::new();
     let rows = response["apiKeys"].as_array().unwrap_or(&empty);
@@ -167,7 +168,8 @@ fn compare_api_versions(
 fn check_coverage(cases: &[scenario::Case], api_versions: &ApiVersions) -> Vec<TestResult> {
     let has_case = |api: &str| cases.iter().any(|case| case.api_under_test() == Some(api));
     let test = |api: &String| {
-        let result = if has_case(api) { Ok(()) } else { Err("no table has a case for it".into()) };
+        let result =
+            if has_case(api) { Ok(()) } else { Err("add a case to differential/cases".into()) };
         TestResult::new(format!("table for {api}"), result)
     };
     api_versions.keys().map(test).collect()
@@ -191,7 +193,9 @@ pub fn self_check(context: &RunContext) -> Result<(), String> {
             }
         }
     }
-    missed.first().map_or(Ok(()), |first| Err(format!("{} missed, as {first}", missed.len())))
+    missed.first().map_or(Ok(()), |first| {
+        Err(format!("{} changes were missed, such as {first}", missed.len()))
+    })
 }
 
 type PlayResult = Result<Vec<RecordedResponse>, String>;
@@ -214,7 +218,7 @@ fn compare(
         problems.extend(differences.into_iter().map(|d| format!("{location}: {d}")));
     }
     if kafka.len() != other.len() {
-        problems.push(format!("{} answers on Kafka, {} here", kafka.len(), other.len()));
+        problems.push(format!("{} responses on Kafka, {} here", kafka.len(), other.len()));
     }
     if problems.is_empty() { Ok(()) } else { Err(problems.join("\n")) }
 }

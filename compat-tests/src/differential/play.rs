@@ -115,7 +115,7 @@ impl CaseRun<'_> {
                 let response = connection.receive(self.player.schemas)?;
                 let in_flight = self.in_flight.entry(connection_name.clone()).or_default();
                 if in_flight.is_empty() {
-                    return Err("nothing was sent that waits".into());
+                    return Err("no request is in flight".into());
                 }
                 let (api, version) = in_flight.remove(0);
                 self.record_response(index, &api, version, response);
@@ -123,28 +123,30 @@ impl CaseRun<'_> {
             }
             CaseStep::Until { path, value } => self.retry_until(path, value),
             CaseStep::Keep { name, path } => {
-                let recorded = self.responses.last().ok_or("nothing to keep from")?;
+                let recorded = self.responses.last().ok_or("`keep` must follow a response")?;
                 let value = field(&recorded.response, path)
                     .ok_or_else(|| format!("no `{path}` to keep in {}", recorded.response))?;
                 self.variables.insert(name.clone(), value.clone());
                 Ok(())
             }
             CaseStep::Quiet => {
-                self.responses.last_mut().ok_or("nothing to leave out")?.response =
+                self.responses.last_mut().ok_or("`quiet` must follow a response")?.response =
                     Value::String("not compared".into());
                 Ok(())
             }
             CaseStep::Without { path } => {
                 let recorded =
-                    self.responses.last_mut().ok_or("nothing to leave a field out of")?;
+                    self.responses.last_mut().ok_or("`without` must follow a response")?;
                 let field = field_mut(&mut recorded.response, path)
-                    .ok_or_else(|| format!("no `{path}` to leave out"))?;
+                    .ok_or_else(|| format!("the response has no `{path}`"))?;
                 *field = Value::String("not compared".into());
                 Ok(())
             }
-            CaseStep::Close { connection_name } => {
-                self.connections.remove(connection_name).map(|_| ()).ok_or("none open".into())
-            }
+            CaseStep::Close { connection_name } => self
+                .connections
+                .remove(connection_name)
+                .map(|_| ())
+                .ok_or("no such connection".into()),
         }
     }
 
@@ -202,10 +204,10 @@ impl CaseRun<'_> {
 
     fn retry_until(&mut self, path: &str, value: &Value) -> Result<(), String> {
         let (connection_name, CaseRequest { api, version, body }) =
-            self.last_request.clone().ok_or("nothing to ask again")?;
+            self.last_request.clone().ok_or("`until` must follow a request")?;
         let deadline = Instant::now() + UNTIL_TIMEOUT;
         loop {
-            let recorded = self.responses.last_mut().ok_or("nothing was answered")?;
+            let recorded = self.responses.last_mut().ok_or("`until` must follow a response")?;
             if field(&recorded.response, path) == Some(value) {
                 return Ok(());
             }
@@ -282,7 +284,7 @@ fn interpolate(text: &str, variables: &BTreeMap<String, Value>) -> Result<String
     while let Some(start) = out.find("${") {
         let end = out[start..].find('}').ok_or_else(|| format!("`{text}`: no `}}`"))? + start;
         let name = &out[start + 2..end];
-        let value = variables.get(name).ok_or_else(|| format!("nothing is kept as `{name}`"))?;
+        let value = variables.get(name).ok_or_else(|| format!("undefined variable `{name}`"))?;
         let replacement = value.as_str().map_or_else(|| value.to_string(), str::to_string);
         out.replace_range(start..=end, &replacement);
     }

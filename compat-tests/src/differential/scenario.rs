@@ -117,7 +117,7 @@ fn parse(family: &str, text: &str) -> Result<Vec<Case>, String> {
         if let Some(title) = line.strip_prefix("== ") {
             let title = format!("{family}/{}", title.trim());
             if cases.iter().any(|case| case.title == title) {
-                return Err(fail(format!("a second case is called `{title}`")));
+                return Err(fail(format!("duplicate case `{title}`")));
             }
             cases.push(Case { title, versions: None, steps: Vec::new() });
             continue;
@@ -195,7 +195,7 @@ fn topic_steps(text: &str) -> Result<Vec<CaseStep>, String> {
     let mut parts = text.splitn(3, ' ');
     let name = parts.next().unwrap_or_default();
     let count = parts.next().unwrap_or_default();
-    let count: i32 = count.parse().map_err(|_| format!("`{text}`: how many partitions?"))?;
+    let count: i32 = count.parse().map_err(|_| format!("`{text}`: invalid partition count"))?;
     let configs: Value =
         serde_json::from_str(parts.next().unwrap_or("{}")).map_err(|e| format!("`{text}`: {e}"))?;
     let configs: Vec<Value> = configs
@@ -249,7 +249,7 @@ fn parse_request(connection_name: &str, mode: SendMode, text: &str) -> Result<Ca
         "*" => VersionSelector::Each,
         "max" => VersionSelector::Max,
         number => VersionSelector::Number(
-            number.parse().map_err(|_| format!("`{text}`: which version?"))?,
+            number.parse().map_err(|_| format!("`{text}`: invalid version"))?,
         ),
     };
     let body = serde_json::from_str(body).map_err(|e| format!("`{body}`: {e}"))?;
@@ -282,9 +282,9 @@ mod tests {
     fn syntax_errors_are_explained() {
         for (text, part) in [
             ("Heartbeat 1 {}", "before the first case"),
-            ("== a\nHeartbeat {}", "which version"),
+            ("== a\nHeartbeat {}", "invalid version"),
             ("== a\nkeep x", "no `=`"),
-            ("== a\n== a", "a second case"),
+            ("== a\n== a", "duplicate case"),
         ] {
             let error = parse("f", text).unwrap_err();
             assert!(error.contains(part), "{text:?}: {error}");

@@ -113,7 +113,7 @@ impl<'a> FlipFixture<'a> {
                 let code =
                     fixture.ledger.produce(&mut client, topic, partition, 1 + round % 9, 4_000)?;
                 if code != 0 {
-                    return Err(format!("{topic}-{partition} answers {code}"));
+                    return Err(format!("{topic}-{partition} returned error {code}"));
                 }
             }
         }
@@ -190,7 +190,7 @@ impl<'a> FlipFixture<'a> {
         let log_start = self.broker.log().len();
         if let Err(reason) = self.broker.start_again() {
             if target.allowed_effect != StartupFails || !reason.contains(file) {
-                return Err(format!("it does not start: {reason}"));
+                return Err(format!("the broker failed to start: {reason}"));
             }
             return Ok(true);
         }
@@ -204,7 +204,9 @@ impl<'a> FlipFixture<'a> {
             return Err("records are missing, and the log does not name the file".into());
         }
         // Corruption found by one startup must not prevent the next.
-        self.broker.start_again().map_err(|reason| format!("the second start: {reason}"))?;
+        self.broker
+            .start_again()
+            .map_err(|reason| format!("the second startup failed: {reason}"))?;
         self.broker.stop(StopSignal::Term)?;
         Ok(was_reported)
     }
@@ -220,7 +222,7 @@ impl<'a> FlipFixture<'a> {
             let topic_partition = TopicPartition::new(topic, partition);
             let contents = ledger::read_partition(&mut client, &topic_partition)?;
             if ![0, CORRUPT_MESSAGE].contains(&contents.error_code) {
-                return Err(format!("{topic_partition} answers {}", contents.error_code));
+                return Err(format!("{topic_partition} returned error {}", contents.error_code));
             }
             self.ledger.check(&topic_partition, &contents, false)?;
             // The last batches were written after the copy of the clean shutdown was taken.
@@ -243,7 +245,7 @@ impl<'a> FlipFixture<'a> {
         }
         for (now, before) in times.iter().zip(&self.timestamp_lookups) {
             if now != before {
-                return Err(format!("by time {now}, before {before}"));
+                return Err(format!("a timestamp lookup changed from {before} to {now}"));
             }
         }
         Ok(all_complete)

@@ -92,7 +92,7 @@ impl LoopDisk {
             &["--output=avail", "-B1", &path_string(&self.mount_point)],
         ))?;
         let free = printed.lines().nth(1).and_then(|line| line.trim().parse().ok());
-        free.ok_or_else(|| format!("df says {printed}"))
+        free.ok_or_else(|| format!("unexpected df output: {printed}"))
     }
 }
 

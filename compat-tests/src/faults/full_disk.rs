@@ -80,7 +80,7 @@ impl<'a> SmallDiskFixture<'a> {
             if let Some(code) =
                 codes.iter().find(|code| ![0, KAFKA_STORAGE_ERROR, 7].contains(code))
             {
-                return Err(format!("refused with {code}"));
+                return Err(format!("Produce returned unexpected error {code}"));
             }
             if codes.iter().all(|code| *code != 0) {
                 return Ok(rounds);
@@ -97,7 +97,7 @@ impl<'a> SmallDiskFixture<'a> {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(format!("still refused with space again: {codes:?}"));
+                return Err(format!("Produce still fails after freeing space: {codes:?}"));
             }
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -107,7 +107,7 @@ impl<'a> SmallDiskFixture<'a> {
         for topic_partition in self.ledger.partitions() {
             let contents = ledger::read_partition(client, &topic_partition)?;
             if contents.error_code != 0 {
-                return Err(format!("{topic_partition} answers {}", contents.error_code));
+                return Err(format!("{topic_partition} returned error {}", contents.error_code));
             }
             self.ledger.check(&topic_partition, &contents, true)?;
         }
@@ -145,7 +145,7 @@ fn fill_to_reserve(scenario: &FaultScenario) -> Result<ActivityCounts, String> {
     fixture.check_records(&mut client)?;
     fixture.broker.restart(StopSignal::Kill)?;
     fixture.check_records(&mut fixture.connect()?)?;
-    Ok(vec![("records acknowledged", fixture.ledger.acked_count()), ("batches refused", rejected)])
+    Ok(vec![("records acknowledged", fixture.ledger.acked_count()), ("batches rejected", rejected)])
 }
 
 fn commit(client: &mut Client) -> Result<(), String> {
@@ -200,12 +200,12 @@ fn fill_to_last_block(scenario: &FaultScenario) -> Result<ActivityCounts, String
         let deadline = Instant::now() + TIMEOUT;
         while fixture.ledger.produce(&mut client, name, 2, 1, 100)? != 0 {
             if Instant::now() > deadline {
-                return Err(format!("{name} is not served with space again"));
+                return Err(format!("{name} is unavailable after freeing space"));
             }
             std::thread::sleep(Duration::from_millis(100));
         }
     }
     fixture.check_log_contains("log directory offline", false)?;
     fixture.check_records(&mut client)?;
-    Ok(vec![("records acknowledged", fixture.ledger.acked_count()), ("batches refused", rejected)])
+    Ok(vec![("records acknowledged", fixture.ledger.acked_count()), ("batches rejected", rejected)])
 }

@@ -140,10 +140,10 @@ fn fail_only_directory(
     let code = broker.wait_for_exit(TIMEOUT)?;
     let injected = injection.count()?;
     if code == "0" {
-        return Err("the process ended as if all were well".into());
+        return Err("the broker exited with code 0 after an I/O error".into());
     }
     if !broker.log().contains(case.log_message) || !broker.log().contains("Input/output error") {
-        return Err(format!("the log does not say `{}` and why", case.log_message));
+        return Err(format!("the log lacks `{}` or the I/O error", case.log_message));
     }
     broker.start_again()?;
     let mut client = Client::open(scenario.context, &broker.bootstrap())?;
@@ -171,20 +171,22 @@ fn run_operation(
     match case.operation {
         Operation::Produce => match ledger.produce(client, TOPIC, 0, 5, 200) {
             Ok(KAFKA_STORAGE_ERROR) | Err(_) => Ok(()),
-            Ok(code) => Err(format!("the append is answered with {code}")),
+            Ok(code) => Err(format!("Produce returned error code {code}")),
         },
         Operation::ProduceSegments => {
             for _ in 0..2_000 {
                 match ledger.produce(client, TOPIC, 0, 10, 400) {
                     Ok(0) => {}
                     Ok(KAFKA_STORAGE_ERROR) | Err(_) => return Ok(()),
-                    Ok(code) => return Err(format!("an append is answered with {code}")),
+                    Ok(code) => return Err(format!("Produce returned error code {code}")),
                 }
             }
             Err("nothing was flushed".into())
         }
         Operation::Fetch => match ledger::read_partition(client, &TopicPartition::new(TOPIC, 0)) {
-            Ok(contents) if contents.error_code == 0 => Err("the read is answered".into()),
+            Ok(contents) if contents.error_code == 0 => {
+                Err("Fetch succeeded despite the fault".into())
+            }
             Ok(_) | Err(_) => Ok(()),
         },
         Operation::CreateTopics => {
@@ -195,13 +197,13 @@ fn run_operation(
                     Ok(_) | Err(_) => return Ok(()),
                 }
             }
-            Err(format!("all of {topics:?} are acknowledged"))
+            Err(format!("{topics:?} were all created despite the fault"))
         }
     }
 }
 
 fn expect_code(code: i64, expected: i64) -> Result<(), String> {
-    if code == expected { Ok(()) } else { Err(format!("{code} is answered, not {expected}")) }
+    if code == expected { Ok(()) } else { Err(format!("got error {code}, expected {expected}")) }
 }
 
 /// When one of two directories fails, only its partitions are rejected, and only until a restart.
@@ -222,7 +224,7 @@ fn fail_one_of_two_directories(scenario: &FaultScenario) -> Result<ActivityCount
         expect_code(ledger.produce(&mut client, topic, 0, 5, 200)?, 0)?;
     }
     let is_in_a = |topic: &&String| dirs[0].join(format!("{topic}-0")).exists();
-    let affected_topic = topics.iter().find(is_in_a).ok_or("no partition is in a")?;
+    let affected_topic = topics.iter().find(is_in_a).ok_or("directory `a` has no partition")?;
     let file = dirs[0].join(format!("{affected_topic}-0/00000000000000000000.log"));
     let injection = EioInjection::start(&broker, "fdatasync,fsync", &file)?;
     match ledger.produce(&mut client, affected_topic, 0, 5, 200) {
@@ -238,7 +240,7 @@ fn fail_one_of_two_directories(scenario: &FaultScenario) -> Result<ActivityCount
     }
     if !broker.is_running() || !broker.log().contains(DIR_OFFLINE_MESSAGE) {
         return Err(format!(
-            "running: {}, and it has to say `{DIR_OFFLINE_MESSAGE}`",
+            "the broker must stay up (running: {}) and log `{DIR_OFFLINE_MESSAGE}`",
             broker.is_running()
         ));
     }
@@ -254,7 +256,7 @@ fn fail_one_of_two_directories(scenario: &FaultScenario) -> Result<ActivityCount
     Ok(vec![
         ("faults injected", injected),
         ("appends served", accepted),
-        ("appends refused", rejected),
+        ("appends rejected", rejected),
     ])
 }
 

@@ -76,7 +76,7 @@ pub fn ensure_topic(
 ) -> Result<(), String> {
     match create_topic(client, name, partitions, configs)? {
         0 | TOPIC_ALREADY_EXISTS => Ok(()),
-        code => Err(format!("topic {name} is refused with {code}")),
+        code => Err(format!("creating topic {name} failed with error {code}")),
     }
 }
 
@@ -177,7 +177,7 @@ impl Ledger {
                     let lost = self.count_lost(topic_partition, contents);
                     let last = contents.values.keys().next_back();
                     return Err(format!(
-                        "{prefix}{offset} and {lost} in all are lost, the last is {last:?}"
+                        "{lost} records are lost from {prefix}{offset} on; the last offset is {last:?}"
                     ));
                 }
                 None => {}
@@ -263,13 +263,13 @@ fn decode_batches(
             return Err(format!("the batch at {base} has a wrong CRC"));
         }
         if last < next || base > next {
-            return Err(format!("the batch of {base} to {last} stands where {next} is expected"));
+            return Err(format!("expected offset {next}, got a batch of {base} to {last}"));
         }
         let body = from_hex(batch["body"].as_str().unwrap_or("")).ok_or("no body")?;
         let mut rest = &body[..];
         for _ in 0..batch["count"].as_i64().unwrap_or(0) {
-            let (delta, value) =
-                decode_record(&mut rest).ok_or_else(|| format!("a record after {base} is cut"))?;
+            let (delta, value) = decode_record(&mut rest)
+                .ok_or_else(|| format!("a record after {base} is truncated"))?;
             if base + delta >= from {
                 values.insert(base + delta, value);
             }

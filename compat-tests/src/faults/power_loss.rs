@@ -55,7 +55,7 @@ pub fn run(scenario: &FaultScenario) -> Vec<TestResult> {
     let lost = outages.records_lost;
     let retained = outages.records_retained;
     let unflushed_counts =
-        |()| vec![("power losses", losses), ("records kept", retained), ("records lost", lost)];
+        |()| vec![("power losses", losses), ("records retained", retained), ("records lost", lost)];
     let topic_counts = |()| vec![("power losses", losses), ("topics acknowledged", topics)];
     vec![
         report_activity(FLUSHED_TEST, flushed),
@@ -170,7 +170,10 @@ impl Outages {
             let result =
                 ledger::read_partition(&mut client, &topic_partition).and_then(|contents| {
                     if contents.error_code != 0 {
-                        return Err(format!("{topic_partition} answers {}", contents.error_code));
+                        return Err(format!(
+                            "{topic_partition} returned error {}",
+                            contents.error_code
+                        ));
                     }
                     background.unflushed.check(&topic_partition, &contents, false)?;
                     background.unflushed.truncate_to(&topic_partition, &contents);

@@ -65,7 +65,7 @@ pub fn create_fixtures(context: &RunContext, name: &str) -> Result<(), String> {
         tar.args(["--sparse", "--owner=0", "--group=0", "-czf"]).arg(&archive);
         tar.arg("-C").arg(&broker.work_dir).args(["data", SNAPSHOT_FILE]);
         capture_stdout(tar)?;
-        println!("{} is made", archive.display());
+        println!("created {}", archive.display());
     }
     Ok(())
 }
@@ -179,7 +179,7 @@ fn wait_for_checkpoint(
             return Ok(());
         }
         if Instant::now() > deadline {
-            return Err(format!("{file} has {actual:?} of {topic}, not {expected:?}"));
+            return Err(format!("{file} has {actual:?} for {topic}, expected {expected:?}"));
         }
         std::thread::sleep(Duration::from_millis(20));
     }

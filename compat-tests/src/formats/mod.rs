@@ -104,7 +104,7 @@ fn check_producer_resumes(client: &mut Client, id: i64) -> Result<(), String> {
             &create::with_far_future_timestamp(idempotent_batch_spec(id, sequence)),
         )?;
         if offset != sequence {
-            return Err(format!("sequence {sequence} is answered with offset {offset}"));
+            return Err(format!("sequence {sequence} was assigned offset {offset}"));
         }
     }
     let gap =
@@ -149,7 +149,7 @@ pub fn self_check(context: &RunContext) -> Result<(), String> {
                 let after = Snapshot::from([(label.clone(), other)]);
                 let original = Snapshot::from([(label.clone(), value.clone())]);
                 if compare_snapshots(&original, &after).is_ok() {
-                    return Err(format!("{fixture}: another value of `{label}` passes"));
+                    return Err(format!("{fixture}: a change to `{label}` was not detected"));
                 }
             }
         }
@@ -158,7 +158,7 @@ pub fn self_check(context: &RunContext) -> Result<(), String> {
         let broker = Broker::start(BrokerKind::Ottla, context, &name, &settings)?;
         let mut client = Client::open(context, &broker.bootstrap())?;
         if compare_snapshots(&before, &snapshot::capture(&mut client)?).is_ok() {
-            return Err(format!("{fixture}: a record that is gone is not missed"));
+            return Err(format!("{fixture}: lost records were not detected"));
         }
     }
     Ok(())

@@ -47,11 +47,11 @@ pub fn check_malformed_batches(fixture: &mut HostileFixture<'_>) -> Result<(), S
         let response = produce(fixture, &mut connection, &batch::build(&spec)?)?;
         let code = &response["responses"][0]["partitionResponses"][0]["errorCode"];
         if code.as_i64().is_none_or(|code| code == 0) {
-            return Err(format!("a batch with {field} {value} was answered with {response}"));
+            return Err(format!("a batch with {field} {value} was not rejected: {response}"));
         }
         fixture.check_bystander()?;
     }
-    if fixture.broker.is_running() { Ok(()) } else { Err("the broker is gone".into()) }
+    if fixture.broker.is_running() { Ok(()) } else { Err("the broker exited".into()) }
 }
 
 /// Sends a small batch that decompresses to a huge one. The broker may accept or reject it, but the
@@ -61,7 +61,7 @@ pub fn check_compression_bomb(fixture: &mut HostileFixture<'_>, codec: &str) -> 
     let mut connection = Connection::open(&fixture.broker.bootstrap(), RESPONSE_TIMEOUT)?;
     produce(fixture, &mut connection, &bytes)?;
     fixture.check_bystander()?;
-    if fixture.broker.is_running() { Ok(()) } else { Err("the broker is gone".into()) }
+    if fixture.broker.is_running() { Ok(()) } else { Err("the broker exited".into()) }
 }
 
 /// Builds a batch of one record whose value is all zeros. Snappy cannot compress that to within the
@@ -117,6 +117,6 @@ fn produce(
     let body = json!({ "acks": -1, "timeoutMs": 5000, "topicData": [topic] });
     match connection.call(fixture.schemas, "Produce", 9, &body)? {
         Response::Body(response) => Ok(response),
-        other => Err(format!("a wrong batch was answered with {other:?}")),
+        other => Err(format!("expected a Produce response, got {other:?}")),
     }
 }

@@ -32,7 +32,7 @@ impl GroupEndpoint<'_> {
             }
             std::thread::sleep(std::time::Duration::from_millis(50));
         }
-        Err(format!("the coordinator of {} never answered", self.group))
+        Err(format!("the coordinator of {} did not become available", self.group))
     }
 }
 
@@ -169,7 +169,7 @@ impl<'a> Member<'a> {
 pub fn expect_body(response: Response) -> Result<Value, String> {
     match response {
         Response::Body(body) => Ok(body),
-        other => Err(format!("no answer but {other:?}")),
+        other => Err(format!("expected a response, got {other:?}")),
     }
 }
 
@@ -181,7 +181,7 @@ pub fn expect_eq(label: &str, actual: i64, expected: i64) -> Result<(), String> 
     if actual == expected {
         Ok(())
     } else {
-        Err(format!("{label}: error {actual}, not {expected}"))
+        Err(format!("{label}: got {actual}, expected {expected}"))
     }
 }
 

@@ -77,12 +77,12 @@ fn run_bystander_while(
     is_running: impl Fn() -> bool,
 ) -> Result<(), String> {
     let mut member = Member::new_joined(endpoint)?;
-    expect_eq("the neighbour's sync", member.sync(&[])?, NONE)?;
+    expect_eq("the bystander's sync", member.sync(&[])?, NONE)?;
     let mut longest = Duration::ZERO;
     while is_running() {
         let start = Instant::now();
-        expect_eq("the neighbour's heartbeat", member.heartbeat()?, NONE)?;
-        expect_eq("the neighbour's commit", member.commit("")?, NONE)?;
+        expect_eq("the bystander's heartbeat", member.heartbeat()?, NONE)?;
+        expect_eq("the bystander's commit", member.commit("")?, NONE)?;
         fixture.check_bystander()?;
         longest = longest.max(start.elapsed());
         thread::sleep(Duration::from_millis(20));
@@ -90,7 +90,7 @@ fn run_bystander_while(
     if longest < BYSTANDER_LATENCY_MAX {
         Ok(())
     } else {
-        Err(format!("it once waited for {longest:?}"))
+        Err(format!("the bystander waited {longest:?}"))
     }
 }
 
@@ -117,7 +117,7 @@ fn disconnect_before_sync(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
         REBALANCE_IN_PROGRESS,
     )?;
     let members = follower.join()?;
-    expect_eq("members that are left", members.len() as i64, 1)?;
+    expect_eq("remaining members", members.len() as i64, 1)?;
     expect_eq("the sync after that", follower.sync(&[])?, NONE)
 }
 
@@ -126,7 +126,7 @@ fn disconnect_before_join(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
         Member::new_with_id(endpoint)?;
     }
     let mut member = Member::new_with_id(endpoint)?;
-    expect_eq("members that are there", member.join()?.len() as i64, 1)?;
+    expect_eq("member count", member.join()?.len() as i64, 1)?;
     expect_eq("the sync", member.sync(&[])?, NONE)
 }
 
@@ -148,12 +148,12 @@ fn send_invalid_identities(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
         }
         for stranger in ["nobody", &"x".repeat(i16::MAX as usize)] {
             let actual = member.with_identity(stranger, generation, call)?;
-            expect_eq(&format!("{label} of a stranger"), actual, UNKNOWN_MEMBER_ID)?;
+            expect_eq(&format!("{label} of an unknown member"), actual, UNKNOWN_MEMBER_ID)?;
         }
     }
     expect_eq("the member's own sync", member.sync(&[])?, NONE)?;
-    expect_eq("a long note", member.commit(&"n".repeat(4097))?, OFFSET_METADATA_TOO_LARGE)?;
-    expect_eq("a note within the limit", member.commit(&"n".repeat(4096))?, NONE)
+    expect_eq("oversized metadata", member.commit(&"n".repeat(4097))?, OFFSET_METADATA_TOO_LARGE)?;
+    expect_eq("metadata at the limit", member.commit(&"n".repeat(4096))?, NONE)
 }
 
 /// The group's metadata exceeds the record size limit, which Kafka reports as UNKNOWN_SERVER_ERROR.
@@ -174,7 +174,7 @@ fn send_large_metadata(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
     let member_list = leader.receive_join()?;
     let bytes: usize =
         member_list.iter().filter_map(|m| m["metadata"].as_str()).map(str::len).sum();
-    expect_eq("hex digits told to the leader", bytes as i64, 4 << 20)?;
+    expect_eq("hex digits sent to the leader", bytes as i64, 4 << 20)?;
     follower.receive_join()?;
     let leader_id = leader.id.clone();
     let follower_id = follower.id.clone();
@@ -185,7 +185,7 @@ fn send_large_metadata(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
     // rebalance.
     let actual = error_code(&follower.receive()?);
     let expected = if actual == UNKNOWN_SERVER_ERROR { actual } else { REBALANCE_IN_PROGRESS };
-    expect_eq("the sync of the other", actual, expected)
+    expect_eq("the follower's sync", actual, expected)
 }
 
 fn rejoin_in_a_loop(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
@@ -196,7 +196,7 @@ fn rejoin_in_a_loop(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
         member.join()?;
         expect_eq("the generation after a join", member.generation, before + 1)?;
     }
-    expect_eq("the sync after all", member.sync(&[])?, NONE)
+    expect_eq("the final sync", member.sync(&[])?, NONE)
 }
 
 /// A member that heartbeats but never rejoins must be removed at about the rebalance timeout.
@@ -221,7 +221,7 @@ fn stall_rebalance(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
     expect_eq("members after the limit", rejoining.receive_join()?.len() as i64, 1)?;
     expect_eq("the heartbeat after the limit", stalling.heartbeat()?, UNKNOWN_MEMBER_ID)?;
     let in_time = elapsed > limit / 2 && elapsed < 2 * limit;
-    if in_time { Ok(()) } else { Err(format!("put out after {elapsed:?} of {limit:?}")) }
+    if in_time { Ok(()) } else { Err(format!("removed after {elapsed:?}, expected {limit:?}")) }
 }
 
 /// Each of 3,000 joins on one connection must get a unique id, and a well-behaved member must still
@@ -239,7 +239,7 @@ fn join_without_id(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
             ids.insert(response["memberId"].to_string());
         }
     }
-    expect_eq("ids given", ids.len() as i64, 3000)?;
+    expect_eq("distinct member ids", ids.len() as i64, 3000)?;
     let mut member = Member::new_joined(endpoint)?;
     expect_eq("the sync after them", member.sync(&[])?, NONE)
 }

@@ -131,7 +131,7 @@ impl<'a> HostileFixture<'a> {
         let request = json!({ "topics": [{ "name": TOPIC }], "allowAutoTopicCreation": false });
         match self.bystander.call(self.schemas, "Metadata", 9, &request)? {
             Response::Body(_) => Ok(()),
-            other => Err(format!("a neighbour got {other:?}")),
+            other => Err(format!("the bystander got {other:?}")),
         }
     }
 
@@ -156,7 +156,7 @@ impl<'a> HostileFixture<'a> {
             )));
         }
         self.check_bystander().map_err(with_name)?;
-        if self.broker.is_running() { Ok(()) } else { Err(with_name("the broker is gone".into())) }
+        if self.broker.is_running() { Ok(()) } else { Err(with_name("the broker exited".into())) }
     }
 
     /// Opens many connections that announce a huge frame, send a little of it and stall.
@@ -221,9 +221,9 @@ fn check_memory_is_released(context: &RunContext, suite_dir: &SuiteDir) -> Resul
         streams.push(stream);
     }
     let total_kib = (STALLED_CONNECTIONS * STALLED_FRAME_BYTES / 1024) as u64;
-    wait("clients hold memory", &|now_kib| now_kib > idle_kib + total_kib / 2)?;
+    wait("memory did not grow", &|now_kib| now_kib > idle_kib + total_kib / 2)?;
     drop(streams);
-    wait("all have gone", &|now_kib| now_kib < idle_kib + total_kib / 2)
+    wait("memory was not released", &|now_kib| now_kib < idle_kib + total_kib / 2)
 }
 
 /// One malformed request to a fresh broker must log exactly one warning, naming the peer, the API
@@ -252,8 +252,8 @@ fn check_single_warning(
     };
     match warnings.as_slice() {
         [line] if is_informative(line) => Ok(()),
-        lines => {
-            Err(format!("wanted one that names {address}, Metadata and topics, got {lines:?}"))
-        }
+        lines => Err(format!(
+            "expected one warning naming {address}, Metadata and topics, got {lines:?}"
+        )),
     }
 }

@@ -36,7 +36,7 @@ pub fn run(
     }
     let [healthy, affected] = split;
     if healthy.is_empty() || affected.is_empty() {
-        return Err(format!("{healthy:?} beside {affected:?}: nothing to tell apart"));
+        return Err(format!("need topics on both disks, got {healthy:?} and {affected:?}"));
     }
     disk.lose_power(&suite_dir.path.join("../faults/power_off.py"))?;
     let mut tests = Vec::new();
@@ -85,7 +85,7 @@ fn produce_expecting(
     expected: i64,
 ) -> Result<(), String> {
     let code = ledger.produce(client, topic, 0, 5, 200)?;
-    if code == expected { Ok(()) } else { Err(format!("{topic} is answered with {code}")) }
+    if code == expected { Ok(()) } else { Err(format!("{topic} returned error code {code}")) }
 }
 
 /// Produces until the broker returns KAFKA_STORAGE_ERROR; no write may succeed. Kafka can return
@@ -99,9 +99,9 @@ fn wait_for_storage_error(
     loop {
         match ledger.produce(client, topic, 0, 5, 200)? {
             KAFKA_STORAGE_ERROR => return Ok(()),
-            0 => return Err(format!("{topic}: an append is acknowledged")),
+            0 => return Err(format!("{topic}: Produce succeeded on a failed disk")),
             code if Instant::now() > deadline => {
-                return Err(format!("{topic} is still answered with {code}"));
+                return Err(format!("{topic} still returns error {code}"));
             }
             _ => std::thread::sleep(Duration::from_millis(100)),
         }

@@ -70,7 +70,7 @@ impl JbodScenario<'_> {
         let is_known = |row: &Value| self.dirs.iter().any(|dir| row["logDir"] == *path_string(dir));
         match rows.len() == self.dirs.len() && rows.iter().all(is_known) {
             true => Ok(rows),
-            false => Err(format!("other directories: {rows:?}")),
+            false => Err(format!("unexpected directories: {rows:?}")),
         }
     }
 
@@ -93,7 +93,7 @@ impl JbodScenario<'_> {
                 rows.iter().filter(has_partition).map(|row| &row["logDir"]).collect();
             let actual_dir = self.find_dir_index(&name)?;
             if reported != [&Value::from(path_string(&self.dirs[actual_dir]))] {
-                return Err(format!("{name} is said to be in {reported:?}, not {actual_dir}"));
+                return Err(format!("{name} is reported in {reported:?}, not {actual_dir}"));
             }
         }
         Ok(())
@@ -163,7 +163,11 @@ impl JbodScenario<'_> {
         java.args([&broker.bootstrap(), TOPIC, &partition.to_string()]).arg(to);
         capture_stdout(java)?;
         let actual_dir = &self.dirs[self.find_dir_index(&format!("{TOPIC}-{partition}"))?];
-        if actual_dir == to { Ok(()) } else { Err(format!("it is in {actual_dir:?}, not {to:?}")) }
+        if actual_dir == to {
+            Ok(())
+        } else {
+            Err(format!("the replica is in {actual_dir:?}, not {to:?}"))
+        }
     }
 
     fn check_records(&self, broker: &Broker) -> Result<(), String> {

@@ -88,11 +88,11 @@ fn parse_families(page: &str) -> Result<BTreeMap<&str, MetricFamily<'_>>, String
             let (key, value) = line.rsplit_once(' ').unwrap_or_default();
             let value = value.parse().map_err(|_| format!("`{line}` has no value"))?;
             if key.split('{').next() != Some(name) || series.insert(key, value).is_some() {
-                return Err(format!("`{line}` stands twice or in another family"));
+                return Err(format!("`{line}` is a duplicate or in the wrong family"));
             }
         }
         if families.insert(name, MetricFamily { kind, series }).is_some() {
-            return Err(format!("{name} stands twice"));
+            return Err(format!("{name} appears twice"));
         }
     }
     Ok(families)

@@ -51,7 +51,7 @@ pub fn self_check(context: &RunContext) -> Result<Vec<TestResult>, String> {
             .is_ok_and(|tests| tests.iter().all(|t| t.verdict == Verdict::Pass))
     };
     if !passes(&page) {
-        return Err("the page fails before it is spoiled".into());
+        return Err("the unmodified page already fails".into());
     }
     let total = "\nkafka_server_brokertopicmetrics_bytesin_total ";
     let corruptions = [

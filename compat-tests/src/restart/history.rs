@@ -9,7 +9,7 @@ pub type HistoryEntry = (i32, i64, u64);
 pub fn parse(text: &str) -> Result<Vec<HistoryEntry>, String> {
     let line = |line: &str| {
         let mut fields = line.split(' ');
-        let mut next = || fields.next().ok_or_else(|| format!("`{line}` is cut"));
+        let mut next = || fields.next().ok_or_else(|| format!("`{line}` is truncated"));
         let number = |word: &str| word.parse::<i64>().map_err(|e| format!("`{line}`: {e}"));
         Ok((number(next()?)? as i32, number(next()?)?, number(next()?)? as u64))
     };
@@ -30,7 +30,7 @@ pub fn check(acked: &[HistoryEntry], stored: &[HistoryEntry]) -> Result<(), Stri
     let lost = acked.iter().filter(|(p, o, _)| number_at(p, o).is_none());
     anomalies.extend(describe_first("lost", lost));
     let replaced = acked.iter().filter(|(p, o, n)| number_at(p, o).is_some_and(|m| m != *n));
-    anomalies.extend(describe_first("another record stands there", replaced));
+    anomalies.extend(describe_first("replaced record", replaced));
     let mut last: BTreeMap<i32, (i64, u64)> = BTreeMap::new();
     let mut duplicates = Vec::new();
     let mut reordered = Vec::new();
@@ -47,9 +47,9 @@ pub fn check(acked: &[HistoryEntry], stored: &[HistoryEntry]) -> Result<(), Stri
             }
         }
     }
-    anomalies.extend(describe_first("twice", duplicates.into_iter()));
+    anomalies.extend(describe_first("duplicate", duplicates.into_iter()));
     anomalies.extend(describe_first("out of order", reordered.into_iter()));
-    anomalies.extend(describe_first("after a hole", gaps.into_iter()));
+    anomalies.extend(describe_first("offset gap", gaps.into_iter()));
     if acked.is_empty() || stored.is_empty() {
         anomalies.push("nothing to check".into());
     }
@@ -67,7 +67,7 @@ fn describe_first<'a>(
 /// Verifies that [`check`] reports each kind of injected anomaly.
 pub fn self_check() -> Result<(), String> {
     let valid: Vec<HistoryEntry> = (0..20).map(|n| (0, n, n as u64)).collect();
-    check(&valid, &valid).map_err(|e| format!("a good history is refused: {e}"))?;
+    check(&valid, &valid).map_err(|e| format!("a valid history was rejected: {e}"))?;
     let without =
         |index: usize| valid.iter().enumerate().filter(move |(i, _)| *i != index).map(|(_, l)| *l);
     let renumbered = |change: fn(&mut Vec<u64>)| -> Vec<HistoryEntry> {
@@ -77,15 +77,15 @@ pub fn self_check() -> Result<(), String> {
     };
     let anomalies: [(&str, Vec<HistoryEntry>); 5] = [
         ("lost", without(7).collect()),
-        ("after a hole", without(7).collect()),
-        ("another record stands there", renumbered(|numbers| numbers[7] = 99)),
-        ("twice", renumbered(|numbers| numbers[8] = 7)),
+        ("offset gap", without(7).collect()),
+        ("replaced record", renumbered(|numbers| numbers[7] = 99)),
+        ("duplicate", renumbered(|numbers| numbers[8] = 7)),
         ("out of order", renumbered(|numbers| numbers.swap(7, 8))),
     ];
     for (name, history) in anomalies {
         match check(&valid, &history) {
             Err(report) if report.contains(name) => {}
-            report => return Err(format!("a history with `{name}` planted: {report:?}")),
+            report => return Err(format!("injected `{name}` was missed: {report:?}")),
         }
     }
     Ok(())

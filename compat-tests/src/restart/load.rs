@@ -52,7 +52,7 @@ impl Load<'_> {
         let status = producer.wait().map_err(|e| e.to_string())?;
         let result = result.and_then(|()| match status.success() {
             true => Ok(()),
-            false => Err(format!("the producer gave up records; {work_dir:?}")),
+            false => Err(format!("the producer failed to deliver records; see {work_dir:?}")),
         });
         // Acknowledged records must be present regardless of how the producer exited.
         let stored = capture_stdout(script_command(
@@ -109,7 +109,7 @@ impl Load<'_> {
                 return Ok(());
             }
             if !matches!(producer.try_wait(), Ok(None)) {
-                return Err("the producer ended by itself".into());
+                return Err("the producer exited early".into());
             }
         }
         Err(format!("only {count} records were acknowledged in {PROGRESS_TIMEOUT:?}"))

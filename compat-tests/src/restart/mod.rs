@@ -102,7 +102,7 @@ fn check_group_resumes(
     let after = read("1")?;
     match (before.trim(), after.trim()) {
         ("a b", "c") => Ok(()),
-        pair => Err(format!("read {pair:?}")),
+        pair => Err(format!("expected `a b`, then `c`, but read {pair:?}")),
     }
 }
 

@@ -46,7 +46,7 @@ impl Client {
                 return Ok(response);
             }
             if Instant::now() > deadline {
-                return Err(format!("{api} still answers {response}"));
+                return Err(format!("{api} timed out; last response: {response}"));
             }
             std::thread::sleep(Duration::from_millis(20));
         }

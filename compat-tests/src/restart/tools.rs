@@ -67,7 +67,7 @@ pub fn check_dump_log(context: &RunContext, broker: &Broker) -> Vec<TestResult> 
         let mut files = Vec::new();
         find_partition_files(&broker.data_dir(), extension, &mut files);
         if files.len() < files_min {
-            return Err(format!("{} files *.{extension}, wanted {files_min}", files.len()));
+            return Err(format!("{} files *.{extension}, expected {files_min}", files.len()));
         }
         let mut tool = tool_command(context, "org.apache.kafka.tools.DumpLogSegments")?;
         let names: Vec<String> = files.iter().map(|path| path.display().to_string()).collect();

@@ -41,7 +41,8 @@ pub fn run(
         let other_results = scope.spawn(|| play(subject));
         (play(oracle), other_results.join())
     });
-    let other_results = other_results.map_err(|_| "the player of the other broker panicked")?;
+    let other_results =
+        other_results.map_err(|_| "the thread for the broker under test panicked")?;
     let mut tests = Vec::new();
     for ((name, kafka), (_, other)) in kafka_results.into_iter().zip(other_results) {
         let both = kafka.map_err(|reason| format!("Kafka: {reason}")).and(other);
@@ -74,7 +75,7 @@ pub fn self_check() -> Result<(), String> {
     ];
     match changed.iter().find(|other| **other == state) {
         None => Ok(()),
-        Some(same) => Err(format!("{same:?} passes for {state:?}")),
+        Some(same) => Err(format!("{same:?} compares equal to {state:?}")),
     }
 }
 

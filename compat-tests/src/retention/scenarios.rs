@@ -264,8 +264,8 @@ impl RetentionScenario {
                 let require = |condition: bool, reason: &str| {
                     if condition { Ok(()) } else { Err(reason.into()) }
                 };
-                poll_until(|| Ok(require(!is_gone(inspector), "no file is called .deleted")))?;
-                poll_until(|| Ok(require(is_gone(inspector), "deleted files stay")))
+                poll_until(|| Ok(require(!is_gone(inspector), "no .deleted file appeared")))?;
+                poll_until(|| Ok(require(is_gone(inspector), ".deleted files were not removed")))
             }
             Expect(earliest, latest, segments, first, checkpoint) => {
                 let expected = PartitionState {
@@ -278,7 +278,7 @@ impl RetentionScenario {
                 };
                 poll_until(|| {
                     let state = inspector.read_state(topic)?;
-                    let mismatch = || format!("{state:?}, wanted {expected:?}");
+                    let mismatch = || format!("{state:?}, expected {expected:?}");
                     Ok(if state == expected { Ok(()) } else { Err(mismatch()) })
                 })
             }
@@ -289,7 +289,7 @@ impl RetentionScenario {
                 if actual == (*earliest, *latest, *segments) {
                     return Ok(());
                 }
-                Err(format!("{actual:?}, wanted {:?}", (earliest, latest, segments)))
+                Err(format!("{actual:?}, expected {:?}", (earliest, latest, segments)))
             }
         }
     }

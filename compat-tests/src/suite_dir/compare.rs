@@ -53,11 +53,13 @@ pub fn compare_results(
         }
     }
     for test in ottla.iter().filter(|test| !kafka.contains_key(&test.name)) {
-        comparison.problems.push(format!("{}: Kafka's record has no such test", test.name));
+        comparison.problems.push(format!("{}: missing from Kafka's results", test.name));
     }
     for (entry, used) in allowed.iter().zip(used) {
         if !used {
-            comparison.problems.push(format!("expect.toml: `{}` excuses no test", entry.test));
+            comparison
+                .problems
+                .push(format!("expect.toml: `{}` matches no failing test", entry.test));
         }
         if let Some(name) = entry.waits_for.as_deref().filter(|name| serves(name)) {
             let test = &entry.test;

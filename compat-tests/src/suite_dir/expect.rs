@@ -58,10 +58,13 @@ fn parse(text: &str) -> Result<Vec<AllowedDifference>, String> {
     for entry in &file.allow {
         let reason = entry.reason.to_lowercase();
         if reason.trim().is_empty() || REJECTED_REASONS.iter().any(|word| reason.contains(word)) {
-            return Err(format!("`{}`: \"{}\" is no reason", entry.test, entry.reason));
+            return Err(format!(
+                "`{}`: \"{}\" is not an acceptable reason",
+                entry.test, entry.reason
+            ));
         }
         if entry.waits_for.is_none() && entry.issue.is_none() {
-            return Err(format!("`{}` waits for nothing: name an API key or an issue", entry.test));
+            return Err(format!("`{}` needs `waits_for` or `issue`", entry.test));
         }
     }
     Ok(file.allow)

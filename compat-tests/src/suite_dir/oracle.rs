@@ -56,7 +56,7 @@ impl Oracle {
     ) -> Result<Option<String>, String> {
         let kafka = context.pin("KAFKA")?;
         if self.kafka != kafka {
-            return Ok(Some(format!("oracle.json is of Kafka {}, not {kafka}", self.kafka)));
+            return Ok(Some(format!("oracle.json is for Kafka {}, not {kafka}", self.kafka)));
         }
         let stale = self.hash != suite_dir.hash(context)?;
         Ok(stale

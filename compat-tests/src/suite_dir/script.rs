@@ -51,7 +51,7 @@ impl Script<'_> {
                     }
                     Err(mpsc::RecvTimeoutError::Disconnected) => break,
                     Err(mpsc::RecvTimeoutError::Timeout) => {
-                        let reason = format!("not over after {:?}", self.timeout);
+                        let reason = format!("timed out after {:?}", self.timeout);
                         tests.push(TestResult::fail("run.sh", reason));
                         true
                     }
@@ -65,7 +65,7 @@ impl Script<'_> {
         if !status.success() && tests.iter().all(|t| t.verdict != Verdict::Fail) {
             tests.push(TestResult::fail(
                 "run.sh",
-                format!("ended with {status}; {}", self.log_tail()),
+                format!("exited with {status}; {}", self.log_tail()),
             ));
         }
         Ok(tests)

@@ -23,7 +23,7 @@ impl CopiedRecord {
     pub fn parse(line: &str) -> Result<CopiedRecord, String> {
         let fields: Vec<&str> = line.split(' ').collect();
         let &[partition, offset, source, number, txn, _, size] = fields.as_slice() else {
-            return Err(format!("`{line}` is no copy"));
+            return Err(format!("`{line}` is not a copied record"));
         };
         let parse_number = |word: &str| word.parse::<i64>().map_err(|e| format!("`{line}`: {e}"));
         Ok(CopiedRecord {
@@ -88,9 +88,9 @@ impl History {
             ("aborted read", self.aborted_reads()),
             ("precommitted read", self.precommitted_reads()),
             ("torn transaction", self.torn_transactions()),
-            ("forgotten commit", self.lost_commits()),
-            ("another record stands there", self.changed_records()),
-            ("offset regress", self.offset_regressions()),
+            ("missing commit", self.lost_commits()),
+            ("replaced record", self.changed_records()),
+            ("offset regression", self.offset_regressions()),
         ];
         let problems = |(label, examples): (&str, Vec<String>)| {
             let first = examples.first()?;
@@ -201,7 +201,7 @@ fn describe(copy: &CopiedRecord) -> String {
 /// Verifies that [`History::check`] reports each kind of injected anomaly.
 pub fn self_check() -> Result<(), String> {
     let valid = valid_history();
-    valid.check().map_err(|reason| format!("a good history is refused: {reason}"))?;
+    valid.check().map_err(|reason| format!("a valid history was rejected: {reason}"))?;
     type Injection = fn(&mut History);
     let anomalies: [(&str, Injection); 9] = [
         ("lost", |history| history.copies.retain(|copy| copy.txn != "t/1")),
@@ -213,18 +213,18 @@ pub fn self_check() -> Result<(), String> {
         ("aborted read", |history| history.copies[4].txn = "t/aborted".into()),
         ("precommitted read", |history| history.live_reads[2].0 = 5),
         ("torn transaction", |history| drop(history.copies.remove(6))),
-        ("forgotten commit", |history| {
+        ("missing commit", |history| {
             history.txns.insert("t/9".into(), TxnLog { committed: true, ..TxnLog::default() });
         }),
-        ("another record stands there", |history| history.live_reads[0].1.number = 77),
-        ("offset regress", |history| history.committed.push((0, 0))),
+        ("replaced record", |history| history.live_reads[0].1.number = 77),
+        ("offset regression", |history| history.committed.push((0, 0))),
     ];
     for (name, inject) in anomalies {
         let mut history = valid.clone();
         inject(&mut history);
         match history.check() {
             Err(report) if report.contains(name) => {}
-            report => return Err(format!("a history with `{name}` planted: {report:?}")),
+            report => return Err(format!("injected `{name}` was missed: {report:?}")),
         }
     }
     Ok(())

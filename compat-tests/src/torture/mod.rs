@@ -120,8 +120,8 @@ fn run_workload(scenario: &FaultScenario<'_>, kind: BrokerKind) -> Result<Tortur
     let fenced = copiers.iter().map(|copier| count_fenced(&copier.read_logs())).sum();
     let mut counts: ActivityCounts = faults.counts.into_iter().collect();
     counts.push(("producers fenced", fenced));
-    counts.push(("ends held back", relay.delayed_count.load(Ordering::Relaxed)));
-    counts.push(("requests repeated late", relay.replayed_count.load(Ordering::Relaxed)));
+    counts.push(("EndTxn requests delayed", relay.delayed_count.load(Ordering::Relaxed)));
+    counts.push(("requests replayed", relay.replayed_count.load(Ordering::Relaxed)));
     Ok(TortureResult { histories, faults: counts })
 }
 
@@ -234,7 +234,7 @@ fn catch_up(
             return Ok(());
         }
         if Instant::now() > deadline {
-            return Err(format!("the clients stand still: {committed:?}, ends {end_offsets:?}"));
+            return Err(format!("the copiers stalled at {committed:?}, before {end_offsets:?}"));
         }
     }
 }

@@ -54,7 +54,7 @@ impl OffsetWatcher {
 
     pub fn stop(self) -> Result<OffsetHistory, String> {
         self.stop_requested.store(true, Ordering::Relaxed);
-        self.thread.join().map_err(|_| "the look at the offsets broke off".into())
+        self.thread.join().map_err(|_| "the offset watcher panicked".into())
     }
 }
 
@@ -67,7 +67,7 @@ pub fn fetch_current(
     let schemas = Schemas::load(&context.schemas_dir())?;
     let mut connection = Connection::open(bootstrap, RESPONSE_TIMEOUT)?;
     let offsets =
-        fetch_offsets(&schemas, &mut connection, groups).ok_or("no answer to OffsetFetch")?;
+        fetch_offsets(&schemas, &mut connection, groups).ok_or("no response to OffsetFetch")?;
     let mut history = OffsetHistory::new();
     for (group, partition, offset) in offsets {
         history.entry(group).or_default().push((partition, offset));

@@ -139,7 +139,7 @@ pub fn compress(codec: &str, uncompressed: &[u8]) -> Result<(i64, Vec<u8>), Stri
             (3, encoder.finish().map_err(|e| format!("lz4: {e}"))?)
         }
         "zstd" => (4, zstd::encode_all(uncompressed, 1).map_err(to_error)?),
-        other => return Err(format!("no codec is called `{other}`")),
+        other => return Err(format!("unknown codec `{other}`")),
     })
 }
 

@@ -107,7 +107,7 @@ impl Writer {
     ) -> Result<(), String> {
         let object = value.as_object().ok_or_else(|| format!("`{path}` is not an object"))?;
         if let Some(unknown) = object.keys().find(|k| !fields.iter().any(|f| f.name == **k)) {
-            return Err(format!("no field is called `{path}{unknown}`"));
+            return Err(format!("unknown field `{path}{unknown}`"));
         }
         let mut tagged = Vec::new();
         let version = self.version;

@@ -24,7 +24,7 @@ impl Response {
         match self {
             Response::Body(value) => value.clone(),
             Response::Closed => json!("connection closed"),
-            Response::TimedOut => json!("no answer in time"),
+            Response::TimedOut => json!("timed out"),
             Response::Malformed(reason) => json!(format!("unreadable: {reason}")),
         }
     }
@@ -97,7 +97,7 @@ impl Connection {
     /// Reads the response to the oldest in-flight request.
     pub fn receive(&mut self, schemas: &Schemas) -> Result<Response, String> {
         if self.in_flight.is_empty() {
-            return Err("no request waits for an answer".into());
+            return Err("no request is in flight".into());
         }
         let (api, version, correlation_id) = self.in_flight.remove(0);
         let bytes = match self.read_frame() {

@@ -37,14 +37,14 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn take(&mut self, n: usize) -> Result<&[u8], String> {
         let end = self.position.checked_add(n).filter(|end| *end <= self.bytes.len());
-        let end = end.ok_or_else(|| format!("{n} bytes wanted, too few are left"))?;
+        let end = end.ok_or_else(|| format!("expected {n} more bytes"))?;
         let slice = &self.bytes[self.position..end];
         self.position = end;
         Ok(slice)
     }
 
     fn read_array<const N: usize>(&mut self) -> Result<[u8; N], String> {
-        Ok(self.take(N)?.try_into().expect("take returns as many as asked"))
+        Ok(self.take(N)?.try_into().expect("`take` returns exactly N bytes"))
     }
 
     fn read_varint(&mut self) -> Result<u64, String> {

@@ -127,11 +127,11 @@ impl Schemas {
 
     /// Returns the request schema for an API name such as `Metadata`.
     pub fn request(&self, api: &str) -> Result<&Message, String> {
-        self.get(&format!("{api}Request")).ok_or_else(|| format!("no API is called {api}"))
+        self.get(&format!("{api}Request")).ok_or_else(|| format!("unknown API {api}"))
     }
 
     pub fn response(&self, api: &str) -> Result<&Message, String> {
-        self.get(&format!("{api}Response")).ok_or_else(|| format!("no API is called {api}"))
+        self.get(&format!("{api}Response")).ok_or_else(|| format!("unknown API {api}"))
     }
 
     pub fn api_name(&self, key: i16) -> Option<&str> {
