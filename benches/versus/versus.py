@@ -21,14 +21,14 @@ import commit
 import counts
 import groups
 import growth
-import life
+import lifecycle
 import loads
 import sizes
 import transactions
 
 LIFE = {"start": "exec → first Metadata answer, with fsyncs", "stop": "SIGTERM → exit",
-        "idle": "memory and processor when idle", "connections": f"memory of {life.CONNECTIONS} idle connections",
-        "many": f"{life.MANY_PARTITIONS} partitions", "more": f"{life.MORE_PARTITIONS} partitions (Ottla)",
+        "idle": "memory and processor when idle", "connections": f"memory of {lifecycle.CONNECTIONS} idle connections",
+        "many": f"{lifecycle.MANY_PARTITIONS} partitions", "more": f"{lifecycle.MORE_PARTITIONS} partitions (Ottla)",
         "terabyte": "a log of 1 TB: start, seeks by offset and time (Ottla)",
         **groups.LIFE, **transactions.LIFE, **growth.LIFE}
 # What is run against brokers that are up: row → (what it is, function of broker, scale and number of the run).
@@ -124,7 +124,7 @@ def measure(rows, kinds, chosen, work):
             for broker in running:
                 broker.discard()
     for kind in kinds:
-        of_one = (life.rows(kind, work, rows), sizes.rows(kind, work, rows, chosen.scale),
+        of_one = (lifecycle.rows(kind, work, rows), sizes.rows(kind, work, rows, chosen.scale),
                   groups.rows(kind, work, rows, chosen.scale), transactions.rows(kind, work, rows, chosen.scale),
                   growth.rows(kind, work, rows, chosen.scale))
         for name, unit, text in itertools.chain(*of_one):
@@ -166,7 +166,7 @@ def conditions(chosen):
     load = ", ".join(f"{value:.1f}" for value in os.getloadavg())
     producer = " ".join(f"{key}={value}" for key, value in loads.PRODUCER.items())
     return (
-        f"{life.processors()}; {kafka}; {ottla.strip()}.\n"
+        f"{lifecycle.processors()}; {kafka}; {ottla.strip()}.\n"
         f"One node, one client (rdkafka_performance of librdkafka), acks=all, no fsync, {producer}.\n"
         f"Broker CPU = utime + stime; GB = 10⁹ bytes of values. Median of {chosen.runs} interleaved runs, the slowest\n"
         f"in brackets, then MB/s. `others` is the share of the machine that neither broker nor client used.\n"
