@@ -1,4 +1,5 @@
-"""Times of the image, with the engine's share left out wherever a row does not name it."""
+"""Times the image's startup, health check and shutdown. Only the `podman run` row includes the
+container engine."""
 
 import os
 import select
@@ -14,33 +15,35 @@ ROUNDS = 11
 
 def seconds_inside(kafka: Container, command: str) -> float:
     script = f"echo $EPOCHREALTIME; {command} > /dev/null; echo $EPOCHREALTIME"
-    began, ended = kafka.shell(script).split()
-    return float(ended) - float(began)
+    start_time, end_time = kafka.shell(script).split()
+    return float(end_time) - float(start_time)
 
 
 def seconds_to_stop(kafka: Container) -> float:
     process = os.pidfd_open(kafka.inspect()["State"]["Pid"])
-    began = time.monotonic()
+    start_time = time.monotonic()
     signal.pidfd_send_signal(process, signal.SIGTERM)
     select.select([process], [], [], PATIENCE)
     os.close(process)
-    return time.monotonic() - began
+    return time.monotonic() - start_time
 
 
-def one_round() -> dict[str, float]:
+def measure_round() -> dict[str, float]:
     kafka = Container("kafka")
     script = "echo $EPOCHREALTIME; exec /etc/kafka/docker/run"
     options = ["--rm", "--name=kafka", "--no-healthcheck", "--publish=9092:9092"]
     command = ["podman", "run", *options, IMAGE, "bash", "-c", script]
-    called = time.time()
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as run:
+    launch_time = time.time()
+    with subprocess.Popen(
+        command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
+    ) as run:
         assert run.stdout
-        began = float(run.stdout.readline())
+        start_time = float(run.stdout.readline())
         assert any(READY in line for line in run.stdout), "the broker did not start"
         ready = time.time()
         times = {
-            "`podman run` to the ready line": ready - called,
-            "start script to the ready line": ready - began,
+            "`podman run` to the ready line": ready - launch_time,
+            "start script to the ready line": ready - start_time,
             "health check": seconds_inside(kafka, "ottla healthcheck"),
             "`kafka-topics --list`": seconds_inside(
                 kafka, "kafka-topics --bootstrap-server localhost:9092 --list"
@@ -51,7 +54,7 @@ def one_round() -> dict[str, float]:
     return times
 
 
-rounds = [one_round() for _ in range(ROUNDS)]
+rounds = [measure_round() for _ in range(ROUNDS)]
 print(f"Archive of {os.path.getsize(os.environ['ARCHIVE']) / 1e6:.1f} MB, data in memory.\n")
 print(f"| ms, {ROUNDS} rounds | median | slowest |\n|---|---|---|")
 for name in rounds[0]:

@@ -1,39 +1,45 @@
-"""A hot producer beside a consumer that reads what is not in the page cache.
-Lives here: the readers and how the cache is emptied. May not live here: how the latency is taken."""
+"""End-to-end latency while another consumer reads data that is not in the page cache."""
 
 import os
-import subprocess
 import threading
 
 import loads
 
 RECORDS, SIZE = 2_000_000, 1000
 TIMED_RECORDS = 6_000
-# Of what was read; less from the disk and the consumer was not a cold one.
-FROM_DISK_LEAST = 0.5
+# A read counts as cold only if at least this share of it came from disk.
+DISK_SHARE_MIN = 0.5
 
 
-def run(broker, scale, number):
-    """p99 alone, beside a consumer of cached data, and beside the same consumer of cold data. The null broker
-    forgets all topics when one is deleted."""
+def run(broker, scale, run_id):
+    """Measures p99 alone, next to a consumer of cached data, and next to a consumer of cold data.
+    Skips the null broker, which forgets all topics when one is deleted."""
     if broker.name == "null":
         return
-    topic, records = f"stored-{number}", max(100_000, int(RECORDS * scale))
+    topic, records = f"stored-{run_id}", max(100_000, int(RECORDS * scale))
     broker.create_topic(topic, 1)
     loads.client(broker, "-P", topic, SIZE, records, {**loads.PRODUCER, "batch.size": 100_000})
     os.sync()
-    for name, reader in (("alone", None), ("beside a consumer of cached data", Reader(broker, topic, records, False)),
-                         ("beside a consumer of cold data", Reader(broker, topic, records, True))):
+    for name, reader in (
+        ("alone", None),
+        ("beside a consumer of cached data", Reader(broker, topic, records, False)),
+        ("beside a consumer of cold data", Reader(broker, topic, records, True)),
+    ):
         if reader:
             reader.start()
-        p50, p99, others = loads.end_to_end(broker, f"hot-{number}", max(1000, int(TIMED_RECORDS * scale)))
+        p50, p99, others = loads.end_to_end(
+            broker, f"hot-{run_id}", max(1000, int(TIMED_RECORDS * scale))
+        )
         rate = reader.stop() if reader else None
-        yield loads.Figure(f"end to end at {loads.LATENCY_RATE}/s {name}, p99", "µs", p99, rate, others)
+        yield loads.Figure(
+            f"end to end at {loads.LATENCY_RATE}/s {name}, p99", "µs", p99, rate, others
+        )
     broker.delete_topic(topic)
 
 
 class Reader(threading.Thread):
-    """Reads the topic again and again until it is stopped, from the disk each time if `cold`."""
+    """Reads the topic repeatedly until stopped. If `cold`, evicts it from the page cache before
+    each pass."""
 
     def __init__(self, broker, topic, records, cold):
         super().__init__(daemon=True)
@@ -44,28 +50,29 @@ class Reader(threading.Thread):
         try:
             while not self.stopped.is_set():
                 self.read()
-        except Exception as failure:  # told to who stops it
+        except Exception as failure:  # re-raised by stop()
             self.failure = failure
 
     def read(self):
         if self.cold:
-            self.forget()
+            self.evict_from_page_cache()
         before = self.broker.bytes_from_disk()
-        said = loads.client(self.broker, "-C", self.topic, SIZE, self.records, {}, "-p", "0", "-o", "beginning")
+        output = loads.client(
+            self.broker, "-C", self.topic, SIZE, self.records, {}, "-p", "0", "-o", "beginning"
+        )
         share = (self.broker.bytes_from_disk() - before) / (self.records * SIZE)
-        if self.cold and share < FROM_DISK_LEAST:
+        if self.cold and share < DISK_SHARE_MIN:
             raise RuntimeError(f"only {share:.0%} of the cold data came from the disk")
-        self.rates.append(loads.records_per_s(said) * SIZE / 1e6)
+        self.rates.append(loads.records_per_s(output) * SIZE / 1e6)
 
-    def forget(self):
-        """The log's pages leave the page cache."""
-        for path in self.broker.logs_of(self.topic):
+    def evict_from_page_cache(self):
+        for path in self.broker.segment_files(self.topic):
             with open(path, "rb") as file:
                 os.fsync(file.fileno())
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def stop(self):
-        """Waits for the reading that is under way; returns MB/s."""
+        """Waits for the current pass and returns the mean MB/s."""
         self.stopped.set()
         self.join(300)
         if self.failure:

@@ -1,37 +1,43 @@
-"""The loads in instructions instead of seconds (`--instructions`), counted by callgrind. A busy machine hardly
-changes them. They leave out the kernel, where the null broker spends most of its time, so they tell what Ottla
-adds and whether that grows, not how much slower it is.
-Lives here: what is counted. May not live here: what is sent and read."""
+"""Measures the loads in instructions instead of seconds (`--instructions`), using callgrind. The
+counts are insensitive to machine load. They exclude the kernel, where the null broker spends most
+of its time, so they show how much work Ottla adds, not how much slower it is."""
 
 import re
 from pathlib import Path
 
 import loads
 
-# Share of a load's records that is counted: a program runs some fifty times slower under callgrind.
-SHARE = 0.05
+# Only this share of a load is run, because programs are about fifty times slower under callgrind.
+RECORD_SHARE = 0.05
 
 
 def run(load, kind, work, scale):
-    """The difference of two lives of a broker, with the load once and twice, leaves out its start and stop."""
-    records = max(1000, int(load.records * scale * SHARE))
-    (once, bare), (twice, _) = (life(load, kind(work), records, times) for times in (1, 2))
-    unit, amount = ("instructions/request", records) if load.per_request else \
-        ("10⁶ instructions/GB", records * load.size / 1e3)
+    """Runs the load once on one broker and twice on another. The difference excludes startup and
+    shutdown."""
+    records = max(1000, int(load.records * scale * RECORD_SHARE))
+    (once, bare), (twice, _) = (
+        count_instructions(load, kind(work), records, times) for times in (1, 2)
+    )
+    unit, amount = (
+        ("instructions/request", records)
+        if load.per_request
+        else ("10⁶ instructions/GB", records * load.size / 1e3)
+    )
     figure = loads.Figure(load.name, unit, (twice - once) / amount)
     yield figure
     if bare is not None:
-        yield from loads.beside_decompression(figure, kind, bare / amount)
+        yield from loads.split_decompression(figure, kind, bare / amount)
 
 
-def life(load, broker, records, times):
-    """Instructions of the broker from its start to its stop, and those of the bare decompression of its log."""
-    topic, profile = "counted", broker.room / "callgrind"
+def count_instructions(load, broker, records, times):
+    """Returns the broker's instructions from startup to shutdown, and those of bare decompression
+    of its log."""
+    topic, profile = "counted", broker.work_dir / "callgrind"
     callgrind = ["valgrind", "--quiet", "--tool=callgrind", f"--callgrind-out-file={profile}"]
 
-    def decompression(passes):
+    def count_decompression(passes):
         loads.decompress(broker, topic, passes, callgrind)
-        return total(profile)
+        return read_total(profile)
 
     broker.start()
     broker.create_topic(topic, load.partitions)
@@ -41,11 +47,15 @@ def life(load, broker, records, times):
     for _ in range(times):
         loads.drive(load, broker, topic, records)
     broker.stop()
-    used = total(profile)
-    bare = decompression(1) - decompression(0) if load.codec != "none" and times == 1 else None
+    used = read_total(profile)
+    bare = (
+        count_decompression(1) - count_decompression(0)
+        if load.codec != "none" and times == 1
+        else None
+    )
     broker.discard()
     return used, bare
 
 
-def total(profile):
+def read_total(profile):
     return int(re.search(r"^totals: (\d+)", Path(profile).read_text(), re.M)[1])

@@ -1,7 +1,6 @@
-"""How cost grows with the number of things: each figure at three sizes, ten times as many each time, and the factors
-between them. Work that is done once for each thing grows by ten, what is asked of one thing not at all; a factor of
-far more is a cost that nobody has planned.
-Lives here: what is counted and the requests for it. May not live here: speed as such (the other rows)."""
+"""Scaling: measures each operation at three sizes, each ten times the last, and reports the growth
+factors. An operation on all items should grow about tenfold, and one on a fixed number of items not
+at all. A much larger factor points to unintended complexity."""
 
 import resource
 import struct
@@ -12,74 +11,105 @@ from pathlib import Path
 import wire
 
 STEPS = 3
-# The largest step; the first is a hundredth.
+# The sizes of the last step. The first step is a hundredth of these.
 TOPICS, PARTITIONS, GROUPS, CONNECTIONS = 10_000, 100_000, 20_000, 10_000
 TOPICS_PER_REQUEST, PARTITIONS_PER_TOPIC = 100, 1000
-# What a few things cost beside all the others.
-FEW = 50
+# The number of items in operations whose cost should not depend on the total.
+SAMPLE_SIZE = 50
 IN_FLIGHT = 50
-# Housekeeping, retention included, comes as often as checkpoints do by Kafka's default.
-ROUND_MS, LOOK_S = 5000, 10
-OFFSET_COMMIT, DESCRIBE_GROUPS, LIST_GROUPS, DESCRIBE_CONFIGS, DELETE_GROUPS, ALTER_CONFIGS = 8, 15, 16, 32, 42, 44
-TOPIC = 2
-LIFE = {"growth": f"cost in steps of ten: up to {TOPICS} topics, {PARTITIONS} partitions, {GROUPS} groups, "
-                  f"{CONNECTIONS} connections (Ottla)"}
+# All housekeeping, including retention, runs at Kafka's default checkpoint interval.
+HOUSEKEEPING_INTERVAL_MS, IDLE_WINDOW_S = 5000, 10
+OFFSET_COMMIT, DESCRIBE_GROUPS, LIST_GROUPS, DESCRIBE_CONFIGS, DELETE_GROUPS, ALTER_CONFIGS = (
+    8,
+    15,
+    16,
+    32,
+    42,
+    44,
+)
+TOPIC_RESOURCE = 2
+LIFECYCLE_ROWS = {
+    "growth": f"cost in steps of ten: up to {TOPICS} topics, {PARTITIONS} partitions, {GROUPS} groups, "
+    f"{CONNECTIONS} connections (Ottla)"
+}
 
 
-def rows(kind, work, chosen, scale):
-    """(row, unit, text): the cost at each step, and how much more each is than the one before."""
-    if "growth" not in chosen or kind.name != "ottla":
+def rows(kind, work, selected, scale):
+    """Yields (row, unit, text) with the cost at each step and the factors between steps."""
+    if "growth" not in selected or kind.name != "ottla":
         return
-    for name, most, measure in (("topics", TOPICS, topics), ("partitions", PARTITIONS, partitions),
-                                ("groups", GROUPS, groups), ("connections", CONNECTIONS, connections)):
+    for name, count_max, measure in (
+        ("topics", TOPICS, measure_topics),
+        ("partitions", PARTITIONS, measure_partitions),
+        ("groups", GROUPS, measure_groups),
+        ("connections", CONNECTIONS, measure_connections),
+    ):
         figures = {}
-        counts = [max(1, int(most * scale) // 10 ** (STEPS - 1 - step)) for step in range(STEPS)]
+        counts = [
+            max(1, int(count_max * scale) // 10 ** (STEPS - 1 - step)) for step in range(STEPS)
+        ]
         for count in counts:
-            broker = Observed(kind, work)
-            for what, cost_ms in measure(broker, count):
-                figures.setdefault(what, []).append(cost_ms)
+            broker = MeteredBroker(kind, work)
+            for label, cost_ms in measure(broker, count):
+                figures.setdefault(label, []).append(cost_ms)
             broker.discard()
         sizes = " → ".join(map(str, counts))
-        for what, costs in figures.items():
-            factors = ", ".join(f"×{after / max(before, 0.1):.1f}" for before, after in zip(costs, costs[1:]))
-            unit = "ms" if "wall time" in what else "ms CPU"
-            yield f"{sizes} {name}: {what}", unit, f"{' → '.join(f'{cost:.1f}' for cost in costs)} ({factors})"
+        for label, costs in figures.items():
+            factors = ", ".join(
+                f"×{after / max(before, 0.1):.1f}" for before, after in zip(costs, costs[1:])
+            )
+            unit = "ms" if "wall time" in label else "ms CPU"
+            yield (
+                f"{sizes} {name}: {label}",
+                unit,
+                f"{' → '.join(f'{cost:.1f}' for cost in costs)} ({factors})",
+            )
 
 
-class Observed:
-    """A broker that tells what it has cost."""
+class MeteredBroker:
+    """A running broker with a connection, and methods that measure its CPU time."""
 
     def __init__(self, kind, work):
         self.broker = kind(work)
-        settings = (f"replica.high.watermark.checkpoint.interval.ms={ROUND_MS}", "num.partitions=1",
-                    f"log.retention.check.interval.ms={ROUND_MS}", "log.initial.task.delay.ms=0",
-                    f"producer.id.expiration.check.interval.ms={ROUND_MS}")
-        plain = self.broker.command
-        self.broker.command = lambda: [*plain(), *(word for one in settings for word in ("--set", one))]
+        settings = (
+            f"replica.high.watermark.checkpoint.interval.ms={HOUSEKEEPING_INTERVAL_MS}",
+            "num.partitions=1",
+            f"log.retention.check.interval.ms={HOUSEKEEPING_INTERVAL_MS}",
+            "log.initial.task.delay.ms=0",
+            f"producer.id.expiration.check.interval.ms={HOUSEKEEPING_INTERVAL_MS}",
+        )
+        base_command = self.broker.command
+        self.broker.command = lambda: [
+            *base_command(),
+            *(arg for setting in settings for arg in ("--set", setting)),
+        ]
         self.broker.start()
         self.connection = wire.connect(self.broker.port, 600.0)
 
     def cpu_ms(self):
-        """Of all threads, those that have ended included; finer than the ticks of /proc/PID/stat where it can be."""
+        """The CPU time of the broker's live threads, at a finer resolution than /proc/PID/stat."""
         tasks = Path(f"/proc/{self.broker.process.pid}/task").glob("*/schedstat")
         return sum(int(task.read_text().split()[0]) for task in tasks) / 1e6
 
     def cost(self, work):
-        """CPU time until `work` is done; rounds of housekeeping that fall into it are in it."""
+        """The broker's CPU time while `work` runs, including any housekeeping during that time."""
         before = self.cpu_ms()
         work()
         return self.cpu_ms() - before
 
-    def ask(self, key, version, body):
-        return wire.ask(self.connection, key, version, body)
+    def call(self, key, version, body):
+        return wire.call(self.connection, key, version, body)
 
-    def idle(self):
-        """Rounds of housekeeping over what there is, with nobody asking for anything."""
+    def housekeeping_cost(self):
+        """The CPU time of one housekeeping round on an otherwise idle broker."""
         time.sleep(2)
-        return self.cost(lambda: time.sleep(LOOK_S)) / (LOOK_S * 1000 / ROUND_MS)
+        return self.cost(lambda: time.sleep(IDLE_WINDOW_S)) / (
+            IDLE_WINDOW_S * 1000 / HOUSEKEEPING_INTERVAL_MS
+        )
 
-    def life(self):
-        """Stop and start with all that there is, in wall time: a process that has ended tells no other."""
+    def measure_restart(self):
+        """Measures shutdown and startup in wall time, since the CPU counters disappear when the
+        process exits."""
         self.connection.close()
         yield "SIGTERM → exit (wall time)", self.broker.stop()
         yield "exec → first Metadata (wall time)", self.broker.start()
@@ -93,104 +123,149 @@ def array(items):
     return struct.pack(">i", len(items)) + b"".join(items)
 
 
-def parts(items, size):
-    return [items[at:at + size] for at in range(0, len(items), size)]
+def chunks(items, size):
+    return [items[position : position + size] for position in range(0, len(items), size)]
 
 
-def create(broker, names, count):
-    for some in parts(names, TOPICS_PER_REQUEST):
-        body = array([wire.text(name) + struct.pack(">ihii", count, 1, 0, 0) for name in some])
-        answer = broker.ask(wire.CREATE_TOPICS, 2, body + struct.pack(">i?", 600_000, False))
-        at = 8
-        for name in some:
-            code, said = struct.unpack_from(">hh", answer, at + 2 + len(name))
+def create_topics(broker, names, count):
+    for chunk in chunks(names, TOPICS_PER_REQUEST):
+        body = array([wire.text(name) + struct.pack(">ihii", count, 1, 0, 0) for name in chunk])
+        response = broker.call(wire.CREATE_TOPICS, 2, body + struct.pack(">i?", 600_000, False))
+        position = 8
+        for name in chunk:
+            code, message_len = struct.unpack_from(">hh", response, position + 2 + len(name))
             if code != 0:
                 raise RuntimeError(f"topic {name} could not be created: error {code}")
-            at += 2 + len(name) + 4 + max(said, 0)
+            position += 2 + len(name) + 4 + max(message_len, 0)
 
 
-def delete(broker, names):
-    for some in parts(names, TOPICS_PER_REQUEST):
-        broker.ask(wire.DELETE_TOPICS, 1, array([wire.text(name) for name in some]) + struct.pack(">i", 600_000))
+def delete_topics(broker, names):
+    for chunk in chunks(names, TOPICS_PER_REQUEST):
+        broker.call(
+            wire.DELETE_TOPICS,
+            1,
+            array([wire.text(name) for name in chunk]) + struct.pack(">i", 600_000),
+        )
 
 
 def metadata(broker, names=None):
-    asked = struct.pack(">i", -1) if names is None else array([wire.text(name) for name in names])
-    broker.ask(wire.METADATA, 4, asked + b"\0")
+    topic_list = (
+        struct.pack(">i", -1) if names is None else array([wire.text(name) for name in names])
+    )
+    broker.call(wire.METADATA, 4, topic_list + b"\0")
 
 
 def describe_configs(broker, names):
-    for some in parts(names, TOPICS_PER_REQUEST):
-        of_topic = [struct.pack(">b", TOPIC) + wire.text(name) + struct.pack(">i", -1) for name in some]
-        broker.ask(DESCRIBE_CONFIGS, 1, array(of_topic) + b"\0")
+    for chunk in chunks(names, TOPICS_PER_REQUEST):
+        resources = [
+            struct.pack(">b", TOPIC_RESOURCE) + wire.text(name) + struct.pack(">i", -1)
+            for name in chunk
+        ]
+        broker.call(DESCRIBE_CONFIGS, 1, array(resources) + b"\0")
 
 
 def alter_configs(broker, names):
     change = array([wire.text("retention.ms") + b"\0" + wire.text("86400000")])
-    for some in parts(names, TOPICS_PER_REQUEST):
-        broker.ask(ALTER_CONFIGS, 0, array([struct.pack(">b", TOPIC) + wire.text(name) + change for name in some]) + b"\0")
+    for chunk in chunks(names, TOPICS_PER_REQUEST):
+        broker.call(
+            ALTER_CONFIGS,
+            0,
+            array([struct.pack(">b", TOPIC_RESOURCE) + wire.text(name) + change for name in chunk])
+            + b"\0",
+        )
 
 
-def topics(broker, count):
+def measure_topics(broker, count):
     names = [f"topic-{number:06}" for number in range(count)]
-    few = names[:: max(1, count // FEW)]
-    more = [f"more-{number}" for number in range(FEW)]
-    time.sleep(2 * ROUND_MS / 1000)
-    yield "create all, 100 a request", broker.cost(lambda: create(broker, names, 1))
-    time.sleep(2 * ROUND_MS / 1000)
-    yield f"create {FEW} more, one by one", broker.cost(lambda: [create(broker, [name], 1) for name in more])
+    sample = names[:: max(1, count // SAMPLE_SIZE)]
+    extra = [f"more-{number}" for number in range(SAMPLE_SIZE)]
+    time.sleep(2 * HOUSEKEEPING_INTERVAL_MS / 1000)
+    yield "create all, 100 a request", broker.cost(lambda: create_topics(broker, names, 1))
+    time.sleep(2 * HOUSEKEEPING_INTERVAL_MS / 1000)
+    yield (
+        f"create {SAMPLE_SIZE} more, one by one",
+        broker.cost(lambda: [create_topics(broker, [name], 1) for name in extra]),
+    )
     yield "metadata of all", broker.cost(lambda: metadata(broker))
-    yield f"metadata of {FEW}, 100 times", broker.cost(lambda: [metadata(broker, few) for _ in range(100)])
+    yield (
+        f"metadata of {SAMPLE_SIZE}, 100 times",
+        broker.cost(lambda: [metadata(broker, sample) for _ in range(100)]),
+    )
     yield "describe the configs of all", broker.cost(lambda: describe_configs(broker, names))
     yield "alter a config of all", broker.cost(lambda: alter_configs(broker, names))
-    yield f"alter a config of {FEW}, one by one", broker.cost(lambda: [alter_configs(broker, [name]) for name in few])
-    yield f"delete {FEW}, one by one", broker.cost(lambda: [delete(broker, [name]) for name in more])
-    yield f"delete {FEW} and make them again, one by one", \
-        broker.cost(lambda: [(delete(broker, [name]), create(broker, [name], 1)) for name in few])
-    yield "delete all, 100 a request", broker.cost(lambda: delete(broker, names))
-    time.sleep(2 * ROUND_MS / 1000)
-    yield "make all again", broker.cost(lambda: create(broker, names, 1))
+    yield (
+        f"alter a config of {SAMPLE_SIZE}, one by one",
+        broker.cost(lambda: [alter_configs(broker, [name]) for name in sample]),
+    )
+    yield (
+        f"delete {SAMPLE_SIZE}, one by one",
+        broker.cost(lambda: [delete_topics(broker, [name]) for name in extra]),
+    )
+    yield (
+        f"delete {SAMPLE_SIZE} and make them again, one by one",
+        broker.cost(
+            lambda: [
+                (delete_topics(broker, [name]), create_topics(broker, [name], 1)) for name in sample
+            ]
+        ),
+    )
+    yield "delete all, 100 a request", broker.cost(lambda: delete_topics(broker, names))
+    time.sleep(2 * HOUSEKEEPING_INTERVAL_MS / 1000)
+    yield "make all again", broker.cost(lambda: create_topics(broker, names, 1))
 
 
-def partitions(broker, count):
-    each = min(count, PARTITIONS_PER_TOPIC)
-    names = [f"topic-{number:06}" for number in range(count // each)]
-    yield "create", broker.cost(lambda: [create(broker, [name], each) for name in names])
-    yield "a round of housekeeping", broker.idle()
+def measure_partitions(broker, count):
+    per_topic = min(count, PARTITIONS_PER_TOPIC)
+    names = [f"topic-{number:06}" for number in range(count // per_topic)]
+    yield (
+        "create",
+        broker.cost(lambda: [create_topics(broker, [name], per_topic) for name in names]),
+    )
+    yield "a round of housekeeping", broker.housekeeping_cost()
     yield "metadata of all", broker.cost(lambda: metadata(broker))
-    yield f"create {FEW} topics more, one by one", \
-        broker.cost(lambda: [create(broker, [f"more-{number}"], 1) for number in range(FEW)])
+    yield (
+        f"create {SAMPLE_SIZE} topics more, one by one",
+        broker.cost(
+            lambda: [create_topics(broker, [f"more-{number}"], 1) for number in range(SAMPLE_SIZE)]
+        ),
+    )
     yield "/metrics", broker.cost(lambda: scrape(broker))
-    yield from broker.life()
+    yield from broker.measure_restart()
 
 
 def scrape(broker):
-    said = (broker.broker.room / "log").read_text()
-    address = said.rsplit('"http":"', 1)[1].split('"', 1)[0]
-    with urllib.request.urlopen(f"http://{address}/metrics", timeout=600) as answer:
-        answer.read()
+    output = (broker.broker.work_dir / "log").read_text()
+    address = output.rsplit('"http":"', 1)[1].split('"', 1)[0]
+    with urllib.request.urlopen(f"http://{address}/metrics", timeout=600) as response:
+        response.read()
 
 
 def commit(broker, names):
-    """One offset each, as groups that only commit do; many are on their way."""
+    """Commits one offset per group as a standalone consumer, with pipelined requests."""
     offset = array([wire.text("topic") + array([struct.pack(">iqh", 0, 7, -1)])])
-    for some in parts(names, IN_FLIGHT):
+    for chunk in chunks(names, IN_FLIGHT):
         frames = []
-        for name in some:
-            body = wire.text(name) + struct.pack(">i", -1) + wire.text("") + struct.pack(">q", -1) + offset
+        for name in chunk:
+            body = (
+                wire.text(name)
+                + struct.pack(">i", -1)
+                + wire.text("")
+                + struct.pack(">q", -1)
+                + offset
+            )
             frames.append(wire.frame(OFFSET_COMMIT, 2, body))
         broker.connection.sendall(b"".join(frames))
-        for _ in some:
-            code = struct.unpack(">h", wire.answer(broker.connection)[-2:])[0]
+        for _ in chunk:
+            code = struct.unpack(">h", wire.read_response(broker.connection)[-2:])[0]
             if code != 0:
                 raise RuntimeError(f"an offset was not committed: error {code}")
 
 
-def until_coordinated(broker):
-    """The first question for a coordinator makes the topic of the offsets."""
+def wait_for_coordinator(broker):
+    """The first FindCoordinator creates the offsets topic."""
     deadline = time.monotonic() + 60
     while time.monotonic() < deadline:
-        if struct.unpack_from(">h", broker.ask(10, 0, wire.text("a")))[0] == 0:
+        if struct.unpack_from(">h", broker.call(10, 0, wire.text("a")))[0] == 0:
             try:
                 return commit(broker, ["a"])
             except RuntimeError:
@@ -199,23 +274,37 @@ def until_coordinated(broker):
     raise TimeoutError("no coordinator")
 
 
-def groups(broker, count):
+def measure_groups(broker, count):
     names = [f"group-{number:06}" for number in range(count)]
-    few = names[:: max(1, count // FEW)]
-    create(broker, ["topic"], 1)
-    until_coordinated(broker)
+    sample = names[:: max(1, count // SAMPLE_SIZE)]
+    create_topics(broker, ["topic"], 1)
+    wait_for_coordinator(broker)
     yield "an offset of each", broker.cost(lambda: commit(broker, names))
-    yield f"100 offsets of {FEW}", broker.cost(lambda: [commit(broker, few) for _ in range(100)])
-    yield "list all", broker.cost(lambda: broker.ask(LIST_GROUPS, 0, b""))
-    yield "describe all, 100 a request", broker.cost(lambda: [
-        broker.ask(DESCRIBE_GROUPS, 0, array([wire.text(name) for name in some])) for some in parts(names, 100)])
-    yield "a round of housekeeping", broker.idle()
-    yield f"delete {FEW}, one by one", broker.cost(lambda: [
-        broker.ask(DELETE_GROUPS, 0, array([wire.text(name)])) for name in few])
-    yield from broker.life()
+    yield (
+        f"100 offsets of {SAMPLE_SIZE}",
+        broker.cost(lambda: [commit(broker, sample) for _ in range(100)]),
+    )
+    yield "list all", broker.cost(lambda: broker.call(LIST_GROUPS, 0, b""))
+    yield (
+        "describe all, 100 a request",
+        broker.cost(
+            lambda: [
+                broker.call(DESCRIBE_GROUPS, 0, array([wire.text(name) for name in chunk]))
+                for chunk in chunks(names, 100)
+            ]
+        ),
+    )
+    yield "a round of housekeeping", broker.housekeeping_cost()
+    yield (
+        f"delete {SAMPLE_SIZE}, one by one",
+        broker.cost(
+            lambda: [broker.call(DELETE_GROUPS, 0, array([wire.text(name)])) for name in sample]
+        ),
+    )
+    yield from broker.measure_restart()
 
 
-def connections(broker, count):
+def measure_connections(broker, count):
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (limits[1], limits[1]))
     clients = []
@@ -226,7 +315,10 @@ def connections(broker, count):
             wire.api_versions(clients[-1])
 
     yield "connect", broker.cost(connect)
-    yield "a question of each", broker.cost(lambda: [wire.api_versions(client) for client in clients])
-    yield "a round of housekeeping", broker.idle()
+    yield (
+        "a question of each",
+        broker.cost(lambda: [wire.api_versions(client) for client in clients]),
+    )
+    yield "a round of housekeeping", broker.housekeeping_cost()
     yield "disconnect", broker.cost(lambda: ([client.close() for client in clients], time.sleep(1)))
     resource.setrlimit(resource.RLIMIT_NOFILE, limits)

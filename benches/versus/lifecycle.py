@@ -1,5 +1,5 @@
-"""The life of a broker process: start, idle memory, idle connections, stop, many partitions.
-May not live here: loads on a running broker."""
+"""Process lifecycle measurements: startup, shutdown, and the idle cost of the process, connections
+and partitions."""
 
 import os
 import re
@@ -18,22 +18,22 @@ MORE_PARTITIONS = 10_000
 CONNECTIONS = 1000
 
 
-def rows(kind, work, chosen):
-    """(row, unit, text) for each chosen row of this kind of broker."""
-    if "start" in chosen or "stop" in chosen:
-        yield from starts(kind, work, chosen)
-    if "idle" in chosen:
-        yield from idle(kind, work)
-    if "connections" in chosen:
-        yield from connections(kind, work)
-    if "many" in chosen and kind.name != "null":
-        yield from many(kind, work, MANY_PARTITIONS)
-    if "more" in chosen and kind.name == "ottla":  # Kafka takes minutes for as many
-        yield from many(kind, work, MORE_PARTITIONS)
+def rows(kind, work, selected):
+    """Yields (row, unit, text) for each selected row that applies to this kind of broker."""
+    if "start" in selected or "stop" in selected:
+        yield from measure_starts(kind, work, selected)
+    if "idle" in selected:
+        yield from measure_idle(kind, work)
+    if "connections" in selected:
+        yield from measure_connections(kind, work)
+    if "many" in selected and kind.name != "null":
+        yield from measure_partitions(kind, work, MANY_PARTITIONS)
+    if "more" in selected and kind.name == "ottla":  # Kafka would take minutes
+        yield from measure_partitions(kind, work, MORE_PARTITIONS)
 
 
-def starts(kind, work, chosen):
-    """Fresh and warm starts, each with its stop."""
+def measure_starts(kind, work, selected):
+    """Measures fresh and warm starts, and the shutdown after each."""
     fresh, warm, stops = [], [], []
     for _ in range(STARTS[kind.name]):
         broker = kind(work)
@@ -42,29 +42,44 @@ def starts(kind, work, chosen):
         warm.append(broker.start())
         stops.append(broker.stop())
         broker.discard()
-    if "start" in chosen:
+    if "start" in selected:
         if kind.name == "null":
-            yield "exec → first Metadata, fresh", "ms, best", summary(fresh)
+            yield "exec → first Metadata, fresh", "ms, best", format_best(fresh)
         else:
             fsyncs = count_fsyncs(kind, work)
             extra = f"; format before it {broker.format_ms:.0f}" if kind.name == "kafka" else ""
-            yield "exec → first Metadata, fresh", "ms, best", f"{summary(fresh)}; {fsyncs[0]} fsyncs{extra}"
-            yield "exec → first Metadata, warm", "ms, best", f"{summary(warm)}; {fsyncs[1]} fsyncs"
-    if "stop" in chosen and kind.name != "null":
+            yield (
+                "exec → first Metadata, fresh",
+                "ms, best",
+                f"{format_best(fresh)}; {fsyncs[0]} fsyncs{extra}",
+            )
+            yield (
+                "exec → first Metadata, warm",
+                "ms, best",
+                f"{format_best(warm)}; {fsyncs[1]} fsyncs",
+            )
+    if "stop" in selected and kind.name != "null":
         stops.sort()
-        yield "SIGTERM → exit, idle", "ms, median", f"{stops[len(stops) // 2]:.1f} (slowest {stops[-1]:.1f})"
+        yield (
+            "SIGTERM → exit, idle",
+            "ms, median",
+            f"{stops[len(stops) // 2]:.1f} (slowest {stops[-1]:.1f})",
+        )
 
 
-def summary(times):
+def format_best(times):
     times = sorted(times)
     return f"{times[0]:.1f} of {len(times)} (median {times[len(times) // 2]:.1f})"
 
 
 def count_fsyncs(kind, work):
-    """Calls between exec and the first Metadata answer, of a fresh and of a warm start."""
+    """Counts sync calls between exec and the first Metadata response, for a fresh and a warm
+    start."""
     broker, counts = kind(work), []
-    for trace in (broker.room / "fresh.trace", broker.room / "warm.trace"):
-        broker.start(("strace", "-f", "-qq", "-e", "trace=fsync,fdatasync,sync_file_range", "-o", str(trace)))
+    for trace in (broker.work_dir / "fresh.trace", broker.work_dir / "warm.trace"):
+        broker.start(
+            ("strace", "-f", "-qq", "-e", "trace=fsync,fdatasync,sync_file_range", "-o", str(trace))
+        )
         counts.append(len(re.findall(r"(?:sync|sync_file_range)\(", trace.read_text())))
         tracer = broker.process.pid
         child = Path(f"/proc/{tracer}/task/{tracer}/children").read_text().split()[0]
@@ -74,7 +89,7 @@ def count_fsyncs(kind, work):
     return counts
 
 
-def idle(kind, work):
+def measure_idle(kind, work):
     broker = kind(work)
     broker.start()
     before = broker.cpu_s()
@@ -85,11 +100,11 @@ def idle(kind, work):
     broker.discard()
 
 
-def connections(kind, work):
-    """Clients that have asked for the versions and then say nothing."""
+def measure_connections(kind, work):
+    """Measures the memory of connections that send ApiVersions and then stay silent."""
     broker = kind(work)
     broker.start()
-    # the broker has the limit that it was given, our end needs more
+    # Raise only this process's descriptor limit. The broker keeps the original one.
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], CONNECTIONS + 200), limits[1]))
     time.sleep(2)
@@ -98,15 +113,19 @@ def connections(kind, work):
         clients.append(wire.connect(broker.port, 60.0))
         wire.api_versions(clients[-1])
     time.sleep(2)
-    yield f"{CONNECTIONS} idle connections: resident", "MiB more", f"{broker.rss_mib() - before:.1f}"
+    yield (
+        f"{CONNECTIONS} idle connections: resident",
+        "MiB more",
+        f"{broker.rss_mib() - before:.1f}",
+    )
     for client in clients:
         client.close()
     resource.setrlimit(resource.RLIMIT_NOFILE, limits)
     broker.discard()
 
 
-def many(kind, work, partitions):
-    """Topics of a thousand partitions each: memory and descriptors, stop and the next start."""
+def measure_partitions(kind, work, partitions):
+    """Creates topics of 1,000 partitions and measures memory, descriptors, shutdown and restart."""
     broker = kind(work)
     broker.start()
     for number in range(partitions // MANY_PARTITIONS):
@@ -115,19 +134,27 @@ def many(kind, work, partitions):
     row = f"{partitions} partitions"
     yield f"{row}: resident", "MiB", f"{broker.rss_mib():.1f}"
     times = [(broker.stop(), broker.start()) for _ in range(3)]
-    yield f"{row}: SIGTERM → exit", "ms, median of 3", middle(time[0] for time in times)
-    yield f"{row}: exec → first Metadata", "ms, median of 3", middle(time[1] for time in times)
+    yield f"{row}: SIGTERM → exit", "ms, median of 3", format_median(time[0] for time in times)
+    yield (
+        f"{row}: exec → first Metadata",
+        "ms, median of 3",
+        format_median(time[1] for time in times),
+    )
     time.sleep(2)
-    yield f"{row}: after that start", "MiB, descriptors", f"{broker.rss_mib():.1f}, {broker.descriptors()}"
+    yield (
+        f"{row}: after that start",
+        "MiB, descriptors",
+        f"{broker.rss_mib():.1f}, {broker.descriptors()}",
+    )
     broker.discard()
 
 
-def middle(times):
+def format_median(times):
     times = sorted(times)
     return f"{times[1]:.0f} (slowest {times[2]:.0f})"
 
 
-def processors():
+def describe_machine():
     names = re.findall(r"model name\s*:\s*(.+)", Path("/proc/cpuinfo").read_text())
     kernel = subprocess.run(["uname", "-r"], stdout=subprocess.PIPE, text=True).stdout.strip()
     return f"{len(names)} × {names[0]}, Linux {kernel}"

@@ -1,81 +1,123 @@
-"""Transactions: what they cost the broker, how fast they are committed, what transactional ids hold in memory, and
-what it takes to read a topic that is full of them.
-May not live here: producers and consumers (`benches/members`)."""
+"""Transaction throughput, CPU cost and commit latency, the memory of transactional ids, and the
+cost of reading transactional data. `benches/members` generates the load."""
 
 import loads
-from members import TOPIC, on_topic, windows
+from members import TOPIC, with_topic, run_workload
 
 PRODUCERS, PARTITIONS = 100, 10
 RECORDS = (1, 10, 100)
-COMMITTING_S = 4
-# Few enough for each broker to have time left.
+THROUGHPUT_S = 4
+# A rate that saturates neither broker.
 PACED_RATE, PACED_S = 100, 6
 WARM_UP_S = 8
-# Of one batch in each partition; one of ten transactions is aborted.
-FILLED, FILLED_RECORDS, READINGS = 2000, 10, 100
+# Each transaction writes one batch per partition, and one in ten is aborted.
+READ_TRANSACTIONS, RECORDS_PER_PARTITION, READ_PASSES = 2000, 10, 100
 UNUSED_IDS = 10_000
 
 
 def warm_up(broker):
-    """A JVM compiles what it does most."""
+    """Gives the JVM time to compile the transaction code paths."""
     if broker.name != "null":
-        list(on_topic(lambda *_: windows(broker, "transactions", PRODUCERS, RECORDS[1], 0, WARM_UP_S),
-                      PARTITIONS)(broker, 1.0, "warm-up"))
+        list(
+            with_topic(
+                lambda *_: run_workload(
+                    broker, "transactions", PRODUCERS, RECORDS[1], 0, WARM_UP_S
+                ),
+                PARTITIONS,
+            )(broker, 1.0, "warm-up")
+        )
 
 
-def commits(broker, scale):
-    """As many as there can be."""
-    seconds = max(2, int(COMMITTING_S * scale))
+def measure_throughput(broker, scale):
+    """Commits transactions as fast as possible."""
+    seconds = max(2, int(THROUGHPUT_S * scale))
     for records in RECORDS:
-        name = f"{PRODUCERS} producers, transactions of {records} record{'s' if records > 1 else ''}"
-        for window in windows(broker, "transactions", PRODUCERS, records, 0, seconds):
-            yield loads.Figure(name, "transactions/s", window.count / window.seconds, others=window.others)
-            yield loads.Figure(f"{name}: processor", "µs CPU/transaction", window.broker_s / window.count * 1e6,
-                               others=window.others)
+        name = (
+            f"{PRODUCERS} producers, transactions of {records} record{'s' if records > 1 else ''}"
+        )
+        for window in run_workload(broker, "transactions", PRODUCERS, records, 0, seconds):
+            yield loads.Figure(
+                name, "transactions/s", window.count / window.seconds, others=window.others
+            )
+            yield loads.Figure(
+                f"{name}: processor",
+                "µs CPU/transaction",
+                window.broker_cpu_s / window.count * 1e6,
+                others=window.others,
+            )
 
 
-def paced(broker, scale):
-    """EndTxn until its answer, with time between the transactions."""
+def measure_latency(broker, scale):
+    """Measures EndTxn latency at a fixed transaction rate."""
     seconds = max(2, int(PACED_S * scale))
-    for window in windows(broker, "transactions", PRODUCERS, RECORDS[1], PACED_RATE, seconds):
-        for percentile, took_s in zip(("p50", "p99"), window.more):
-            yield loads.Figure(f"a commit at {PACED_RATE} transactions/s, {percentile}", "ms", took_s * 1e3,
-                               others=window.others)
+    for window in run_workload(broker, "transactions", PRODUCERS, RECORDS[1], PACED_RATE, seconds):
+        for percentile, latency_s in zip(("p50", "p99"), window.extra):
+            yield loads.Figure(
+                f"a commit at {PACED_RATE} transactions/s, {percentile}",
+                "ms",
+                latency_s * 1e3,
+                others=window.others,
+            )
 
 
-def readings(broker, scale):
-    """The same bytes at both isolation levels."""
-    transactions = max(100, int(FILLED * scale))
-    both = list(windows(broker, "read", transactions, FILLED_RECORDS, max(5, int(READINGS * scale))))
+def measure_reads(broker, scale):
+    """Reads the same bytes at both isolation levels."""
+    transactions = max(100, int(READ_TRANSACTIONS * scale))
+    results = list(
+        run_workload(
+            broker, "read", transactions, RECORDS_PER_PARTITION, max(5, int(READ_PASSES * scale))
+        )
+    )
     name = f"consume {transactions} transactions in each of {PARTITIONS} partitions"
-    for isolation, window in zip(("read_uncommitted", "read_committed"), both):
-        yield loads.Figure(f"{name}: {isolation}", "CPU-s/GB", window.broker_s / (window.count / 1e9),
-                           window.count / window.seconds / 1e6, window.others)
-    yield loads.Figure(f"{name}: read_committed ÷ read_uncommitted", "ratio", both[1].broker_s / both[0].broker_s,
-                       others=both[1].others)
+    for isolation, window in zip(("read_uncommitted", "read_committed"), results):
+        yield loads.Figure(
+            f"{name}: {isolation}",
+            "CPU-s/GB",
+            window.broker_cpu_s / (window.count / 1e9),
+            window.count / window.seconds / 1e6,
+            window.others,
+        )
+    yield loads.Figure(
+        f"{name}: read_committed ÷ read_uncommitted",
+        "ratio",
+        results[1].broker_cpu_s / results[0].broker_cpu_s,
+        others=results[1].others,
+    )
 
 
-# What is run against brokers that are up, as in versus.UNDER_LOAD.
-UNDER_LOAD = {
-    "txn-commits": (f"{PRODUCERS} transactional producers", on_topic(commits, PARTITIONS)),
-    "txn-latency": (f"a commit at {PACED_RATE} transactions/s", on_topic(paced, PARTITIONS)),
-    "txn-consume": ("a topic full of transactions at both isolation levels", on_topic(readings, PARTITIONS)),
+# See versus.LOAD_ROWS.
+LOAD_ROWS = {
+    "txn-commits": (
+        f"{PRODUCERS} transactional producers",
+        with_topic(measure_throughput, PARTITIONS),
+    ),
+    "txn-latency": (
+        f"a commit at {PACED_RATE} transactions/s",
+        with_topic(measure_latency, PARTITIONS),
+    ),
+    "txn-consume": (
+        "a topic full of transactions at both isolation levels",
+        with_topic(measure_reads, PARTITIONS),
+    ),
 }
-LIFE = {"txn-memory": f"memory of {UNUSED_IDS} transactional ids"}
-ROWS = [*UNDER_LOAD, *LIFE]
+LIFECYCLE_ROWS = {"txn-memory": f"memory of {UNUSED_IDS} transactional ids"}
+ROWS = [*LOAD_ROWS, *LIFECYCLE_ROWS]
 
 
-def rows(kind, work, chosen, scale):
-    """(row, unit, text) of the memory that transactional ids take, in a fresh broker."""
-    if "txn-memory" not in chosen or kind.name == "null":
+def rows(kind, work, selected, scale):
+    """Yields (row, unit, text) for the memory of transactional ids, on a fresh broker."""
+    if "txn-memory" not in selected or kind.name == "null":
         return
     count = max(100, int(UNUSED_IDS * scale))
     broker = kind(work)
     broker.start()
     broker.create_topic(TOPIC, PARTITIONS)
-    list(windows(broker, "ids", PRODUCERS))
-    before = broker.held_kib()
-    list(windows(broker, "ids", count))
-    yield f"{count} transactional ids after one transaction each", "KiB more each", \
-        f"{(broker.held_kib() - before) / count:.2f}"
+    list(run_workload(broker, "ids", PRODUCERS))
+    before = broker.live_memory_kib()
+    list(run_workload(broker, "ids", count))
+    yield (
+        f"{count} transactional ids after one transaction each",
+        "KiB more each",
+        f"{(broker.live_memory_kib() - before) / count:.2f}",
+    )
     broker.discard()

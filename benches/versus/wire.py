@@ -1,5 +1,5 @@
-"""The few requests that the bench sends itself, at versions that Kafka 4.4 still takes.
-Lives here: frames. May not live here: processes, what is measured."""
+"""Encodes the few requests that the benchmark sends itself, at old versions that Kafka 4.4 still
+accepts."""
 
 import socket
 import struct
@@ -12,26 +12,26 @@ def text(value):
     return struct.pack(">h", len(value)) + value.encode()
 
 
-def connect(port, patience, alive=lambda: True):
-    """A connection as soon as the port is open; asks every 100 µs while the broker is `alive`."""
-    deadline = time.monotonic() + patience
-    while time.monotonic() < deadline and alive():
+def connect(port, timeout_s, is_alive=lambda: True):
+    """Connects as soon as the port opens, retrying every 100 µs while `is_alive()` holds."""
+    deadline = time.monotonic() + timeout_s
+    while time.monotonic() < deadline and is_alive():
         try:
-            connection = socket.create_connection(("127.0.0.1", port), timeout=patience)
+            connection = socket.create_connection(("127.0.0.1", port), timeout=timeout_s)
         except OSError:
             time.sleep(0.0001)
             continue
-        # a port of the range that the system gives to clients may end up connected to itself
+        # Connecting to a closed port in the ephemeral range can connect the socket to itself.
         if connection.getsockname() != connection.getpeername():
             return connection
         connection.close()
-    raise TimeoutError(f"nobody serves on port {port}")
+    raise TimeoutError(f"no broker is listening on port {port}")
 
 
-def ask(connection, key, version, body):
-    """The body of the answer."""
+def call(connection, key, version, body):
+    """Sends a request and returns the response body."""
     connection.sendall(frame(key, version, body))
-    return answer(connection)
+    return read_response(connection)
 
 
 def frame(key, version, body):
@@ -39,52 +39,56 @@ def frame(key, version, body):
     return struct.pack(">i", len(request)) + request
 
 
-def answer(connection):
-    """The body of the next one."""
+def read_response(connection):
+    """Returns the body of the next response."""
     size = struct.unpack(">i", receive(connection, 4))[0]
     return receive(connection, size)[4:]
 
 
 def receive(connection, size):
-    taken = bytearray()
-    while len(taken) < size:
-        more = connection.recv(size - len(taken))
-        if not more:
+    data = bytearray()
+    while len(data) < size:
+        chunk = connection.recv(size - len(data))
+        if not chunk:
             raise ConnectionError("the broker closed the connection")
-        taken += more
-    return bytes(taken)
+        data += chunk
+    return bytes(data)
 
 
-def metadata(port, patience, alive):
-    """Waits for the first Metadata answer (v4, all topics)."""
-    with connect(port, patience, alive) as connection:
-        return ask(connection, METADATA, 4, struct.pack(">i?", -1, False))
+def metadata(port, timeout_s, is_alive):
+    """Waits for the first Metadata response (v4, all topics)."""
+    with connect(port, timeout_s, is_alive) as connection:
+        return call(connection, METADATA, 4, struct.pack(">i?", -1, False))
 
 
 def api_versions(connection):
-    """What every client sends first (v0)."""
-    return ask(connection, API_VERSIONS, 0, b"")
+    """Sends ApiVersions v0, the first request of every client."""
+    return call(connection, API_VERSIONS, 0, b"")
 
 
 def offset_at(connection, topic, timestamp):
-    """The first offset of partition 0 whose record is not older (ListOffsets v1)."""
+    """Returns the first offset of partition 0 at or after `timestamp` (ListOffsets v1)."""
     body = struct.pack(">ii", -1, 1) + text(topic) + struct.pack(">iiq", 1, 0, timestamp)
-    said = ask(connection, LIST_OFFSETS, 1, body)
-    code, _, offset = struct.unpack_from(">hqq", said, 14 + len(topic))
+    response = call(connection, LIST_OFFSETS, 1, body)
+    code, _, offset = struct.unpack_from(">hqq", response, 14 + len(topic))
     if code != 0:
         raise RuntimeError(f"ListOffsets of {topic} at {timestamp}: error {code}")
     return offset
 
 
-def first_fetched(connection, topic, offset, most):
-    """Base offset of the first batch that a Fetch from `offset` of partition 0 brings (v4)."""
-    body = struct.pack(">iiiibi", -1, 500, 1, most, 0, 1) + text(topic) + struct.pack(">iiqi", 1, 0, offset, most)
-    said = ask(connection, FETCH, 4, body)
-    code = struct.unpack_from(">h", said, 18 + len(topic))[0]
-    size = struct.unpack_from(">i", said, 40 + len(topic))[0]
+def fetch_base_offset(connection, topic, offset, bytes_max):
+    """Fetches partition 0 from `offset` (v4) and returns the base offset of the first batch."""
+    body = (
+        struct.pack(">iiiibi", -1, 500, 1, bytes_max, 0, 1)
+        + text(topic)
+        + struct.pack(">iiqi", 1, 0, offset, bytes_max)
+    )
+    response = call(connection, FETCH, 4, body)
+    code = struct.unpack_from(">h", response, 18 + len(topic))[0]
+    size = struct.unpack_from(">i", response, 40 + len(topic))[0]
     if code != 0 or size < 8:
         raise RuntimeError(f"Fetch of {topic} from {offset}: error {code}, {size} bytes")
-    return struct.unpack_from(">q", said, 44 + len(topic))[0]
+    return struct.unpack_from(">q", response, 44 + len(topic))[0]
 
 
 def create_topic(port, name, partitions, configs):
@@ -92,8 +96,8 @@ def create_topic(port, name, partitions, configs):
     topic += b"".join(text(key) + text(value) for key, value in configs.items())
     body = struct.pack(">i", 1) + topic + struct.pack(">i?", 60_000, False)
     with connect(port, 60.0) as connection:
-        said = ask(connection, CREATE_TOPICS, 2, body)
-    code = struct.unpack_from(">h", said, 4 + 4 + 2 + len(name))[0]
+        response = call(connection, CREATE_TOPICS, 2, body)
+    code = struct.unpack_from(">h", response, 4 + 4 + 2 + len(name))[0]
     if code != 0:
         raise RuntimeError(f"topic {name} could not be created: error {code}")
 
@@ -101,4 +105,4 @@ def create_topic(port, name, partitions, configs):
 def delete_topic(port, name):
     body = struct.pack(">i", 1) + text(name) + struct.pack(">i", 60_000)
     with connect(port, 60.0) as connection:
-        ask(connection, DELETE_TOPICS, 1, body)
+        call(connection, DELETE_TOPICS, 1, body)
