@@ -10,6 +10,8 @@ mod compaction;
 mod containers;
 mod context;
 mod differential;
+#[cfg(test)]
+mod docs;
 mod faults;
 mod formats;
 mod from_kafka;

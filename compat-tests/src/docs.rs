@@ -1,0 +1,243 @@
+//! Tests that keep the generated sections of `docs/compatibility.md` current. Run them with
+//! `UPDATE_DOCS=1` to rewrite the sections.
+
+use crate::context::RunContext;
+use crate::suite::{self, Suite, SuiteKind, Tier};
+use crate::suite_dir::expect::{self, AllowedDifference};
+use crate::suite_dir::oracle::Oracle;
+use crate::verdict::Verdict;
+use ottla::internals::generated_docs::assert_current;
+use ottla::internals::protocol::api::{ApiKey, ListenerScope, supported_apis};
+use std::collections::BTreeMap;
+
+const PAGE: &str = "docs/compatibility.md";
+
+/// A row of a table: a suite and the software that it tests.
+struct Subject {
+    suite: &'static str,
+    /// `{NAME}` is replaced with that entry of the `versions` file.
+    label: &'static str,
+}
+
+const fn subject(suite: &'static str, label: &'static str) -> Subject {
+    Subject { suite, label }
+}
+
+const CLIENTS: &[Subject] = &[
+    subject("java-4.4.0", "Java client {JAVA_CLIENT_NEW}"),
+    subject("java-4.0.2", "Java client {JAVA_CLIENT_4_0}"),
+    subject("java-3.9.2", "Java client {JAVA_CLIENT_3_9}"),
+    subject("java-3.4.1", "Java client {JAVA_CLIENT_3_4}"),
+    subject("java-3.0.2", "Java client {JAVA_CLIENT_3_0}"),
+    subject("java-2.8.2", "Java client {JAVA_CLIENT_OLD}"),
+    subject("librdkafka", "librdkafka {RDKAFKA_SYS} †"),
+    subject("librdkafka-kip848", "librdkafka {RDKAFKA_SYS}, KIP-848 groups †"),
+    subject("librdkafka-more", "librdkafka {RDKAFKA_SYS}, further tests †"),
+    subject("confluent-kafka-python", "confluent-kafka-python {CONFLUENT_KAFKA}"),
+    subject("kafka-python", "kafka-python {KAFKA_PYTHON} †"),
+    subject("aiokafka", "aiokafka {AIOKAFKA}"),
+    subject("franz-go", "franz-go {FRANZ_GO}, kadm {FRANZ_GO_KADM}"),
+    subject("franz-go-kgo", "franz-go {FRANZ_GO} †"),
+    subject("sarama", "sarama {SARAMA} †"),
+    subject("kafka-go", "kafka-go {KAFKA_GO} †"),
+    subject("confluent-kafka-go", "confluent-kafka-go {CONFLUENT_KAFKA_GO} †"),
+    subject("kafkajs", "kafkajs {KAFKAJS}"),
+    subject("node-rdkafka", "node-rdkafka {NODE_RDKAFKA} †"),
+    subject("rust-rdkafka", "rust-rdkafka {RUST_RDKAFKA} †"),
+    subject("rskafka", "rskafka {RSKAFKA} †"),
+];
+
+const FRAMEWORKS_AND_TOOLS: &[Subject] = &[
+    subject("streams", "Kafka Streams {KAFKA_STREAMS}"),
+    subject("connect", "Kafka Connect {KAFKA_CONNECT}"),
+    subject("flink", "Flink {FLINK}, connector {FLINK_CONNECTOR_KAFKA}"),
+    subject("flink-soak", "Flink {FLINK}, with workers and broker killed"),
+    subject("spark", "Spark {SPARK}"),
+    subject("storm", "Storm {STORM}"),
+    subject("kafka-transactions", "kafka-transactions {KAFKA}"),
+    subject("kcat", "kcat (Debian's package)"),
+    subject("collectd", "collectd with write_kafka (Debian's package)"),
+    subject("rsyslog", "rsyslog with omkafka (Debian's package)"),
+];
+
+const KAFKA_TESTS: &[Subject] = &[
+    subject("kafka-tests", "Kafka {KAFKA_TESTS}: group APIs"),
+    subject("kafka-tests-more", "Kafka {KAFKA_TESTS}: other APIs, clients, transactions"),
+    subject("kafka-tests-admin", "Kafka {KAFKA_TESTS}: admin client and tools"),
+    subject("kafka-tests-streams", "Kafka {KAFKA_TESTS}: Streams"),
+    subject("kafka-tests-connect", "Kafka {KAFKA_TESTS}: Connect"),
+];
+
+/// Third-party software in suites that have no `oracle.json`.
+const UNRECORDED: &[Subject] = &[
+    subject("tools", "Kafka's command-line tools {KAFKA}"),
+    subject("containers", "Testcontainers for Java {TESTCONTAINERS_JAVA}"),
+    subject("containers", "Testcontainers for Go {TESTCONTAINERS_GO}"),
+    subject("containers", "Testcontainers for Python {TESTCONTAINERS_PYTHON}"),
+    subject("containers-more", "Testcontainers for Node {TESTCONTAINERS_NODE}"),
+    subject("containers-more", "testcontainers-modules for Rust {TESTCONTAINERS_RUST}"),
+    subject("containers-more", "Quarkus Dev Services {QUARKUS}"),
+];
+
+/// All suites, with access to their recordings.
+struct Catalog {
+    context: RunContext,
+    suites: Vec<Suite>,
+}
+
+impl Catalog {
+    fn load() -> Catalog {
+        let context = RunContext::from_env().unwrap();
+        let suites = suite::all(&context).unwrap();
+        Catalog { context, suites }
+    }
+
+    fn suite(&self, name: &str) -> &Suite {
+        let suite = self.suites.iter().find(|suite| suite.dir.name == name);
+        suite.unwrap_or_else(|| panic!("unknown suite `{name}`; remove its row from docs.rs"))
+    }
+
+    /// Rejects a stale recording, so the page never shows a version that was not recorded.
+    fn oracle(&self, suite: &Suite) -> Oracle {
+        Oracle::load_current(&self.context, &suite.dir)
+            .unwrap_or_else(|error| panic!("{}: {error}", suite.dir.name))
+    }
+
+    /// Formats the software, suite and tier columns.
+    fn subject_cells(&self, subject: &Subject) -> String {
+        let mut label = subject.label.to_owned();
+        for (name, pin) in self.context.pins() {
+            // The version of rdkafka-sys carries librdkafka's after a `+`.
+            let version = pin.split_once('+').map_or(pin.as_str(), |(_, bundled)| bundled);
+            label = label.replace(&format!("{{{name}}}"), version.trim_start_matches('v'));
+        }
+        assert!(!label.contains('{'), "`{label}` names a version that is not pinned");
+        let tier = match self.suite(subject.suite).tier {
+            Tier::Ci => "CI",
+            Tier::All => "`--all`",
+            Tier::Long => "`--long`",
+        };
+        format!("{label} | `{}` | {tier}", subject.suite)
+    }
+
+    fn results_table(&self, subjects: &[Subject]) -> String {
+        let rows = subjects.iter().map(|subject| {
+            let suite = self.suite(subject.suite);
+            let oracle = self.oracle(suite);
+            let allowed = expect::load(&suite.dir.path).unwrap();
+            let total = oracle.tests.len();
+            let passed = passing_tests(&oracle).count();
+            let required = count_required(&oracle, &allowed);
+            format!("{} | {total} | {passed} | {required}", self.subject_cells(subject))
+        });
+        table("Software | Suite | Runs in | Tests | Pass on Kafka | Must pass on Ottla", rows)
+    }
+
+    /// Groups the tests that `expect.toml` exempts by the API or feature they need.
+    fn exemptions_table(&self) -> String {
+        let mut counts: BTreeMap<String, BTreeMap<&str, usize>> = BTreeMap::new();
+        for subject in recorded_subjects() {
+            let suite = self.suite(subject.suite);
+            let allowed = expect::load(&suite.dir.path).unwrap();
+            for test in passing_tests(&self.oracle(suite)) {
+                let Some(entry) = allowed.iter().find(|entry| entry.covers(test)) else { continue };
+                let cause = entry.waits_for.as_ref().unwrap_or(&entry.reason);
+                *counts.entry(cause.clone()).or_default().entry(subject.suite).or_default() += 1;
+            }
+        }
+        let rows = counts.iter().map(|(cause, by_suite)| {
+            let cells = by_suite.iter().map(|(suite, count)| format!("{count} in `{suite}`"));
+            format!("{cause} | {}", cells.collect::<Vec<_>>().join(", "))
+        });
+        table("Missing API or feature | Exempt tests", rows)
+    }
+}
+
+fn recorded_subjects() -> impl Iterator<Item = &'static Subject> {
+    [CLIENTS, FRAMEWORKS_AND_TOOLS, KAFKA_TESTS].into_iter().flatten()
+}
+
+fn passing_tests(oracle: &Oracle) -> impl Iterator<Item = &String> {
+    oracle.tests.iter().filter(|(_, verdict)| **verdict == Verdict::Pass).map(|(name, _)| name)
+}
+
+/// Counts the tests that pass on Kafka and that no entry of `expect.toml` exempts.
+fn count_required(oracle: &Oracle, allowed: &[AllowedDifference]) -> usize {
+    passing_tests(oracle).filter(|test| !allowed.iter().any(|entry| entry.covers(test))).count()
+}
+
+/// Formats a Markdown table. Cells in `header` and `rows` are separated by ` | `.
+fn table(header: &str, rows: impl Iterator<Item = String>) -> String {
+    let rule = "---|".repeat(header.split('|').count());
+    let body: String = rows.map(|row| format!("| {row} |\n")).collect();
+    format!("| {header} |\n|{rule}\n{body}")
+}
+
+fn supported_apis_table() -> String {
+    let rows = supported_apis().map(|api| {
+        let versions = if api.min_version == api.max_version {
+            api.min_version.to_string()
+        } else {
+            format!("{}–{}", api.min_version, api.max_version)
+        };
+        let listeners = match api.scope {
+            ListenerScope::Broker => "broker",
+            ListenerScope::Both => "broker, controller",
+        };
+        format!("{} | {} | {versions} | {listeners}", api.key as i16, api.key)
+    });
+    let table = table("Key | API | Versions | Listeners", rows);
+    let supported = supported_apis().count();
+    format!("Ottla serves {supported} of Kafka's {} API keys.\n\n{table}", ApiKey::ALL.len())
+}
+
+fn unsupported_apis_table() -> String {
+    let mut by_area: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for &key in ApiKey::ALL.iter().filter(|&&key| supported_apis().all(|api| api.key != key)) {
+        by_area.entry(feature_area(key)).or_default().push(format!("{key} ({})", key as i16));
+    }
+    let rows = by_area.iter().map(|(area, apis)| format!("{area} | {}", apis.join(", ")));
+    table("Area | APIs and keys", rows)
+}
+
+/// The heading under which an unsupported API is listed.
+fn feature_area(key: ApiKey) -> &'static str {
+    match key as i16 {
+        4..=7 => "ZooKeeper mode (removed in Kafka 4.0)",
+        17 | 36 | 38..=41 | 50 | 51 => "Authentication",
+        29..=31 => "ACLs",
+        43 | 45 | 46 => "Leader election and reassignment",
+        48 | 49 => "Client quotas",
+        52..=54 | 59 | 80..=82 => "KRaft quorum",
+        56 | 58 | 62..=64 | 67 | 70 | 73 | 94 => "Multi-node clusters",
+        71 | 72 => "Client telemetry",
+        76..=79 | 83..=87 | 90..=92 => "Share groups",
+        88 | 89 | 93 => "Streams groups",
+        _ => "Other",
+    }
+}
+
+// One test covers all sections, because parallel tests would race to rewrite the page.
+#[test]
+fn compatibility_page_is_current() {
+    let catalog = Catalog::load();
+    let unrecorded = UNRECORDED.iter().map(|subject| catalog.subject_cells(subject));
+    assert_current(PAGE, "supported-apis", &supported_apis_table());
+    assert_current(PAGE, "unsupported-apis", &unsupported_apis_table());
+    assert_current(PAGE, "clients", &catalog.results_table(CLIENTS));
+    assert_current(PAGE, "frameworks", &catalog.results_table(FRAMEWORKS_AND_TOOLS));
+    assert_current(PAGE, "unrecorded", &table("Software | Suite | Runs in", unrecorded));
+    assert_current(PAGE, "kafka-tests", &catalog.results_table(KAFKA_TESTS));
+    assert_current(PAGE, "exemptions", &catalog.exemptions_table());
+}
+
+#[test]
+fn every_third_party_suite_is_on_the_compatibility_page() {
+    for suite in Catalog::load().suites {
+        let name = suite.dir.name;
+        if matches!(suite.kind, SuiteKind::Client) || name.starts_with("kafka-tests") {
+            let is_listed = recorded_subjects().any(|subject| subject.suite == name);
+            assert!(is_listed, "add a row for `{name}` to compat-tests/src/docs.rs");
+        }
+    }
+}
