@@ -218,5 +218,9 @@ fn short_run_config() -> Criterion {
         .measurement_time(Duration::from_secs(2))
 }
 
-criterion_group! { name = hot; config = short_run_config(); targets = bench_requests, bench_batch_validation, bench_log, bench_searches, bench_responses }
+criterion_group! {
+    name = hot;
+    config = short_run_config();
+    targets = bench_requests, bench_batch_validation, bench_log, bench_searches, bench_responses
+}
 criterion_main!(hot);

@@ -125,7 +125,8 @@ fn commit_offsets(client: &mut Client) -> Result<(), String> {
     let epoch =
         client.call_until("ConsumerGroupHeartbeat", 1, member, has_joined)?["memberEpoch"].clone();
     let request = json!({
-        "groupId": GROUPS[1], "memberId": "a member", "generationIdOrMemberEpoch": epoch, "topics": topics
+        "groupId": GROUPS[1], "memberId": "a member", "generationIdOrMemberEpoch": epoch,
+        "topics": topics
     });
     client.call_until("OffsetCommit", 9, request, is_accepted).map(|_| ())
 }
@@ -136,13 +137,15 @@ fn write_in_transaction(client: &mut Client) -> Result<(), String> {
     let request = json!({ "key": TRANSACTIONAL, "keyType": 1 });
     client.call_until("FindCoordinator", 3, request, is_success)?;
     let request = json!({
-        "transactionalId": TRANSACTIONAL, "transactionTimeoutMs": 60000, "producerId": -1, "producerEpoch": -1
+        "transactionalId": TRANSACTIONAL, "transactionTimeoutMs": 60000, "producerId": -1,
+        "producerEpoch": -1
     });
     let producer = client.call_until("InitProducerId", 4, request, is_success)?;
     let id = &producer["producerId"];
     let epoch = &producer["producerEpoch"];
     let request = json!({
-        "v3AndBelowTransactionalId": TRANSACTIONAL, "v3AndBelowProducerId": id, "v3AndBelowProducerEpoch": epoch,
+        "v3AndBelowTransactionalId": TRANSACTIONAL, "v3AndBelowProducerId": id,
+        "v3AndBelowProducerEpoch": epoch,
         "v3AndBelowTopics": [{ "name": TRANSACTIONAL, "partitions": [0] }]
     });
     let is_added = |response: &Value| {
@@ -162,7 +165,8 @@ fn write_in_transaction(client: &mut Client) -> Result<(), String> {
         partition_response(response)["errorCode"] == 0
     })?;
     let request = json!({
-        "transactionalId": TRANSACTIONAL, "producerId": id, "producerEpoch": epoch, "committed": true
+        "transactionalId": TRANSACTIONAL, "producerId": id, "producerEpoch": epoch,
+        "committed": true
     });
     client.call_until("EndTxn", 3, request, is_success)?;
     // The commit marker is written asynchronously.
@@ -235,7 +239,10 @@ fn capture_snapshot(client: &mut Client) -> Result<BTreeMap<String, Value>, Stri
             snapshot.insert(format!("{topic} from {offset}"), result);
         }
     }
-    let request = json!({ "resources": [{ "resourceType": 2, "resourceName": "segments", "configurationKeys": ["segment.bytes"] }] });
+    let request = json!({
+        "resources": [{ "resourceType": 2, "resourceName": "segments",
+        "configurationKeys": ["segment.bytes"] }]
+    });
     let configs = client.call("DescribeConfigs", 4, request)?;
     snapshot.insert("configs".into(), configs["results"][0]["configs"][0]["value"].clone());
     for group in GROUPS {

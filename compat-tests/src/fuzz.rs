@@ -13,7 +13,8 @@ use std::sync::{Mutex, PoisonError};
 /// sanitizer.
 const COVERAGE_FLAGS: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
-    -Cllvm-args=-sanitizer-coverage-trace-compares -Cllvm-args=-simplifycfg-branch-fold-threshold=0";
+    -Cllvm-args=-sanitizer-coverage-trace-compares \
+    -Cllvm-args=-simplifycfg-branch-fold-threshold=0";
 /// Passing `--target` keeps `RUSTFLAGS` from being applied to build scripts.
 const TARGET_TRIPLE: &str = "x86_64-unknown-linux-gnu";
 const SECONDS_PER_TARGET: u64 = 60;

@@ -57,7 +57,11 @@ pub fn send(client: &mut Client, topic: &str, records: &[Record]) -> Result<(), 
     client.call("CreateTopics", 5, json!({ "topics": [new_topic], "timeoutMs": 10000 }))?;
     for (batch_index, chunk) in records.chunks(RECORDS_PER_BATCH).enumerate() {
         let timestamp = 1_700_000_000_000_i64 + 1_000 * batch_index as i64;
-        let record = |(index, record): (usize, &Record)| json!({ "key": record.key, "value": record.value, "timestamp": timestamp + index as i64 });
+        let record = |(index, record): (usize, &Record)| {
+            json!({
+                "key": record.key, "value": record.value, "timestamp": timestamp + index as i64
+            })
+        };
         let lines: Vec<Value> = chunk.iter().enumerate().map(record).collect();
         let codec = CODECS[batch_index % CODECS.len()];
         let spec = json!({ "records": lines, "codec": codec, "baseTimestamp": timestamp });
@@ -147,7 +151,11 @@ pub fn commit_repeatedly(client: &mut Client, topic: &str) -> Result<i64, String
     let metadata = "n".repeat(4_000);
     for offset in 1..=COMMITS {
         let partitions: Vec<Value> = (0..PARTITIONS)
-            .map(|p| json!({ "partitionIndex": p, "committedOffset": offset, "committedMetadata": metadata }))
+            .map(|p| {
+                json!({
+                    "partitionIndex": p, "committedOffset": offset, "committedMetadata": metadata
+                })
+            })
             .collect();
         let request =
             json!({ "groupId": "much", "topics": [{ "name": topic, "partitions": partitions }] });

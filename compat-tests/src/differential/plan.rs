@@ -1,5 +1,5 @@
-//! Builds the ordered list of requests and cases: generated requests first, while the brokers are still
-//! empty, then the scripted cases.
+//! Builds the ordered test plan: generated requests first, while the brokers are still empty, then
+//! the scripted cases.
 
 use super::play::{ApiVersions, Player, RecordedResponse};
 use super::sample;

@@ -263,7 +263,11 @@ fn look_up_timestamps(client: &mut Client) -> Result<Vec<Value>, String> {
         FIRST_TIMESTAMP_MS + 700,
     ] {
         let parts: Vec<Value> = (0..2)
-            .map(|partition| json!({ "partitionIndex": partition, "currentLeaderEpoch": -1, "timestamp": timestamp }))
+            .map(|partition| {
+                json!({
+                    "partitionIndex": partition, "currentLeaderEpoch": -1, "timestamp": timestamp
+                })
+            })
             .collect();
         let topics = json!([{ "name": "bits", "partitions": parts }]);
         let request = json!({ "replicaId": -1, "isolationLevel": 0, "topics": topics });

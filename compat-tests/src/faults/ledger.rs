@@ -61,7 +61,9 @@ pub fn create_topic(
 ) -> Result<i64, String> {
     let configs: Vec<Value> =
         configs.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect();
-    let topic = json!({ "name": name, "numPartitions": partitions, "replicationFactor": 1, "configs": configs });
+    let topic = json!({
+        "name": name, "numPartitions": partitions, "replicationFactor": 1, "configs": configs
+    });
     let request = json!({ "topics": [topic], "timeoutMs": 5000 });
     let response = client.call("CreateTopics", 5, request)?;
     response["topics"][0]["errorCode"].as_i64().ok_or_else(|| format!("no code in {response}"))
@@ -177,7 +179,7 @@ impl Ledger {
                     let lost = self.count_lost(topic_partition, contents);
                     let last = contents.values.keys().next_back();
                     return Err(format!(
-                        "{lost} records are lost from {prefix}{offset} on; the last offset is {last:?}"
+                        "{lost} records lost from {prefix}{offset} on; last offset: {last:?}"
                     ));
                 }
                 None => {}
@@ -224,9 +226,13 @@ fn fetch_all(
     let mut values = BTreeMap::new();
     let mut next = 0;
     loop {
-        let row = json!({ "partition": partition, "fetchOffset": next, "partitionMaxBytes": FETCH_BYTES });
-        let request = json!({ "replicaId": -1, "maxWaitMs": 0, "minBytes": 0, "maxBytes": FETCH_BYTES,
-            "topics": [{ "topic": topic, "partitions": [row] }] });
+        let row = json!({
+            "partition": partition, "fetchOffset": next, "partitionMaxBytes": FETCH_BYTES
+        });
+        let request = json!({
+            "replicaId": -1, "maxWaitMs": 0, "minBytes": 0, "maxBytes": FETCH_BYTES,
+            "topics": [{ "topic": topic, "partitions": [row] }]
+        });
         let response = client.call("Fetch", 11, request)?;
         let part = &response["responses"][0]["partitions"][0];
         let code = part["errorCode"].as_i64().ok_or_else(|| format!("{response}"))?;

@@ -193,7 +193,9 @@ fn create_topic(
 ) -> Result<(), String> {
     let configs: Vec<Value> =
         configs.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect();
-    let topic = json!({ "name": name, "numPartitions": partitions, "replicationFactor": 1, "configs": configs });
+    let topic = json!({
+        "name": name, "numPartitions": partitions, "replicationFactor": 1, "configs": configs
+    });
     let response =
         client.call("CreateTopics", 5, json!({ "topics": [topic], "timeoutMs": 10000 }))?;
     if response["topics"][0]["errorCode"] == 0 { Ok(()) } else { Err(format!("{response}")) }

@@ -29,7 +29,9 @@ pub fn check_memory_ceiling(
         { "name": "compression.type", "value": "zstd" },
         { "name": "compression.zstd.level", "value": "19" },
     ]);
-    let topic = json!({ "name": "wide", "numPartitions": PARTITIONS, "replicationFactor": 1, "configs": configs });
+    let topic = json!({
+        "name": "wide", "numPartitions": PARTITIONS, "replicationFactor": 1, "configs": configs
+    });
     fixture.bystander.call(schemas, "CreateTopics", 5, &json!({ "topics": [topic] }))?;
     let clients =
         (0..CLIENTS).map(|_| Connection::open(&fixture.broker.bootstrap(), RESPONSE_TIMEOUT));

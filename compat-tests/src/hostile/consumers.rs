@@ -11,7 +11,8 @@ const INVALID_REGULAR_EXPRESSION: i64 = 128;
 
 fn join_request(endpoint: GroupEndpoint<'_>, member: &str) -> Value {
     json!({
-        "groupId": endpoint.group, "memberId": member, "memberEpoch": 0, "rebalanceTimeoutMs": 10_000,
+        "groupId": endpoint.group, "memberId": member, "memberEpoch": 0,
+        "rebalanceTimeoutMs": 10_000,
         "subscribedTopicNames": [TOPIC], "topicPartitions": [],
     })
 }
@@ -35,7 +36,11 @@ pub fn send_invalid_epochs(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
     let response = heartbeat(endpoint, &mut connection, &request)?;
     expect_eq("joining", error_code(&response), NONE)?;
     let epoch = response["memberEpoch"].as_i64().ok_or("no member epoch")?;
-    let heartbeat_request = |member: &str, epoch: i64| json!({ "groupId": endpoint.group, "memberId": member, "memberEpoch": epoch });
+    let heartbeat_request = |member: &str, epoch: i64| {
+        json!({
+            "groupId": endpoint.group, "memberId": member, "memberEpoch": epoch
+        })
+    };
     for (member, epoch, expected) in [
         ("first", epoch + 1, FENCED_MEMBER_EPOCH),
         ("first", i32::MAX.into(), FENCED_MEMBER_EPOCH),

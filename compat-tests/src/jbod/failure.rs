@@ -162,7 +162,9 @@ fn check_all_recovered(
 ) -> Result<(), String> {
     let mut client = Client::open(scenario.context, &broker.bootstrap())?;
     for topic_partition in ledger.partitions() {
-        let request = json!({ "topics": [{ "name": topic_partition.topic }], "allowAutoTopicCreation": false });
+        let request = json!({
+            "topics": [{ "name": topic_partition.topic }], "allowAutoTopicCreation": false
+        });
         let has_leaders =
             |response: &Value| response["topics"][0]["partitions"][0]["leaderId"] == 1;
         client.call_until("Metadata", 12, request, has_leaders)?;

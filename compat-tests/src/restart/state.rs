@@ -141,7 +141,10 @@ fn capture_snapshot(client: &mut Client, name: &str) -> Result<Value, String> {
         partitions.is_some_and(|all| all.len() == 3 && all.iter().all(|p| p["leaderId"] == 1))
     };
     let metadata = client.call_until("Metadata", 12, request, has_leaders)?;
-    let request = json!({ "resources": [{ "resourceType": 2, "resourceName": name, "configurationKeys": ["retention.ms"] }] });
+    let request = json!({
+        "resources": [{ "resourceType": 2, "resourceName": name,
+        "configurationKeys": ["retention.ms"] }]
+    });
     let is_applied =
         |response: &Value| response["results"][0]["configs"][0]["value"] == "123456789";
     let configs = client.call_until("DescribeConfigs", 4, request, is_applied)?;
@@ -165,7 +168,8 @@ fn capture_snapshot(client: &mut Client, name: &str) -> Result<Value, String> {
     let mut rows = partitions.as_array().cloned().unwrap_or_default();
     rows.sort_by_key(|row| row["partitionIndex"].as_i64());
     let id = &metadata["topics"][0]["topicId"];
-    Ok(
-        json!({ "id": id, "partitions": rows, "configs": configs["results"], "ends": offsets["topics"], "committed": committed["topics"] }),
-    )
+    Ok(json!({
+        "id": id, "partitions": rows, "configs": configs["results"],
+        "ends": offsets["topics"], "committed": committed["topics"]
+    }))
 }

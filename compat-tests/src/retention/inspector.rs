@@ -67,7 +67,9 @@ impl Inspector {
         let timestamp_ms = timestamp.unwrap_or(DEFAULT_TIMESTAMP_MS);
         let record = |v: &&str| json!({ "value": v, "timestamp": timestamp_ms });
         let records: Vec<Value> = values.iter().map(record).collect();
-        let spec = json!({ "records": records, "baseTimestamp": timestamp_ms, "maxTimestamp": timestamp_ms });
+        let spec = json!({
+            "records": records, "baseTimestamp": timestamp_ms, "maxTimestamp": timestamp_ms
+        });
         let bytes = to_hex(&batch::build(&spec)?);
         let data = json!({ "name": topic, "partitionData": [{ "index": 0, "records": bytes }] });
         let request = json!({ "acks": -1, "timeoutMs": 10000, "topicData": [data] });
