@@ -136,6 +136,7 @@ impl LogDir {
         Ok(())
     }
 
+    /// Adds the changed checkpoint files to `plan`, and returns their names and new contents.
     pub(super) fn plan_checkpoints(
         &self,
         rows: &[CheckpointRow],
@@ -178,6 +179,7 @@ impl LogDir {
         Ok(())
     }
 
+    /// Reads and caches one checkpoint file. A missing or corrupt file counts as empty.
     pub(super) fn read_checkpoint(
         &self,
         name: &'static str,

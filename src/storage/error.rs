@@ -55,8 +55,8 @@ pub enum LogDirError {
     #[error("log directory `{}` is used by another process", dir.display())]
     InUse { dir: PathBuf },
     #[error(
-        "`{}` holds files (`{file_name}`) but no meta.properties: it is not a log directory, and an \
-         empty one is needed to make one", dir.display()
+        "`{}` holds files (`{file_name}`) but no meta.properties: it is not a log directory; \
+         choose an empty or new directory", dir.display()
     )]
     NotALogDirectory { dir: PathBuf, file_name: String },
     #[error("log directory `{}` belongs to cluster `{stored}`, not `{expected}`", dir.display())]

@@ -289,6 +289,7 @@ impl Log {
         result
     }
 
+    /// Assigns the batch its offsets, leader epoch and append time, and writes it.
     fn write_at_end(
         &mut self,
         batch: &CheckedBatch,

@@ -298,6 +298,7 @@ impl LogDir {
         }
     }
 
+    /// Takes the checkpoint writers' lock. The guarded flag says whether the directory is closed.
     pub(super) fn lock_checkpoints(&self) -> std::sync::MutexGuard<'_, bool> {
         self.is_closed.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -384,6 +385,7 @@ fn malformed_file_error(path: &Path, error: MalformedFileError) -> LogDirError {
     LogDirError::MalformedFile { file: path.to_owned(), line: error.line, reason: error.reason }
 }
 
+/// Parses `meta.properties` from `bytes` and checks that it names `owner`.
 pub(super) fn check_owner(
     dir: &Path,
     bytes: &[u8],

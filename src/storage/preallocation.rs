@@ -12,7 +12,7 @@ use super::log::{Log, LogConfig, LogDirContext};
 
 /// The size of one reservation, unless the segment fills up sooner.
 const STEP_BYTES: u64 = 16 << 20;
-/// All logs of a directory together reserve at most the space available to clients divided by this.
+/// A directory's reservations total at most a sixteenth of the space available to clients.
 const FREE_SPACE_DIVISOR: u64 = 16;
 
 /// A log's current reservation. It counts against the directory's limit until it is dropped.

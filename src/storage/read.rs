@@ -95,6 +95,7 @@ impl ReadPlan {
         Ok(batch.map(|batch| batch.location()))
     }
 
+    /// Builds the slice that starts at `first`, within the limits of [`ReadPlan::locate`].
     fn slice(
         &self,
         segment: SegmentView<'_>,

@@ -81,7 +81,7 @@ impl LogLoader {
                 || self.is_torn(log.end_offset, &base_offsets[index + 1..])?
             {
                 for later in base_offsets[index + 1..].iter().rev() {
-                    self.discard_segment(log, *later, tail)?;
+                    self.discard_segment(*later, tail)?;
                 }
                 let dir = self.location.dir();
                 return files.sync_dir(&dir).context("sync", &dir);
@@ -167,19 +167,14 @@ impl LogLoader {
     /// Discards a segment beyond the recovered end of the log. It is deleted only if it is empty or
     /// a torn batch proves that a crash ended the log. A mere offset gap could also come from
     /// compaction, so in that case the segment is preserved as a stray file.
-    fn discard_segment(
-        &self,
-        log: &Log,
-        base_offset: Offset,
-        tail: SegmentTail,
-    ) -> Result<(), DiskError> {
+    fn discard_segment(&self, base_offset: Offset, tail: SegmentTail) -> Result<(), DiskError> {
         let files = &self.dir.files;
         let segment = self.segment_files(base_offset);
         let path = segment.path(FileKind::Log);
         if tail == SegmentTail::Torn || self.segment_size(&segment)? == 0 {
             let file = path.display();
             tracing::warn!(%file, "removing a segment beyond the recovered end of its log");
-            return log.remove_segment_files(&segment);
+            return segment.delete_now();
         }
         foreign_records::mark_stray(&self.dir, &path)?;
         let paths = FileKind::LOG_AND_INDEXES.map(|kind| segment.path(kind));

@@ -100,7 +100,7 @@ impl SealedSegment {
         Ok(entry.map_or(0, |entry| entry.position).min(self.size_bytes))
     }
 
-    /// See [`ActiveSegment::lookback_position`].
+    /// See [`super::segment::ActiveSegment::lookback_position`].
     ///
     /// # Errors
     /// [`DiskError`] if a file operation fails.

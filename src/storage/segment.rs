@@ -31,6 +31,7 @@ pub(super) struct MaxTimestamp {
 }
 
 impl MaxTimestamp {
+    /// Returns the maximum after one more batch.
     pub(super) fn including(self, header: &BatchHeader) -> Self {
         if header.max_timestamp > self.timestamp {
             return Self { timestamp: header.max_timestamp, offset: header.last_offset() };

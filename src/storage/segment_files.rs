@@ -182,6 +182,13 @@ impl SegmentFiles {
         Ok(())
     }
 
+    /// Removes the data and index files at once, whereas Kafka delays this for readers. They are
+    /// marked deleted first, so that a reader that has not opened them yet retries.
+    pub(super) fn delete_now(&self) -> Result<(), DiskError> {
+        self.mark_deleted()?;
+        self.remove()
+    }
+
     fn is_deleted(&self) -> bool {
         let suffix = self.suffix.read().unwrap_or_else(PoisonError::into_inner);
         suffix.ends_with(DELETED_SUFFIX) || self.location.is_deleted()
@@ -315,6 +322,7 @@ impl SegmentFiles {
         MappedIndex::new(&file).context("map", &path).map(Arc::new)
     }
 
+    /// Runs `open` to fill one of the handles, and registers the segment with the cache.
     fn open_handle<T>(
         self: &Arc<Self>,
         mut handles: MutexGuard<'_, SegmentHandles>,
@@ -372,6 +380,6 @@ impl SegmentFiles {
 
 impl std::fmt::Debug for SegmentFiles {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("SegmentFile").field(&self.path(FileKind::Log)).finish()
+        f.debug_tuple("SegmentFiles").field(&self.path(FileKind::Log)).finish()
     }
 }

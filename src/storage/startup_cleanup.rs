@@ -45,33 +45,7 @@ pub(super) fn clean_up_and_list(
     location: &LogLocation,
 ) -> Result<PartitionDirListing, DiskError> {
     let dir = location.dir();
-    let mut names: Vec<String> = Vec::new();
-    let listed = files.list(&dir).context("list", &dir)?;
-    let first_cleaned = listed.iter().filter_map(|entry| entry.name.strip_suffix(CLEANED_SUFFIX));
-    let first_cleaned =
-        first_cleaned.filter_map(parse_segment_file).map(|(base_offset, _)| base_offset).min();
-    let is_incomplete_swap = |name: &str| {
-        let base_offset = name
-            .strip_suffix(SWAP_SUFFIX)
-            .and_then(parse_segment_file)
-            .map(|(base_offset, _)| base_offset);
-        base_offset
-            .zip(first_cleaned)
-            .is_some_and(|(base_offset, first_cleaned)| base_offset >= first_cleaned)
-    };
-    // `.cleaned` files are removed last: they are the evidence that the swap had not begun.
-    let (cleaned, listed): (Vec<_>, Vec<_>) =
-        listed.into_iter().partition(|entry| entry.name.ends_with(CLEANED_SUFFIX));
-    for entry in listed.into_iter().chain(cleaned).filter(|entry| !entry.is_dir) {
-        let is_obsolete = [CLEANED_SUFFIX, DELETED_SUFFIX, TMP_SUFFIX]
-            .iter()
-            .any(|suffix| entry.name.ends_with(suffix));
-        if is_obsolete || is_incomplete_swap(&entry.name) {
-            remove_if_exists(files, &dir.join(&entry.name))?;
-        } else {
-            names.push(entry.name);
-        }
-    }
+    let mut names = remove_obsolete_files(files, &dir)?;
     if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
         finish_swaps(files, &dir, &mut names)?;
     }
@@ -103,6 +77,34 @@ pub(super) fn clean_up_and_list(
         }
     }
     Ok(listing)
+}
+
+/// Removes temporary and deleted files and incomplete swaps. Returns the names of the other files.
+fn remove_obsolete_files(files: &Files, dir: &Path) -> Result<Vec<String>, DiskError> {
+    let listed = files.list(dir).context("list", dir)?;
+    let base_offset = |name: &str, suffix: &str| {
+        name.strip_suffix(suffix).and_then(parse_segment_file).map(|(offset, _)| offset)
+    };
+    let first_cleaned =
+        listed.iter().filter_map(|entry| base_offset(&entry.name, CLEANED_SUFFIX)).min();
+    let is_incomplete_swap = |name: &str| {
+        base_offset(name, SWAP_SUFFIX).zip(first_cleaned).is_some_and(|(swap, first)| swap >= first)
+    };
+    let mut names = Vec::new();
+    // `.cleaned` files are removed last: they are the evidence that the swap had not begun.
+    let (cleaned, listed): (Vec<_>, Vec<_>) =
+        listed.into_iter().partition(|entry| entry.name.ends_with(CLEANED_SUFFIX));
+    for entry in listed.into_iter().chain(cleaned).filter(|entry| !entry.is_dir) {
+        let is_obsolete = [CLEANED_SUFFIX, DELETED_SUFFIX, TMP_SUFFIX]
+            .iter()
+            .any(|suffix| entry.name.ends_with(suffix));
+        if is_obsolete || is_incomplete_swap(&entry.name) {
+            remove_if_exists(files, &dir.join(&entry.name))?;
+        } else {
+            names.push(entry.name);
+        }
+    }
+    Ok(names)
 }
 
 /// Renames `.swap` files into place. The segments they cover are removed first, so that the

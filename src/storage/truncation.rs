@@ -163,7 +163,7 @@ impl Log {
         }
         self.preallocation = None;
         while self.active.base_offset() > offset {
-            self.remove_segment_files(&self.active.file.clone())?;
+            self.active.file.delete_now()?;
             self.reopen_last_sealed(now_ms)?;
         }
         let active = &mut self.active;
@@ -188,9 +188,9 @@ impl Log {
     /// # Errors
     /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
     pub fn truncate_fully(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
-        self.remove_segment_files(&self.active.file.clone())?;
+        self.active.file.delete_now()?;
         let sealed = std::mem::take(&mut self.sealed);
-        sealed.iter().rev().try_for_each(|segment| self.remove_segment_files(&segment.file))?;
+        sealed.iter().rev().try_for_each(|segment| segment.file.delete_now())?;
         self.remove_snapshots_above(-1)?;
         self.preallocation = None;
         self.active = self.create_segment(offset, now_ms)?;
@@ -249,11 +249,11 @@ impl Log {
             None => {
                 let interval_bytes = self.config.load().index_interval_bytes;
                 let mut producers = read_producers_at_base(files, &last.file)?;
-                let size_bytes = last.size_bytes;
+
                 rebuild_indexes(
                     files,
                     &last.file,
-                    size_bytes,
+                    last.size_bytes,
                     &mut producers,
                     interval_bytes,
                     now_ms,
@@ -262,20 +262,6 @@ impl Log {
             }
         };
         self.end_offset = last.next_base_offset;
-        Ok(())
-    }
-
-    /// Removes a segment's data and index files at once, whereas Kafka delays this for readers.
-    /// They are marked deleted first, so that a reader that has not opened them yet retries.
-    pub(super) fn remove_segment_files(&self, segment: &SegmentFiles) -> Result<(), DiskError> {
-        let files = &self.dir.files;
-        segment.mark_deleted()?;
-        segment.remove()?;
-        let snapshot = segment.path(FileKind::Snapshot);
-        let needed = self.producers.snapshot_offset == segment.base_offset;
-        if !needed && files.exists(&snapshot) {
-            files.remove_file(&snapshot).context("remove", &snapshot)?;
-        }
         Ok(())
     }
 

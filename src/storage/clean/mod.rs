@@ -121,12 +121,9 @@ pub fn clean(
     let clean_until = map.latest_offset() + 1;
     let end_offset = cleanable.end_offset;
     let first = view.segments_below(clean_until).first().map_or(0, |segment| segment.base_offset());
+    let aborted = view.aborted_txns(first, end_offset, &context.active_aborted)?;
     let mut filter = BatchFilter {
-        txns: CleanerTxnTracker::new(view.aborted_txns(
-            first,
-            end_offset,
-            &context.active_aborted,
-        )?),
+        txns: CleanerTxnTracker::new(aborted),
         map: &map,
         last_records: &context.last_records,
         end_offset,
@@ -178,11 +175,8 @@ impl CleanerPass<'_> {
         let mut map = map.ok_or(CleanError::OffsetMapTooSmall)?;
         map.set_latest_offset(first_dirty_offset - 1);
         let active = &self.context.active_aborted;
-        let mut txns = CleanerTxnTracker::new(self.view.aborted_txns(
-            first_dirty_offset,
-            end_offset,
-            active,
-        )?);
+        let aborted = self.view.aborted_txns(first_dirty_offset, end_offset, active)?;
+        let mut txns = CleanerTxnTracker::new(aborted);
         for segment in self.view.segments_between(first_dirty_offset, end_offset) {
             if !self.map_segment(segment, &mut map, &mut txns)? {
                 break;

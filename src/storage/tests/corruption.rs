@@ -382,7 +382,7 @@ fn offset_gaps_in_an_imported_log_survive_every_later_recovery() {
     let table: [(&str, &[u8], Option<i64>, bool); 4] = [
         ("moved here after a kill", b"0\n0\n", None, false),
         ("moved here by hand", b"0\n0\n", Some(7), false),
-        ("its checkpoint is damaged", b"?", None, false),
+        ("its checkpoint is corrupt", b"?", None, false),
         ("Kafka was killed", b"0\n1\norders 0 0\n", None, true),
     ];
     for (case, recovery_points, last_epoch, written_by_kafka) in table {
