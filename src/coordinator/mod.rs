@@ -39,12 +39,3 @@ fn expect_encoded(encoded: Result<(Bytes, Option<Bytes>), EncodeError>) -> Journ
         ),
     }
 }
-
-/// A machine's answer of another kind than the question: our own mistake.
-fn mismatched(answer: &impl std::fmt::Debug) -> ! {
-    crate::common::broken_invariant(
-        concat!(file!(), ":", line!()),
-        "the answer is of the question's kind",
-        &format!("{answer:?}"),
-    )
-}

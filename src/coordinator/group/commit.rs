@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::live::ClassicGroup;
-use super::machine::{ClassicGroups, GroupAnswer, GroupDecider, GroupEffect, group_not_found};
+use super::machine::{ClassicGroups, GroupDecider, GroupEffect, GroupRequest, group_not_found};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
 use super::state::{CommittedOffset, OffsetKey};
 use super::types::{
@@ -15,19 +15,42 @@ use super::types::{
 use crate::common::{TopicId, TxnEnd};
 use crate::machine::AppendMode;
 
-type OffsetResults = Result<Vec<OffsetTopicResult>, GroupError>;
+impl GroupRequest for OffsetCommitParams {
+    type Response = Result<Vec<OffsetTopicResult>, GroupError>;
+
+    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
+        decider.commit_offsets(groups, &self)
+    }
+}
+
+/// Writes a transaction marker. Replaying it publishes or discards the producer's pending offsets.
+impl GroupRequest for TxnEnd {
+    type Response = ();
+
+    fn handle(self, decider: &mut GroupDecider<'_>, _: &mut ClassicGroups) -> Self::Response {
+        decider.decision.mode = AppendMode::Marker(self);
+    }
+}
+
+impl GroupRequest for OffsetDeleteParams {
+    type Response = Result<Vec<OffsetTopicResult>, GroupError>;
+
+    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
+        if !decider.state.has_group(&self.group_id) {
+            return Err(group_not_found(&self.group_id));
+        }
+        let classic = groups.get(&self.group_id).map(|group| &**group);
+        validate_offset_delete(classic)?;
+        decider.delete_offsets(classic, self)
+    }
+}
 
 impl GroupDecider<'_> {
-    pub fn decide_commit(&mut self, groups: &ClassicGroups, params: OffsetCommitParams) {
-        let results = self.commit_offsets(groups, &params);
-        self.respond(GroupAnswer::Commit(results));
-    }
-
     fn commit_offsets(
         &mut self,
         groups: &ClassicGroups,
         params: &OffsetCommitParams,
-    ) -> OffsetResults {
+    ) -> Result<Vec<OffsetTopicResult>, GroupError> {
         if params.group_id.len() > NAME_BYTES_MAX {
             return Err(GroupClientError::NameTooLong.into());
         }
@@ -114,13 +137,6 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// Writes a transaction marker. Replaying it publishes or discards the producer's pending
-    /// offsets.
-    pub fn decide_end_transaction(&mut self, end: TxnEnd) {
-        self.decision.mode = AppendMode::Marker(end);
-        self.respond(GroupAnswer::EndTransaction);
-    }
-
     /// Validates an OffsetCommit to a classic group. Members of the current generation may commit,
     /// and so may any client without a generation while the group is empty.
     fn validate_classic_commit(
@@ -162,21 +178,11 @@ impl GroupDecider<'_> {
         is_over || has_expiry && metadata.len() > NAME_BYTES_MAX
     }
 
-    pub fn decide_delete_offsets(&mut self, groups: &ClassicGroups, params: OffsetDeleteParams) {
-        let classic = groups.get(&params.group_id).map(|group| &**group);
-        let results = match validate_offset_delete(classic) {
-            _ if !self.state.has_group(&params.group_id) => Err(group_not_found(&params.group_id)),
-            Err(error) => Err(error.into()),
-            Ok(()) => self.delete_offsets(classic, params),
-        };
-        self.respond(GroupAnswer::DeleteOffsets(results));
-    }
-
     fn delete_offsets(
         &mut self,
         group: Option<&ClassicGroup>,
         params: OffsetDeleteParams,
-    ) -> OffsetResults {
+    ) -> Result<Vec<OffsetTopicResult>, GroupError> {
         let mut records = Vec::new();
         let mut outcomes = Vec::with_capacity(params.topics.len());
         let consumer = self.state.consumer_group(&params.group_id);

@@ -10,13 +10,13 @@ use indexmap::IndexSet;
 
 use super::census::GroupCounts;
 use super::consumer::{
-    self, ConsumerGroupDescription, ConsumerHeartbeatParams, ConsumerHeartbeatResult,
+    ConsumerGroupDescription, ConsumerHeartbeatParams, ConsumerHeartbeatResult,
+    DescribeConsumerGroup, JOIN_EPOCH, StoreResolvedRegexes, resolve_regexes, validate_heartbeat,
 };
-use super::describe::ListGroupsFilter;
+use super::delete::{DeleteGroup, DeleteTopicOffsets};
+use super::describe::{DescribeClassicGroup, ListShardGroups};
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
-use super::machine::{
-    DeletionProgress, GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld,
-};
+use super::machine::{DeletionProgress, GroupConfig, GroupEffect, GroupInputs};
 use super::state::GroupMachine;
 use super::types::{
     ClassicGroupDescription, GroupId, GroupListing, HeartbeatParams, JoinGroupError, JoinParams,
@@ -26,10 +26,9 @@ use super::types::{
 use crate::common::{BrokerId, TopicName};
 use crate::config::{IgnoredSetting, ignored_group_settings};
 use crate::coordinator::hash::partition_for;
-use crate::coordinator::mismatched;
 use crate::coordinator::shards::{JournalProvider, ShardMap, Shards};
 use crate::env::{Env, Headroom};
-use crate::machine::{Journal, NotReadyError, Runtime, SubmitError};
+use crate::machine::{Journal, NotReadyError, Request, Runtime, SubmitError};
 use crate::metadata::{ConfigResourceType, GROUP_TOPIC, Image, MetadataDelta, MetadataSubscriber};
 
 /// Receives each [`GroupEffect`] after the decision that produced it is committed.
@@ -41,10 +40,10 @@ pub struct GroupCoordinator {
     inner: Arc<GroupCoordinatorInner>,
 }
 
-pub(super) struct GroupCoordinatorInner {
+struct GroupCoordinatorInner {
     env: Env,
     config: Arc<ArcSwap<GroupConfig>>,
-    world: Arc<ArcSwap<GroupWorld>>,
+    inputs: Arc<ArcSwap<GroupInputs>>,
     on_effect: GroupEffectHandler,
     shards: Shards<GroupMachine>,
     headroom: Headroom,
@@ -61,14 +60,14 @@ impl GroupCoordinator {
         on_effect: GroupEffectHandler,
         headroom: Headroom,
     ) -> Self {
-        let world = Arc::new(ArcSwap::from_pointee(GroupWorld::new(config.clone())));
+        let inputs = Arc::new(ArcSwap::from_pointee(GroupInputs::new(config.clone())));
         let shards = Shards::new(GROUP_TOPIC, broker_id, journals);
-        let inner = GroupCoordinatorInner { env, config, world, on_effect, shards, headroom };
+        let inner = GroupCoordinatorInner { env, config, inputs, on_effect, shards, headroom };
         Self { inner: Arc::new(inner) }
     }
 
     pub(super) fn image(&self) -> Arc<Image> {
-        self.inner.world.load().image.load_full()
+        self.inner.inputs.load().image.load_full()
     }
 
     /// The partition of `__consumer_offsets` that owns `group_id`. Until that topic exists, the
@@ -99,24 +98,24 @@ impl GroupCoordinator {
     /// Submits `request` to the shard that owns `group_id`. The decision is made before this
     /// returns; the future resolves to the response. Dropping the future abandons the response to a
     /// parked join or sync.
-    pub(super) fn submit(
+    pub(super) fn submit<R: Request<GroupMachine>>(
         &self,
         group_id: &str,
-        request: GroupRequest,
-    ) -> impl Future<Output = Result<GroupAnswer, GroupError>> + Send + use<> {
+        request: R,
+    ) -> impl Future<Output = Result<R::Response, GroupError>> + Send + use<R> {
         self.submit_to_partition(self.coordinator_partition(group_id), request)
     }
 
     /// Like [`Self::submit`], for a given partition of `__consumer_offsets`.
-    pub(super) fn submit_to_partition(
+    pub(super) fn submit_to_partition<R: Request<GroupMachine>>(
         &self,
         partition: i32,
-        request: GroupRequest,
-    ) -> impl Future<Output = Result<GroupAnswer, GroupError>> + Send + use<> {
-        let asked = self.shard_for_partition(partition).map(|shard| shard.submit(request));
+        request: R,
+    ) -> impl Future<Output = Result<R::Response, GroupError>> + Send + use<R> {
+        let pending = self.shard_for_partition(partition).map(|shard| shard.submit(request));
         async move {
-            match asked?.await {
-                Ok((answer, _)) => Ok(answer),
+            match pending?.await {
+                Ok((response, _)) => Ok(response),
                 Err(error) => Err(to_group_error(&error)),
             }
         }
@@ -147,11 +146,10 @@ impl GroupCoordinator {
     pub async fn join_group(&self, params: JoinParams) -> Result<JoinResult, JoinGroupError> {
         let (group_id, member_id) = (params.group_id.clone(), params.member_id.clone());
         let reject = |error| JoinGroupError { member_id: member_id.clone(), error };
-        self.validate_join(&params).map_err(|fault| reject(fault.into()))?;
+        self.validate_join(&params).map_err(|error| reject(error.into()))?;
         self.check_memory(&group_id, |_| member_id.is_empty()).map_err(reject)?;
-        match self.submit(&group_id, GroupRequest::Join(params)).await {
-            Ok(GroupAnswer::Join(result)) => result,
-            Ok(other) => mismatched(&other),
+        match self.submit(&group_id, params).await {
+            Ok(result) => result,
             // Kafka omits the member id if the error does not come from the group itself.
             Err(error) => Err(JoinGroupError { member_id: "".into(), error }),
         }
@@ -171,19 +169,15 @@ impl GroupCoordinator {
     /// Handles SyncGroup. A follower waits until the leader has sent the assignment.
     pub async fn sync_group(&self, params: SyncParams) -> Result<SyncResult, GroupError> {
         validate_group_id(&params.group_id)?;
-        match self.submit(&params.group_id.clone(), GroupRequest::Sync(params)).await? {
-            GroupAnswer::Sync(result) => result,
-            other => mismatched(&other),
-        }
+        self.submit(&params.group_id.clone(), params).await?
     }
 
     /// Handles a Heartbeat of the classic protocol. It succeeds while the shard is loading, because
     /// sessions only start to run when loading is complete.
     pub async fn heartbeat(&self, params: HeartbeatParams) -> Result<(), GroupError> {
         validate_group_id(&params.group_id)?;
-        match self.submit(&params.group_id.clone(), GroupRequest::Heartbeat(params)).await {
-            Ok(GroupAnswer::Heartbeat(result)) => result,
-            Ok(other) => mismatched(&other),
+        match self.submit(&params.group_id.clone(), params).await {
+            Ok(result) => result,
             Err(GroupError::Retriable(RetriableGroupError::Loading)) => Ok(()),
             Err(error) => Err(error),
         }
@@ -197,17 +191,13 @@ impl GroupCoordinator {
         &self,
         params: ConsumerHeartbeatParams,
     ) -> Result<ConsumerHeartbeatResult, GroupError> {
-        consumer::validate_heartbeat(&params, &self.inner.config.load())?;
+        validate_heartbeat(&params, &self.inner.config.load())?;
         self.check_memory(&params.group_id, |machine| {
             let group = machine.consumer_group(&params.group_id);
-            params.member_epoch == consumer::JOIN_EPOCH
+            params.member_epoch == JOIN_EPOCH
                 && !group.is_some_and(|group| group.members.contains_key(&params.member_id))
         })?;
-        match self.submit(&params.group_id.clone(), GroupRequest::ConsumerHeartbeat(params)).await?
-        {
-            GroupAnswer::ConsumerHeartbeat(result) => result,
-            other => mismatched(&other),
-        }
+        self.submit(&params.group_id.clone(), params).await?
     }
 
     /// Handles ConsumerGroupDescribe. Results are in request order.
@@ -218,13 +208,10 @@ impl GroupCoordinator {
         let mut described = Vec::with_capacity(ids.len());
         for id in ids {
             let result = match validate_group_id(&id) {
-                Err(fault) => Err(fault.into()),
+                Err(error) => Err(error.into()),
                 Ok(()) => {
-                    match self.submit(&id, GroupRequest::DescribeConsumer(id.clone())).await {
-                        Ok(GroupAnswer::DescribeConsumer(result)) => result,
-                        Ok(other) => mismatched(&other),
-                        Err(error) => Err(error),
-                    }
+                    let request = DescribeConsumerGroup { group_id: id.clone() };
+                    self.submit(&id, request).await.unwrap_or_else(Err)
                 }
             };
             described.push((id, result));
@@ -238,10 +225,7 @@ impl GroupCoordinator {
         params: LeaveParams,
     ) -> Result<Vec<MemberLeaveResult>, GroupError> {
         validate_group_id(&params.group_id)?;
-        match self.submit(&params.group_id.clone(), GroupRequest::Leave(params)).await? {
-            GroupAnswer::Leave(ignored) => Ok(ignored),
-            other => mismatched(&other),
-        }
+        self.submit(&params.group_id.clone(), params).await
     }
 
     /// Handles DescribeGroups. Results are in request order. An unknown group yields
@@ -250,15 +234,12 @@ impl GroupCoordinator {
         &self,
         ids: Vec<GroupId>,
     ) -> Vec<(GroupId, Result<ClassicGroupDescription, GroupError>)> {
-        let params = |id: GroupId| (self.submit(&id, GroupRequest::Describe(id.clone())), id);
-        let asked: Vec<_> = ids.into_iter().map(params).collect();
-        let mut described = Vec::with_capacity(asked.len());
-        for (answer, id) in asked {
-            match answer.await {
-                Ok(GroupAnswer::Describe(result)) => described.push((id, result)),
-                Ok(other) => mismatched(&other),
-                Err(error) => described.push((id, Err(error))),
-            }
+        let submit =
+            |id: GroupId| (self.submit(&id, DescribeClassicGroup { group_id: id.clone() }), id);
+        let pending: Vec<_> = ids.into_iter().map(submit).collect();
+        let mut described = Vec::with_capacity(pending.len());
+        for (response, id) in pending {
+            described.push((id, response.await.unwrap_or_else(Err)));
         }
         described
     }
@@ -268,16 +249,15 @@ impl GroupCoordinator {
         &self,
         params: &ListGroupsParams,
     ) -> Result<Vec<GroupListing>, GroupError> {
-        let filter = ListGroupsFilter::from(params);
-        let asked: Vec<_> = {
+        let request = ListShardGroups::from(params);
+        let pending: Vec<_> = {
             let shards = self.inner.shards.all();
-            shards.values().map(|shard| shard.submit(GroupRequest::List(filter.clone()))).collect()
+            shards.values().map(|shard| shard.submit(request.clone())).collect()
         };
         let mut listed = Vec::new();
-        for answer in asked {
-            match answer.await {
-                Ok((GroupAnswer::List(machine), _)) => listed.extend(machine),
-                Ok((other, _)) => mismatched(&other),
+        for response in pending {
+            match response.await {
+                Ok((groups, _)) => listed.extend(groups),
                 Err(error) => match to_group_error(&error) {
                     GroupError::Retriable(RetriableGroupError::NotCoordinator) => {}
                     error => return Err(error),
@@ -292,10 +272,13 @@ impl GroupCoordinator {
         let mut deleted = Vec::with_capacity(ids.len());
         for id in ids.into_iter().collect::<IndexSet<_>>() {
             let result = loop {
-                match self.submit(&id, GroupRequest::Delete(id.clone())).await {
-                    Ok(GroupAnswer::Delete(Ok(DeletionProgress::Partial))) => {}
-                    Ok(GroupAnswer::Delete(result)) => break result.map(|_| ()),
-                    Ok(other) => mismatched(&other),
+                match self
+                    .submit(&id, DeleteGroup { group_id: id.clone() })
+                    .await
+                    .unwrap_or_else(Err)
+                {
+                    Ok(DeletionProgress::Partial) => {}
+                    Ok(DeletionProgress::Done) => break Ok(()),
                     Err(error) => break Err(error),
                 }
             };
@@ -328,10 +311,10 @@ impl GroupCoordinator {
 
 impl MetadataSubscriber for GroupCoordinator {
     fn on_metadata_update(&self, delta: &MetadataDelta) {
-        let world = self.inner.world.load();
-        world.image.store(delta.after.clone());
+        let inputs = self.inner.inputs.load();
+        inputs.image.store(delta.after.clone());
         if delta.created_topics().next().is_some() {
-            world.last_topic_creation_offset.store(delta.after.end_offset, Ordering::Relaxed);
+            inputs.last_topic_creation_offset.store(delta.after.end_offset, Ordering::Relaxed);
         }
         warn_about_ignored_configs(delta);
         self.inner.shards.apply_delta(delta, |journal| self.inner.start_shard(journal));
@@ -372,7 +355,7 @@ fn warn_about_ignored_configs(delta: &MetadataDelta) {
 
 impl GroupCoordinatorInner {
     fn start_shard(self: &Arc<Self>, journal: Arc<dyn Journal>) -> Runtime<GroupMachine> {
-        let (env, world, report) = (self.env.clone(), self.world.clone(), self.on_effect.clone());
+        let (env, inputs, report) = (self.env.clone(), self.inputs.clone(), self.on_effect.clone());
         let inner = Arc::downgrade(self);
         let on_effect = Box::new(move |effect, _epoch| match effect {
             GroupEffect::ResolveRegexes { group_id, regexes } => {
@@ -380,7 +363,7 @@ impl GroupCoordinatorInner {
             }
             effect => report(effect),
         });
-        let runtime = Runtime::new(GroupMachine::default(), journal, env, world, on_effect);
+        let runtime = Runtime::new(GroupMachine::default(), journal, env, inputs, on_effect);
         self.env.tasks.spawn_data(runtime.run());
         runtime
     }
@@ -398,11 +381,11 @@ fn spawn_regex_resolution(
     env.tasks.clone().spawn_data(async move {
         let coordinator = GroupCoordinator { inner };
         let (image, now_ms) = (coordinator.image(), env.clock.wall_ms());
-        let resolve = move || consumer::resolve_regexes(&regexes, &image, now_ms);
+        let resolve = move || resolve_regexes(&regexes, &image, now_ms);
         let Ok(resolved) = env.tasks.spawn_blocking(resolve).await else { return };
-        let resolved = GroupRequest::RegexesResolved(group_id.clone(), resolved);
+        let request = StoreResolvedRegexes { group_id: group_id.clone(), resolved };
         // Errors can be ignored: if the shard is gone, so is its record of this resolution.
-        drop(coordinator.submit(&group_id, resolved));
+        drop(coordinator.submit(&group_id, request));
     });
 }
 
@@ -410,10 +393,8 @@ fn spawn_regex_resolution(
 /// broker, its offsets remain until they expire, as in Kafka.
 async fn delete_offsets_of_topics(shards: Arc<ShardMap<GroupMachine>>, topics: Vec<TopicName>) {
     for shard in shards.values() {
-        let request = || GroupRequest::TopicsDeleted(topics.clone());
-        while let Ok((GroupAnswer::TopicsDeleted(DeletionProgress::Partial), _)) =
-            shard.submit(request()).await
-        {}
+        let request = || DeleteTopicOffsets { topics: topics.clone() };
+        while let Ok((DeletionProgress::Partial, _)) = shard.submit(request()).await {}
     }
 }
 
@@ -431,7 +412,7 @@ pub(super) fn to_group_error(error: &SubmitError) -> GroupError {
         SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage)
         | SubmitError::Interrupted => RetriableGroupError::NotCoordinator,
         SubmitError::Loading => RetriableGroupError::Loading,
-        SubmitError::ProducerRejected(fault) => return (*fault).into(),
+        SubmitError::ProducerRejected(error) => return (*error).into(),
     };
     retriable.into()
 }

@@ -6,7 +6,7 @@ use super::consumer::{ConsumerGroup, tombstones};
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::live::ClassicGroup;
 use super::machine::{
-    ClassicGroups, DeletionProgress, GroupAnswer, GroupDecider, GroupEffect, group_not_found,
+    ClassicGroups, DeletionProgress, GroupDecider, GroupEffect, GroupRequest, group_not_found,
 };
 use super::record::GroupRecord;
 use super::state::{CommittedOffset, GroupMetadata, OffsetKey, StoredGroup};
@@ -17,13 +17,42 @@ use crate::common::TopicName;
 /// The maximum number of groups that the expiry scan visits in one decision.
 const EXPIRY_GROUPS_MAX: usize = 1_000;
 
-impl GroupDecider<'_> {
-    /// Deletes an empty group: first its offsets, then the group itself.
-    pub fn decide_delete(&mut self, groups: &mut ClassicGroups, group_id: &GroupId) {
-        let result = self.delete_group(groups, group_id);
-        self.respond(GroupAnswer::Delete(result));
-    }
+/// Deletes an empty group: first its offsets, then the group itself. Each decision writes one
+/// batch, so the caller resubmits this until the response is [`DeletionProgress::Done`].
+#[derive(Debug)]
+pub struct DeleteGroup {
+    pub group_id: GroupId,
+}
 
+impl GroupRequest for DeleteGroup {
+    type Response = Result<DeletionProgress, GroupError>;
+
+    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
+        decider.delete_group(groups, &self.group_id)
+    }
+}
+
+/// Deletes the offsets of deleted topics from all groups of a shard. Each decision writes one
+/// batch, so the caller resubmits this until the response is [`DeletionProgress::Done`].
+#[derive(Debug)]
+pub struct DeleteTopicOffsets {
+    pub topics: Vec<TopicName>,
+}
+
+impl GroupRequest for DeleteTopicOffsets {
+    type Response = DeletionProgress;
+
+    fn handle(self, decider: &mut GroupDecider<'_>, _: &mut ClassicGroups) -> Self::Response {
+        let topics: BTreeSet<TopicName> = self.topics.into_iter().collect();
+        let keys: BTreeSet<&OffsetKey> =
+            decider.state.all_offset_keys().filter(|key| topics.contains(&key.topic)).collect();
+        let tombstones = keys.into_iter().map(|key| GroupRecord::offset_tombstone(key.clone()));
+        // An offset whose tombstone is too large for any batch is left in place.
+        decider.add_records_that_fit(tombstones).unwrap_or(DeletionProgress::Done)
+    }
+}
+
+impl GroupDecider<'_> {
     fn delete_group(
         &mut self,
         groups: &mut ClassicGroups,
@@ -87,17 +116,6 @@ impl GroupDecider<'_> {
         }
         self.timers.cancel(&GroupTimer::Join(group_id.clone()));
         self.timers.cancel(&GroupTimer::Sync(group_id.clone()));
-    }
-
-    /// Deletes as many offsets of the deleted `topics` as fit in one batch.
-    pub fn decide_topics_deleted(&mut self, topics: Vec<TopicName>) {
-        let topics: BTreeSet<TopicName> = topics.into_iter().collect();
-        let keys: BTreeSet<&OffsetKey> =
-            self.state.all_offset_keys().filter(|key| topics.contains(&key.topic)).collect();
-        let tombstones = keys.into_iter().map(|key| GroupRecord::offset_tombstone(key.clone()));
-        // An offset whose tombstone is too large for any batch is left in place.
-        let progress = self.add_records_that_fit(tombstones).unwrap_or(DeletionProgress::Done);
-        self.respond(GroupAnswer::TopicsDeleted(progress));
     }
 
     /// Runs one bounded step of the expiry scan, starting at `cursor`, and re-arms the timer. Empty

@@ -1,25 +1,26 @@
 //! Decides DescribeGroups (classic groups only) and ListGroups (all group types).
 
-use super::error::GroupClientError;
+use super::error::{GroupClientError, GroupError};
 use super::live::{ClassicGroup, ClassicMember};
-use super::machine::{ClassicGroups, GroupAnswer, GroupDecider, group_not_found};
+use super::machine::{ClassicGroups, GroupDecider, GroupRequest, group_not_found};
 use super::state::{GroupMetadata, StoredGroup};
-use super::subscription;
+use super::subscription::CONSUMER_PROTOCOL_TYPE;
 use super::types::{
     CLASSIC_TYPE, CONSUMER_TYPE, ClassicGroupDescription, ClassicGroupState,
     ClassicMemberDescription, GroupId, GroupListing, ListGroupsParams,
 };
 
-/// [`ListGroupsParams`] normalized for comparison.
+/// Lists the matching groups of a shard, ordered by id. It holds [`ListGroupsParams`] normalized
+/// for comparison.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ListGroupsFilter {
+pub struct ListShardGroups {
     /// Lower-case state names; an empty list matches every state.
     states: Vec<String>,
     /// Lower-case group types; an empty list matches every type.
     types: Vec<String>,
 }
 
-impl From<&ListGroupsParams> for ListGroupsFilter {
+impl From<&ListGroupsParams> for ListShardGroups {
     fn from(params: &ListGroupsParams) -> Self {
         let states = params.states.iter().map(|state| state.trim().to_lowercase()).collect();
         let types = params.types.iter().map(|name| name.to_lowercase()).collect();
@@ -27,7 +28,7 @@ impl From<&ListGroupsParams> for ListGroupsFilter {
     }
 }
 
-impl ListGroupsFilter {
+impl ListShardGroups {
     fn matches(&self, group: &GroupListing) -> bool {
         let allows = |names: &[String], name: &str| {
             names.is_empty() || names.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
@@ -36,28 +37,15 @@ impl ListGroupsFilter {
     }
 }
 
-impl GroupDecider<'_> {
-    pub fn decide_describe(&mut self, groups: &ClassicGroups, id: &GroupId) {
-        let result = match (groups.get(id), self.state.classic_metadata(id)) {
-            (Some(group), _) => Ok(describe_loaded_group(group)),
-            (None, Some(metadata)) => Ok(describe_empty_group(metadata)),
-            (None, None) if self.state.has_group(id) => {
-                Err(GroupClientError::NotClassic(id.to_string()).into())
-            }
-            (None, None) => Err(group_not_found(id)),
-        };
-        self.respond(GroupAnswer::Describe(result));
-    }
+impl GroupRequest for ListShardGroups {
+    type Response = Vec<GroupListing>;
 
-    /// Lists the matching groups, ordered by id.
-    pub fn decide_list(&mut self, groups: &ClassicGroups, filter: &ListGroupsFilter) {
-        let listings = self.state.groups_from(GroupId::default()).map(|(id, stored)| {
+    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
+        let listings = decider.state.groups_from(GroupId::default()).map(|(id, stored)| {
             let (protocol_type, state, group_type) = match (groups.get(id), stored) {
-                (_, StoredGroup::Consumer(group)) => (
-                    Some(subscription::CONSUMER_PROTOCOL_TYPE.into()),
-                    group.state(),
-                    CONSUMER_TYPE,
-                ),
+                (_, StoredGroup::Consumer(group)) => {
+                    (Some(CONSUMER_PROTOCOL_TYPE.into()), group.state(), CONSUMER_TYPE)
+                }
                 (_, StoredGroup::Unsupported(group)) => {
                     // Its members cannot heartbeat to this broker, so it counts as empty.
                     let name = group.type_name();
@@ -71,8 +59,29 @@ impl GroupDecider<'_> {
             let (group_id, protocol_type) = (id.clone(), protocol_type.unwrap_or_default());
             GroupListing { group_id, protocol_type, state, group_type }
         });
-        let listed = listings.filter(|group| filter.matches(group)).collect();
-        self.respond(GroupAnswer::List(listed));
+        listings.filter(|group| self.matches(group)).collect()
+    }
+}
+
+/// Describes one group of a DescribeGroups request.
+#[derive(Debug)]
+pub struct DescribeClassicGroup {
+    pub group_id: GroupId,
+}
+
+impl GroupRequest for DescribeClassicGroup {
+    type Response = Result<ClassicGroupDescription, GroupError>;
+
+    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
+        let id = &self.group_id;
+        match (groups.get(id), decider.state.classic_metadata(id)) {
+            (Some(group), _) => Ok(describe_loaded_group(group)),
+            (None, Some(metadata)) => Ok(describe_empty_group(metadata)),
+            (None, None) if decider.state.has_group(id) => {
+                Err(GroupClientError::NotClassic(id.to_string()).into())
+            }
+            (None, None) => Err(group_not_found(id)),
+        }
     }
 }
 

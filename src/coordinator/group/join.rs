@@ -5,75 +5,106 @@ use uuid::Uuid;
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::events::RebalanceReason;
 use super::live::{ClassicGroup, ClassicMember};
-use super::machine::{ClassicGroups, GroupAnswer, GroupDecider};
+use super::machine::{ClassicGroups, GroupContext, GroupDecider, GroupSoftState};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
+use super::state::GroupMachine;
 use super::types::{
     ClassicGroupState, InstanceId, JoinGroupError, JoinParams, JoinResult, MemberId,
 };
 use crate::env::Random;
+use crate::machine::{Decision, Request, Ticket};
 
 /// How long a new member may wait in its first rebalance (fixed at 5 minutes, as in Kafka). It
 /// cannot heartbeat yet, so without this limit a client that gave up would stay forever.
 const NEW_MEMBER_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
+/// Identifies a JoinGroup that is waiting for its response.
+pub type JoinTicket = Ticket<Result<JoinResult, JoinGroupError>>;
+
+impl Request<GroupMachine> for JoinParams {
+    type Response = Result<JoinResult, JoinGroupError>;
+
+    fn decide(
+        self,
+        machine: &GroupMachine,
+        soft: &mut GroupSoftState,
+        ticket: JoinTicket,
+        cx: &GroupContext<'_>,
+    ) -> Decision<GroupMachine> {
+        let mut decider = GroupDecider::new(machine, &mut soft.timers, &mut soft.topic_watches, cx);
+        if let Err(error) = decider.join_group(&mut soft.classic_groups, self, ticket) {
+            decider.decision.respond(ticket, Err(error));
+        }
+        decider.decision
+    }
+}
+
 impl GroupDecider<'_> {
-    pub fn decide_join(&mut self, groups: &mut ClassicGroups, params: JoinParams) {
+    /// Routes the join by group type, and creates the classic group if necessary. On `Ok`, here and
+    /// in the methods below, `ticket` has been responded to or parked; on `Err` the caller
+    /// responds.
+    fn join_group(
+        &mut self,
+        groups: &mut ClassicGroups,
+        params: JoinParams,
+        ticket: JoinTicket,
+    ) -> Result<(), JoinGroupError> {
         let id = params.group_id.clone();
         if !names_fit_in_record(&params) {
-            return self.reject_join(params.member_id, GroupClientError::NameTooLong);
+            return Err(JoinGroupError::new(params.member_id, GroupClientError::NameTooLong));
         }
         if let Some(group) = self.state.unsupported_group(&id) {
             if !group.is_replaceable_by_classic() {
-                return self
-                    .reject_join(MemberId::default(), GroupClientError::InconsistentProtocol);
+                return Err(JoinGroupError::new(
+                    MemberId::default(),
+                    GroupClientError::InconsistentProtocol,
+                ));
             }
             if params.member_id.is_empty()
                 && let Err(error) = self.try_add_records(group.tombstones(&id).collect())
             {
-                return self.reject_join(params.member_id, error);
+                return Err(JoinGroupError::new(params.member_id, error));
             }
         }
         let is_new_group = self.state.classic_metadata(&id).is_none();
         if let Some(group) = self.state.consumer_group(&id).cloned() {
             if !group.members.is_empty() {
-                return self.join_in_consumer_group(groups, &group, params);
+                let joined = self.join_in_consumer_group(groups, &group, params)?;
+                self.decision.respond(ticket, Ok(joined));
+                return Ok(());
             }
             if params.member_id.is_empty()
                 && let Err(error) = self.delete_empty_consumer_group(&id, &group)
             {
-                return self.reject_join(params.member_id, error);
+                return Err(JoinGroupError::new(params.member_id, error));
             }
         }
         let records_before = self.decision.records.len();
         if is_new_group {
             if !params.member_id.is_empty() {
-                return self.reject_join(params.member_id, GroupClientError::UnknownMember);
+                return Err(JoinGroupError::new(params.member_id, GroupClientError::UnknownMember));
             }
             let group = ClassicGroup::new(id.clone(), self.cx.now_ms);
             groups.insert(id.clone(), Box::new(group));
         }
-        let Some(group) = self.load_classic_group(groups, &id) else { return };
-        if !self.has_capacity_for(group, &params.member_id) {
+        let Some(group) = self.load_classic_group(groups, &id) else { return Ok(()) };
+        let result = if !self.has_capacity_for(group, &params.member_id) {
             group.remove_member(&params.member_id);
             self.cancel_session_timer(group, &params.member_id);
             let size_max = self.classic_size_max();
-            self.reject_join(MemberId::default(), GroupClientError::GroupFull { size_max });
+            Err(JoinGroupError::new(MemberId::default(), GroupClientError::GroupFull { size_max }))
         } else if params.member_id.is_empty() {
-            self.join_new_member(group, params);
+            self.join_new_member(group, params, ticket)
         } else {
-            self.join_existing_member(group, params);
-        }
+            self.join_existing_member(group, params, ticket)
+        };
         if is_new_group && self.decision.records.len() == records_before {
             // As in Kafka, the first join writes the group's record even if it is rejected.
             let group = ClassicGroup::new(id.clone(), self.cx.now_ms);
             self.add_record(GroupRecord::group(id.clone(), group.to_metadata()));
         }
         self.unload_if_idle(groups, &id);
-    }
-
-    fn reject_join(&mut self, member_id: MemberId, error: impl Into<GroupError>) {
-        let rejection = JoinGroupError { member_id, error: error.into() };
-        self.respond(GroupAnswer::Join(Err(rejection)));
+        result
     }
 
     /// Checks `group.max.size`. While a rebalance is being prepared, only members that have
@@ -93,28 +124,41 @@ impl GroupDecider<'_> {
         }
     }
 
-    fn join_new_member(&mut self, group: &mut ClassicGroup, params: JoinParams) {
+    fn join_new_member(
+        &mut self,
+        group: &mut ClassicGroup,
+        params: JoinParams,
+        ticket: JoinTicket,
+    ) -> Result<(), JoinGroupError> {
         if !group.supports_protocols(&params.protocol_type, &params.protocols) {
-            return self.reject_join(MemberId::default(), GroupClientError::InconsistentProtocol);
+            return Err(JoinGroupError::new(
+                MemberId::default(),
+                GroupClientError::InconsistentProtocol,
+            ));
         }
         let prefix = params.group_instance_id.as_ref().unwrap_or(&params.client_id);
         let uuid: Uuid = Random::seeded(self.cx.seed).uuid();
         let member_id = MemberId::from(format!("{prefix}-{uuid}"));
-        match &params.group_instance_id {
-            Some(instance) => match group.static_members.get(instance).cloned() {
-                Some(replaced) => self.replace_static_member(group, params, &replaced, member_id),
-                None => self.add_member(group, params, member_id),
-            },
-            None if params.requires_member_id => {
-                group.pending_join.insert(member_id.clone());
-                self.arm_session_timer(group, &member_id, params.session_timeout_ms);
-                self.reject_join(member_id, RetriableGroupError::MemberIdRequired);
+        if let Some(instance) = &params.group_instance_id {
+            if let Some(replaced) = group.static_members.get(instance).cloned() {
+                return self.replace_static_member(group, params, &replaced, member_id, ticket);
             }
-            None => self.add_member(group, params, member_id),
+        } else if params.requires_member_id {
+            group.pending_join.insert(member_id.clone());
+            self.arm_session_timer(group, &member_id, params.session_timeout_ms);
+            return Err(JoinGroupError::new(member_id, RetriableGroupError::MemberIdRequired));
         }
+        self.add_member(group, params, member_id, ticket);
+        Ok(())
     }
 
-    fn add_member(&mut self, group: &mut ClassicGroup, params: JoinParams, member_id: MemberId) {
+    fn add_member(
+        &mut self,
+        group: &mut ClassicGroup,
+        params: JoinParams,
+        member_id: MemberId,
+        ticket: JoinTicket,
+    ) {
         if let Some(initial) = &mut group.initial_delay {
             initial.is_extended = true;
         }
@@ -130,7 +174,7 @@ impl GroupDecider<'_> {
             client_host: params.client_host,
             protocols: params.protocols,
             assignment: bytes::Bytes::new(),
-            awaiting_join: Some(self.ticket()),
+            awaiting_join: Some(ticket),
             awaiting_sync: None,
             is_new: true,
         });
@@ -140,19 +184,28 @@ impl GroupDecider<'_> {
         self.prepare_or_complete_rebalance(group, cause);
     }
 
-    fn join_existing_member(&mut self, group: &mut ClassicGroup, params: JoinParams) {
+    fn join_existing_member(
+        &mut self,
+        group: &mut ClassicGroup,
+        params: JoinParams,
+        ticket: JoinTicket,
+    ) -> Result<(), JoinGroupError> {
         let member_id = params.member_id.clone();
         if !group.supports_protocols(&params.protocol_type, &params.protocols) {
-            return self.reject_join(member_id, GroupClientError::InconsistentProtocol);
+            return Err(JoinGroupError::new(member_id, GroupClientError::InconsistentProtocol));
         }
         if group.pending_join.contains(&member_id) {
             if params.group_instance_id.is_some() {
-                return self.reject_join(member_id, GroupClientError::PendingMemberWithInstance);
+                return Err(JoinGroupError::new(
+                    member_id,
+                    GroupClientError::PendingMemberWithInstance,
+                ));
             }
-            return self.add_member(group, params, member_id);
+            self.add_member(group, params, member_id, ticket);
+            return Ok(());
         }
         if let Err(error) = group.validate_member(&member_id, params.group_instance_id.as_ref()) {
-            return self.reject_join(member_id, error);
+            return Err(JoinGroupError::new(member_id, error));
         }
         let is_changed =
             group.members.get(&member_id).is_none_or(|member| member.protocols != params.protocols);
@@ -163,7 +216,7 @@ impl GroupDecider<'_> {
             // as new partitions.
             ClassicGroupState::Stable => is_changed || group.is_leader(&member_id),
             ClassicGroupState::Empty => {
-                return self.reject_join(member_id, GroupClientError::UnknownMember);
+                return Err(JoinGroupError::new(member_id, GroupClientError::UnknownMember));
             }
         };
         if rejoins {
@@ -174,13 +227,14 @@ impl GroupDecider<'_> {
             };
             let cause = reason.caused_by(&member_id).with_client_reason(params.reason.as_ref());
 
-            self.rejoin_member(group, params, &member_id);
+            self.rejoin_member(group, params, &member_id, ticket);
             self.prepare_or_complete_rebalance(group, cause);
         } else {
             // The member missed the previous response. If the group is stable, it is a follower.
             let joined = Self::join_result(group, &member_id);
-            self.respond(GroupAnswer::Join(Ok(joined)));
+            self.decision.respond(ticket, Ok(joined));
         }
+        Ok(())
     }
 
     /// Updates the member from `params` and parks its join.
@@ -189,9 +243,9 @@ impl GroupDecider<'_> {
         group: &mut ClassicGroup,
         params: JoinParams,
         member_id: &MemberId,
+        ticket: JoinTicket,
     ) {
-        let timeouts_ms = (params.session_timeout_ms, params.rebalance_timeout_ms);
-        let superseded = group.rejoin(member_id, params.protocols, timeouts_ms, self.ticket());
+        let superseded = group.rejoin(member_id, params, ticket);
         self.reject_superseded_join(superseded, member_id);
     }
 
@@ -203,16 +257,17 @@ impl GroupDecider<'_> {
         params: JoinParams,
         replaced: &MemberId,
         member_id: MemberId,
-    ) {
+        ticket: JoinTicket,
+    ) -> Result<(), JoinGroupError> {
         let before = group.clone();
-        let Some(instance) = params.group_instance_id.clone() else { return };
+        let Some(instance) = params.group_instance_id.clone() else { return Ok(()) };
         let can_skip_assignment = params.can_skip_assignment;
         let cause = RebalanceReason::StaticRejoin
             .caused_by(&member_id)
             .with_client_reason(params.reason.as_ref());
         self.change_member_id(group, &instance, replaced, member_id.clone());
         self.renew_session(group, &member_id);
-        self.rejoin_member(group, params, &member_id);
+        self.rejoin_member(group, params, &member_id, ticket);
         match group.state {
             ClassicGroupState::PreparingRebalance => self.complete_if_all_joined(group),
             // The leader may already be computing an assignment for the old member id.
@@ -226,14 +281,15 @@ impl GroupDecider<'_> {
                 if let Err(error) = self.try_add_records(vec![record]) {
                     *group = before;
                     self.renew_session(group, replaced);
-                    return self.reject_join(MemberId::default(), error);
+                    return Err(JoinGroupError::new(MemberId::default(), error));
                 }
                 group.take_join_ticket(&member_id);
                 let joined =
                     Self::static_rejoin_result(group, &member_id, &before, can_skip_assignment);
-                self.respond(GroupAnswer::Join(Ok(joined)));
+                self.decision.respond(ticket, Ok(joined));
             }
         }
+        Ok(())
     }
 
     /// The response to a static member that returns without a rebalance. A returning leader must
@@ -265,13 +321,13 @@ impl GroupDecider<'_> {
         let fenced = || GroupError::from(GroupClientError::FencedInstance);
         if let Some(ticket) = group.take_join_ticket(old) {
             let rejection = JoinGroupError { member_id: old.clone(), error: fenced() };
-            self.decision.respond(ticket, GroupAnswer::Join(Err(rejection)));
+            self.decision.respond(ticket, Err(rejection));
         }
         let was_leader = group.is_leader(old);
         let Some(mut member) = group.remove_member(old) else { return };
         self.cancel_session_timer(group, old);
         if let Some(ticket) = member.awaiting_sync.take() {
-            self.decision.respond(ticket, GroupAnswer::Sync(Err(fenced())));
+            self.decision.respond(ticket, Err(fenced()));
         }
         member.id = new.clone();
         member.is_new = false;

@@ -3,20 +3,32 @@
 use super::error::{GroupClientError, GroupError};
 use super::events::RebalanceReason;
 use super::live::ClassicGroup;
-use super::machine::{ClassicGroups, GroupAnswer, GroupDecider};
+use super::machine::{ClassicGroups, GroupDecider, GroupRequest};
 use super::types::{ClassicGroupState, LeaveParams, LeavingMember, MemberId, MemberLeaveResult};
 
-impl GroupDecider<'_> {
-    pub fn decide_leave(&mut self, groups: &mut ClassicGroups, params: LeaveParams) {
-        if let Some(group) = self.state.consumer_group(&params.group_id).cloned() {
-            return self.leave_in_consumer_group(groups, &group, params);
+impl GroupRequest for LeaveParams {
+    type Response = Vec<MemberLeaveResult>;
+
+    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
+        match decider.state.consumer_group(&self.group_id) {
+            Some(group) => decider.leave_in_consumer_group(groups, group, self),
+            None => decider.leave_in_classic_group(groups, self),
         }
+    }
+}
+
+impl GroupDecider<'_> {
+    fn leave_in_classic_group(
+        &mut self,
+        groups: &mut ClassicGroups,
+        params: LeaveParams,
+    ) -> Vec<MemberLeaveResult> {
         let Some(group) = groups.get_mut(&params.group_id) else {
             let results = params.members.into_iter().map(|member| MemberLeaveResult {
                 member,
                 result: Err(GroupClientError::UnknownMember.into()),
             });
-            return self.respond(GroupAnswer::Leave(results.collect()));
+            return results.collect();
         };
         let mut results = Vec::with_capacity(params.members.len());
         let mut cause = None;
@@ -33,8 +45,8 @@ impl GroupDecider<'_> {
         {
             self.prepare_or_complete_rebalance(group, cause);
         }
-        self.respond(GroupAnswer::Leave(results));
         self.unload_if_idle(groups, &params.group_id);
+        results
     }
 
     fn remove_leaving_member(

@@ -8,11 +8,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::error::GroupClientError;
+use super::join::JoinTicket;
 use super::state::{GroupMetadata, MemberMetadata};
-use super::subscription;
-use super::types::{ClassicGroupState, GroupId, InstanceId, JoinProtocol, JoinedMember, MemberId};
+use super::subscription::{CONSUMER_PROTOCOL_TYPE, parse_topics};
+use super::sync::SyncTicket;
+use super::types::{
+    ClassicGroupState, GroupId, InstanceId, JoinParams, JoinProtocol, JoinedMember, MemberId,
+};
 use crate::common::TopicName;
-use crate::coordinator::group::machine::Ticket;
 use crate::coordinator::hash::java_bucket;
 
 /// A member of a classic group, from its first accepted join until it leaves or times out.
@@ -27,8 +30,8 @@ pub struct ClassicMember {
     /// The supported protocols, in order of preference.
     pub protocols: Vec<JoinProtocol>,
     pub assignment: Bytes,
-    pub awaiting_join: Option<Ticket>,
-    pub awaiting_sync: Option<Ticket>,
+    pub awaiting_join: Option<JoinTicket>,
+    pub awaiting_sync: Option<SyncTicket>,
     /// Whether the member is in its first rebalance. It cannot heartbeat yet, so it can time out
     /// even while its join is parked.
     pub is_new: bool,
@@ -191,15 +194,15 @@ impl ClassicGroup {
     pub fn rejoin(
         &mut self,
         member_id: &str,
-        protocols: Vec<JoinProtocol>,
-        timeouts_ms: (i32, i32),
-        ticket: Ticket,
-    ) -> Option<Ticket> {
+        params: JoinParams,
+        ticket: JoinTicket,
+    ) -> Option<JoinTicket> {
         let mut member = self.members.remove(member_id)?;
         self.update_protocol_support(&member.protocols, -1);
-        self.update_protocol_support(&protocols, 1);
-        member.protocols = protocols;
-        (member.session_timeout_ms, member.rebalance_timeout_ms) = timeouts_ms;
+        self.update_protocol_support(&params.protocols, 1);
+        member.protocols = params.protocols;
+        member.session_timeout_ms = params.session_timeout_ms;
+        member.rebalance_timeout_ms = params.rebalance_timeout_ms;
         let superseded = member.awaiting_join.replace(ticket);
         self.awaiting_join_count += usize::from(superseded.is_none());
         self.members.insert(member.id.clone(), member);
@@ -207,7 +210,7 @@ impl ClassicGroup {
     }
 
     /// Takes the ticket of the member's parked join, if it has one.
-    pub fn take_join_ticket(&mut self, member_id: &str) -> Option<Ticket> {
+    pub fn take_join_ticket(&mut self, member_id: &str) -> Option<JoinTicket> {
         let ticket = self.members.get_mut(member_id)?.awaiting_join.take();
         self.awaiting_join_count -= usize::from(ticket.is_some());
         ticket
@@ -337,14 +340,14 @@ impl ClassicGroup {
         let protocol = self.protocol_name.as_deref()?;
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            topics.extend(subscription::parse_topics(&member.metadata(protocol))?);
+            topics.extend(parse_topics(&member.metadata(protocol))?);
         }
         Some(topics)
     }
 
     /// Whether the protocol type is `consumer`, as opposed to `connect`, for example.
     pub fn uses_consumer_protocol(&self) -> bool {
-        self.protocol_type.as_deref() == Some(subscription::CONSUMER_PROTOCOL_TYPE)
+        self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
     /// Whether the group uses the offsets of `topic`. If the subscriptions are unknown, a group of

@@ -8,25 +8,19 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 
-use super::consumer::{
-    ConsumerGroupDescription, ConsumerHeartbeatParams, ConsumerHeartbeatResult, ResolvedRegex,
-    TopicWatches,
-};
-use super::describe::ListGroupsFilter;
+use super::consumer::TopicWatches;
 use super::error::{GroupClientError, GroupError};
 use super::events::{RebalanceReason, RebalanceStart};
 use super::live::ClassicGroup;
 use super::record::GroupRecord;
 use super::state::{GroupMachine, StoredGroup};
-use super::timers::{GroupTimer, GroupTimers};
-use super::types::{
-    ClassicGroupDescription, GroupId, GroupListing, HeartbeatParams, JoinGroupError, JoinParams,
-    JoinResult, LeaveParams, MemberLeaveResult, OffsetCommitParams, OffsetDeleteParams,
-    OffsetTopicResult, SyncParams, SyncResult,
-};
-use crate::common::{Offset, TopicName, TxnEnd};
+use super::timers::{GroupTimer, GroupTimers, TimerFired};
+use super::types::GroupId;
+use crate::common::Offset;
 use crate::env::Instant;
-use crate::machine::{Context, Decision, JournalBatch, Machine, Position, ReplayEntry};
+use crate::machine::{
+    Context, Decision, JournalBatch, Machine, Position, ReplayEntry, Request, Ticket,
+};
 use crate::metadata::Image;
 
 /// The maximum number of expired timers handled in one round; the next round follows immediately.
@@ -37,42 +31,18 @@ pub use crate::config::GroupKeys as GroupConfig;
 
 /// The inputs of a decision other than the machine's own state. They are updated concurrently.
 #[derive(Debug)]
-pub struct GroupWorld {
+pub struct GroupInputs {
     pub config: Arc<ArcSwap<GroupConfig>>,
     pub image: ArcSwap<Image>,
     /// The end offset of the latest image that created a topic.
     pub last_topic_creation_offset: AtomicI64,
 }
 
-impl GroupWorld {
+impl GroupInputs {
     pub fn new(config: Arc<ArcSwap<GroupConfig>>) -> Self {
         let (image, last_topic_creation_offset) = (ArcSwap::default(), AtomicI64::new(0));
         Self { config, image, last_topic_creation_offset }
     }
-}
-
-/// What one partition's machine is asked.
-#[derive(Debug, Clone)]
-pub enum GroupRequest {
-    Join(JoinParams),
-    Sync(SyncParams),
-    Heartbeat(HeartbeatParams),
-    ConsumerHeartbeat(ConsumerHeartbeatParams),
-    /// What [`GroupEffect::ResolveRegexes`] came to; nobody waits for an answer.
-    RegexesResolved(GroupId, Vec<(Arc<str>, Arc<ResolvedRegex>)>),
-    Leave(LeaveParams),
-    Commit(OffsetCommitParams),
-    EndTransaction(TxnEnd),
-    DeleteOffsets(OffsetDeleteParams),
-    /// To be asked again until it is answered with [`Progress::Done`].
-    Delete(GroupId),
-    /// Topics that are gone; to be asked again until it is answered with [`Progress::Done`].
-    TopicsDeleted(Vec<TopicName>),
-    Describe(GroupId),
-    DescribeConsumer(GroupId),
-    List(ListGroupsFilter),
-    /// A deadline passed; nobody waits for an answer.
-    TimerFired(GroupTimer, Instant),
 }
 
 /// The progress of a deletion whose tombstones may need several batches.
@@ -80,24 +50,6 @@ pub enum GroupRequest {
 pub enum DeletionProgress {
     Partial,
     Done,
-}
-
-/// What one partition's machine answers, variant by variant as it is asked.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum GroupAnswer {
-    Join(Result<JoinResult, JoinGroupError>),
-    Sync(Result<SyncResult, GroupError>),
-    Heartbeat(Result<(), GroupError>),
-    ConsumerHeartbeat(Result<ConsumerHeartbeatResult, GroupError>),
-    Leave(Vec<MemberLeaveResult>),
-    Commit(Result<Vec<OffsetTopicResult>, GroupError>),
-    EndTransaction,
-    DeleteOffsets(Result<Vec<OffsetTopicResult>, GroupError>),
-    Delete(Result<DeletionProgress, GroupError>),
-    TopicsDeleted(DeletionProgress),
-    Describe(Result<ClassicGroupDescription, GroupError>),
-    DescribeConsumer(Result<ConsumerGroupDescription, GroupError>),
-    List(Vec<GroupListing>),
 }
 
 /// A side effect of a decision, delivered after the commit: telemetry or background work.
@@ -126,83 +78,18 @@ pub enum GroupEffect {
 /// The state that a failover loses: rebalances in progress, parked requests and all timers.
 #[derive(Debug, Default)]
 pub struct GroupSoftState {
-    pub(super) classic_groups: BTreeMap<GroupId, Box<ClassicGroup>>,
+    pub(super) classic_groups: ClassicGroups,
     pub(super) timers: GroupTimers,
     pub(super) topic_watches: TopicWatches,
     /// The group at which the current expiry scan resumes.
     pub(super) expiry_cursor: Option<GroupId>,
 }
 
-pub(super) type GroupContext<'a> = Context<'a, GroupWorld>;
-
-pub(super) type Ticket = crate::machine::Ticket<GroupAnswer>;
-
-impl crate::machine::Request<GroupMachine> for GroupRequest {
-    type Response = GroupAnswer;
-
-    fn decide(
-        self,
-        machine: &GroupMachine,
-        soft: &mut GroupSoftState,
-        ticket: Ticket,
-        cx: &GroupContext<'_>,
-    ) -> Decision<GroupMachine> {
-        machine.dispatch(soft, self, Some(ticket), cx)
-    }
-}
-
-impl GroupMachine {
-    fn dispatch(
-        &self,
-        soft: &mut GroupSoftState,
-        request: GroupRequest,
-        ticket: Option<Ticket>,
-        cx: &GroupContext<'_>,
-    ) -> Decision<Self> {
-        let GroupSoftState {
-            classic_groups: groups,
-            timers,
-            topic_watches,
-            expiry_cursor: expiry_from,
-        } = soft;
-        let mut decider = GroupDecider::new(self, timers, topic_watches, cx);
-        decider.ticket = ticket;
-        match request {
-            GroupRequest::Join(params) => decider.decide_join(groups, params),
-            GroupRequest::Sync(params) => decider.decide_sync(groups, params),
-            GroupRequest::Heartbeat(params) => decider.decide_heartbeat(groups, &params),
-            GroupRequest::ConsumerHeartbeat(params) => {
-                decider.decide_consumer_heartbeat(groups, &params)
-            }
-            GroupRequest::RegexesResolved(id, resolved) => {
-                decider.store_resolved_regexes(groups, &id, resolved);
-            }
-            GroupRequest::DescribeConsumer(id) => decider.decide_describe_consumer(&id),
-            GroupRequest::Leave(params) => decider.decide_leave(groups, params),
-            GroupRequest::Commit(params) => decider.decide_commit(groups, params),
-            GroupRequest::EndTransaction(end) => decider.decide_end_transaction(end),
-            GroupRequest::DeleteOffsets(params) => decider.decide_delete_offsets(groups, params),
-            GroupRequest::Delete(group_id) => decider.decide_delete(groups, &group_id),
-            GroupRequest::TopicsDeleted(topics) => decider.decide_topics_deleted(topics),
-            GroupRequest::Describe(id) => decider.decide_describe(groups, &id),
-            GroupRequest::List(filter) => decider.decide_list(groups, &filter),
-            GroupRequest::TimerFired(timer, at) => {
-                if decider.timers.fire(&timer, at) {
-                    if timer == GroupTimer::OffsetExpiry {
-                        decider.expire_offsets(groups, expiry_from);
-                    } else {
-                        decider.handle_group_timer(groups, timer);
-                    }
-                }
-            }
-        }
-        decider.decision
-    }
-}
+pub type GroupContext<'a> = Context<'a, GroupInputs>;
 
 impl Machine for GroupMachine {
-    type Inputs = GroupWorld;
-    type Timer = GroupRequest;
+    type Inputs = GroupInputs;
+    type Timer = TimerFired;
     type Record = GroupRecord;
     type Effect = GroupEffect;
     type SoftState = GroupSoftState;
@@ -240,23 +127,27 @@ impl Machine for GroupMachine {
     fn on_timer(
         &self,
         soft: &mut GroupSoftState,
-        timer: GroupRequest,
+        fired: TimerFired,
         cx: &GroupContext<'_>,
     ) -> Decision<Self> {
-        self.dispatch(soft, timer, None, cx)
+        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.topic_watches, cx);
+        let groups = &mut soft.classic_groups;
+        if decider.timers.fire(&fired.timer, fired.deadline) {
+            match fired.timer {
+                GroupTimer::OffsetExpiry => decider.expire_offsets(groups, &mut soft.expiry_cursor),
+                timer => decider.handle_group_timer(groups, timer),
+            }
+        }
+        decider.decision
     }
 
-    fn replay(&mut self, entry: ReplayEntry<&GroupRecord>, at: Position) {
-        self.apply(entry, at);
+    fn replay(&mut self, entry: ReplayEntry<&GroupRecord>, position: Position) {
+        self.apply(entry, position);
     }
 
-    fn expired_timers(
-        &self,
-        soft: &mut GroupSoftState,
-        cx: &GroupContext<'_>,
-    ) -> Vec<GroupRequest> {
+    fn expired_timers(&self, soft: &mut GroupSoftState, cx: &GroupContext<'_>) -> Vec<TimerFired> {
         let expired = soft.timers.expired(cx.now, DUE_TIMERS_MAX).into_iter();
-        expired.map(|(timer, at)| GroupRequest::TimerFired(timer, at)).collect()
+        expired.map(|(timer, deadline)| TimerFired { timer, deadline }).collect()
     }
 
     fn next_deadline(&self, soft: &GroupSoftState) -> Option<Instant> {
@@ -265,10 +156,39 @@ impl Machine for GroupMachine {
 }
 
 /// The classic groups of a shard that are loaded into memory.
-pub(super) type ClassicGroups = BTreeMap<GroupId, Box<ClassicGroup>>;
+pub type ClassicGroups = BTreeMap<GroupId, Box<ClassicGroup>>;
+
+/// A request whose own decision always produces its response.
+///
+/// JoinGroup and SyncGroup may be parked until a later decision, so they implement [`Request`]
+/// directly.
+pub trait GroupRequest {
+    type Response: Send + 'static;
+
+    /// Adds the request's records and effects to `decider` and returns the response, which the
+    /// runtime releases after the commit.
+    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response;
+}
+
+impl<R: GroupRequest> Request<GroupMachine> for R {
+    type Response = R::Response;
+
+    fn decide(
+        self,
+        machine: &GroupMachine,
+        soft: &mut GroupSoftState,
+        ticket: Ticket<R::Response>,
+        cx: &GroupContext<'_>,
+    ) -> Decision<GroupMachine> {
+        let mut decider = GroupDecider::new(machine, &mut soft.timers, &mut soft.topic_watches, cx);
+        let response = self.handle(&mut decider, &mut soft.classic_groups);
+        decider.decision.respond(ticket, response);
+        decider.decision
+    }
+}
 
 /// Builds one [`Decision`]. Its methods are spread over the files that implement each request.
-pub(super) struct GroupDecider<'a> {
+pub struct GroupDecider<'a> {
     pub state: &'a GroupMachine,
     pub timers: &'a mut GroupTimers,
     pub topic_watches: &'a mut TopicWatches,
@@ -277,19 +197,12 @@ pub(super) struct GroupDecider<'a> {
     pub last_topic_creation_offset: Offset,
     pub cx: &'a GroupContext<'a>,
     pub decision: Decision<GroupMachine>,
-    ticket: Option<Ticket>,
     /// An upper bound on the size of the batch that holds the decision's records.
     batch_bytes: usize,
 }
 
 impl<'a> GroupDecider<'a> {
-    pub fn ticket(&self) -> Ticket {
-        self.ticket.unwrap_or_else(|| {
-            crate::common::broken_invariant(file!(), "only requests have tickets", "")
-        })
-    }
-
-    fn new(
+    pub fn new(
         state: &'a GroupMachine,
         timers: &'a mut GroupTimers,
         topic_watches: &'a mut TopicWatches,
@@ -307,7 +220,6 @@ impl<'a> GroupDecider<'a> {
                 .load(Ordering::Relaxed),
             cx,
             decision: Decision::default(),
-            ticket: None,
             batch_bytes: JournalBatch::HEADER_BYTES,
         }
     }
@@ -342,11 +254,6 @@ impl<'a> GroupDecider<'a> {
         if groups.get(id).is_some_and(|group| group.is_idle()) {
             groups.remove(id);
         }
-    }
-
-    /// Responds to the request that is being decided.
-    pub fn respond(&mut self, answer: GroupAnswer) {
-        self.decision.respond(self.ticket(), answer);
     }
 
     /// Adds a record without a size check. Use it only for small records.
@@ -394,6 +301,6 @@ impl<'a> GroupDecider<'a> {
     }
 }
 
-pub(super) fn group_not_found(group_id: &GroupId) -> GroupError {
+pub fn group_not_found(group_id: &GroupId) -> GroupError {
     GroupClientError::GroupNotFound(group_id.to_string()).into()
 }

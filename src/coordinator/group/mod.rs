@@ -35,22 +35,11 @@ mod timers;
 mod types;
 
 pub use coordinator::{GroupCoordinator, GroupEffectHandler};
-pub use describe::ListGroupsFilter;
 pub use error::{GroupClientError, GroupError, RetriableGroupError};
-pub use machine::{
-    DeletionProgress, GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupSoftState,
-    GroupWorld,
-};
-pub use record::GroupRecord;
-pub use state::{
-    CommittedOffset, GroupMachine, GroupMetadata, MemberMetadata, OffsetKey, StoredGroup,
-};
 pub use types::{
-    CLASSIC_TYPE, CONSUMER_TYPE, ClassicGroupDescription, ClassicGroupState,
-    ClassicMemberDescription, FetchedOffset, FetchedTopicOffsets, GroupId, GroupListing,
-    HeartbeatParams, InstanceId, JoinGroupError, JoinParams, JoinProtocol, JoinResult,
-    JoinedMember, LeaveParams, LeavingMember, ListGroupsParams, MemberId, MemberLeaveResult,
+    ClassicGroupDescription, ClassicGroupState, ClassicMemberDescription, FetchedOffset,
+    FetchedTopicOffsets, GroupId, HeartbeatParams, JoinGroupError, JoinParams, JoinProtocol,
+    JoinResult, LeaveParams, LeavingMember, ListGroupsParams, MemberLeaveResult,
     OffsetCommitParams, OffsetCommitPartition, OffsetCommitTopic, OffsetDeleteParams,
     OffsetFetchParams, OffsetFetchTopic, OffsetTopicResult, OffsetTransaction, SyncParams,
-    SyncResult,
 };

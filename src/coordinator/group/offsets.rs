@@ -7,14 +7,12 @@ use indexmap::map::{Entry, IndexMap};
 
 use super::coordinator::{GroupCoordinator, to_group_error, validate_group_id};
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
-use super::machine::{GroupAnswer, GroupRequest};
 use super::state::{GroupMachine, OffsetKey};
 use super::types::{
     FetchedOffset, FetchedTopicOffsets, OffsetCommitParams, OffsetCommitTopic, OffsetDeleteParams,
     OffsetFetchParams, OffsetFetchTopic, OffsetTopicResult, OffsetTransaction,
 };
 use crate::common::{TopicId, TopicName, TxnEnd};
-use crate::coordinator::mismatched;
 use crate::coordinator::txn::TxnCoordinatorError;
 use crate::metadata::Image;
 
@@ -83,10 +81,7 @@ impl GroupCoordinator {
         params: OffsetCommitParams,
     ) -> Result<Vec<OffsetTopicResult>, GroupError> {
         self.check_memory(&params.group_id, |machine| adds_offsets(machine, &params))?;
-        match self.submit(&params.group_id.clone(), GroupRequest::Commit(params)).await? {
-            GroupAnswer::Commit(result) => result,
-            other => mismatched(&other),
-        }
+        self.submit(&params.group_id.clone(), params).await?
     }
 
     /// Appends a transaction marker to a partition of `__consumer_offsets`. The append happens
@@ -99,13 +94,7 @@ impl GroupCoordinator {
         partition: i32,
         end: TxnEnd,
     ) -> impl Future<Output = Result<(), GroupError>> + Send + use<> {
-        let ended = self.submit_to_partition(partition, GroupRequest::EndTransaction(end));
-        async move {
-            match ended.await? {
-                GroupAnswer::EndTransaction => Ok(()),
-                other => mismatched(&other),
-            }
-        }
+        self.submit_to_partition(partition, end)
     }
 
     /// Handles OffsetFetch for one group. Returns one entry per requested partition, with unknown
@@ -179,10 +168,8 @@ impl GroupCoordinator {
             }
         }
         params.topics = known;
-        match self.submit(&params.group_id.clone(), GroupRequest::DeleteOffsets(params)).await? {
-            GroupAnswer::DeleteOffsets(deleted) => Ok(merge_results(rejected, deleted?)),
-            other => mismatched(&other),
-        }
+        let deleted = self.submit(&params.group_id.clone(), params).await??;
+        Ok(merge_results(rejected, deleted))
     }
 }
 

@@ -2,14 +2,14 @@
 
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::events::{RebalanceCause, RebalanceReason, RebalanceStart};
+use super::join::JoinTicket;
 use super::live::{ClassicGroup, ClassicMember, InitialRebalanceDelay};
-use super::machine::{ClassicGroups, GroupAnswer, GroupDecider, GroupEffect};
+use super::machine::{ClassicGroups, GroupDecider, GroupEffect};
 use super::record::GroupRecord;
 use super::timers::{GroupTimer, timeout_from_ms};
 use super::types::{
     CLASSIC_TYPE, ClassicGroupState, JoinGroupError, JoinResult, MemberId, SyncResult,
 };
-use crate::coordinator::group::machine::Ticket;
 
 impl GroupDecider<'_> {
     /// Starts a rebalance or, if one is being prepared, checks whether its join phase is complete.
@@ -102,7 +102,7 @@ impl GroupDecider<'_> {
         for member_id in group.members.keys().cloned().collect::<Vec<_>>() {
             if let Some(ticket) = group.take_join_ticket(&member_id) {
                 let joined = Self::join_result(group, &member_id);
-                self.decision.respond(ticket, GroupAnswer::Join(Ok(joined)));
+                self.decision.respond(ticket, Ok(joined));
             }
             if let Some(member) = group.members.get_mut(&member_id) {
                 member.is_new = false;
@@ -164,7 +164,7 @@ impl GroupDecider<'_> {
                     assignment: member.assignment.clone(),
                 }),
             };
-            self.decision.respond(ticket, GroupAnswer::Sync(result));
+            self.decision.respond(ticket, result);
             responded.push(member.id.clone());
         }
         for member_id in responded {
@@ -221,21 +221,21 @@ impl GroupDecider<'_> {
         if let Some(ticket) = member.awaiting_join {
             let error = GroupClientError::UnknownMember.into();
             let rejection = JoinGroupError { member_id: MemberId::default(), error };
-            self.decision.respond(ticket, GroupAnswer::Join(Err(rejection)));
+            self.decision.respond(ticket, Err(rejection));
         }
         if let Some(ticket) = member.awaiting_sync {
             let error = Err(GroupClientError::UnknownMember.into());
-            self.decision.respond(ticket, GroupAnswer::Sync(error));
+            self.decision.respond(ticket, error);
         }
     }
 
     /// Rejects a parked join that is obsolete, typically because the member abandoned that
     /// connection and joined again.
-    pub fn reject_superseded_join(&mut self, ticket: Option<Ticket>, member_id: &MemberId) {
+    pub fn reject_superseded_join(&mut self, ticket: Option<JoinTicket>, member_id: &MemberId) {
         if let Some(ticket) = ticket {
             let error = RetriableGroupError::RebalanceInProgress.into();
             let rejection = JoinGroupError { member_id: member_id.clone(), error };
-            self.decision.respond(ticket, GroupAnswer::Join(Err(rejection)));
+            self.decision.respond(ticket, Err(rejection));
         }
     }
 

@@ -8,59 +8,102 @@ use bytes::Bytes;
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::events::RebalanceReason;
 use super::live::ClassicGroup;
-use super::machine::{ClassicGroups, GroupAnswer, GroupDecider, GroupEffect};
+use super::machine::{
+    ClassicGroups, GroupContext, GroupDecider, GroupEffect, GroupRequest, GroupSoftState,
+};
 use super::record::GroupRecord;
+use super::state::GroupMachine;
 use super::timers::GroupTimer;
 use super::types::{ClassicGroupState, HeartbeatParams, MemberId, SyncParams, SyncResult};
+use crate::machine::{Decision, Request, Ticket};
 
-impl GroupDecider<'_> {
-    pub fn decide_sync(&mut self, groups: &mut ClassicGroups, params: SyncParams) {
-        if let Some(group) = self.state.consumer_group(&params.group_id).cloned() {
-            let result = self.sync_in_consumer_group(&group, params);
-            return self.respond(GroupAnswer::Sync(result));
+/// Identifies a SyncGroup that is waiting for its response.
+pub type SyncTicket = Ticket<Result<SyncResult, GroupError>>;
+
+impl Request<GroupMachine> for SyncParams {
+    type Response = Result<SyncResult, GroupError>;
+
+    fn decide(
+        self,
+        machine: &GroupMachine,
+        soft: &mut GroupSoftState,
+        ticket: SyncTicket,
+        cx: &GroupContext<'_>,
+    ) -> Decision<GroupMachine> {
+        let mut decider = GroupDecider::new(machine, &mut soft.timers, &mut soft.topic_watches, cx);
+        if let Err(error) = decider.sync_group(&mut soft.classic_groups, self, ticket) {
+            decider.decision.respond(ticket, Err(error));
+        }
+        decider.decision
+    }
+}
+
+impl GroupRequest for HeartbeatParams {
+    type Response = Result<(), GroupError>;
+
+    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
+        if let Some(group) = decider.state.consumer_group(&self.group_id) {
+            return decider.heartbeat_in_consumer_group(group, &self);
         }
         // A group that is not loaded has no members.
-        let Some(group) = groups.get_mut(&params.group_id) else {
-            return self.respond(GroupAnswer::Sync(Err(GroupClientError::UnknownMember.into())));
-        };
-        if let Err(error) = validate_sync(group, &params) {
-            return self.respond(GroupAnswer::Sync(Err(error.into())));
+        let group = groups.get(&self.group_id).ok_or(GroupClientError::UnknownMember)?;
+        decider.heartbeat_in_classic_group(group, &self)
+    }
+}
+
+impl GroupDecider<'_> {
+    /// On `Ok`, `ticket` has been responded to or parked; on `Err` the caller responds.
+    fn sync_group(
+        &mut self,
+        groups: &mut ClassicGroups,
+        params: SyncParams,
+        ticket: SyncTicket,
+    ) -> Result<(), GroupError> {
+        if let Some(group) = self.state.consumer_group(&params.group_id) {
+            let synced = self.sync_in_consumer_group(group, params)?;
+            self.decision.respond(ticket, Ok(synced));
+            return Ok(());
         }
+        // A group that is not loaded has no members.
+        let group = groups.get_mut(&params.group_id).ok_or(GroupClientError::UnknownMember)?;
+        validate_sync(group, &params)?;
         match group.state {
-            ClassicGroupState::Empty => {
-                self.respond(GroupAnswer::Sync(Err(GroupClientError::UnknownMember.into())));
-            }
+            ClassicGroupState::Empty => return Err(GroupClientError::UnknownMember.into()),
             ClassicGroupState::PreparingRebalance => {
-                self.respond(GroupAnswer::Sync(Err(
-                    RetriableGroupError::RebalanceInProgress.into()
-                )));
+                return Err(RetriableGroupError::RebalanceInProgress.into());
             }
-            ClassicGroupState::CompletingRebalance => self.sync_while_completing(group, params),
+            ClassicGroupState::CompletingRebalance => {
+                self.sync_while_completing(group, params, ticket);
+            }
             ClassicGroupState::Stable => {
                 self.mark_synced(group, &params.member_id);
                 // This may be the member's first request since the rebalance ended.
                 self.renew_session(group, &params.member_id);
                 let member = group.members.get(&params.member_id);
-                let assignment = member.map(|member| member.assignment.clone());
-                self.respond(GroupAnswer::Sync(Ok(SyncResult {
+                let synced = SyncResult {
                     protocol_type: group.protocol_type.clone(),
                     protocol_name: group.protocol_name.clone(),
-                    assignment: assignment.unwrap_or_default(),
-                })));
+                    assignment: member.map(|member| member.assignment.clone()).unwrap_or_default(),
+                };
+                self.decision.respond(ticket, Ok(synced));
             }
         }
+        Ok(())
     }
 
     /// Parks the sync. The leader's sync carries the assignment, which makes the group stable and
     /// releases all parked syncs.
-    fn sync_while_completing(&mut self, group: &mut ClassicGroup, params: SyncParams) {
-        if let Some(member) = group.members.get_mut(&params.member_id) {
-            let superseded = member.awaiting_sync.replace(self.ticket());
-            if let Some(ticket) = superseded {
-                // The earlier sync came from a connection that the member has abandoned.
-                let error = Err(RetriableGroupError::RebalanceInProgress.into());
-                self.decision.respond(ticket, GroupAnswer::Sync(error));
-            }
+    fn sync_while_completing(
+        &mut self,
+        group: &mut ClassicGroup,
+        params: SyncParams,
+        ticket: SyncTicket,
+    ) {
+        if let Some(member) = group.members.get_mut(&params.member_id)
+            && let Some(superseded) = member.awaiting_sync.replace(ticket)
+        {
+            // The earlier sync came from a connection that the member has abandoned.
+            self.decision.respond(superseded, Err(RetriableGroupError::RebalanceInProgress.into()));
         }
         self.mark_synced(group, &params.member_id);
         if !group.is_leader(&params.member_id) {
@@ -93,18 +136,6 @@ impl GroupDecider<'_> {
         if group.pending_sync.is_empty() {
             self.timers.cancel(&GroupTimer::Sync(group.id.clone()));
         }
-    }
-
-    pub fn decide_heartbeat(&mut self, groups: &mut ClassicGroups, params: &HeartbeatParams) {
-        let result = match (
-            self.state.consumer_group(&params.group_id).cloned(),
-            groups.get(&params.group_id),
-        ) {
-            (Some(group), _) => self.heartbeat_in_consumer_group(&group, params),
-            (None, Some(group)) => self.heartbeat_in_classic_group(group, params),
-            (None, None) => Err(GroupClientError::UnknownMember.into()),
-        };
-        self.respond(GroupAnswer::Heartbeat(result));
     }
 
     fn heartbeat_in_classic_group(

@@ -25,6 +25,13 @@ pub enum GroupTimer {
     OffsetExpiry,
 }
 
+/// An expired timer, with the deadline that it had when it expired.
+#[derive(Debug)]
+pub struct TimerFired {
+    pub timer: GroupTimer,
+    pub deadline: Instant,
+}
+
 /// The armed timers of one shard.
 #[derive(Debug, Default)]
 pub struct GroupTimers {

@@ -73,6 +73,12 @@ pub struct JoinGroupError {
     pub error: GroupError,
 }
 
+impl JoinGroupError {
+    pub(super) fn new(member_id: MemberId, error: impl Into<GroupError>) -> Self {
+        Self { member_id, error: error.into() }
+    }
+}
+
 /// The parameters of SyncGroup (key 14).
 #[derive(Debug, Clone)]
 pub struct SyncParams {

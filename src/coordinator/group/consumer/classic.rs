@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::change::without_epochs;
 use super::fence::validate_instance_owner;
 use super::heartbeat::{replace_static_member, unknown_member_error};
 use super::state::{
@@ -18,7 +19,7 @@ use crate::common::format_uuid;
 use crate::config::MigrationPolicy;
 use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
 use crate::coordinator::group::events::RebalanceReason;
-use crate::coordinator::group::machine::{ClassicGroups, GroupAnswer, GroupDecider};
+use crate::coordinator::group::machine::{ClassicGroups, GroupDecider};
 use crate::coordinator::group::subscription::CONSUMER_PROTOCOL_TYPE;
 use crate::coordinator::group::timers::GroupTimer;
 use crate::coordinator::group::types::{
@@ -38,17 +39,16 @@ impl GroupDecider<'_> {
         groups: &mut ClassicGroups,
         group: &ConsumerGroup,
         params: JoinParams,
-    ) {
+    ) -> Result<JoinResult, JoinGroupError> {
         let member_id = match params.member_id.is_empty() {
             true => format_uuid(Random::seeded(self.cx.seed).uuid()).into(),
             false => params.member_id.clone(),
         };
-        let result = self.join_classic_member(groups, group, params, &member_id).map_err(|error| {
+        self.join_classic_member(groups, group, params, &member_id).map_err(|error| {
             // As in Kafka, other errors carry no member id, not even the one in the request.
             let needs_id = error == RetriableGroupError::MemberIdRequired.into();
             JoinGroupError { member_id: if needs_id { member_id } else { "".into() }, error }
-        });
-        self.respond(GroupAnswer::Join(result));
+        })
     }
 
     fn join_classic_member(
@@ -144,7 +144,7 @@ impl GroupDecider<'_> {
             &params.member_id,
             classic.session_timeout_ms,
         );
-        let assigned = super::change::without_epochs(&member.current.assigned);
+        let assigned = without_epochs(&member.current.assigned);
         Ok(SyncResult {
             assignment: encode_assignment(&assigned, &protocol.metadata, &self.image)?,
             protocol_type: params.protocol_type,
@@ -203,7 +203,7 @@ impl GroupDecider<'_> {
         groups: &mut ClassicGroups,
         group: &ConsumerGroup,
         params: LeaveParams,
-    ) {
+    ) -> Vec<MemberLeaveResult> {
         let (mut member_ids, mut cause) = (BTreeSet::new(), None);
         let mut results = Vec::with_capacity(params.members.len());
         for member in params.members {
@@ -232,7 +232,7 @@ impl GroupDecider<'_> {
             let failed = results.iter_mut().filter(|member| member.result.is_ok());
             failed.for_each(|member| member.result = Err(error.clone()));
         }
-        self.respond(GroupAnswer::Leave(results));
+        results
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::change::ConsumerChange;
 use super::classic::{encode_assignment, resolve_topic_ids};
-use super::hash;
+use super::hash::hash_topics;
 use super::heartbeat::not_found_error;
 use super::state::{
     Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, CurrentAssignment,
@@ -71,7 +71,7 @@ impl GroupDecider<'_> {
         for (id, subscription, _) in &members {
             draft.push(ConsumerChange::Member(id.clone(), Some(subscription.clone())));
         }
-        let metadata_hash = hash::hash_topics(&draft.group.subscribed_topics(), &self.image);
+        let metadata_hash = hash_topics(&draft.group.subscribed_topics(), &self.image);
         draft.push(ConsumerChange::Epoch(Some(GroupEpoch { epoch, metadata_hash })));
         for (id, _, assigned) in &members {
             draft.push(ConsumerChange::Target(id.clone(), Some(assigned.clone())));

@@ -7,7 +7,8 @@ use super::change::without_epochs;
 use super::heartbeat::find_consumer_group;
 use super::state::{Assignment, ConsumerGroup, ConsumerMember};
 use crate::common::{TopicId, TopicName};
-use crate::coordinator::group::machine::{GroupAnswer, GroupDecider};
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::machine::{ClassicGroups, GroupDecider, GroupRequest};
 use crate::coordinator::group::types::{GroupId, MemberId};
 use crate::metadata::Image;
 
@@ -39,13 +40,22 @@ pub struct AssignedTopic {
     pub partitions: Vec<i32>,
 }
 
-impl GroupDecider<'_> {
-    pub fn decide_describe_consumer(&mut self, id: &GroupId) {
-        let result =
-            find_consumer_group(self.state, id).map(|group| self.describe_consumer_group(group));
-        self.respond(GroupAnswer::DescribeConsumer(result));
-    }
+/// Describes one group of a ConsumerGroupDescribe request.
+#[derive(Debug)]
+pub struct DescribeConsumerGroup {
+    pub group_id: GroupId,
+}
 
+impl GroupRequest for DescribeConsumerGroup {
+    type Response = Result<ConsumerGroupDescription, GroupError>;
+
+    fn handle(self, decider: &mut GroupDecider<'_>, _: &mut ClassicGroups) -> Self::Response {
+        let group = find_consumer_group(decider.state, &self.group_id)?;
+        Ok(decider.describe_consumer_group(group))
+    }
+}
+
+impl GroupDecider<'_> {
     fn describe_consumer_group(&self, group: &ConsumerGroup) -> ConsumerGroupDescription {
         let members = group.members.iter().map(|(id, member)| {
             let mut assigned = without_epochs(&member.current.assigned);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::change::ConsumerChange;
-use super::hash;
+use super::hash::hash_topics;
 use super::heartbeat::{find_consumer_group, unknown_member_error};
 use super::state::{ConsumerGroup, ConsumerMember, CurrentAssignment, MemberState, TargetEpoch};
 use super::step::GroupDraft;
@@ -70,7 +70,7 @@ impl GroupDecider<'_> {
             for regex in unused {
                 draft.push(ConsumerChange::Regex(regex, None));
             }
-            let metadata_hash = hash::hash_topics(&draft.group.subscribed_topics(), &self.image);
+            let metadata_hash = hash_topics(&draft.group.subscribed_topics(), &self.image);
             draft.bump_epoch(metadata_hash, cause);
             if draft.group.members.is_empty() {
                 // Timestamp 0 exempts the next member from the assignment interval.

@@ -2,23 +2,25 @@
 
 use std::sync::Arc;
 
+use super::assignor::Assignor;
 use super::change::{ConsumerChange, without_epochs};
 use super::fence::validate_instance_owner;
+use super::regex::validate_regex;
 use super::state::{
     Assignment, ConsumerGroup, ConsumerMember, CurrentAssignment, MemberState, MemberSubscription,
+    ResolvedRegex,
 };
 use super::step::GroupDraft;
 use super::types::{
     ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH, LEAVE_EPOCH,
     STATIC_LEAVE_EPOCH,
 };
-use super::{assignor::Assignor, regex};
 use crate::common::format_uuid;
 use crate::config::GroupSettings;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::events::RebalanceReason;
 use crate::coordinator::group::machine::{
-    ClassicGroups, GroupAnswer, GroupConfig, GroupDecider, GroupEffect,
+    ClassicGroups, GroupConfig, GroupDecider, GroupEffect, GroupRequest,
 };
 use crate::coordinator::group::state::GroupMachine;
 use crate::coordinator::group::timers::GroupTimer;
@@ -94,19 +96,18 @@ pub fn validate_heartbeat(
     Err(ConsumerGroupError::UnsupportedAssignor { sent: sent.clone(), supported })
 }
 
-impl GroupDecider<'_> {
-    pub fn decide_consumer_heartbeat(
-        &mut self,
-        groups: &mut ClassicGroups,
-        params: &ConsumerHeartbeatParams,
-    ) {
-        let result = match params.member_epoch {
-            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => self.handle_leave_heartbeat(groups, params),
-            _ => self.handle_heartbeat(groups, params),
-        };
-        self.respond(GroupAnswer::ConsumerHeartbeat(result));
-    }
+impl GroupRequest for ConsumerHeartbeatParams {
+    type Response = Result<ConsumerHeartbeatResult, GroupError>;
 
+    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
+        match self.member_epoch {
+            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => decider.handle_leave_heartbeat(groups, &self),
+            _ => decider.handle_heartbeat(groups, &self),
+        }
+    }
+}
+
+impl GroupDecider<'_> {
     /// The group's dynamic configs, with the broker's settings as defaults.
     pub fn group_settings(&self, id: &GroupId) -> GroupSettings {
         let overrides = self.image.configs(&ConfigResource::group(id.clone()));
@@ -264,7 +265,7 @@ impl GroupDecider<'_> {
             if new.is_empty() {
                 is_resolved = true;
             } else if draft.group.regex_subscriber_count(new) == 1 {
-                regex::validate_regex(new)?;
+                validate_regex(new)?;
                 is_due = true;
             } else {
                 is_resolved = draft.group.regexes.contains_key(new);
@@ -303,7 +304,7 @@ impl GroupDecider<'_> {
         &mut self,
         groups: &mut ClassicGroups,
         id: &GroupId,
-        resolved: Vec<(Arc<str>, Arc<super::ResolvedRegex>)>,
+        resolved: Vec<(Arc<str>, Arc<ResolvedRegex>)>,
     ) {
         self.topic_watches.entry(id.clone()).or_default().is_resolving = false;
         let Some(group) = self.state.consumer_group(id) else { return };

@@ -22,15 +22,13 @@ mod types;
 
 pub use change::ConsumerChange;
 pub use convert::tombstones;
-pub use describe::{AssignedTopic, ConsumerGroupDescription, ConsumerMemberDescription};
+pub use describe::{
+    AssignedTopic, ConsumerGroupDescription, ConsumerMemberDescription, DescribeConsumerGroup,
+};
 pub use heartbeat::validate_heartbeat;
-pub use regex::resolve_regexes;
-pub use state::{
-    Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, CurrentAssignment,
-    GroupEpoch, MemberState, MemberSubscription, OwnedPartitions, ResolvedRegex, TargetEpoch,
-};
+pub use regex::{StoreResolvedRegexes, resolve_regexes};
+pub use state::{Assignment, ConsumerGroup};
 pub use step::TopicWatches;
-pub use types::{
-    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH, LEAVE_EPOCH,
-    STATIC_LEAVE_EPOCH,
-};
+pub use types::{ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH};
+#[cfg(test)]
+pub use types::{LEAVE_EPOCH, STATIC_LEAVE_EPOCH};

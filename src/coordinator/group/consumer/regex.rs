@@ -7,8 +7,25 @@ use std::sync::Arc;
 use super::state::ResolvedRegex;
 use super::types::ConsumerGroupError;
 use crate::common::TopicName;
+use crate::coordinator::group::machine::{ClassicGroups, GroupDecider, GroupRequest};
+use crate::coordinator::group::types::GroupId;
 use crate::coordinator::pattern::{Alphabet, compile};
 use crate::metadata::Image;
+
+/// Delivers the result of a [`GroupEffect::ResolveRegexes`] to its group.
+#[derive(Debug)]
+pub struct StoreResolvedRegexes {
+    pub group_id: GroupId,
+    pub resolved: Vec<(Arc<str>, Arc<ResolvedRegex>)>,
+}
+
+impl GroupRequest for StoreResolvedRegexes {
+    type Response = ();
+
+    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
+        decider.store_resolved_regexes(groups, &self.group_id, self.resolved);
+    }
+}
 
 /// Checks that `regex` compiles.
 ///

@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::assignor::{Assignor, GroupSpec, MemberSpec};
 use super::change::ConsumerChange;
+use super::hash::hash_topics;
+use super::reconcile::Reconciler;
 use super::state::{Assignment, ConsumerGroup, GroupEpoch, MemberSubscription, TargetEpoch};
 use super::types::ConsumerGroupError;
-use super::{assignor, hash, reconcile};
 use crate::common::{Offset, TopicId};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::events::{RebalanceCause, RebalanceReason, RebalanceStart};
@@ -135,7 +137,7 @@ impl GroupDecider<'_> {
         if cause.is_none() && checked_offset == Some(self.image.end_offset) {
             return;
         }
-        let metadata_hash = hash::hash_topics(&draft.group.subscribed_topics(), &self.image);
+        let metadata_hash = hash_topics(&draft.group.subscribed_topics(), &self.image);
         if cause.is_some() || metadata_hash != draft.group.epoch.metadata_hash {
             draft.bump_epoch(metadata_hash, cause.unwrap_or(RebalanceReason::Topics.into()));
             draft.effects.push(GroupEffect::ConsumerEpochBumped);
@@ -171,12 +173,9 @@ impl GroupDecider<'_> {
     }
 
     /// The assignor that most members request, or else the first one configured on the broker.
-    fn select_assignor(
-        &self,
-        group: &ConsumerGroup,
-    ) -> Result<assignor::Assignor, ConsumerGroupError> {
+    fn select_assignor(&self, group: &ConsumerGroup) -> Result<Assignor, ConsumerGroupError> {
         let name = self.assignor_name(group);
-        assignor::Assignor::from_name(&name)
+        Assignor::from_name(&name)
             .ok_or_else(|| ConsumerGroupError::Assignor(format!("there is no assignor {name}")))
     }
 
@@ -184,17 +183,17 @@ impl GroupDecider<'_> {
     pub fn assignor_name(&self, group: &ConsumerGroup) -> Arc<str> {
         let first = || self.config.consumer_assignors.first().map(|name| Arc::from(&**name));
         let name = group.preferred_assignor().cloned().or_else(first).unwrap_or_default();
-        assignor::Assignor::from_name(&name).map_or(name, |assignor| assignor.name().into())
+        Assignor::from_name(&name).map_or(name, |assignor| assignor.name().into())
     }
 
-    fn group_spec(&self, group: &ConsumerGroup) -> assignor::GroupSpec {
+    fn group_spec(&self, group: &ConsumerGroup) -> GroupSpec {
         let mut partition_counts = BTreeMap::new();
         let members = group.members.iter().map(|(id, member)| {
             let topics = self.subscribed_topic_ids(group, &member.subscription);
             for topic in topics.iter().filter_map(|id| self.image.topics().by_id(*id)) {
                 partition_counts.insert(topic.id, topic.partition_count());
             }
-            assignor::MemberSpec {
+            MemberSpec {
                 id: id.clone(),
                 instance_id: member.subscription.instance_id.clone(),
                 topics,
@@ -202,7 +201,7 @@ impl GroupDecider<'_> {
             }
         });
         let members = members.collect();
-        assignor::GroupSpec { members, partition_counts }
+        GroupSpec { members, partition_counts }
     }
 
     /// The ids of the existing topics that `subscription` covers.
@@ -231,7 +230,7 @@ impl GroupDecider<'_> {
         if !subscription_changed && member.current.is_reconciled_to(target_epoch) {
             return Ok(());
         }
-        let reconciler = reconcile::Reconciler {
+        let reconciler = Reconciler {
             target_epoch,
             target: &draft.group.target_assignment(id),
             subscribed: &self.subscribed_topic_ids(&draft.group, &member.subscription),

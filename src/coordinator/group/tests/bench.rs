@@ -8,14 +8,12 @@ use arc_swap::ArcSwap;
 
 use bytes::Bytes;
 
-use super::super::consumer::ConsumerGroupError;
-use super::super::machine::Ticket;
-use super::super::*;
+use super::*;
 use crate::config::BrokerConfig;
 use crate::env::Instant;
 use crate::machine::testing::{Mailbox, assert_round_trip};
 use crate::machine::{
-    AppendMode, Context, Decision, EntryKind, Machine, Position, ReplayEntry, Request,
+    AppendMode, Context, Decision, EntryKind, Machine, Position, ReplayEntry, Request, Ticket,
 };
 use crate::metadata::Image;
 
@@ -32,7 +30,7 @@ pub struct GroupFixture {
     pub batch_bytes_max: usize,
     responses: Mailbox,
     now: Duration,
-    last_ticket: u64,
+    decision_count: u64,
 }
 
 impl GroupFixture {
@@ -51,7 +49,7 @@ impl GroupFixture {
             batch_bytes_max: 1 << 20,
             responses: Mailbox::default(),
             now: Duration::ZERO,
-            last_ticket: 0,
+            decision_count: 0,
         };
         fixture.fail_over();
         fixture
@@ -66,20 +64,20 @@ impl GroupFixture {
         decide: impl FnOnce(
             &GroupMachine,
             &mut GroupSoftState,
-            &Context<'_, GroupWorld>,
+            &Context<'_, GroupInputs>,
         ) -> Decision<GroupMachine>,
     ) {
-        let world = GroupWorld::new(Arc::new(ArcSwap::from_pointee(self.config.clone())));
-        world.image.store(self.image.clone());
-        self.last_ticket += 1;
+        let inputs = GroupInputs::new(Arc::new(ArcSwap::from_pointee(self.config.clone())));
+        inputs.image.store(self.image.clone());
+        self.decision_count += 1;
         let cx = Context {
             now_ms: self.now_ms(),
             now: Instant(self.now),
             epoch: 1,
             position: Position(self.log.len() as i64),
-            seed: self.last_ticket,
+            seed: self.decision_count,
             batch_bytes_max: self.batch_bytes_max,
-            inputs: &world,
+            inputs: &inputs,
         };
         let decision = decide(&self.machine, &mut self.soft, &cx);
         assert!(decision.records.len() <= Decision::<GroupMachine>::RECORDS_MAX);
@@ -104,18 +102,18 @@ impl GroupFixture {
         self.log.extend(record);
     }
 
-    pub fn submit(&mut self, request: GroupRequest) -> Ticket {
+    pub fn submit<R: Request<GroupMachine>>(&mut self, request: R) -> Ticket<R::Response> {
         let ticket = self.responses.new_ticket();
         self.decide(|machine, soft, cx| request.decide(machine, soft, ticket, cx));
         ticket
     }
 
     /// Takes the response to a request, or returns `None` while the request is parked.
-    pub fn take_response(&mut self, ticket: Ticket) -> Option<GroupAnswer> {
+    pub fn take_response<R: Send + 'static>(&mut self, ticket: Ticket<R>) -> Option<R> {
         self.responses.take(ticket)
     }
 
-    pub fn call(&mut self, request: GroupRequest) -> GroupAnswer {
+    pub fn call<R: Request<GroupMachine>>(&mut self, request: R) -> R::Response {
         let ticket = self.submit(request);
         self.take_response(ticket).expect("an answer at once")
     }
@@ -130,8 +128,8 @@ impl GroupFixture {
                 expired = machine.expired_timers(soft, cx);
                 Decision::default()
             });
-            for request in expired {
-                self.submit(request);
+            for timer in expired {
+                self.decide(|machine, soft, cx| machine.on_timer(soft, timer, cx));
             }
         }
         self.now = until;
@@ -148,26 +146,26 @@ impl GroupFixture {
         self.soft = soft;
     }
 
-    pub fn join(&mut self, params: JoinParams) -> Ticket {
-        self.submit(GroupRequest::Join(params))
+    pub fn join(&mut self, params: JoinParams) -> JoinTicket {
+        self.submit(params)
     }
 
-    pub fn expect_joined(&mut self, ticket: Ticket) -> JoinResult {
+    pub fn expect_joined(&mut self, ticket: JoinTicket) -> JoinResult {
         match self.take_response(ticket) {
-            Some(GroupAnswer::Join(Ok(joined))) => joined,
+            Some(Ok(joined)) => joined,
             other => panic!("not joined: {other:?}"),
         }
     }
 
-    pub fn expect_join_error(&mut self, ticket: Ticket) -> JoinGroupError {
+    pub fn expect_join_error(&mut self, ticket: JoinTicket) -> JoinGroupError {
         match self.take_response(ticket) {
-            Some(GroupAnswer::Join(Err(rejection))) => rejection,
+            Some(Err(rejection)) => rejection,
             other => panic!("not refused: {other:?}"),
         }
     }
 
     /// Joins like a client of v4 or later: obtains a member id, then joins with it.
-    pub fn join_with_id(&mut self, params: JoinParams) -> (MemberId, Ticket) {
+    pub fn join_with_id(&mut self, params: JoinParams) -> (MemberId, JoinTicket) {
         let ticket = self.join(params.clone());
         let rejection = self.expect_join_error(ticket);
         assert_eq!(rejection.error, RetriableGroupError::MemberIdRequired.into());
@@ -180,50 +178,42 @@ impl GroupFixture {
         &mut self,
         joined: &JoinResult,
         assignments: &[(&MemberId, &'static [u8])],
-    ) -> Ticket {
+    ) -> SyncTicket {
         let to_owned = |(id, bytes): &(&MemberId, &'static [u8])| {
             (MemberId::clone(id), Bytes::from_static(bytes))
         };
-        self.submit(GroupRequest::Sync(SyncParams {
+        self.submit(SyncParams {
             assignments: assignments.iter().map(to_owned).collect(),
             ..sync_as(&joined.member_id, joined.generation_id)
-        }))
+        })
     }
 
-    pub fn expect_synced(&mut self, ticket: Ticket) -> Bytes {
+    pub fn expect_synced(&mut self, ticket: SyncTicket) -> Bytes {
         match self.take_response(ticket) {
-            Some(GroupAnswer::Sync(Ok(synced))) => synced.assignment,
+            Some(Ok(synced)) => synced.assignment,
             other => panic!("not synced: {other:?}"),
         }
     }
 
     /// Brings group `g` to `Stable` with `members` dynamic members. The leader is returned first.
     pub fn create_stable_group(&mut self, members: usize) -> Vec<JoinResult> {
-        let tickets: Vec<Ticket> = (0..members).map(|_| self.join_with_id(join_as("")).1).collect();
+        let tickets: Vec<JoinTicket> =
+            (0..members).map(|_| self.join_with_id(join_as("")).1).collect();
         self.advance_ms(10_000);
         let mut joined: Vec<JoinResult> =
             tickets.into_iter().map(|t| self.expect_joined(t)).collect();
         joined.sort_by_key(|member| member.member_id != member.leader);
-        let synced: Vec<Ticket> = joined.iter().map(|member| self.sync(member, &[])).collect();
+        let synced: Vec<SyncTicket> = joined.iter().map(|member| self.sync(member, &[])).collect();
         synced.into_iter().for_each(|ticket| drop(self.expect_synced(ticket)));
         joined
     }
 
     pub fn heartbeat(&mut self, member_id: &str, generation_id: i32) -> String {
-        let params = HeartbeatParams {
-            group_id: "g".into(),
-            generation_id,
-            member_id: member_id.into(),
-            group_instance_id: None,
-        };
-        summarize(&self.call(GroupRequest::Heartbeat(params)))
+        self.call(heartbeat_as(member_id, generation_id)).summary()
     }
 
     pub fn describe(&mut self, group_id: &str) -> Result<ClassicGroupDescription, GroupError> {
-        match self.call(GroupRequest::Describe(group_id.into())) {
-            GroupAnswer::Describe(result) => result,
-            other => panic!("{other:?}"),
-        }
+        self.call(DescribeClassicGroup { group_id: group_id.into() })
     }
 
     pub fn state(&mut self) -> &'static str {
@@ -231,7 +221,7 @@ impl GroupFixture {
     }
 
     pub fn commit(&mut self, params: OffsetCommitParams) -> String {
-        summarize(&self.call(GroupRequest::Commit(params)))
+        self.call(params).summary()
     }
 
     /// The committed offsets of group `g`, formatted as `topic-partition=offset`.
@@ -281,6 +271,15 @@ pub fn join_as(member_id: &str) -> JoinParams {
 /// Like [`join_as`], for a static member.
 pub fn static_join_as(member_id: &str, instance: &str) -> JoinParams {
     JoinParams { group_instance_id: Some(instance.into()), ..join_as(member_id) }
+}
+
+pub fn heartbeat_as(member_id: &str, generation_id: i32) -> HeartbeatParams {
+    HeartbeatParams {
+        group_id: "g".into(),
+        generation_id,
+        member_id: member_id.into(),
+        group_instance_id: None,
+    }
 }
 
 pub fn sync_as(member_id: &str, generation_id: i32) -> SyncParams {
@@ -334,93 +333,119 @@ pub fn leaving_member(member_id: &str, instance: Option<&str>) -> LeavingMember 
     }
 }
 
-pub fn leave_request(members: Vec<LeavingMember>) -> GroupRequest {
-    GroupRequest::Leave(LeaveParams { group_id: "g".into(), members })
+pub fn leave_request(members: Vec<LeavingMember>) -> LeaveParams {
+    LeaveParams { group_id: "g".into(), members }
 }
 
-/// Summarizes a response as a short label for use in tables.
-pub fn summarize(answer: &GroupAnswer) -> String {
-    let all = |results: &[OffsetTopicResult]| {
-        let each = results.iter().flat_map(|topic| &topic.partitions);
-        each.map(|(_, result)| result_label(result)).collect::<Vec<_>>().join(" ")
-    };
-    match answer {
-        GroupAnswer::Join(result) => {
-            result_label(&result.as_ref().map(|_| ()).map_err(|rejection| rejection.error.clone()))
-        }
-        GroupAnswer::Sync(result) => {
-            result_label(&result.as_ref().map(|_| ()).map_err(Clone::clone))
-        }
-        GroupAnswer::Heartbeat(result) => result_label(result),
-        GroupAnswer::Leave(left) => {
-            left.iter().map(|member| result_label(&member.result)).collect::<Vec<_>>().join(" ")
-        }
-        GroupAnswer::Commit(result) | GroupAnswer::DeleteOffsets(result) => match result {
-            Ok(results) => all(results),
-            Err(error) => result_label(&Err(error.clone())),
-        },
-        GroupAnswer::Delete(result) => {
-            result_label(&result.as_ref().map(|_| ()).map_err(Clone::clone))
-        }
-        GroupAnswer::ConsumerHeartbeat(result) => {
-            result_label(&result.as_ref().map(|_| ()).map_err(Clone::clone))
-        }
-        GroupAnswer::EndTransaction => "ok".to_owned(),
-        GroupAnswer::Describe(_)
-        | GroupAnswer::DescribeConsumer(_)
-        | GroupAnswer::List(_)
-        | GroupAnswer::TopicsDeleted(_) => format!("{answer:?}"),
+/// Reduces a response to a short label, so that tables can compare responses of different types.
+pub trait Summarize {
+    fn summary(&self) -> String;
+}
+
+impl<T: Summarize, E: Summarize> Summarize for Result<T, E> {
+    fn summary(&self) -> String {
+        self.as_ref().map_or_else(E::summary, T::summary)
     }
 }
 
-fn result_label(result: &Result<(), GroupError>) -> String {
-    let label = match result {
-        Ok(()) => "ok",
-        Err(GroupError::TooLarge { .. }) => "too large",
-        Err(GroupError::Producer(_)) => "producer",
-        Err(GroupError::Transaction(_)) => "transaction",
-        Err(GroupError::Retriable(error)) => match error {
-            RetriableGroupError::MemberIdRequired => "id required",
-            RetriableGroupError::RebalanceInProgress => "rebalance",
-            RetriableGroupError::UnstableOffset => "unstable",
-            RetriableGroupError::Loading => "loading",
-            RetriableGroupError::NotCoordinator => "not coordinator",
-            RetriableGroupError::NotAvailable => "not available",
-        },
-        Err(GroupError::Consumer(fault)) => match fault {
-            ConsumerGroupError::GroupNotFound(_) => "no group",
-            ConsumerGroupError::UnknownMember { .. } | ConsumerGroupError::UnknownInstance(_) => {
-                "unknown member"
-            }
-            ConsumerGroupError::Fenced { .. } | ConsumerGroupError::UnknownState => "fenced epoch",
-            ConsumerGroupError::InstanceFenced { .. } => "fenced",
-            ConsumerGroupError::InstanceUnreleased { .. } => "unreleased",
-            ConsumerGroupError::StaleEpoch(_) => "stale epoch",
-            ConsumerGroupError::CommitVersionTooOld => "too old",
-            ConsumerGroupError::GroupFull(_) => "full",
-            ConsumerGroupError::InvalidRegex { .. } => "regex",
-            ConsumerGroupError::InvalidRequest(_)
-            | ConsumerGroupError::UnsupportedAssignor { .. }
-            | ConsumerGroupError::Assignor(_) => "invalid",
-        },
-        Err(GroupError::Client(fault)) => match fault {
-            GroupClientError::NotClassic(_) => "not classic",
-            GroupClientError::UnknownMember => "unknown member",
-            GroupClientError::IllegalGeneration { .. } => "generation",
-            GroupClientError::FencedInstance => "fenced",
-            GroupClientError::InconsistentProtocol => "protocol",
-            GroupClientError::GroupFull { .. } => "full",
-            GroupClientError::GroupNotFound(_) => "no group",
-            GroupClientError::GroupNotEmpty => "not empty",
-            GroupClientError::SubscribedToTopic => "subscribed",
-            GroupClientError::MetadataTooLarge => "metadata",
-            GroupClientError::UnknownTopicOrPartition => "no topic",
-            GroupClientError::UnknownTopicId(_) => "no topic id",
-            GroupClientError::InvalidGroupId => "group id",
-            GroupClientError::InvalidSessionTimeout { .. } => "session timeout",
-            GroupClientError::PendingMemberWithInstance => "pending with instance",
-            GroupClientError::NameTooLong => "name",
-        },
-    };
-    label.to_owned()
+impl<T: Summarize> Summarize for Vec<T> {
+    fn summary(&self) -> String {
+        self.iter().map(T::summary).collect::<Vec<_>>().join(" ")
+    }
+}
+
+impl Summarize for () {
+    fn summary(&self) -> String {
+        "ok".to_owned()
+    }
+}
+
+impl Summarize for JoinResult {
+    fn summary(&self) -> String {
+        "ok".to_owned()
+    }
+}
+
+impl Summarize for SyncResult {
+    fn summary(&self) -> String {
+        "ok".to_owned()
+    }
+}
+
+impl Summarize for DeletionProgress {
+    fn summary(&self) -> String {
+        "ok".to_owned()
+    }
+}
+
+impl Summarize for MemberLeaveResult {
+    fn summary(&self) -> String {
+        self.result.summary()
+    }
+}
+
+impl Summarize for OffsetTopicResult {
+    fn summary(&self) -> String {
+        self.partitions.iter().map(|(_, result)| result.summary()).collect::<Vec<_>>().join(" ")
+    }
+}
+
+impl Summarize for JoinGroupError {
+    fn summary(&self) -> String {
+        self.error.summary()
+    }
+}
+
+impl Summarize for GroupError {
+    fn summary(&self) -> String {
+        let label = match self {
+            Self::TooLarge { .. } => "too large",
+            Self::Producer(_) => "producer",
+            Self::Transaction(_) => "transaction",
+            Self::Retriable(error) => match error {
+                RetriableGroupError::MemberIdRequired => "id required",
+                RetriableGroupError::RebalanceInProgress => "rebalance",
+                RetriableGroupError::UnstableOffset => "unstable",
+                RetriableGroupError::Loading => "loading",
+                RetriableGroupError::NotCoordinator => "not coordinator",
+                RetriableGroupError::NotAvailable => "not available",
+            },
+            Self::Consumer(error) => match error {
+                ConsumerGroupError::GroupNotFound(_) => "no group",
+                ConsumerGroupError::UnknownMember { .. }
+                | ConsumerGroupError::UnknownInstance(_) => "unknown member",
+                ConsumerGroupError::Fenced { .. } | ConsumerGroupError::UnknownState => {
+                    "fenced epoch"
+                }
+                ConsumerGroupError::InstanceFenced { .. } => "fenced",
+                ConsumerGroupError::InstanceUnreleased { .. } => "unreleased",
+                ConsumerGroupError::StaleEpoch(_) => "stale epoch",
+                ConsumerGroupError::CommitVersionTooOld => "too old",
+                ConsumerGroupError::GroupFull(_) => "full",
+                ConsumerGroupError::InvalidRegex { .. } => "regex",
+                ConsumerGroupError::InvalidRequest(_)
+                | ConsumerGroupError::UnsupportedAssignor { .. }
+                | ConsumerGroupError::Assignor(_) => "invalid",
+            },
+            Self::Client(error) => match error {
+                GroupClientError::NotClassic(_) => "not classic",
+                GroupClientError::UnknownMember => "unknown member",
+                GroupClientError::IllegalGeneration { .. } => "generation",
+                GroupClientError::FencedInstance => "fenced",
+                GroupClientError::InconsistentProtocol => "protocol",
+                GroupClientError::GroupFull { .. } => "full",
+                GroupClientError::GroupNotFound(_) => "no group",
+                GroupClientError::GroupNotEmpty => "not empty",
+                GroupClientError::SubscribedToTopic => "subscribed",
+                GroupClientError::MetadataTooLarge => "metadata",
+                GroupClientError::UnknownTopicOrPartition => "no topic",
+                GroupClientError::UnknownTopicId(_) => "no topic id",
+                GroupClientError::InvalidGroupId => "group id",
+                GroupClientError::InvalidSessionTimeout { .. } => "session timeout",
+                GroupClientError::PendingMemberWithInstance => "pending with instance",
+                GroupClientError::NameTooLong => "name",
+            },
+        };
+        label.to_owned()
+    }
 }

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 
-use super::super::*;
 use super::bench::default_config;
+use super::*;
 use crate::common::BrokerId;
 use crate::env::Env;
 use crate::machine::testing::{MemoryJournal, simulated_env};

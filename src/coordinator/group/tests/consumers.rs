@@ -4,11 +4,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::super::consumer::*;
-use super::super::*;
 use super::bench::*;
 use super::cluster::topic_records;
 use super::transactions::in_transaction;
+use super::*;
 use crate::common::TopicId;
 use crate::machine::Position;
 use crate::metadata::Image;
@@ -90,22 +89,19 @@ fn format_assignment(assignment: &Assignment) -> String {
 
 /// Sends a heartbeat and formats the response as `epoch [assignment]`, or as an error label.
 pub fn send(fixture: &mut GroupFixture, params: ConsumerHeartbeatParams) -> String {
-    match fixture.call(GroupRequest::ConsumerHeartbeat(params)) {
-        GroupAnswer::ConsumerHeartbeat(Ok(result)) => match &result.assignment {
+    match fixture.call(params) {
+        Ok(result) => match &result.assignment {
             Some(assignment) => {
                 format!("{} [{}]", result.member_epoch, format_assignment(assignment))
             }
             None => result.member_epoch.to_string(),
         },
-        other => summarize(&other),
+        Err(error) => error.summary(),
     }
 }
 
 fn describe(fixture: &mut GroupFixture) -> ConsumerGroupDescription {
-    match fixture.call(GroupRequest::DescribeConsumer("g".into())) {
-        GroupAnswer::DescribeConsumer(Ok(group)) => group,
-        other => panic!("{other:?}"),
-    }
+    fixture.call(DescribeConsumerGroup { group_id: "g".into() }).unwrap()
 }
 
 #[test]
@@ -295,7 +291,7 @@ fn regex_is_resolved_by_an_effect_and_dropped_when_unused() {
         panic!("{effect:?}")
     };
     let resolved = resolve_regexes(&regexes, &fixture.image, fixture.now_ms());
-    fixture.submit(GroupRequest::RegexesResolved(group_id, resolved));
+    fixture.submit(StoreResolvedRegexes { group_id, resolved });
     assert_eq!(send(&mut fixture, heartbeat("a", 1)), "2 [t1:0 t2:0]");
     fixture.advance_ms(1_000);
     let none = ConsumerHeartbeatParams {
@@ -477,7 +473,7 @@ fn failover_restores_the_group_and_renews_all_sessions() {
     assert_eq!(send(&mut fixture, heartbeat("b", 3)), "3 [t1:2,3]");
     fixture.advance_ms(45_000);
     assert_eq!(describe(&mut fixture).state, "Empty");
-    let deleted = summarize(&fixture.call(GroupRequest::Delete("g".into())));
+    let deleted = fixture.call(DeleteGroup { group_id: "g".into() }).summary();
     assert_eq!(deleted, "ok");
     assert!(fixture.soft.topic_watches.is_empty(), "nothing is remembered of it");
     assert!(!fixture.machine.has_group("g"));

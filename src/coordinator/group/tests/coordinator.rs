@@ -1,8 +1,8 @@
 //! The coordinator on real runtimes: routing, leadership changes and topic resolution.
 
-use super::super::*;
 use super::bench::*;
 use super::cluster::CoordinatorFixture;
+use super::*;
 use crate::common::TopicId;
 use crate::machine::testing::on_virtual_time;
 use crate::machine::{NotReadyError, Record};
@@ -12,9 +12,7 @@ use records::MetadataRecord;
 impl CoordinatorFixture {
     async fn commit(&self, params: OffsetCommitParams) -> Vec<String> {
         let results = self.coordinator.commit_offsets(params).await;
-        let label =
-            |topic: &OffsetTopicResult| summarize(&GroupAnswer::Commit(Ok(vec![topic.clone()])));
-        results.iter().map(|topic| format!("{}: {}", topic.name, label(topic))).collect()
+        results.iter().map(|topic| format!("{}: {}", topic.name, topic.summary())).collect()
     }
 }
 
@@ -222,10 +220,7 @@ fn deleting_a_topic_or_a_group_deletes_its_offsets() {
         };
         let deleted = fixture.coordinator.delete_offsets(delete).await;
         assert_eq!(deleted.as_ref().map(Vec::len), Ok(2), "one entry for each topic");
-        assert_eq!(
-            summarize(&GroupAnswer::DeleteOffsets(deleted)),
-            "no topic no topic no topic ok"
-        );
+        assert_eq!(deleted.summary(), "no topic no topic no topic ok");
         let ids = vec![fixture.group_id_for_partition(0), "nobody".into()];
         let deleted = fixture.coordinator.delete_groups([ids.clone(), ids].concat()).await;
         assert_eq!(deleted.len(), 2, "a group that is named twice is answered once");

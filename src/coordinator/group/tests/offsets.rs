@@ -1,7 +1,7 @@
 //! Committing, fetching, deleting and expiring offsets; listing and describing groups.
 
-use super::super::*;
 use super::bench::*;
+use super::*;
 use crate::common::TopicId;
 
 const DAY_MS: u64 = 86_400_000;
@@ -142,7 +142,7 @@ fn groups_of_other_protocols_keep_all_offsets_while_they_have_members() {
     }
     assert_eq!(fixture.offsets(), ["t-0=1"]);
     let delete = OffsetDeleteParams { group_id: "g".into(), topics: vec![("t".into(), vec![0])] };
-    assert_eq!(summarize(&fixture.call(GroupRequest::DeleteOffsets(delete))), "not empty");
+    assert_eq!(fixture.call(delete).summary(), "not empty");
 }
 
 #[test]
@@ -192,9 +192,7 @@ fn a_group_with_more_offsets_than_fit_a_batch_is_deleted_in_steps() {
     fixture.batch_bytes_max = 2_000;
     assert_eq!(fixture.commit(params), "too large");
     let mut steps = 1;
-    while fixture.call(GroupRequest::Delete("g".into()))
-        == GroupAnswer::Delete(Ok(DeletionProgress::Partial))
-    {
+    while fixture.call(DeleteGroup { group_id: "g".into() }) == Ok(DeletionProgress::Partial) {
         steps += 1;
     }
     assert!(steps > 1);
@@ -209,8 +207,8 @@ fn topic_deletion_removes_only_the_offsets_of_that_topic() {
         params.topics[0].name = name.into();
         fixture.commit(params);
     }
-    let response = fixture.call(GroupRequest::TopicsDeleted(vec!["t".into()]));
-    assert_eq!(response, GroupAnswer::TopicsDeleted(DeletionProgress::Done));
+    let response = fixture.call(DeleteTopicOffsets { topics: vec!["t".into()] });
+    assert_eq!(response, DeletionProgress::Done);
     assert_eq!(fixture.offsets(), ["u-0=1"]);
     assert_eq!(fixture.machine.offset_count(), 1);
 }
@@ -235,9 +233,7 @@ fn groups_are_listed_by_state_and_type() {
     for (states, types, expected) in table {
         let to_owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
         let params = ListGroupsParams { states: to_owned(states), types: to_owned(types) };
-        let GroupAnswer::List(listed) = fixture.call(GroupRequest::List((&params).into())) else {
-            panic!("a list is expected");
-        };
+        let listed = fixture.call(ListShardGroups::from(&params));
         let actual: Vec<String> = listed
             .iter()
             .map(|g| format!("{} {} {}", g.group_id, g.protocol_type, g.state))

@@ -1,7 +1,7 @@
 //! Share and streams groups written by Kafka are retained and not mistaken for another type.
 
-use super::super::*;
 use super::bench::*;
+use super::*;
 use crate::machine::{EntryKind, JournalRecord, Record};
 
 /// A record of group `g` with the key type `kind`.
@@ -29,11 +29,7 @@ const STREAMS: (u8, u8) = (17, 19);
 fn unsupported_group_is_listed_and_keeps_its_offsets() {
     for ((metadata, member), name) in [(SHARE, "share"), (STREAMS, "streams")] {
         let mut fixture = fixture_with_group(metadata, member);
-        let GroupAnswer::List(listed) =
-            fixture.call(GroupRequest::List(ListGroupsFilter::default()))
-        else {
-            panic!("a list")
-        };
+        let listed = fixture.call(ListShardGroups::default());
         assert_eq!((listed.len(), listed[0].group_type), (1, name));
         assert!(
             fixture.describe("g").unwrap_err().to_string().ends_with("is not a classic group.")
@@ -61,8 +57,8 @@ fn classic_group_can_replace_a_streams_group_but_not_a_share_group() {
 #[test]
 fn a_deleted_group_leaves_no_record() {
     let mut fixture = fixture_with_group(SHARE.0, SHARE.1);
-    let deleted = fixture.call(GroupRequest::Delete("g".into()));
-    assert_eq!(deleted, GroupAnswer::Delete(Ok(DeletionProgress::Done)));
+    let deleted = fixture.call(DeleteGroup { group_id: "g".into() });
+    assert_eq!(deleted, Ok(DeletionProgress::Done));
     assert_eq!((fixture.machine.group_count(), fixture.machine.offset_count()), (0, 0));
     let is_tombstone = |record: &&GroupRecord| matches!(record, GroupRecord::Unsupported(it) if it.value.is_none());
     assert_eq!(fixture.log.iter().filter(is_tombstone).count(), 2);

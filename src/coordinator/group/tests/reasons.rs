@@ -3,12 +3,11 @@
 use std::io::{Read, Seek};
 use std::sync::Arc;
 
-use super::super::events::{RebalanceReason, RebalanceStart};
-use super::super::*;
 use super::bench::*;
 use super::consumers::{
     classic_join_as, first_heartbeat, fixture_with_topics, heartbeat, image_with_topics, send,
 };
+use super::*;
 use crate::telemetry::{Event, Metrics};
 
 /// Drains the reported rebalances, formatted as `protocol epoch reason member client_reason`.
@@ -141,8 +140,7 @@ fn only_existing_offsets_count_as_deleted() {
     fixture.commit(commit_as("", -1, 1));
     for _ in 0..2 {
         let topics = vec![("t".into(), vec![0, 7])];
-        fixture
-            .call(GroupRequest::DeleteOffsets(OffsetDeleteParams { group_id: "g".into(), topics }));
+        fixture.call(OffsetDeleteParams { group_id: "g".into(), topics }).unwrap();
         fixture.effects.drain(..).for_each(|effect| effect.emit(&metrics));
         assert_eq!(metrics.offset_deletions.get(), 1);
     }

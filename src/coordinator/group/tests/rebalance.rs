@@ -4,9 +4,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::super::*;
 use super::bench::*;
-use crate::coordinator::group::machine::Ticket;
+use super::*;
 
 /// Renews every member's session.
 fn heartbeat_all(fixture: &mut GroupFixture, members: &[JoinResult]) {
@@ -92,7 +91,7 @@ fn join_v0_uses_its_session_timeout_for_the_rebalance_too() {
 fn assignments_reach_their_members_byte_for_byte() {
     static LARGE: [u8; 70_000] = [7; 70_000];
     let mut fixture = GroupFixture::new();
-    let tickets: Vec<Ticket> = (0..3).map(|_| fixture.join_with_id(join_as("")).1).collect();
+    let tickets: Vec<JoinTicket> = (0..3).map(|_| fixture.join_with_id(join_as("")).1).collect();
     fixture.advance_ms(10_000);
     let joined: Vec<JoinResult> =
         tickets.into_iter().map(|ticket| fixture.expect_joined(ticket)).collect();
@@ -140,7 +139,7 @@ fn leader_that_does_not_rejoin_in_time_is_replaced() {
 #[test]
 fn member_that_does_not_sync_is_removed_after_the_rebalance_timeout() {
     let mut fixture = GroupFixture::new();
-    let tickets: Vec<Ticket> = (0..2).map(|_| fixture.join_with_id(join_as("")).1).collect();
+    let tickets: Vec<JoinTicket> = (0..2).map(|_| fixture.join_with_id(join_as("")).1).collect();
     fixture.advance_ms(10_000);
     let members: Vec<JoinResult> =
         tickets.into_iter().map(|ticket| fixture.expect_joined(ticket)).collect();
@@ -333,7 +332,7 @@ fn a_group_above_a_lowered_limit_rebalances_when_it_is_loaded() {
     fixture.config.max_size = 2;
     fixture.fail_over();
     assert_eq!(fixture.state(), "PreparingRebalance");
-    let tickets: Vec<Ticket> =
+    let tickets: Vec<JoinTicket> =
         members.iter().map(|member| fixture.join(join_as(&member.member_id))).collect();
     let error = fixture.expect_join_error(tickets[2]).error;
     assert_eq!(error, GroupClientError::GroupFull { size_max: 2 }.into());
@@ -383,7 +382,7 @@ fn oversized_assignment_fails_the_sync_and_restarts_the_rebalance() {
     fixture.advance_ms(10_000);
     let member = fixture.expect_joined(ticket);
     let ticket = fixture.sync(&member, &[(&member.member_id, &LARGE)]);
-    assert_eq!(summarize(&fixture.take_response(ticket).expect("an answer")), "too large");
+    assert_eq!(fixture.take_response(ticket).expect("an answer").summary(), "too large");
     assert_eq!(fixture.state(), "PreparingRebalance");
     let ticket = fixture.join(join_as(&member.member_id));
     let member = fixture.expect_joined(ticket);
@@ -403,7 +402,7 @@ fn names_too_long_for_a_record_are_rejected() {
     ];
     let mut fixture = GroupFixture::new();
     for params in requests {
-        assert_eq!(summarize(&fixture.call(GroupRequest::Join(params))), "name");
+        assert_eq!(fixture.call(params).summary(), "name");
     }
     let commit = OffsetCommitParams { group_id: long, ..commit_as("", -1, 1) };
     assert_eq!(fixture.commit(commit), "name");
@@ -435,38 +434,53 @@ fn any_step() -> impl Strategy<Value = RebalanceStep> {
     ]
 }
 
+#[derive(Clone, Copy)]
+enum PendingRequest {
+    Join(JoinTicket),
+    Sync(SyncTicket),
+}
+
 /// A client's view of its membership, and its outstanding request.
 #[derive(Default, Clone)]
 struct ModelClient {
     member_id: MemberId,
     generation_id: i32,
     is_leader: bool,
-    pending: Option<Ticket>,
+    pending: Option<PendingRequest>,
 }
 
 impl ModelClient {
     fn poll_response(&mut self, fixture: &mut GroupFixture) {
-        let Some(response) = self.pending.and_then(|ticket| fixture.take_response(ticket)) else {
-            return;
-        };
+        match self.pending {
+            Some(PendingRequest::Join(ticket)) => {
+                let Some(response) = fixture.take_response(ticket) else { return };
+                self.apply_join_response(response);
+            }
+            Some(PendingRequest::Sync(ticket)) => {
+                let Some(response) = fixture.take_response(ticket) else { return };
+                if response == Err(GroupClientError::UnknownMember.into()) {
+                    *self = Self::default();
+                }
+            }
+            None => {}
+        }
         self.pending = None;
+    }
+
+    fn apply_join_response(&mut self, response: Result<JoinResult, JoinGroupError>) {
         match response {
-            GroupAnswer::Join(Ok(joined)) => {
+            Ok(joined) => {
                 self.is_leader = joined.leader == joined.member_id;
                 assert_eq!(joined.members.is_empty(), !self.is_leader, "only a leader sees all");
                 (self.member_id, self.generation_id) = (joined.member_id, joined.generation_id);
             }
-            GroupAnswer::Join(Err(rejection)) => match rejection.error {
+            Err(rejection) => match rejection.error {
                 GroupError::Retriable(RetriableGroupError::MemberIdRequired) => {
-                    self.member_id = rejection.member_id
+                    self.member_id = rejection.member_id;
                 }
                 GroupError::Client(_) => *self = Self::default(),
                 _ => {}
             },
-            GroupAnswer::Sync(Err(GroupError::Client(GroupClientError::UnknownMember))) => {
-                *self = Self::default();
-            }
-            _ => {}
         }
     }
 }
@@ -479,19 +493,19 @@ fn run_steps(steps: &[RebalanceStep]) -> GroupFixture {
         match *step {
             RebalanceStep::Join(index) if clients[index].pending.is_none() => {
                 let params = join_as(&clients[index].member_id.clone());
-                clients[index].pending = Some(fixture.join(params));
+                clients[index].pending = Some(PendingRequest::Join(fixture.join(params)));
             }
             RebalanceStep::JoinStatic(index) => {
                 let name = ["i", "j"][index];
                 clients[index + 4] = ModelClient {
-                    pending: Some(fixture.join(static_join_as("", name))),
+                    pending: Some(PendingRequest::Join(fixture.join(static_join_as("", name)))),
                     ..ModelClient::default()
                 };
             }
             RebalanceStep::Sync(index) if clients[index].pending.is_none() => {
                 let client = &clients[index];
                 let params = sync_as(&client.member_id, client.generation_id);
-                clients[index].pending = Some(fixture.submit(GroupRequest::Sync(params)));
+                clients[index].pending = Some(PendingRequest::Sync(fixture.submit(params)));
             }
             RebalanceStep::Heartbeat(index) => {
                 fixture.heartbeat(&clients[index].member_id.clone(), clients[index].generation_id);

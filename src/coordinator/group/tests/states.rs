@@ -1,7 +1,7 @@
 //! The response to each request in each state of a classic group.
 
-use super::super::*;
 use super::bench::*;
+use super::*;
 
 /// The states under test. Group `g` has a member in the last three; `Pending` is an empty group
 /// that has issued a member id.
@@ -44,52 +44,46 @@ fn fixture_in_state(state: &str) -> (GroupFixture, MemberId, i32) {
 
 #[test]
 fn responses_match_kafka_in_every_state() {
-    type Ask = fn(&str, i32) -> GroupRequest;
-    fn other(_: &str, generation_id: i32) -> GroupRequest {
-        GroupRequest::Heartbeat(beat("other", generation_id))
-    }
-    fn beat(member_id: &str, generation_id: i32) -> HeartbeatParams {
-        let (group_id, member_id) = ("g".into(), member_id.into());
-        HeartbeatParams { group_id, generation_id, member_id, group_instance_id: None }
-    }
-    fn old_clients_commit(member_id: &str, generation_id: i32) -> GroupRequest {
+    /// Sends a request as the given member and generation, and summarizes the response.
+    type SendRequest = fn(&mut GroupFixture, &str, i32) -> String;
+    fn commit_before_v9(member_id: &str, generation_id: i32) -> OffsetCommitParams {
         let params = commit_as(member_id, generation_id, 1);
-        GroupRequest::Commit(OffsetCommitParams { supports_group_not_found: false, ..params })
+        OffsetCommitParams { supports_group_not_found: false, ..params }
     }
-    fn delete_offset(topic: &str) -> GroupRequest {
+    fn delete_offset(topic: &str) -> OffsetDeleteParams {
         let topics = vec![(topic.into(), vec![0])];
-        GroupRequest::DeleteOffsets(OffsetDeleteParams { group_id: "g".into(), topics })
+        OffsetDeleteParams { group_id: "g".into(), topics }
     }
     #[rustfmt::skip] // columns
-    let table: [(&str, Ask, [&str; 6]); 19] = [
-        //                                                                                  Dead              Empty             Pending           Preparing         Completing        Stable
-        ("heartbeat",           |m, g| GroupRequest::Heartbeat(beat(m, g)),                 ["unknown member", "unknown member", "unknown member", "rebalance",      "ok",             "ok"]),
-        ("old heartbeat",       |m, g| GroupRequest::Heartbeat(beat(m, g - 1)),             ["unknown member", "unknown member", "unknown member", "generation",     "generation",     "generation"]),
-        ("other's heartbeat",   other,                                                      ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
-        ("sync",                |m, g| GroupRequest::Sync(sync_as(m, g)),                   ["unknown member", "unknown member", "unknown member", "rebalance",      "ok",             "ok"]),
-        ("old sync",            |m, g| GroupRequest::Sync(sync_as(m, g - 1)),               ["unknown member", "unknown member", "unknown member", "generation",     "generation",     "generation"]),
-        ("commit",              |m, g| GroupRequest::Commit(commit_as(m, g, 1)),            ["no group",       "unknown member", "unknown member", "ok",             "rebalance",      "ok"]),
-        ("old client's commit", old_clients_commit,                                         ["generation",     "unknown member", "unknown member", "ok",             "rebalance",      "ok"]),
-        ("old commit",          |m, g| GroupRequest::Commit(commit_as(m, g - 1, 1)),        ["ok",             "unknown member", "ok",             "generation",     "generation",     "generation"]),
-        ("simple commit",       |_, _| GroupRequest::Commit(commit_as("", -1, 1)),          ["ok",             "ok",             "ok",             "unknown member", "unknown member", "unknown member"]),
-        ("odd commit",          |m, _| GroupRequest::Commit(commit_as(m, -1, 1)),           ["ok",             "ok",             "ok",             "generation",     "generation",     "generation"]),
-        ("leave",               |m, _| leave_request(vec![leaving_member(m, None)]),                       ["unknown member", "unknown member", "ok",             "ok",             "ok",             "ok"]),
-        ("leave nobody",        |_, _| leave_request(vec![leaving_member("", None)]),                      ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
-        ("leave instance",      |_, _| leave_request(vec![leaving_member("", Some("i"))]),                 ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
-        ("delete",              |_, _| GroupRequest::Delete("g".into()),                    ["no group",       "ok",             "ok",             "not empty",      "not empty",      "not empty"]),
-        ("delete offset of t",  |_, _| delete_offset("t"),                                  ["no group",       "ok",             "ok",             "subscribed",     "subscribed",     "subscribed"]),
-        ("delete offset of u",  |_, _| delete_offset("u"),                                  ["no group",       "ok",             "ok",             "ok",             "ok",             "ok"]),
-        ("unknown id joins",    |_, _| GroupRequest::Join(join_as("other")),               ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
-        ("instance unknown",    |m, _| GroupRequest::Join(static_join_as(m, "i")),                ["unknown member", "unknown member", "pending with instance", "unknown member", "unknown member", "unknown member"]),
-        ("a new one joins",     |_, _| GroupRequest::Join(join_as("")),                    ["id required",    "id required",    "id required",    "id required",    "id required",    "id required"]),
+    let table: [(&str, SendRequest, [&str; 6]); 19] = [
+        //                                                                                                         Dead              Empty             Pending           Preparing         Completing        Stable
+        ("heartbeat",             |f, m, g| f.call(heartbeat_as(m, g)).summary(),                                 ["unknown member", "unknown member", "unknown member", "rebalance",      "ok",             "ok"]),
+        ("stale heartbeat",       |f, m, g| f.call(heartbeat_as(m, g - 1)).summary(),                             ["unknown member", "unknown member", "unknown member", "generation",     "generation",     "generation"]),
+        ("unknown id heartbeats", |f, _, g| f.call(heartbeat_as("other", g)).summary(),                           ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
+        ("sync",                  |f, m, g| f.call(sync_as(m, g)).summary(),                                      ["unknown member", "unknown member", "unknown member", "rebalance",      "ok",             "ok"]),
+        ("stale sync",            |f, m, g| f.call(sync_as(m, g - 1)).summary(),                                  ["unknown member", "unknown member", "unknown member", "generation",     "generation",     "generation"]),
+        ("commit",                |f, m, g| f.call(commit_as(m, g, 1)).summary(),                                 ["no group",       "unknown member", "unknown member", "ok",             "rebalance",      "ok"]),
+        ("commit before v9",      |f, m, g| f.call(commit_before_v9(m, g)).summary(),                           ["generation",     "unknown member", "unknown member", "ok",             "rebalance",      "ok"]),
+        ("stale commit",          |f, m, g| f.call(commit_as(m, g - 1, 1)).summary(),                             ["ok",             "unknown member", "ok",             "generation",     "generation",     "generation"]),
+        ("simple commit",         |f, _, _| f.call(commit_as("", -1, 1)).summary(),                               ["ok",             "ok",             "ok",             "unknown member", "unknown member", "unknown member"]),
+        ("commit, no generation", |f, m, _| f.call(commit_as(m, -1, 1)).summary(),                                ["ok",             "ok",             "ok",             "generation",     "generation",     "generation"]),
+        ("leave",                 |f, m, _| f.call(leave_request(vec![leaving_member(m, None)])).summary(),       ["unknown member", "unknown member", "ok",             "ok",             "ok",             "ok"]),
+        ("leave without an id",   |f, _, _| f.call(leave_request(vec![leaving_member("", None)])).summary(),      ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
+        ("leave by instance id",  |f, _, _| f.call(leave_request(vec![leaving_member("", Some("i"))])).summary(), ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
+        ("delete",                |f, _, _| f.call(DeleteGroup { group_id: "g".into() }).summary(),               ["no group",       "ok",             "ok",             "not empty",      "not empty",      "not empty"]),
+        ("delete offset of t",    |f, _, _| f.call(delete_offset("t")).summary(),                                 ["no group",       "ok",             "ok",             "subscribed",     "subscribed",     "subscribed"]),
+        ("delete offset of u",    |f, _, _| f.call(delete_offset("u")).summary(),                                 ["no group",       "ok",             "ok",             "ok",             "ok",             "ok"]),
+        ("unknown id joins",      |f, _, _| f.call(join_as("other")).summary(),                                   ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
+        ("unknown instance",      |f, m, _| f.call(static_join_as(m, "i")).summary(),                             ["unknown member", "unknown member", "pending with instance", "unknown member", "unknown member", "unknown member"]),
+        ("new member joins",      |f, _, _| f.call(join_as("")).summary(),                                        ["id required",    "id required",    "id required",    "id required",    "id required",    "id required"]),
     ];
-    for (name, params, responses) in table {
+    for (name, send, responses) in table {
         for (state, expected) in STATES.iter().zip(responses) {
             let (mut fixture, member_id, generation_id) = fixture_in_state(state);
             let described_state = if *state == "Pending" { "Empty" } else { state };
             assert_eq!(fixture.state(), described_state);
-            let response = fixture.call(params(&member_id, generation_id));
-            assert_eq!(summarize(&response), expected, "{name} in {state}");
+            let response = send(&mut fixture, &member_id, generation_id);
+            assert_eq!(response, expected, "{name} in {state}");
         }
     }
 }
@@ -110,11 +104,7 @@ fn group_with_members_rejects_incompatible_protocols() {
             (no_protocol(), "protocol"),
         ] {
             let mut fixture = fixture_in_state(state).0;
-            assert_eq!(
-                summarize(&fixture.call(GroupRequest::Join(params))),
-                expected,
-                "in {state}"
-            );
+            assert_eq!(fixture.call(params).summary(), expected, "in {state}");
         }
     }
 }
@@ -125,12 +115,12 @@ fn rejected_requests_write_only_the_first_record_of_a_new_group() {
         let (mut fixture, member_id, generation_id) = fixture_in_state(state);
         let before = fixture.log.len();
         fixture.heartbeat("other", generation_id);
-        fixture.call(GroupRequest::Sync(sync_as(&member_id, generation_id + 1)));
-        fixture.call(GroupRequest::Join(join_as("other")));
+        fixture.call(sync_as(&member_id, generation_id + 1)).unwrap_err();
+        fixture.call(join_as("other")).unwrap_err();
         fixture.call(leave_request(vec![leaving_member("other", None)]));
         assert_eq!(fixture.log.len(), before, "{state}");
         let no_protocols = JoinParams { protocols: Vec::new(), ..join_as("") };
-        fixture.call(GroupRequest::Join(no_protocols));
+        fixture.call(no_protocols).unwrap_err();
         let is_first = usize::from(state == "Dead");
         assert_eq!(fixture.log.len(), before + is_first, "{state}");
     }
@@ -147,11 +137,11 @@ fn sync_validates_the_protocol_if_it_is_given() {
     ];
     for (protocol_type, name, expected) in table {
         let (mut fixture, member_id, generation_id) = fixture_in_state("Stable");
-        let response = fixture.call(GroupRequest::Sync(SyncParams {
+        let response = fixture.call(SyncParams {
             protocol_type: protocol_type.map(Into::into),
             protocol_name: name.map(Into::into),
             ..sync_as(&member_id, generation_id)
-        }));
-        assert_eq!(summarize(&response), expected, "{protocol_type:?} {name:?}");
+        });
+        assert_eq!(response.summary(), expected, "{protocol_type:?} {name:?}");
     }
 }

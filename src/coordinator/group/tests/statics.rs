@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 
-use super::super::*;
 use super::bench::*;
-use crate::coordinator::group::machine::Ticket;
+use super::*;
 
 /// Creates a stable group of the static members `i` and `j` with distinct assignments. Returns them
 /// with their instance ids, the leader first.
@@ -75,7 +74,7 @@ fn a_returning_static_member_takes_its_assignment_over_without_a_rebalance() {
             member_id: old.member_id.clone(),
             group_instance_id: Some((*name).into()),
         };
-        assert_eq!(summarize(&fixture.call(GroupRequest::Heartbeat(heartbeat))), "fenced");
+        assert_eq!(fixture.call(heartbeat).summary(), "fenced");
         assert_eq!(fixture.heartbeat(&old.member_id, 1), "unknown member");
     }
 }
@@ -120,12 +119,12 @@ fn a_member_replaced_while_the_leader_assigns_starts_a_rebalance() {
         tickets.into_iter().map(|ticket| fixture.expect_joined(ticket)).collect();
     let index = usize::from(members[0].member_id == members[0].leader);
     let (follower, leader) = (&members[index], &members[1 - index]);
-    let parked_sync = fixture.submit(GroupRequest::Sync(SyncParams {
+    let parked_sync = fixture.submit(SyncParams {
         group_instance_id: Some(["i", "j"][index].into()),
         ..sync_as(&follower.member_id, 1)
-    }));
+    });
     let ticket = fixture.join(static_join_as("", ["i", "j"][index]));
-    assert_eq!(summarize(&fixture.take_response(parked_sync).expect("an answer")), "fenced");
+    assert_eq!(fixture.take_response(parked_sync).expect("an answer").summary(), "fenced");
     assert_eq!((fixture.take_response(ticket), fixture.state()), (None, "PreparingRebalance"));
     assert_eq!(fixture.heartbeat(&leader.member_id, 1), "rebalance");
 }
@@ -182,7 +181,7 @@ fn leave_by_instance_id_returns_a_result_per_member() {
         leaving_member("", Some("k")),
         leaving_member(&leader.member_id, None),
     ]));
-    assert_eq!(summarize(&response), "ok fenced unknown member unknown member");
+    assert_eq!(response.summary(), "ok fenced unknown member unknown member");
     assert_eq!(fixture.state(), "PreparingRebalance");
     let ticket = fixture.join(static_join_as(&members[1].0.member_id, other));
     assert_eq!(fixture.expect_joined(ticket).members.len(), 1);
@@ -209,12 +208,12 @@ fn every_request_validates_the_instance_id_against_the_member_id() {
             ..sync_as(&first.member_id, 1)
         };
         let commit = OffsetCommitParams { group_instance_id, ..commit_as(&first.member_id, 1, 5) };
-        assert_eq!(summarize(&fixture.call(GroupRequest::Heartbeat(heartbeat))), expected);
-        assert_eq!(summarize(&fixture.call(GroupRequest::Sync(sync))), expected);
+        assert_eq!(fixture.call(heartbeat).summary(), expected);
+        assert_eq!(fixture.call(sync).summary(), expected);
         assert_eq!(fixture.commit(commit), expected);
         if expected != "ok" {
-            let ticket: Ticket = fixture.join(static_join_as(&first.member_id, name));
-            assert_eq!(summarize(&fixture.take_response(ticket).expect("an answer")), expected);
+            let ticket = fixture.join(static_join_as(&first.member_id, name));
+            assert_eq!(fixture.take_response(ticket).expect("an answer").summary(), expected);
         }
     }
 }

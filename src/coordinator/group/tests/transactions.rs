@@ -1,7 +1,7 @@
 //! Transactional offset commits and transaction markers.
 
-use super::super::*;
 use super::bench::*;
+use super::*;
 use crate::common::{ProducerEpoch, ProducerId, TopicId, TxnEnd, VerificationGuard};
 
 const PRODUCER: (ProducerId, ProducerEpoch) = (ProducerId(9), ProducerEpoch(0));
@@ -13,15 +13,9 @@ pub fn in_transaction(params: OffsetCommitParams) -> OffsetCommitParams {
     OffsetCommitParams { transaction, ..params }
 }
 
-fn end_transaction(commit: bool) -> GroupRequest {
+fn end_transaction(commit: bool) -> TxnEnd {
     let (producer_id, producer_epoch) = PRODUCER;
-    GroupRequest::EndTransaction(TxnEnd {
-        producer_id,
-        producer_epoch,
-        commit,
-        coordinator_epoch: 0,
-        transaction_version: 0,
-    })
+    TxnEnd { producer_id, producer_epoch, commit, coordinator_epoch: 0, transaction_version: 0 }
 }
 
 /// C053: only a fetch that requires stable offsets notices an open transaction.
@@ -40,7 +34,7 @@ fn transactional_offsets_become_visible_when_the_transaction_commits() {
             fixture.machine.fetch_offsets(&"g".into(), None, true)[0].partitions[0].result.is_err()
         );
         assert_eq!(fixture.offsets(), ["t-0=1"]);
-        assert_eq!(fixture.call(end_transaction(commits)), GroupAnswer::EndTransaction);
+        fixture.call(end_transaction(commits));
         assert_eq!(fixture.offsets(), [if commits { "t-0=2" } else { "t-0=1" }]);
         assert!(
             fixture.machine.fetch_offsets(&"g".into(), None, true)[0].partitions[0].result.is_ok()
@@ -52,7 +46,7 @@ fn transactional_offsets_become_visible_when_the_transaction_commits() {
 fn marker_without_an_open_transaction_changes_nothing() {
     let mut fixture = GroupFixture::new();
     fixture.commit(commit_as("", -1, 1));
-    assert_eq!(fixture.call(end_transaction(true)), GroupAnswer::EndTransaction);
+    fixture.call(end_transaction(true));
     assert_eq!(fixture.offsets(), ["t-0=1"]);
 }
 
@@ -70,7 +64,7 @@ fn later_plain_commit_wins_over_a_transactional_one() {
 fn deleting_an_offset_drops_its_transactional_commits() {
     let mut fixture = GroupFixture::new();
     fixture.commit(in_transaction(commit_as("", -1, 1)));
-    assert_eq!(summarize(&fixture.call(GroupRequest::Delete("g".into()))), "ok");
+    assert_eq!(fixture.call(DeleteGroup { group_id: "g".into() }).summary(), "ok");
     fixture.call(end_transaction(true));
     assert_eq!((fixture.offsets(), fixture.state()), (vec![], "Dead"));
 }

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 
-use super::super::super::consumer::ConsumerGroupError;
-use super::super::super::*;
 use super::super::bench::{join_as, leaving_member, sync_as};
+use super::super::*;
 use super::member::{ProtocolMix, SimMember};
 use super::{PARTITIONS, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS};
 use crate::protocol::records::consumer_protocol::{ConsumerProtocolAssignment, TopicPartition};

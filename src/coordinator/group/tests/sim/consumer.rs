@@ -1,10 +1,6 @@
 //! A simulated member that uses the consumer protocol (KIP-848).
 
-use super::super::super::consumer::{
-    Assignment, ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, LEAVE_EPOCH,
-    STATIC_LEAVE_EPOCH,
-};
-use super::super::super::*;
+use super::super::*;
 use super::REBALANCE_TIMEOUT_MS;
 use super::member::SimMember;
 use crate::common::TopicId;

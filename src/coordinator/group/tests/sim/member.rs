@@ -5,8 +5,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::super::super::*;
 use super::super::bench::commit_as;
+use super::super::*;
 use super::GroupSim;
 use crate::common::{Offset, TopicId};
 use crate::env::Random;

@@ -15,9 +15,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use super::super::*;
 use super::bench::default_config;
 use super::cluster::CoordinatorFixture;
+use super::*;
 use crate::common::Offset;
 use crate::env::{Env, Random, Tasks, TraceHash};
 use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::super::super::GroupId;
+use super::super::GroupId;
 use super::GroupSimStats;
 use crate::common::Offset;
 
