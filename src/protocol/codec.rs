@@ -401,11 +401,18 @@ macro_rules! string {
                 Self::read_nullable(bytes, format)?.ok_or(FieldError::UnexpectedNull.into())
             }
 
-            fn write<O: WireOutput>(&self, out: &mut O, format: WireFormat) -> Result<(), EncodeError> {
+            fn write<O: WireOutput>(
+                &self,
+                out: &mut O,
+                format: WireFormat,
+            ) -> Result<(), EncodeError> {
                 write_string(Some(self), out, format)
             }
 
-            fn read_nullable(bytes: &mut Bytes, format: WireFormat) -> Result<Option<Self>, DecodeError> {
+            fn read_nullable(
+                bytes: &mut Bytes,
+                format: WireFormat,
+            ) -> Result<Option<Self>, DecodeError> {
                 Ok(read_string(bytes, format)?.map($from))
             }
 

@@ -208,7 +208,9 @@ macro_rules! describe {
             #[inline]
             fn error_codes(&self, _version: i16, _visit: &mut impl FnMut(i16)) {
                 $(if const { $crate::protocol::schema::Versions::parse($versions) }.contains(_version) {
-                    $crate::protocol::error_codes::visit_field_error_codes!($field $kind, self.$field, _version, _visit);
+                    $crate::protocol::error_codes::visit_field_error_codes!(
+                        $field $kind, self.$field, _version, _visit
+                    );
                 })*
             }
         }

@@ -45,7 +45,7 @@ const NEXT_TAG_BYTES: usize = 96;
 ///
 /// # Errors
 /// [`GuardError`] if the key or version is unsupported, the body is malformed, or the charge
-/// exceeds `charge_max`, which normally comes from [`charge_max`].
+/// exceeds the given limit, which normally comes from [`charge_max`].
 pub fn check(
     key: ApiKey,
     version: i16,

@@ -27,7 +27,11 @@ pub enum HeaderError {
     UnknownKey(#[from] UnknownApiKey),
     #[error("{0} is not supported")]
     UnsupportedKey(ApiKey),
-    #[error("{key} is supported in versions {} to {}, not {version}", spec.min_version, spec.max_version)]
+    #[error(
+        "{key} is supported in versions {} to {}, not {version}",
+        spec.min_version,
+        spec.max_version
+    )]
     UnsupportedVersion { key: ApiKey, version: i16, spec: &'static ApiSpec },
     #[error("request header: {0}")]
     Malformed(#[from] DecodeError),

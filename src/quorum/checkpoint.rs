@@ -82,6 +82,7 @@ fn encode_with_control_records(
 ) -> Vec<u8> {
     let new_batch =
         |base_offset| BatchBuilder::new(base_offset).leader_epoch(LeaderEpoch(id.epoch));
+    // The header value is version 0, the timestamp, and an empty list of tagged fields.
     let mut header = Vec::from([0, 0]);
     header.extend_from_slice(&last_timestamp_ms.to_be_bytes());
     header.push(0);
@@ -110,12 +111,8 @@ fn encode_with_control_records(
         out.extend_from_slice(&current_batch.build());
     }
     let mut footer_batch = new_batch(base_offset).control();
-    footer_batch.push(
-        last_timestamp_ms,
-        Some(&control_key(SNAPSHOT_FOOTER)),
-        Some(&[0, 0, 0]),
-        &[],
-    );
+    let footer = [0, 0, 0]; // version 0 and no tagged fields
+    footer_batch.push(last_timestamp_ms, Some(&control_key(SNAPSHOT_FOOTER)), Some(&footer), &[]);
     out.extend_from_slice(&footer_batch.build());
     out
 }

@@ -475,8 +475,8 @@ mod tests {
     fn a_truncated_file_loses_only_its_torn_frame() {
         let frames = sample_frames();
         let file = encode_frames(&frames);
-        let header = encode_frames(&frames[..1]).len();
-        for length in header..file.len() {
+        let header_bytes = encode_frames(&frames[..1]).len();
+        for length in header_bytes..file.len() {
             let scanned =
                 scan(&Bytes::copy_from_slice(&file[..length])).expect("a torn tail is tolerated");
             assert_eq!(scanned.frames, frames[..scanned.frames.len()], "truncated at {length}");

@@ -25,7 +25,7 @@
 //! - An *offset* counts records and an *index* counts Raft entries. The leader *epoch* is the Raft
 //!   term. Only offsets and epochs pass through the `Journal` trait.
 //! - Each batch carries the epoch and base offset that the controller decided it for. A batch that
-//!   is committed in another term or at another offset is stale, and every replica skips it.
+//!   is committed in another term or at another offset is stale, and every member skips it.
 //! - A failed write or fsync terminates the process. A full disk or a resource shortage only stalls
 //!   the writer.
 //! - No other module refers to openraft.

@@ -164,7 +164,8 @@ impl KafkaLogReplay {
                 .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
             if resource.kind == ConfigResourceType::Topic && is_remote {
                 return Err(format!(
-                    "topic `{name}` has `{REMOTE_STORAGE_ENABLE}`, but remote storage is not supported"
+                    "topic `{name}` has `{REMOTE_STORAGE_ENABLE}`, but remote storage is not \
+                     supported"
                 ));
             }
         }

@@ -88,11 +88,8 @@ impl Codec {
             Compression::Snappy => {
                 out.write_all(XERIAL_MAGIC)?;
                 out.write_all([1_i32.to_be_bytes(); 2].as_flattened())?;
-                Ok(feed_encoder(
-                    XerialBlockWriter { out, encoder: snap::raw::Encoder::new() },
-                    write_input,
-                )?
-                .out)
+                let encoder = XerialBlockWriter { out, encoder: snap::raw::Encoder::new() };
+                Ok(feed_encoder(encoder, write_input)?.out)
             }
             Compression::Lz4 if self.level != LZ4_DEFAULT_LEVEL => {
                 compress_lz4_high(out, self.level, write_input)

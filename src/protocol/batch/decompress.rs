@@ -1,5 +1,5 @@
-//! Decompresses a batch's payload block by block, into a reusable thread-local workspace of at most
-//! 1 MB of buffer and 3 MB of zstd context between batches.
+//! Decompresses a batch's payload block by block, into a reusable thread-local workspace. Between
+//! batches a thread retains at most 1 MB of buffer and 3 MB of zstd context.
 //!
 //! Each decoder treats the end of its stream as Kafka's Java reader does. Trailing bytes that Java
 //! ignores are ignored, and input that Java rejects is rejected, because no Java consumer could
@@ -338,7 +338,7 @@ struct ZstdFrames {
 impl ZstdFrames {
     fn open(cached: Option<DCtx<'static>>, payload: &[u8]) -> io::Result<Self> {
         let mut context = cached.or_else(DCtx::try_create).ok_or(io::ErrorKind::OutOfMemory)?;
-        context.reset(ResetDirective::SessionOnly).map_err(Self::to_io_error)?;
+        context.reset(ResetDirective::SessionOnly).map_err(Self::io_error)?;
         let last_chunk_bytes = payload.len().saturating_sub(1) % DCtx::in_size() + 1;
         Ok(Self { context, last_chunk_bytes, may_end: payload.is_empty() })
     }
@@ -348,7 +348,7 @@ impl ZstdFrames {
             let mut input = InBuffer::around(payload);
             let mut output = OutBuffer::around(out);
             let input_hint = self.context.decompress_stream(&mut output, &mut input);
-            let is_frame_complete = input_hint.map_err(Self::to_io_error)? == 0;
+            let is_frame_complete = input_hint.map_err(Self::io_error)? == 0;
             payload.advance(input.pos());
             self.may_end |= is_frame_complete && payload.len() < self.last_chunk_bytes;
             match output.pos() {
@@ -359,7 +359,7 @@ impl ZstdFrames {
         }
     }
 
-    fn to_io_error(code: usize) -> io::Error {
+    fn io_error(code: usize) -> io::Error {
         io::Error::other(zstd_safe::get_error_name(code))
     }
 }

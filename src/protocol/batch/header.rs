@@ -249,14 +249,21 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_patched_header_keeps_the_batch_valid(base: i64, epoch: i32, time in proptest::option::of(0..i64::MAX), max: i64, is_large in proptest::bool::weighted(0.1)) {
+        fn a_patched_header_keeps_the_batch_valid(
+            base: i64,
+            epoch: i32,
+            time in proptest::option::of(0..i64::MAX),
+            max: i64,
+            is_large in proptest::bool::weighted(0.1),
+        ) {
             let mut builder = BatchBuilder::new(7);
             let value = vec![7; if is_large { CRC_RECOMPUTE_BYTES_MAX } else { 5 }];
             builder.push(1000, Some(b"k"), Some(&value), &[]);
             let batch = builder.build();
             let header = BatchHeader::parse(&batch).expect("own batch");
             let body = &batch[HEADER_BYTES..];
-            let mut patched = header.encode_for_append(body, base, LeaderEpoch(epoch), time, max).to_vec();
+            let mut patched =
+                header.encode_for_append(body, base, LeaderEpoch(epoch), time, max).to_vec();
             patched.extend_from_slice(body);
             let read = BatchHeader::parse(&patched).expect("still a batch");
             prop_assert_eq!(read.crc, compute_crc(&patched));

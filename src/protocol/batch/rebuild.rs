@@ -108,6 +108,7 @@ fn copy_record(
     offset_delta: i32,
     out: &mut impl Write,
 ) -> io::Result<()> {
+    // The prefix holds the length, attributes, timestamp delta and offset delta.
     const PREFIX_BYTES_MAX: usize = 5 + 1 + 10 + 5;
     let remaining_bytes = scanner.remaining_record_bytes().map_err(io::Error::other)?;
     let size =
@@ -178,7 +179,8 @@ mod tests {
             codec in 0usize..5,
             horizon in proptest::option::of(0i64..1 << 45),
         ) {
-            let mut builder = BatchBuilder::new(0).codec(Codec::with_default_level(Compression::ALL[codec]));
+            let mut builder =
+                BatchBuilder::new(0).codec(Codec::with_default_level(Compression::ALL[codec]));
             for (timestamp, value) in &values {
                 builder.push(*timestamp, Some(b"k"), Some(value.as_bytes()), &[]);
             }
@@ -196,8 +198,10 @@ mod tests {
             prop_assert_eq!(new_header.compression().unwrap(), Compression::ALL[codec]);
             let read: Vec<Record> = records(&bytes).map(Result::unwrap).collect();
             prop_assert_eq!(&read, &retained);
-            prop_assert_eq!(Some(new_header.max_timestamp), retained.iter().map(|r| r.timestamp).max());
-            let (second_header, bytes) = retain_records(&bytes, &[true], new_header.delete_horizon()).unwrap();
+            let max_timestamp = retained.iter().map(|record| record.timestamp).max();
+            prop_assert_eq!(Some(new_header.max_timestamp), max_timestamp);
+            let (second_header, bytes) =
+                retain_records(&bytes, &[true], new_header.delete_horizon()).unwrap();
             prop_assert_eq!(second_header.delete_horizon(), horizon);
             let read: Vec<Record> = records(&bytes).map(Result::unwrap).collect();
             prop_assert_eq!(&read[..], &retained[..1]);

@@ -30,10 +30,27 @@ pub mod transactions;
 /// kafka-protocol's newtypes for names and ids.
 pub use kafka_protocol::messages::{BrokerId, GroupId, ProducerId, TopicName, TransactionalId};
 
+/// kafka-protocol's modules of nested structs. Add a module here when a handler first needs it.
+pub use kafka_protocol::messages::{
+    add_partitions_to_txn_request, add_partitions_to_txn_response, alter_configs_request,
+    alter_configs_response, alter_replica_log_dirs_response, consumer_group_describe_response,
+    consumer_group_heartbeat_response, create_partitions_request, create_partitions_response,
+    create_topics_request, create_topics_response, delete_records_response, delete_topics_response,
+    describe_cluster_response, describe_configs_request, describe_configs_response,
+    describe_groups_response, describe_producers_response, describe_quorum_request,
+    describe_quorum_response, describe_topic_partitions_request,
+    describe_topic_partitions_response, describe_transactions_response, find_coordinator_response,
+    incremental_alter_configs_request, incremental_alter_configs_response, join_group_response,
+    leave_group_response, list_config_resources_response, list_groups_response,
+    list_transactions_response, metadata_request, metadata_response, offset_delete_response,
+    offset_for_leader_epoch_request, offset_for_leader_epoch_response, update_features_request,
+    update_features_response,
+};
+
 /// Re-exports each request and response, and implements the wire traits with the selected codec.
 macro_rules! api_messages {
-    ($($key:ident: $codec:ident $request:ident in $requests:ident, $response:ident in $responses:ident;)*) => {
-        $(api_messages! { @$codec $key, $request in $requests, $response in $responses })*
+    ($($key:ident: $codec:ident $request:ident, $response:ident $(in $module:ident)?;)*) => {
+        $(api_messages! { @$codec $key, $request, $response $(in $module)? })*
 
         /// The request schema of `key`, or `None` if the API is not supported.
         pub(crate) const fn request_schema(key: ApiKey) -> Option<&'static MessageSchema> {
@@ -63,7 +80,7 @@ macro_rules! api_messages {
             &<$response as HasMessageSchema>::MESSAGE,
         )*];
     };
-    (@own $key:ident, $request:ident in $module:ident, $response:ident in $_:ident) => {
+    (@own $key:ident, $request:ident, $response:ident in $module:ident) => {
         pub use $module::{$request, $response};
 
         impl WireRequest for $request {
@@ -80,13 +97,16 @@ macro_rules! api_messages {
                 MessageCodec::encode(self, out, version)
             }
 
-            fn encode_chunks(&self, out: &mut ResponseChunks, version: i16) -> Result<(), EncodeError> {
+            fn encode_chunks(
+                &self,
+                out: &mut ResponseChunks,
+                version: i16,
+            ) -> Result<(), EncodeError> {
                 MessageCodec::encode(self, out, version)
             }
         }
     };
-    (@library $key:ident, $request:ident in $requests:ident, $response:ident in $responses:ident) => {
-        pub use kafka_protocol::messages::{$requests, $responses};
+    (@library $key:ident, $request:ident, $response:ident) => {
         pub use kafka_protocol::messages::{$request, $response};
 
         impl WireRequest for $request {
@@ -114,46 +134,46 @@ macro_rules! api_messages {
 }
 
 api_messages! {
-    Produce: own ProduceRequest in produce, ProduceResponse in produce;
-    Fetch: own FetchRequest in fetch, FetchResponse in fetch;
-    ListOffsets: own ListOffsetsRequest in list_offsets, ListOffsetsResponse in list_offsets;
-    Metadata: library MetadataRequest in metadata_request, MetadataResponse in metadata_response;
-    OffsetCommit: own OffsetCommitRequest in offsets, OffsetCommitResponse in offsets;
-    OffsetFetch: own OffsetFetchRequest in offsets, OffsetFetchResponse in offsets;
-    FindCoordinator: library FindCoordinatorRequest in find_coordinator_request, FindCoordinatorResponse in find_coordinator_response;
-    JoinGroup: library JoinGroupRequest in join_group_request, JoinGroupResponse in join_group_response;
-    Heartbeat: library HeartbeatRequest in heartbeat_request, HeartbeatResponse in heartbeat_response;
-    LeaveGroup: library LeaveGroupRequest in leave_group_request, LeaveGroupResponse in leave_group_response;
-    SyncGroup: library SyncGroupRequest in sync_group_request, SyncGroupResponse in sync_group_response;
-    DescribeGroups: library DescribeGroupsRequest in describe_groups_request, DescribeGroupsResponse in describe_groups_response;
-    ListGroups: library ListGroupsRequest in list_groups_request, ListGroupsResponse in list_groups_response;
-    ApiVersions: own ApiVersionsRequest in api_versions, ApiVersionsResponse in api_versions;
-    CreateTopics: library CreateTopicsRequest in create_topics_request, CreateTopicsResponse in create_topics_response;
-    DeleteTopics: library DeleteTopicsRequest in delete_topics_request, DeleteTopicsResponse in delete_topics_response;
-    DeleteRecords: library DeleteRecordsRequest in delete_records_request, DeleteRecordsResponse in delete_records_response;
-    InitProducerId: library InitProducerIdRequest in init_producer_id_request, InitProducerIdResponse in init_producer_id_response;
-    OffsetForLeaderEpoch: library OffsetForLeaderEpochRequest in offset_for_leader_epoch_request, OffsetForLeaderEpochResponse in offset_for_leader_epoch_response;
-    AddPartitionsToTxn: library AddPartitionsToTxnRequest in add_partitions_to_txn_request, AddPartitionsToTxnResponse in add_partitions_to_txn_response;
-    AddOffsetsToTxn: library AddOffsetsToTxnRequest in add_offsets_to_txn_request, AddOffsetsToTxnResponse in add_offsets_to_txn_response;
-    EndTxn: library EndTxnRequest in end_txn_request, EndTxnResponse in end_txn_response;
-    WriteTxnMarkers: own WriteTxnMarkersRequest in transactions, WriteTxnMarkersResponse in transactions;
-    TxnOffsetCommit: own TxnOffsetCommitRequest in transactions, TxnOffsetCommitResponse in transactions;
-    DescribeConfigs: library DescribeConfigsRequest in describe_configs_request, DescribeConfigsResponse in describe_configs_response;
-    AlterConfigs: library AlterConfigsRequest in alter_configs_request, AlterConfigsResponse in alter_configs_response;
-    AlterReplicaLogDirs: library AlterReplicaLogDirsRequest in alter_replica_log_dirs_request, AlterReplicaLogDirsResponse in alter_replica_log_dirs_response;
-    DescribeLogDirs: own DescribeLogDirsRequest in describe_log_dirs, DescribeLogDirsResponse in describe_log_dirs;
-    CreatePartitions: library CreatePartitionsRequest in create_partitions_request, CreatePartitionsResponse in create_partitions_response;
-    DeleteGroups: own DeleteGroupsRequest in delete_groups, DeleteGroupsResponse in delete_groups;
-    IncrementalAlterConfigs: library IncrementalAlterConfigsRequest in incremental_alter_configs_request, IncrementalAlterConfigsResponse in incremental_alter_configs_response;
-    OffsetDelete: library OffsetDeleteRequest in offset_delete_request, OffsetDeleteResponse in offset_delete_response;
-    DescribeQuorum: library DescribeQuorumRequest in describe_quorum_request, DescribeQuorumResponse in describe_quorum_response;
-    UpdateFeatures: library UpdateFeaturesRequest in update_features_request, UpdateFeaturesResponse in update_features_response;
-    DescribeCluster: library DescribeClusterRequest in describe_cluster_request, DescribeClusterResponse in describe_cluster_response;
-    DescribeProducers: library DescribeProducersRequest in describe_producers_request, DescribeProducersResponse in describe_producers_response;
-    DescribeTransactions: library DescribeTransactionsRequest in describe_transactions_request, DescribeTransactionsResponse in describe_transactions_response;
-    ListTransactions: library ListTransactionsRequest in list_transactions_request, ListTransactionsResponse in list_transactions_response;
-    ConsumerGroupHeartbeat: library ConsumerGroupHeartbeatRequest in consumer_group_heartbeat_request, ConsumerGroupHeartbeatResponse in consumer_group_heartbeat_response;
-    ConsumerGroupDescribe: library ConsumerGroupDescribeRequest in consumer_group_describe_request, ConsumerGroupDescribeResponse in consumer_group_describe_response;
-    ListConfigResources: library ListConfigResourcesRequest in list_config_resources_request, ListConfigResourcesResponse in list_config_resources_response;
-    DescribeTopicPartitions: library DescribeTopicPartitionsRequest in describe_topic_partitions_request, DescribeTopicPartitionsResponse in describe_topic_partitions_response;
+    Produce: own ProduceRequest, ProduceResponse in produce;
+    Fetch: own FetchRequest, FetchResponse in fetch;
+    ListOffsets: own ListOffsetsRequest, ListOffsetsResponse in list_offsets;
+    Metadata: library MetadataRequest, MetadataResponse;
+    OffsetCommit: own OffsetCommitRequest, OffsetCommitResponse in offsets;
+    OffsetFetch: own OffsetFetchRequest, OffsetFetchResponse in offsets;
+    FindCoordinator: library FindCoordinatorRequest, FindCoordinatorResponse;
+    JoinGroup: library JoinGroupRequest, JoinGroupResponse;
+    Heartbeat: library HeartbeatRequest, HeartbeatResponse;
+    LeaveGroup: library LeaveGroupRequest, LeaveGroupResponse;
+    SyncGroup: library SyncGroupRequest, SyncGroupResponse;
+    DescribeGroups: library DescribeGroupsRequest, DescribeGroupsResponse;
+    ListGroups: library ListGroupsRequest, ListGroupsResponse;
+    ApiVersions: own ApiVersionsRequest, ApiVersionsResponse in api_versions;
+    CreateTopics: library CreateTopicsRequest, CreateTopicsResponse;
+    DeleteTopics: library DeleteTopicsRequest, DeleteTopicsResponse;
+    DeleteRecords: library DeleteRecordsRequest, DeleteRecordsResponse;
+    InitProducerId: library InitProducerIdRequest, InitProducerIdResponse;
+    OffsetForLeaderEpoch: library OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse;
+    AddPartitionsToTxn: library AddPartitionsToTxnRequest, AddPartitionsToTxnResponse;
+    AddOffsetsToTxn: library AddOffsetsToTxnRequest, AddOffsetsToTxnResponse;
+    EndTxn: library EndTxnRequest, EndTxnResponse;
+    WriteTxnMarkers: own WriteTxnMarkersRequest, WriteTxnMarkersResponse in transactions;
+    TxnOffsetCommit: own TxnOffsetCommitRequest, TxnOffsetCommitResponse in transactions;
+    DescribeConfigs: library DescribeConfigsRequest, DescribeConfigsResponse;
+    AlterConfigs: library AlterConfigsRequest, AlterConfigsResponse;
+    AlterReplicaLogDirs: library AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse;
+    DescribeLogDirs: own DescribeLogDirsRequest, DescribeLogDirsResponse in describe_log_dirs;
+    CreatePartitions: library CreatePartitionsRequest, CreatePartitionsResponse;
+    DeleteGroups: own DeleteGroupsRequest, DeleteGroupsResponse in delete_groups;
+    IncrementalAlterConfigs: library IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;
+    OffsetDelete: library OffsetDeleteRequest, OffsetDeleteResponse;
+    DescribeQuorum: library DescribeQuorumRequest, DescribeQuorumResponse;
+    UpdateFeatures: library UpdateFeaturesRequest, UpdateFeaturesResponse;
+    DescribeCluster: library DescribeClusterRequest, DescribeClusterResponse;
+    DescribeProducers: library DescribeProducersRequest, DescribeProducersResponse;
+    DescribeTransactions: library DescribeTransactionsRequest, DescribeTransactionsResponse;
+    ListTransactions: library ListTransactionsRequest, ListTransactionsResponse;
+    ConsumerGroupHeartbeat: library ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
+    ConsumerGroupDescribe: library ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
+    ListConfigResources: library ListConfigResourcesRequest, ListConfigResourcesResponse;
+    DescribeTopicPartitions: library DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
 }

@@ -1,6 +1,6 @@
 //! Records of consumer groups (KIP-848) in `__consumer_offsets`, in Kafka 4.4's format.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::RecordSchemas;
 use super::group::{encode_with_prefix, split_prefix};
@@ -28,9 +28,10 @@ macro_rules! consumer_group_records {
             pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
                 match self {
                     $(Self::$name(key, value) => {
-                        let key = encode_with_prefix($kind, |out: &mut BytesMut| key.encode(out, 0))?;
+                        let key = encode_with_prefix($kind, |out| key.encode(out, 0))?;
                         let value = value.as_ref();
-                        let value = value.map(|value| encode_with_prefix(0, |out| value.encode(out, 0)));
+                        let value =
+                            value.map(|value| encode_with_prefix(0, |out| value.encode(out, 0)));
                         Ok((key, value.transpose()?))
                     })*
                 }

@@ -1,5 +1,5 @@
-//! Records of `__transaction_state` in Kafka 4.4's format. A key starts with the record type, a value
-//! with its version, two bytes each.
+//! Records of `__transaction_state` in Kafka 4.4's format. A key starts with the record type, a
+//! value with its version, two bytes each.
 
 use bytes::Bytes;
 
