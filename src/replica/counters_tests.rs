@@ -28,15 +28,15 @@ async fn a_rejected_batch_is_counted_according_to_the_check_it_failed() {
     #[rustfmt::skip]
     let table = [
         // name          partition  acks  records
-        ("no partition", 7,         1,    batch(&["a"]),          ""),
-        ("acks",         0,         2,    batch(&["a"]),          ""),
-        ("no batch",     0,         1,    Bytes::new(),           ""),
-        ("magic 1",      0,         1,    batch_with_byte(16, 1),         ""),
-        ("base offset",  0,         1,    batch_with_byte(7, 1),          failed),
-        ("short record", 0,         1,    batch_with_byte(61, 2),         failed),
-        ("no records",   0,         1,    batch_with_byte(60, 0),         misnumbered),
-        ("wrong count",  0,         1,    batch_with_byte(60, 5),         misnumbered),
-        ("control",      0,         1,    batch_with_byte(22, 0x20),      misnumbered),
+        ("no partition", 7,         1,    batch(&["a"]),                 ""),
+        ("acks",         0,         2,    batch(&["a"]),                 ""),
+        ("no batch",     0,         1,    Bytes::new(),                  ""),
+        ("magic 1",      0,         1,    batch_with_byte(16, 1),        ""),
+        ("base offset",  0,         1,    batch_with_byte(7, 1),         failed),
+        ("short record", 0,         1,    batch_with_byte(61, 2),        failed),
+        ("no records",   0,         1,    batch_with_byte(60, 0),        misnumbered),
+        ("wrong count",  0,         1,    batch_with_byte(60, 5),        misnumbered),
+        ("control",      0,         1,    batch_with_byte(22, 0x20),     misnumbered),
         ("no sequence",  0,         1,    idempotent_batch(5, 0, -1, 1), misnumbered),
     ];
     for (name, partition, acks, records, expected) in table {

@@ -125,9 +125,11 @@ mod tests {
     use crate::replica::PartitionJournal;
     use crate::replica::testing::*;
 
-    fn assert_metrics(node: &TestNode, ends: &[&str]) {
+    fn assert_metrics(node: &TestNode, suffixes: &[&str]) {
         let text = node.metrics.render();
-        ends.iter().for_each(|end| assert!(text.contains(&format!("_{end}\n")), "{end}: {text}"));
+        suffixes
+            .iter()
+            .for_each(|suffix| assert!(text.contains(&format!("_{suffix}\n")), "{suffix}: {text}"));
     }
 
     #[tokio::test(start_paused = true)]
@@ -139,7 +141,7 @@ mod tests {
             partition_change(1, 3, -2, Some(&[1])),
         ]);
         node.apply([partition_change(1, 4, 2, Some(&[2]))]);
-        let ends = [
+        let suffixes = [
             "underreplicatedpartitions 2",
             "underminisrpartitioncount 1",
             "atminisrpartitioncount 3",
@@ -147,7 +149,7 @@ mod tests {
             r#"insyncreplicascount{partition="2",topic="t"} 2"#,
             r#"replicascount{partition="4",topic="t"} 0"#,
         ];
-        assert_metrics(&node, &ends);
+        assert_metrics(&node, &suffixes);
     }
 
     #[tokio::test(start_paused = true)]
@@ -155,14 +157,14 @@ mod tests {
         let node = TestNode::with_topic(&[]);
         let producer_id = ProducerId(5);
         let producer_epoch = ProducerEpoch(0);
-        let write = AppendMode::Transactional {
+        let mode = AppendMode::Transactional {
             producer_id,
             producer_epoch,
             verification_guard: VerificationGuard::NotRequired,
         };
         let records = vec![JournalRecord { key: None, value: None }; 2];
         let journal = PartitionJournal::new(node.replicas.writer.clone(), node.partition(0));
-        journal.append(0, 0, JournalBatch { mode: write, records, timestamp_ms: NOW_MS }).unwrap();
+        journal.append(0, 0, JournalBatch { mode, records, timestamp_ms: NOW_MS }).unwrap();
         let lag = r#"laststableoffsetlag{partition="0",topic="t"} 2"#;
         assert_metrics(&node, &[lag, "messagesin_total 2", "totalproducerequests_total 1"]);
         for (seconds, late) in [(359, 0), (2, 1)] {

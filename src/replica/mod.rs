@@ -15,6 +15,9 @@
 //! | `cleaner/` | [`LogCleaner`] | schedules compaction |
 //! | `housekeeping.rs` | `Housekeeper` | periodic retention, checkpoints and flushes |
 //!
+//! `replicas.rs` connects the components, `gauges.rs` reports their metrics, and `error.rs` and
+//! `memory.rs` define the errors and the memory limits that they share.
+//!
 //! # Invariants
 //! - A record below the high watermark never changes, and is not lost while an in-sync replica
 //!   survives. Only [`Partition`] advances the high watermark.

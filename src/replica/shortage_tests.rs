@@ -38,9 +38,9 @@ async fn clients_get_a_retriable_error_and_nothing_goes_offline() {
         let mut tries = 0;
         while summarize(&node.produce(vec![(0, batch(&["a"]))]).await[0]) != ("ok", 0) {
             tries += 1;
-            assert!(tries <= CONSECUTIVE_FAULTS, "{on:?}: never taken");
+            assert!(tries <= CONSECUTIVE_FAULTS, "{on:?}: the batch was never accepted");
         }
-        assert!(tries > 0, "{on:?}: nobody was told");
+        assert!(tries > 0, "{on:?}: no append hit the fault");
         assert!(node.failed_dirs.lock().unwrap().is_empty(), "{on:?}");
     }
     let node = TestNode::with_topic(&[]);
@@ -91,7 +91,7 @@ async fn a_flush_that_fails_at_any_call_is_retried_and_acknowledged_later() {
         sim_disk(&node).crash(skipped_calls);
         drop(node);
     }
-    assert!(attempts > 12, "no flush was put off");
+    assert!(attempts > 12, "no flush was retried");
 }
 
 #[tokio::test(start_paused = true)]
@@ -135,7 +135,10 @@ async fn housekeeping_recovers_from_a_shortage_at_any_call() {
             }
             let case = format!("{on:?}, call {skipped_calls}");
             assert!(node.failed_dirs.lock().unwrap().is_empty(), "{case}");
-            assert!(node.partition(0).offsets().unwrap().log_start > 0, "{case}: all is kept");
+            assert!(
+                node.partition(0).offsets().unwrap().log_start > 0,
+                "{case}: retention never ran"
+            );
             // Clear the remaining faults so that listing the directory succeeds.
             sim_disk(&node).kill();
             let entries = node.env.files.list("/data/t-0".as_ref()).unwrap();
@@ -157,7 +160,7 @@ async fn a_journal_append_succeeds_after_a_shortage() {
     };
     let rejected =
         (0..CONSECUTIVE_FAULTS).take_while(|_| journal.append(0, 0, batch()).is_err()).count();
-    assert!(rejected > 0, "no append met it");
+    assert!(rejected > 0, "no append hit the fault");
     assert_eq!(journal.check_ready(), Ok(()));
     assert_eq!(journal.end_offset(), 1);
 }

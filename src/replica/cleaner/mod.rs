@@ -103,7 +103,7 @@ impl LogCleaner {
     ) -> Arc<Self> {
         let read_checkpoints = |dir: &ManagedLogDir| {
             let offsets = dir.storage().read_cleaner_checkpoint().unwrap_or_else(|error| {
-                tracing::warn!(%error, "cannot read the cleaner checkpoint, logs are cleaned again");
+                tracing::warn!(%error, "cleaner checkpoint unreadable, cleaning all logs again");
                 BTreeMap::new()
             });
             let row = |(name, first_dirty_offset)| {
@@ -210,7 +210,7 @@ impl LogCleaner {
         true
     }
 
-    /// Marks the partition that the worker was cleaning as uncleanable, so that it can move on.
+    /// Marks the partition that the worker was cleaning as uncleanable, so that it is not retried.
     fn handle_worker_panic(&self, worker_id: usize, error: &str) {
         let in_progress =
             self.state().workers.get_mut(&worker_id).and_then(|worker| worker.partition.take());
@@ -238,7 +238,7 @@ impl LogCleaner {
             let ratio = cleanable.dirty_ratio();
             max_dirty = max_dirty.max(ratio);
             let is_overdue = cleanable.overdue_ms > 0 && cleanable.cleanable_bytes > 0;
-            let is_filthier = best.as_ref().is_none_or(|b| ratio > b.cleanable.dirty_ratio());
+            let is_filthier = best.as_ref().is_none_or(|best| ratio > best.cleanable.dirty_ratio());
             if (is_overdue || ratio > config.min_cleanable_dirty_ratio) && is_filthier {
                 best = Some(LogToClean { partition, cleanable, overdue_ms: 0 });
             }
@@ -302,9 +302,9 @@ impl LogCleaner {
         let checkpoint = state.checkpoints[partition.dir_index()].get(&partition.name());
         // Ignore the checkpoint of a deleted topic that had the same name.
         let checkpoint =
-            checkpoint.filter(|c| c.topic_id.is_none_or(|id| id == partition.topic_id));
+            checkpoint.filter(|entry| entry.topic_id.is_none_or(|id| id == partition.topic_id));
         CleanBounds {
-            clean_until: checkpoint.map(|compacted| compacted.first_dirty_offset),
+            clean_until: checkpoint.map(|entry| entry.first_dirty_offset),
             last_stable_offset,
             min_lag_ms: config.min_compaction_lag_ms,
             max_lag_ms: config.max_compaction_lag_ms,
@@ -343,7 +343,7 @@ impl LogCleaner {
                 .insert(partition.name(), CleanerCheckpoint { topic_id, first_dirty_offset });
             state.checkpoints[dir]
                 .iter()
-                .map(|(name, c)| (name.clone(), c.first_dirty_offset))
+                .map(|(name, entry)| (name.clone(), entry.first_dirty_offset))
                 .collect()
         };
         if let Err(error) = self.log_dirs.opened()[dir].storage().write_cleaner_checkpoint(&rows) {

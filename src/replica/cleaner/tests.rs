@@ -120,7 +120,7 @@ async fn a_corrupt_log_is_marked_uncleanable_and_others_are_still_cleaned() {
     let text = node.metrics.render();
     assert!(text.contains(count), "{text}");
     assert!(!text.contains("uncleanable_bytes{logDirectory=\"/data\"} 0\n"));
-    assert!(node.failed_dirs.lock().unwrap().is_empty(), "the directory is sound");
+    assert!(node.failed_dirs.lock().unwrap().is_empty(), "the directory stays online");
     node.delete_topic(1);
     cleaner.clean_filthiest(0);
     let none = "uncleanable_partitions_count{logDirectory=\"/data\"} 0\n";
@@ -171,7 +171,7 @@ async fn workers_clean_in_the_background_and_follow_the_configuration() {
     let cleaner = LogCleaner::start(&node.env, &node.metrics, &node.replicas, default_settings());
     let cleaned = || offsets(&node, 0).len() + offsets(&node, 1).len() == 6;
     node.env.clock.sleep(Duration::from_millis(14_900)).await;
-    assert!(!cleaned(), "the pause comes first");
+    assert!(!cleaned(), "workers start with a backoff");
     cleaner.configure(CleanerKeys { backoff_ms: 10, threads: 2, ..default_settings() });
     for _ in 0..1_000 {
         node.env.clock.sleep(Duration::from_millis(10)).await;
@@ -225,5 +225,5 @@ async fn an_invalid_compaction_setting_suspends_compaction() {
     let cleaner = node.manual_cleaner();
     assert!(!cleaner.clean_filthiest(0));
     node.apply([config_record("t", "delete.retention.ms", Some("1"))]);
-    assert!(cleaner.clean_filthiest(0), "it can be read now");
+    assert!(cleaner.clean_filthiest(0), "the setting is valid now");
 }

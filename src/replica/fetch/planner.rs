@@ -74,7 +74,7 @@ struct FetchPlan {
 }
 
 /// The data available to a fetch, regardless of how much of it fits into the response. As in Kafka,
-/// this decides whether a delayed_requests completes.
+/// this decides whether a waiting fetch completes.
 #[derive(Clone, Copy, Default)]
 struct FetchBacklog {
     /// The available bytes, with each partition capped at its own limit.
@@ -196,8 +196,7 @@ impl ReplicaReader {
                         remaining_bytes.saturating_sub_unsigned(read.size_bytes() as u32);
                     plan.must_respond_now |= read.diverging_epoch.is_some();
                 }
-                // As in Kafka, an unknown topic does not stop the fetch from waiting for the
-                // others.
+                // As in Kafka, an unknown topic does not prevent waiting for the others.
                 Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition))
                 | Err(ReplicaError::Client(ReplicaClientError::UnknownTopicId)) => {}
                 Err(_) => plan.must_respond_now = true,
@@ -282,9 +281,8 @@ impl FetchPlan {
         self.must_respond_now || self.local_partitions == 0 || self.bytes >= min_bytes
     }
 
-    /// Whether a delayed_requests completes. `initial_partitions` is the value that
-    /// `local_partitions`
-    /// had when the wait began.
+    /// Whether a waiting fetch completes. `initial_partitions` is the value that
+    /// `local_partitions` had when the wait began.
     fn ends_wait(&self, params: &FetchParams, initial_partitions: usize) -> bool {
         let min_bytes = usize::try_from(params.min_bytes).unwrap_or(0);
         let FetchBacklog { bytes, is_behind } = self.backlog;

@@ -31,17 +31,17 @@ async fn size_limits_apply_after_the_first_batch() {
     let l = len as i32;
     #[rustfmt::skip]
     let table = [
-        // what                   asked                              max bytes       bytes
-        ("all",                   vec![(0, 0, 9999), (1, 0, 9999)],  1 << 20,        vec![3 * len, 3 * len]),
-        ("cut as Kafka cuts",     vec![(0, 0, l + 500)],             1 << 20,        vec![len + 500]),
-        ("tiny partition limit",  vec![(0, 0, 1), (1, 0, 1)],        1 << 20,        vec![len, 0]),
-        ("tiny limit",            vec![(0, 0, 9999), (1, 0, 9999)],  10,             vec![len, 0]),
-        ("swapped",               vec![(1, 0, 9999), (0, 0, 9999)],  10,             vec![len, 0]),
-        ("what is left",          vec![(0, 0, 9999), (1, 0, 9999)],  4 * l + 500,    vec![3 * len, len + 500]),
-        ("too little is left",    vec![(0, 0, 9999), (1, 0, 9999)],  3 * l + 500,    vec![3 * len, 0]),
-        ("from the middle",       vec![(0, 1, 9999)],                1 << 20,        vec![2 * len]),
-        ("empty ones first",      vec![(0, 3, 9999), (1, 0, 1)],     1 << 20,        vec![0, len]),
-        ("no room at all",        vec![(0, 0, 0)],                   0,              vec![len]),
+        // case                  partitions                        max bytes    bytes
+        ("all",                  vec![(0, 0, 9999), (1, 0, 9999)], 1 << 20,     vec![3 * len, 3 * len]),
+        ("truncated batch",      vec![(0, 0, l + 500)],            1 << 20,     vec![len + 500]),
+        ("tiny partition limit", vec![(0, 0, 1), (1, 0, 1)],       1 << 20,     vec![len, 0]),
+        ("tiny limit",           vec![(0, 0, 9999), (1, 0, 9999)], 10,          vec![len, 0]),
+        ("swapped",              vec![(1, 0, 9999), (0, 0, 9999)], 10,          vec![len, 0]),
+        ("remaining budget",     vec![(0, 0, 9999), (1, 0, 9999)], 4 * l + 500, vec![3 * len, len + 500]),
+        ("too little is left",   vec![(0, 0, 9999), (1, 0, 9999)], 3 * l + 500, vec![3 * len, 0]),
+        ("from the middle",      vec![(0, 1, 9999)],               1 << 20,     vec![2 * len]),
+        ("empty ones first",     vec![(0, 3, 9999), (1, 0, 1)],    1 << 20,     vec![0, len]),
+        ("zero limits",          vec![(0, 0, 0)],                  0,           vec![len]),
     ];
     for (name, requested, max_bytes, bytes) in table {
         let params = FetchParams { max_bytes, ..node.fetch_params(&requested) };
@@ -97,14 +97,14 @@ async fn leader_epochs_fence_readers_and_detect_divergence() {
     assert_eq!(epoch, 1);
     #[rustfmt::skip]
     let table = [
-        // offset  current         last            told             diverging
-        (0,        Some(epoch),    None,           "ok",            None),
-        (0,        Some(0),        None,           "fenced epoch",  None),
-        (0,        Some(2),        None,           "unknown epoch", None),
-        (2,        None,           Some(0),        "ok",            None),
-        (3,        None,           Some(0),        "ok",            Some((0, 2))),
-        (3,        None,           Some(1),        "ok",            None),
-        (3,        None,           Some(9),        "out of range",  None),
+        // offset  current      last     expected         diverging
+        (0,        Some(epoch), None,    "ok",            None),
+        (0,        Some(0),     None,    "fenced epoch",  None),
+        (0,        Some(2),     None,    "unknown epoch", None),
+        (2,        None,        Some(0), "ok",            None),
+        (3,        None,        Some(0), "ok",            Some((0, 2))),
+        (3,        None,        Some(1), "ok",            None),
+        (3,        None,        Some(9), "out of range",  None),
     ];
     for (offset, current, last, expected_label, diverging) in table {
         let result = node.replicas.reader.fetch(params(offset, current, last)).await;
@@ -163,16 +163,16 @@ async fn a_long_poll_ends_on_data_an_error_or_its_timeout() {
     let second = Duration::from_secs(1);
     #[rustfmt::skip]
     let table = [
-        // what                    asked                          min bytes  waits
-        ("enough is there",        vec![(0, 0, 9999)],            1,         false),
-        ("min bytes 0",            vec![(0, 3, 9999)],            0,         false),
-        ("idle",                   vec![(0, 3, 9999)],            1,         true),
-        ("too little",             vec![(0, 0, 9999)],            99_999,    true),
-        ("out of range beside",    vec![(0, 3, 9999), (1, 9, 1)], 1,         false),
-        ("other leader beside",    vec![(0, 3, 9999), (2, 0, 1)], 1,         false),
-        ("unknown alone",          vec![(7, 0, 9999)],            1,         false),
-        ("unknown beside",         vec![(0, 3, 9999), (7, 0, 1)], 1,         true),
-        ("nothing asked",          vec![],                        1,         false),
+        // case                   partitions                     min bytes  waits
+        ("enough data",           vec![(0, 0, 9999)],            1,         false),
+        ("min bytes 0",           vec![(0, 3, 9999)],            0,         false),
+        ("idle",                  vec![(0, 3, 9999)],            1,         true),
+        ("too little",            vec![(0, 0, 9999)],            99_999,    true),
+        ("idle and out of range", vec![(0, 3, 9999), (1, 9, 1)], 1,         false),
+        ("idle and not leader",   vec![(0, 3, 9999), (2, 0, 1)], 1,         false),
+        ("unknown alone",         vec![(7, 0, 9999)],            1,         false),
+        ("idle and unknown",      vec![(0, 3, 9999), (7, 0, 1)], 1,         true),
+        ("no partitions",         vec![],                        1,         false),
     ];
     for (name, requested, min_bytes, waits) in table {
         let params = FetchParams { max_wait: second, min_bytes, ..node.fetch_params(&requested) };
@@ -228,10 +228,10 @@ async fn a_long_poll_does_not_wait_when_the_consumer_has_a_backlog() {
     let second = Duration::from_secs(1);
     #[rustfmt::skip]
     let table: [(&TestNode, LongPollCase<'_>); 6] = [
-        // what                                 asked                              min bytes  max bytes    waits
+        // case                                 partitions                         min bytes  max bytes    waits
         (&node, ("both together are enough",    vec![(0, 2, 9999), (1, 2, 9999)],  l + 500,   l + 500,     false)),
         (&node, ("one alone is not",            vec![(0, 2, 9999)],                l + 500,   l + 500,     true)),
-        (&node, ("cut by their own limits",     vec![(0, 2, 500), (1, 2, 500)],    l + 500,   l + 500,     true)),
+        (&node, ("per-partition limits",        vec![(0, 2, 500), (1, 2, 500)],    l + 500,   l + 500,     true)),
         (&old,  ("an older segment",            vec![(0, 0, 9999)],                99_999,    1 << 20,     false)),
         (&old,  ("the newest segment",          vec![(0, 2, 9999)],                99_999,    1 << 20,     true)),
         (&old,  ("an older one, nothing fits",  vec![(0, 2, 9999), (0, 0, 1)],     99_999,    1 << 20,     false)),
@@ -259,7 +259,7 @@ async fn a_waiting_fetch_completes_when_one_of_its_topics_is_deleted() {
     let mut fetch = std::pin::pin!(replicas.reader.fetch(params));
     assert!(poll_once(fetch.as_mut()).await.is_none());
     node.delete_topic(2);
-    let result = poll_once(fetch.as_mut()).await.expect("told at once");
+    let result = poll_once(fetch.as_mut()).await.expect("the fetch completes immediately");
     assert_eq!(summarize_fetch(&result), [("ok", 0), ("unknown", 0)]);
 }
 
@@ -277,7 +277,7 @@ async fn a_waiting_fetch_completes_when_its_topic_is_deleted() {
         if is_recreated {
             node.create_topic("t", 2, 1, &[]);
         }
-        let result = poll_once(fetch.as_mut()).await.expect("told at once");
+        let result = poll_once(fetch.as_mut()).await.expect("the fetch completes immediately");
         assert_eq!(summarize_fetch(&result), [("unknown", 0)], "{by_topic_id} {is_recreated}");
     }
 }

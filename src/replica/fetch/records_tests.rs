@@ -111,7 +111,7 @@ async fn small_responses_are_copied_up_to_the_node_wide_limit() {
         assert!((HELD_BYTES_MAX / 2..=HELD_BYTES_MAX).contains(&bytes_in_memory(&responses)));
         let all_are_whole =
             |response: &FetchedRecords| offsets(response[0].as_ref().unwrap()) == whole;
-        assert!(responses.iter().all(all_are_whole), "nobody fails, nobody gets less");
+        assert!(responses.iter().all(all_are_whole), "every response is complete");
         // Dropping the responses frees their memory for the second iteration.
     }
 }
@@ -152,7 +152,7 @@ async fn records_are_copied_when_slow_readers_hold_all_descriptors() {
     let mut next = 0;
     while next < 10 {
         let response = fetch_records(&node, &[(1, next, 1 << 20), (0, next, 1 << 20)]).await;
-        assert!(in_file(response[1].as_ref().unwrap()), "it is open anyway");
+        assert!(in_file(response[1].as_ref().unwrap()), "the segment is already open");
         let stored = response[0].as_ref().unwrap();
         let read = offsets(stored);
         assert!(!in_file(stored) && (1..=2).contains(&read.len()) && read[0] == next, "{read:?}");
@@ -175,7 +175,7 @@ async fn records_are_copied_when_slow_readers_hold_all_descriptors() {
     assert!((COPIED_BYTES_MAX * 9 / 10..=COPIED_BYTES_MAX).contains(&held_bytes), "{held_bytes}");
     assert!(
         response.partitions.iter().all(|fetched| fetched.result.is_ok()),
-        "the others come next time"
+        "omitted records are not an error"
     );
     drop(slow);
     assert!(in_file(fetch_records(&node, &[(1, 0, 1 << 20)]).await[0].as_ref().unwrap()));
@@ -222,7 +222,7 @@ async fn a_corrupt_batch_ends_the_read_of_its_partition_only() {
         assert_eq!(
             offsets(response[1].as_ref().unwrap()),
             [5, 6, 7, 8, 9],
-            "behind it all is well"
+            "later batches are readable"
         );
         assert_eq!(offsets(response[2].as_ref().unwrap()), (4..10).collect::<Vec<_>>());
     }

@@ -69,13 +69,6 @@ enum FetchKind {
     Incremental { session: Arc<Mutex<FetchSession>>, epoch: i32 },
 }
 
-impl SessionTicket {
-    /// Whether the response lists only the partitions that changed.
-    pub fn is_incremental(&self) -> bool {
-        matches!(self.0, FetchKind::Incremental { .. })
-    }
-}
-
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum TopicKey {
     Name(TopicName),

@@ -102,7 +102,7 @@ fn a_session_returns_only_changes_and_rejects_wrong_epochs() {
         ("high watermark moved",  2, &moved,          Ok((id, vec![1]))),
         ("an error",              3, &failed,         Ok((id, vec![0]))),
         ("the error stays",       4, &failed,         Ok((id, vec![0]))),
-        ("the error goes",        5, &moved,          Ok((id, vec![0]))),
+        ("the error clears",      5, &moved,          Ok((id, vec![0]))),
         ("log start moved",       6, &trimmed,        Ok((id, vec![0, 1]))),
         ("nothing new",           7, &trimmed,        Ok((id, vec![]))),
     ];
@@ -123,8 +123,8 @@ fn partitions_join_change_and_leave_a_session() {
     assert_eq!(serve_fetch(&sessions, session_params(id, 1, &[2]), at(0), read), Ok((id, vec![2])));
     let mut forget = session_params(id, 2, &[]);
     forget.forgotten = vec![(TopicRef::Name("t".into()), 0)];
-    let fetching = sessions.begin_fetch(forget, at(0)).unwrap();
-    assert_eq!(fetching.partitions.iter().map(|p| p.partition).collect::<Vec<_>>(), [2]);
+    let context = sessions.begin_fetch(forget, at(0)).unwrap();
+    assert_eq!(context.partitions.iter().map(|p| p.partition).collect::<Vec<_>>(), [2]);
     let mut all = session_params(id, 3, &[5]);
     all.forgotten = vec![(TopicRef::Name("t".into()), 2), (TopicRef::Name("t".into()), 5)];
     assert_eq!(serve_fetch(&sessions, all, at(0), read), Ok((NO_SESSION, vec![5])));
@@ -200,5 +200,5 @@ fn sessions_together_hold_no_more_partitions_than_their_limit() {
     assert_eq!(fetch(session_params(id, 2, &[1]), 0), Err(FetchSessionError::NotFound { id }));
     assert_eq!(sessions.partition_count(), 2);
     fetch(session_params(0, 0, &[0, 1, 2]), 121).unwrap();
-    assert_eq!(sessions.partition_count(), 3, "the session that nobody used has made room");
+    assert_eq!(sessions.partition_count(), 3, "the stale session was evicted");
 }

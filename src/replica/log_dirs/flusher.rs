@@ -1,7 +1,7 @@
 //! Flushes logs in the background while appends continue.
 //!
-//! Each log directory has one flusher thread, which flushes everything that was queued while it was
-//! busy in one go (group commit). The simulation has no threads and uses a task instead.
+//! Each log directory has one flusher thread, which takes all queued partitions at once and
+//! flushes them together (group commit). The simulation has no threads and uses a task instead.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -86,16 +86,15 @@ impl FlushQueue {
 impl Flusher {
     /// Starts the flusher thread, or falls back to the blocking pool if no thread can be spawned.
     pub(super) fn start(env: &Env, on_failure: FlushFailureCallback, timer: FlushTimer) -> Self {
-        let inner = FlusherInner { timer: Some(timer), ..FlusherInner::default() };
-        let inner = Arc::new(inner);
+        let inner = Arc::new(FlusherInner { timer: Some(timer), ..FlusherInner::default() });
         let on_failure = Arc::new(on_failure);
         let started = env.tasks.has_threads() && {
-            let for_thread = inner.clone();
+            let inner = inner.clone();
             let files = env.files.clone();
-            let callback = on_failure.clone();
+            let on_failure = on_failure.clone();
             let started = env
                 .tasks
-                .spawn_thread("flusher", move || run_as_thread(&for_thread, &files, &callback));
+                .spawn_thread("flusher", move || run_as_thread(&inner, &files, &on_failure));
             if let Err(error) = &started {
                 tracing::warn!(%error, "cannot start a flusher thread, flushes may be slower");
             }
@@ -178,8 +177,8 @@ async fn run_as_task(inner: Arc<FlusherInner>, env: Env, on_failure: Arc<FlushFa
         let files = env.files.clone();
         let on_failure = on_failure.clone();
         let batch = pending.into_values().collect::<Vec<_>>();
-        let for_work = inner.clone();
-        let work = move || flush_together(&files, &batch, &on_failure, for_work.timer.as_ref());
+        let flusher = inner.clone();
+        let work = move || flush_together(&files, &batch, &on_failure, flusher.timer.as_ref());
         let deferred = match env.tasks.has_threads() {
             true => env.tasks.spawn_blocking(work).await.unwrap_or_default(),
             false => work(),

@@ -110,7 +110,7 @@ async fn a_directory_can_be_requested_before_the_topic_exists() {
     node.create_topic("t", 1, 3, &[]);
     assert_eq!([dir_index(&node, 0), dir_index(&node, 1), dir_index(&node, 2)], [1, 1, 0]);
     assert_eq!(request_move(&node, 0, "/b"), Ok(()));
-    assert!(node.replicas.mover.moving_partitions().is_empty(), "it is there already");
+    assert!(node.replicas.mover.moving_partitions().is_empty(), "the replica is already in /b");
 }
 
 #[tokio::test(start_paused = true)]
@@ -134,8 +134,8 @@ async fn a_replica_moves_while_it_is_written_to() {
     assert_eq!(describe_logs(&node), [("/b".into(), 0, false, 0)]);
     let offsets = partition.offsets().unwrap();
     assert_eq!((offsets.log_start, offsets.high_watermark, offsets.log_end), (2, 8, 8));
-    assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "the producer is known there");
-    assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "and so is its last batch");
+    assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "the producer state has moved");
+    assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "duplicates are still detected");
     assert_eq!(node.replicas.mover.pending_assignments(), []);
     let replica = node.replicas.topics.by_name("t").unwrap().partition(0).unwrap();
     assert_eq!(replica.dir_index(), 1);
@@ -163,7 +163,10 @@ async fn a_failed_directory_is_reported_after_its_assignments_and_stays_offline(
     let moves = node.replicas.mover.clone().run(assign, report_failed);
     let minute = std::time::Duration::from_secs(60);
     let clock = &node.env.clock;
-    assert!(clock.timeout_at(clock.deadline_in(minute), moves).await.is_none(), "it goes on");
+    assert!(
+        clock.timeout_at(clock.deadline_in(minute), moves).await.is_none(),
+        "the mover keeps running"
+    );
     let reports = reports.lock().unwrap().clone();
     assert_eq!(reports, ["2 replicas", "1 failed", "2 replicas", "1 failed"]);
     node.apply([partition_change(1, 0, -1, None)]);
@@ -189,7 +192,7 @@ async fn a_cancelled_move_deletes_the_future_log() {
     assert_eq!(
         node.replicas.mover.pending_assignments().len(),
         1,
-        "the controller is told that it stays"
+        "the original directory is reported again"
     );
 }
 
@@ -262,7 +265,10 @@ async fn a_directory_that_fails_goes_offline_alone() {
     node.replicas.log_dirs.take_offline(1, "gone");
     assert_eq!(*node.failed_dirs.lock().unwrap(), [false]);
     let results = node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
-    assert_eq!(results.iter().map(|it| summarize(it).0).collect::<Vec<_>>(), ["ok", "offline"]);
+    assert_eq!(
+        results.iter().map(|result| summarize(result).0).collect::<Vec<_>>(),
+        ["ok", "offline"]
+    );
     let dirs = node.replicas.log_dirs.describe(None);
     assert_eq!(dirs.iter().map(|dir| dir.online.is_some()).collect::<Vec<_>>(), [true, false]);
     let request_move = |path| {
@@ -272,8 +278,8 @@ async fn a_directory_that_fails_goes_offline_alone() {
     node.create_topic("u", 2, 2, &[]);
     let dir_indexes =
         [0, 1].map(|index| node.replicas.topics.partition("u", index).unwrap().dir_index());
-    assert_eq!(dir_indexes, [0, 0], "new ones go to what works");
-    node.replicas.log_dirs.take_offline(0, "gone too");
+    assert_eq!(dir_indexes, [0, 0], "new logs go to the online directory");
+    node.replicas.log_dirs.take_offline(0, "second failure");
     assert_eq!(*node.failed_dirs.lock().unwrap(), [false, true]);
 }
 
@@ -296,8 +302,9 @@ async fn a_log_in_a_directory_that_is_offline_at_startup_is_not_recreated() {
         MetadataRecord::Partition(record)
     };
     node.apply([topic_record(), assigned(0), assigned(1)]);
-    let state =
-        |index| node.partition(index).offsets().map(|it| it.log_end).map_err(|e| error_label(&e));
+    let state = |index| {
+        node.partition(index).offsets().map(|offsets| offsets.log_end).map_err(|e| error_label(&e))
+    };
     assert_eq!([state(0), state(1)], [Err("offline"), Ok(0)]);
 }
 
@@ -322,16 +329,16 @@ async fn a_duplicate_log_is_deleted_only_if_no_records_are_lost() {
     const ABC: &[&str] = &["a", "b", "c"];
     #[rustfmt::skip]
     let table: [DuplicateLogCase<'_>; 8] = [
-        // in /a       in /b          assigned  served          the other is
-        (ABC,          ABC,           Some(0),  ABC,            "-delete"),
-        (ABC,          &["a", "b"],   Some(0),  ABC,            "-delete"),
-        (&["a", "b"],  ABC,           Some(0),  &["a", "b"],    "-stray"),
-        (ABC,          &["x", "y"],   Some(0),  ABC,            "-stray"),
-        (ABC,          &["x", "y"],   Some(1),  &["x", "y"],    "-stray"),
-        (ABC,          ABC,           None,     ABC,            "-stray"),
+        // in /a      in /b        assigned  served       other log
+        (ABC,         ABC,         Some(0),  ABC,         "-delete"),
+        (ABC,         &["a", "b"], Some(0),  ABC,         "-delete"),
+        (&["a", "b"], ABC,         Some(0),  &["a", "b"], "-stray"),
+        (ABC,         &["x", "y"], Some(0),  ABC,         "-stray"),
+        (ABC,         &["x", "y"], Some(1),  &["x", "y"], "-stray"),
+        (ABC,         ABC,         None,     ABC,         "-stray"),
         // The empty log was created by a startup that did not find the other one.
-        (&[],          ABC,           Some(0),  ABC,            "-delete"),
-        (ABC,          &[],           None,     ABC,            "-delete"),
+        (&[],         ABC,         Some(0),  ABC,         "-delete"),
+        (ABC,         &[],         None,     ABC,         "-delete"),
     ];
     for (in_a, in_b, assigned, served, other) in table {
         let files = two_dirs().stop().await;
@@ -363,11 +370,11 @@ async fn a_duplicate_log_is_deleted_only_if_no_records_are_lost() {
 async fn a_log_assigned_to_an_unconfigured_directory_is_not_recreated() {
     #[rustfmt::skip]
     let table = [
-        // assigned to                  is offline
-        (Uuid::nil(),                   false),
-        (Uuid::from_u128(1),            false),
-        (LOST_DIRECTORY_ID,                true),
-        (Uuid::from_u128(700),          true),
+        // assigned to         is offline
+        (Uuid::nil(),          false),
+        (Uuid::from_u128(1),   false),
+        (LOST_DIRECTORY_ID,    true),
+        (Uuid::from_u128(700), true),
     ];
     for (directory, is_offline) in table {
         let mut node = two_dirs();

@@ -1,4 +1,4 @@
-//! The append path. Every batch reaches a partition's log through [`Partition::append`].
+//! The append path. Every new batch reaches the log through [`Partition::append`].
 //!
 //! Writers differ only in their [`AppendParams`]. To add a kind of writer, add an [`AppendSource`].
 

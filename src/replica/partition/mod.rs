@@ -1,6 +1,6 @@
 //! [`Partition`]: one replica on this broker, with its log, leadership and high watermark.
 //!
-//! All mutable state is in `state.rs`, behind one lock that only this module can take. This file
+//! The mutable state is in `state.rs`, behind one lock that only this module can take. This file
 //! handles leadership changes and shutdown, and each other file adds one group of operations:
 //! - `append.rs`: the append path, and the acknowledgements that follow an append.
 //! - `read.rs`: planning a fetch.

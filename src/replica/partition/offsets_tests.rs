@@ -89,13 +89,13 @@ async fn lookups_are_fenced_by_epoch_and_unavailable_while_the_high_watermark_la
     };
     #[rustfmt::skip]
     let table = [
-        // partition  lookup                   epoch    answer
-        (0,           OffsetSpec::Latest,          Some(0), "ok"),
-        (0,           OffsetSpec::Latest,          Some(1), "unknown epoch"),
-        (2,           OffsetSpec::Latest,          Some(0), "fenced epoch"),
-        (2,           OffsetSpec::Latest,          None,    "not available"),
-        (2,           OffsetSpec::AtOrAfter(0),    None,    "not available"),
-        (2,           OffsetSpec::Earliest,        None,    "ok"),
+        // partition  lookup                    epoch    expected
+        (0,           OffsetSpec::Latest,       Some(0), "ok"),
+        (0,           OffsetSpec::Latest,       Some(1), "unknown epoch"),
+        (2,           OffsetSpec::Latest,       Some(0), "fenced epoch"),
+        (2,           OffsetSpec::Latest,       None,    "not available"),
+        (2,           OffsetSpec::AtOrAfter(0), None,    "not available"),
+        (2,           OffsetSpec::Earliest,     None,    "ok"),
     ];
     for (partition, spec, epoch, expected) in table {
         assert_eq!(list(partition, spec, epoch), expected, "{partition} {spec:?} {epoch:?}");
@@ -137,13 +137,13 @@ async fn an_epoch_ends_where_the_next_begins() {
     };
     #[rustfmt::skip]
     let table = [
-        // epoch  current   answer
-        (0,       None,     Ok(Some((0, 10)))),
-        (1,       None,     Ok(Some((1, 15)))),
-        (2,       None,     Ok(None)),
-        (1,       Some(0),  Err("fenced epoch")),
-        (1,       Some(1),  Ok(Some((1, 15)))),
-        (1,       Some(2),  Err("unknown epoch")),
+        // epoch  current  expected
+        (0,       None,    Ok(Some((0, 10)))),
+        (1,       None,    Ok(Some((1, 15)))),
+        (2,       None,    Ok(None)),
+        (1,       Some(0), Err("fenced epoch")),
+        (1,       Some(1), Ok(Some((1, 15)))),
+        (1,       Some(2), Err("unknown epoch")),
     ];
     for (epoch, current, expected) in table {
         assert_eq!(epoch_end(epoch, current), expected, "{epoch} {current:?}");

@@ -20,18 +20,18 @@ async fn each_partition_is_validated_in_kafkas_order() {
     nonzero_base[7] = 9;
     #[rustfmt::skip]
     let table = [
-        // name           partition  acks  records         outcome       base  log start
-        ("good",          0,         -1,   good(),         "ok",         1,    1),
-        ("unknown",       7,         -1,   good(),         "unknown",    -1,   -1),
-        ("unknown first", 7,         2,    Bytes::new(),   "unknown",    -1,   -1),
-        ("no batch",      0,         2,    Bytes::new(),   "invalid",    -1,   -1),
-        ("acks",          0,         2,    good(),         "acks",       -1,   -1),
-        ("magic 1",       0,         -1,   old_magic.into(), "invalid",   -1,   -1),
-        ("base offset",   0,         -1,   nonzero_base.into(),   "invalid",    -1,   1),
-        ("corrupt",       0,         -1,   corrupt.into(), "corrupt",    -1,   -1),
-        ("too large",     0,         -1,   large,          "too large",  -1,   -1),
-        ("still good",    0,         1,    good(),         "ok",         3,    1),
-        ("unanswered",    0,         0,    good(),         "ok",         5,    1),
+        // name           partition  acks  records              expected     base  log start
+        ("good",          0,         -1,   good(),              "ok",        1,    1),
+        ("unknown",       7,         -1,   good(),              "unknown",   -1,   -1),
+        ("unknown first", 7,         2,    Bytes::new(),        "unknown",   -1,   -1),
+        ("no batch",      0,         2,    Bytes::new(),        "invalid",   -1,   -1),
+        ("acks",          0,         2,    good(),              "acks",      -1,   -1),
+        ("magic 1",       0,         -1,   old_magic.into(),    "invalid",   -1,   -1),
+        ("base offset",   0,         -1,   nonzero_base.into(), "invalid",   -1,   1),
+        ("corrupt",       0,         -1,   corrupt.into(),      "corrupt",   -1,   -1),
+        ("too large",     0,         -1,   large,               "too large", -1,   -1),
+        ("still good",    0,         1,    good(),              "ok",        3,    1),
+        ("acks=0",        0,         0,    good(),              "ok",        5,    1),
     ];
     for (name, partition, acks, records, label, base, log_start) in table {
         let params = node.produce_params(acks, vec![(partition, records)]);
@@ -42,7 +42,11 @@ async fn each_partition_is_validated_in_kafkas_order() {
         assert_eq!(actual, ((label, base), log_start), "{name}");
     }
     node.apply([config_record("t", "max.message.bytes", None)]);
-    assert_eq!(node.append(batch(&[&"x".repeat(300)])).await, 7, "a changed limit holds at once");
+    assert_eq!(
+        node.append(batch(&[&"x".repeat(300)])).await,
+        7,
+        "the new limit applies immediately"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,15 +72,15 @@ async fn retries_and_epochs_of_idempotent_producers_c001_c003() {
     }
     #[rustfmt::skip]
     let table = [
-        // batch                     outcome          base
-        (idempotent_batch(9, 0, 5, 1),      "ok",            5),
-        (idempotent_batch(9, 0, 1, 1),      "ok",            1),
-        (idempotent_batch(9, 0, 0, 1),      "out of order",  -1),
-        (idempotent_batch(9, 0, 4, 2),      "out of order",  -1),
-        (idempotent_batch(9, 1, 3, 1),      "out of order",  -1),
-        (idempotent_batch(9, 1, 0, 1),      "ok",            6),
-        (idempotent_batch(9, 0, 6, 1),      "stale epoch",   -1),
-        (idempotent_batch(8, 0, 42, 1),     "ok",            7),
+        // batch                        expected        base
+        (idempotent_batch(9, 0, 5, 1),  "ok",           5),
+        (idempotent_batch(9, 0, 1, 1),  "ok",           1),
+        (idempotent_batch(9, 0, 0, 1),  "out of order", -1),
+        (idempotent_batch(9, 0, 4, 2),  "out of order", -1),
+        (idempotent_batch(9, 1, 3, 1),  "out of order", -1),
+        (idempotent_batch(9, 1, 0, 1),  "ok",           6),
+        (idempotent_batch(9, 0, 6, 1),  "stale epoch",  -1),
+        (idempotent_batch(8, 0, 42, 1), "ok",           7),
     ];
     for (index, (records, label, base)) in table.into_iter().enumerate() {
         let results = node.produce(vec![(0, records)]).await;
@@ -104,7 +108,7 @@ async fn log_append_time_is_stored_and_returned() {
 #[tokio::test(start_paused = true)]
 async fn min_insync_replicas_is_enforced_up_to_the_replication_factor() {
     let mut node = TestNode::with_topic(&[("min.insync.replicas", "2")]);
-    assert_eq!(node.append(batch(&["alone"])).await, 0, "one replica is all there is");
+    assert_eq!(node.append(batch(&["alone"])).await, 0, "min ISR is capped at the replica count");
     node.apply([partition_record(1, 2, 1, &[1, 2])]);
     let params = |acks| node.produce_params(acks, vec![(2, batch(&["a"]))]);
     let ProduceResult::Delayed(delayed) = node.replicas.writer.produce(params(-1)).await else {
@@ -122,7 +126,7 @@ async fn min_insync_replicas_is_enforced_up_to_the_replication_factor() {
     let ProduceResult::Complete(rejected) =
         node.replicas.writer.produce(node.produce_params(-1, vec![(2, batch(&["a"]))])).await
     else {
-        panic!("refused at once")
+        panic!("expected an immediate rejection")
     };
     assert_eq!(summarize(&rejected[0]), ("few replicas", -1));
     assert_eq!(

@@ -95,9 +95,8 @@ impl Journal for PartitionJournal {
         usize::try_from(config.max_message_bytes).unwrap_or(0)
     }
 
-    fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError> {
+    fn read(&self, mut from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError> {
         let bytes_max = bytes_max.min(self.writer.memory.journal_read_bytes);
-        let mut from = from;
         loop {
             let (entries, next) = self.read_from(from, bytes_max)?;
             // A range without entries (compacted away, or only control records) is not the end of
@@ -201,7 +200,9 @@ fn encode_batch(
             let producer = BatchProducer { id, epoch, base_sequence: -1, transactional: true };
             builder = builder.producer(producer);
         }
-        AppendMode::Marker(end) => builder = BatchBuilder::marker(base_offset, &end, timestamp),
+        AppendMode::Marker(marker) => {
+            builder = BatchBuilder::marker(base_offset, &marker, timestamp)
+        }
     }
     for record in &batch.records {
         builder.push(timestamp, record.key.as_deref(), record.value.as_deref(), &[]);

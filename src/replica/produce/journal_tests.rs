@@ -123,11 +123,11 @@ async fn a_rejected_producer_write_leaves_the_journal_unchanged() {
     assert_eq!(
         journal.append(0, 1, write(1, VerificationGuard::Required(None))),
         Ok(2),
-        "it is open"
+        "the transaction is open"
     );
     assert_eq!(journal.append(0, 2, end(1, 0)), rejected(JournalProducerError::StaleEpoch), "late");
     assert_eq!(journal.append(0, 2, end(2, 4)), Ok(3));
-    assert_eq!(journal.append(0, 3, end(2, 4)), Ok(4), "said twice");
+    assert_eq!(journal.append(0, 3, end(2, 4)), Ok(4), "duplicate marker");
     assert_eq!(
         journal.append(0, 4, end(3, 3)),
         rejected(JournalProducerError::StaleCoordinatorEpoch)

@@ -190,19 +190,19 @@ impl ReplicaLifecycle {
     /// that is not in `reported`.
     fn resolve_config(
         &self,
-        name: &str,
+        topic: &str,
         image: &Image,
         reported: &[IgnoredSetting],
     ) -> TopicConfig {
         let defaults = self.topics.defaults();
-        let Some(overrides) = image.topic_configs(name) else {
+        let Some(overrides) = image.topic_configs(topic) else {
             return TopicConfig::clone(&defaults);
         };
         let config = defaults.with_stored(overrides.iter().map(|(key, value)| (&**key, &**value)));
         for ignored in &config.left_out {
             if !reported.contains(ignored) && !defaults.left_out.contains(ignored) {
                 let IgnoredSetting { name: key, value, reason, fallback } = ignored;
-                tracing::warn!(topic = name, key, value, reason, %fallback, "topic setting ignored");
+                tracing::warn!(topic, key, value, reason, %fallback, "topic setting ignored");
             }
         }
         config

@@ -24,7 +24,7 @@ async fn a_recreated_topic_starts_empty() {
     assert_eq!(
         node.append(idempotent_batch(9, 1, 42, 1)).await,
         0,
-        "producers are forgotten too (C003)"
+        "the producer state is reset too (C003)"
     );
     assert!(node.replicas.topics.partition("t", 1).is_none());
 }
@@ -81,7 +81,7 @@ async fn a_failed_directory_takes_its_partitions_offline_and_is_reported_once() 
     node.append(batch(&["a"])).await;
     node.replicas.log_dirs.take_offline(0, "test");
     node.replicas.log_dirs.take_offline(0, "test");
-    assert_eq!(*node.failed_dirs.lock().unwrap(), [true], "the last one, and once");
+    assert_eq!(*node.failed_dirs.lock().unwrap(), [true], "reported once, as the last directory");
     let result = node.produce(vec![(0, batch(&["b"]))]).await.remove(0);
     assert_eq!(summarize(&result), ("offline", -1));
     let fetched = node.replicas.reader.fetch(node.fetch_params(&[(0, 0, 100)])).await;
@@ -100,20 +100,20 @@ async fn retention_by_time_and_size_follows_the_config() {
     let day_ms = 24 * 3_600_000;
     #[rustfmt::skip]
     let table: [RetentionCase; 12] = [
-        // what             configs                                                later       log start
-        ("young",           &[],                                                   day_ms,     0),
-        ("all old",         &[],                                                   8 * day_ms, 6),
-        ("kept for ever",   &[("retention.ms", "-1")],                             8 * day_ms, 0),
-        ("over the size",   &[("retention.bytes", "1300"), ("retention.ms", "-1")], day_ms,    2),
-        ("down to nothing", &[("retention.bytes", "0"), ("retention.ms", "-1")],   day_ms,     6),
-        ("at the size",     &[("retention.bytes", "3500"), ("retention.ms", "-1")], day_ms,    0),
-        ("compacted",       &[("cleanup.policy", "compact")],                      8 * day_ms, 0),
-        ("no policy",       &[("cleanup.policy", "")],                             8 * day_ms, 0),
+        // case             configs                                                       later       log start
+        ("young",           &[],                                                          day_ms,     0),
+        ("all old",         &[],                                                          8 * day_ms, 6),
+        ("unlimited",       &[("retention.ms", "-1")],                                    8 * day_ms, 0),
+        ("over the size",   &[("retention.bytes", "1300"), ("retention.ms", "-1")],       day_ms,     2),
+        ("down to nothing", &[("retention.bytes", "0"), ("retention.ms", "-1")],          day_ms,     6),
+        ("at the size",     &[("retention.bytes", "3500"), ("retention.ms", "-1")],       day_ms,     0),
+        ("compacted",       &[("cleanup.policy", "compact")],                             8 * day_ms, 0),
+        ("no policy",       &[("cleanup.policy", "")],                                    8 * day_ms, 0),
         // Obsolete Kafka 3 settings do not affect the others. An invalid value stops retention.
-        ("of Kafka 3",      &[("retention.ms", "-1"), ("message.format.version", "3.0")], 8 * day_ms, 0),
-        ("of Kafka 3, too", &[("segment.bytes", "14"), ("retention.ms", "-1")],    8 * day_ms, 0),
-        ("not readable",    &[("retention.ms", "a week")],                         8 * day_ms, 0),
-        ("one of two",      &[("retention.bytes", "0"), ("cleanup.policy", "x")],  8 * day_ms, 0),
+        ("obsolete key",    &[("retention.ms", "-1"), ("message.format.version", "3.0")], 8 * day_ms, 0),
+        ("obsolete value",  &[("segment.bytes", "14"), ("retention.ms", "-1")],           8 * day_ms, 0),
+        ("invalid value",   &[("retention.ms", "a week")],                                8 * day_ms, 0),
+        ("invalid policy",  &[("retention.bytes", "0"), ("cleanup.policy", "x")],         8 * day_ms, 0),
     ];
     for (name, configs, later_ms, start) in table {
         let segments = [("internal.segment.bytes", "1200")];
@@ -138,13 +138,13 @@ async fn a_segment_without_timestamps_is_as_old_as_its_file() {
     let crate::env::Files::Sim(sim) = &node.env.files else { panic!("simulated") };
     let start = || node.partition(0).offsets().unwrap().log_start;
     node.replicas.housekeeper.delete_old_segments(NOW_MS);
-    assert_eq!(start(), 0, "nobody knows how old they are");
+    assert_eq!(start(), 0, "the segments' age is unknown");
     for (base, written_ms) in [(0, NOW_MS - 2000), (2, NOW_MS - 500), (4, NOW_MS - 9000)] {
         let path = format!("/data/t-0/{base:020}.log");
         sim.set_modified(std::path::Path::new(&path), written_ms).unwrap();
     }
     node.replicas.housekeeper.delete_old_segments(NOW_MS);
-    assert_eq!(start(), 2, "from the oldest on");
+    assert_eq!(start(), 2, "deletion stops at the first young segment");
 }
 
 #[tokio::test(start_paused = true)]
@@ -174,7 +174,7 @@ async fn housekeeping_begins_after_its_delay_and_removes_files_when_they_are_due
         node.env.tasks.spawn_data(node.replicas.housekeeper.clone().run_housekeeping(intervals));
     #[rustfmt::skip]
     let table = [
-        // seconds later  log start  files that wait
+        // seconds later  log start  pending removals
         (9,               0,         0),
         (2,               2,         1),
         (5,               2,         1),
