@@ -137,6 +137,21 @@ async fn min_insync_replicas_is_enforced_up_to_the_replication_factor() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn leadership_and_isr_errors_take_precedence_over_an_invalid_batch() {
+    let mut node =
+        TestNode::with_topic(&[("min.insync.replicas", "2"), ("max.message.bytes", "100")]);
+    node.apply([partition_record(1, 2, 1, &[1, 2]), partition_record(1, 3, 2, &[1, 2])]);
+    node.apply([partition_change(1, 2, -2, Some(&[1]))]);
+    let oversized = batch(&[&"x".repeat(300)]);
+    for (index, label, log_start) in
+        [(0, "too large", -1), (2, "few replicas", 0), (3, "not leader", -1)]
+    {
+        let result = node.produce(vec![(index, oversized.clone())]).await.remove(0);
+        assert_eq!((summarize(&result).0, result.log_start_offset), (label, log_start));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lost_leadership_ends_the_wait_for_acknowledgement() {
     let mut node = TestNode::with_topic(&[]);
     node.apply([partition_record(1, 2, 1, &[1, 2])]);

@@ -72,3 +72,29 @@ impl ReplicaWriter {
         acks.append(self, index, partition, &params)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::{ProducerEpoch, ProducerId};
+    use crate::replica::testing::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_marker_is_appended_at_the_log_end_like_a_batch_with_acks_all() {
+        let mut node = TestNode::with_topic(&[("min.insync.replicas", "2")]);
+        node.append(batch(&["a", "b"])).await;
+        node.apply((2..5).map(|index| partition_record(1, index, 1, &[1, 2])));
+        node.apply([partition_change(1, 3, -2, Some(&[1])), partition_change(1, 4, 2, None)]);
+        let marker = TxnEnd {
+            producer_id: ProducerId(5),
+            producer_epoch: ProducerEpoch(0),
+            commit: true,
+            coordinator_epoch: 0,
+            transaction_version: 0,
+        };
+        let markers = [0, 2, 3, 4].map(|index| (Ok(node.partition(index)), marker)).into();
+        let results = node.replicas.writer.write_markers(markers, Duration::from_secs(1)).await;
+        let expected = [("ok", 2), ("timed out", 0), ("few replicas", -1), ("not leader", -1)];
+        assert_eq!(results.iter().map(summarize).collect::<Vec<_>>(), expected);
+    }
+}
