@@ -225,15 +225,15 @@ impl ReplicaMover {
 
     fn try_advance_move(&self, partition: &Partition) -> Result<MoveProgress, MoveError> {
         let now_ms = self.env.clock.wall_ms();
-        let Some(batches) = partition.read_for_future(CHUNK_BYTES, now_ms)? else {
+        let Some(chunk) = partition.read_for_future(CHUNK_BYTES, now_ms)? else {
             return Ok(MoveProgress::Finished);
         };
-        if !batches.is_empty() {
-            self.throttle(batches.len());
-            partition.append_to_future(&batches, now_ms)?;
+        if !chunk.batches.is_empty() {
+            self.throttle(chunk.batches.len());
+            partition.append_to_future(&chunk, now_ms)?;
             return Ok(MoveProgress::Copying);
         }
-        let Some(placement) = partition.flush_caught_up_future(&self.env.files)? else {
+        let Some(placement) = partition.flush_caught_up_future(&chunk, &self.env.files)? else {
             return Ok(MoveProgress::Finished);
         };
         let target = self.dir(placement.dir_index);

@@ -178,6 +178,32 @@ async fn a_failed_directory_is_reported_after_its_assignments_and_stays_offline(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_move_that_is_restarted_during_a_step_loses_no_records() {
+    let mut node = two_dirs();
+    node.create_topic("t", 1, 1, &[]);
+    commit_assignments(&mut node);
+    let partition = node.partition(0);
+    node.append(batch(&["a"])).await;
+    node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
+    assert_eq!(node.replicas.mover.advance_move(&partition), MoveProgress::Copying);
+    node.append(batch(&["b"])).await;
+
+    let stale = partition.read_for_future(1 << 20, NOW_MS).ok().flatten().unwrap();
+    for path in ["/a", "/b"] {
+        node.replicas.lifecycle.move_replica(&name(0), path).unwrap();
+    }
+    assert!(partition.append_to_future(&stale, NOW_MS).is_ok());
+    let swapped = partition.promote_future(NOW_MS, |_, _| Ok(()));
+    assert!(matches!(swapped, Ok(None)), "the new future log has not caught up");
+
+    while node.replicas.mover.advance_move(&partition) != MoveProgress::Finished {
+        commit_assignments(&mut node);
+    }
+    assert_eq!(partition.dir_index(), 1);
+    assert_eq!(values(&partition), ["a", "b"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cancelled_move_deletes_the_future_log() {
     let mut node = two_dirs();
     node.create_topic("t", 1, 1, &[]);

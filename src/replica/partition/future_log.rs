@@ -39,6 +39,10 @@ impl FutureLog {
         (self.dir_index, self.log)
     }
 
+    fn is_continued_by(&self, chunk: &FutureLogChunk) -> bool {
+        self.log.end_offset() == chunk.future_end_offset
+    }
+
     /// Applies the start offset of `current` to the copy, and plans reading what the copy lacks.
     fn plan_copy(&mut self, current: &Log, now_ms: i64) -> Result<ReadPlan, MoveError> {
         let start_offset = current.start_offset();
@@ -51,6 +55,16 @@ impl FutureLog {
             .plan_read(self.log.end_offset(), current.end_offset())
             .map_err(MoveError::in_current)
     }
+}
+
+/// Batches read from the current log for the future log.
+///
+/// The lock is released between the steps of a move, so an operator may restart the move with a
+/// new, empty future log. Each step ignores work that was done for the previous one.
+pub struct FutureLogChunk {
+    /// The end offset of the future log when the batches were read.
+    future_end_offset: Offset,
+    pub batches: Bytes,
 }
 
 /// A failed step of a move. The variant says which log, and thus which directory, caused it.
@@ -125,38 +139,45 @@ impl Partition {
         })
     }
 
-    /// Reads the next batches that the future log lacks. The result is empty if it has caught up,
+    /// Reads the next batches that the future log lacks. The chunk is empty if it has caught up,
     /// and `None` if there is no move.
     pub(in crate::replica) fn read_for_future(
         &self,
         bytes_max: usize,
         now_ms: i64,
-    ) -> Result<Option<Bytes>, MoveError> {
-        let plan = self.with_state(|state, _| {
-            state.log_and_future().map(|(log, future)| future.plan_copy(log, now_ms))
+    ) -> Result<Option<FutureLogChunk>, MoveError> {
+        let planned = self.with_state(|state, _| {
+            let (log, future) = state.log_and_future()?;
+            let plan = future.plan_copy(log, now_ms);
+            Some((plan, future.log.end_offset()))
         });
-        plan.map(|plan| read_batches(&plan?, bytes_max)).transpose()
+        let Some((plan, future_end_offset)) = planned else { return Ok(None) };
+        Ok(Some(FutureLogChunk { future_end_offset, batches: read_batches(&plan?, bytes_max)? }))
     }
 
     pub(in crate::replica) fn append_to_future(
         &self,
-        batches: &Bytes,
+        chunk: &FutureLogChunk,
         now_ms: i64,
     ) -> Result<(), MoveError> {
         self.with_state(|state, _| match state.future_mut() {
-            Some(future) => future.log.append_copied(batches, now_ms).map_err(MoveError::in_future),
-            None => Ok(()),
+            Some(future) if future.is_continued_by(chunk) => {
+                future.log.append_copied(&chunk.batches, now_ms).map_err(MoveError::in_future)
+            }
+            _ => Ok(()),
         })
     }
 
-    /// Marks the future log as caught up and flushes it. Returns `None` if there is no move.
+    /// Marks the future log as caught up and flushes it. Returns `None` if the move was cancelled
+    /// or restarted since `empty_chunk` was read.
     pub(in crate::replica) fn flush_caught_up_future(
         &self,
+        empty_chunk: &FutureLogChunk,
         files: &Files,
     ) -> Result<Option<ReplicaDirPlacement>, MoveError> {
         let planned = self.with_state(|state, _| {
             let assigned_id = state.role().directory_id;
-            let future = state.future_mut()?;
+            let future = state.future_mut().filter(|future| future.is_continued_by(empty_chunk))?;
             future.has_caught_up = true;
             let plan = future.log.plan_flush(future.log.end_offset());
             Some((plan, ReplicaDirPlacement { dir_index: future.dir_index, assigned_id }))
@@ -165,7 +186,7 @@ impl Partition {
         let plan = plan.map_err(MoveError::in_future)?;
         plan.run(files).map_err(MoveError::in_future)?;
         self.with_state(|state, _| {
-            if let Some(future) = state.future_mut() {
+            if let Some(future) = state.future_mut().filter(|future| future.has_caught_up) {
                 future.log.complete_flush(&plan);
             }
         });
@@ -182,6 +203,9 @@ impl Partition {
     ) -> Result<Option<T>, MoveError> {
         self.with_state(|state, wakeups| {
             let Some((log, future)) = state.log_and_future() else { return Ok(None) };
+            if !future.has_caught_up {
+                return Ok(None);
+            }
             let batches = read_batches(&future.plan_copy(log, now_ms)?, FINAL_COPY_BYTES_MAX)?;
             future.log.append_copied(&batches, now_ms).map_err(MoveError::in_future)?;
             if future.log.end_offset() != log.end_offset() {
