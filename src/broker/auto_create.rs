@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use super::Broker;
-use super::border;
-use super::memory::PartitionMemoryError;
+use super::error_mapping;
+use super::partition_quota::PartitionMemoryError;
 use crate::controller::{ControllerError, CreateTopicsParams, NewTopic, check_topic_name};
 use crate::protocol::error::ErrorCode;
 
@@ -61,7 +61,7 @@ async fn create_topics(broker: &Broker, topics: Vec<NewTopic>) -> Vec<(Arc<str>,
     };
     let rejected = results.into_iter().filter_map(|result| match result.result {
         Ok(_) | Err(ControllerError::TopicExists(_)) => None,
-        Err(error) => Some((result.name, border::controller_code(&error))),
+        Err(error) => Some((result.name, error_mapping::controller_code(&error))),
     });
     rejected.collect()
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::BufMut;
 use tracing::error;
 
-use super::counters::{RequestMeasurement, RequestSample};
 use super::handlers::{self, Call, Handler, RepeatLimitedItem};
+use super::request_metrics::{RequestMeasurement, RequestSample};
 use super::{Broker, handlers::api_versions};
 use crate::net::{CloseReason, IncomingRequest, Reply, RequestProgress, Service};
 use crate::protocol::header::{RequestHeader, write_response_header};

@@ -12,7 +12,7 @@ use crate::controller::{
 use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use crate::telemetry::loggers::{Level, Loggers, ROOT};
 
-use super::shape::wire_str;
+use super::convert::wire_str;
 
 /// The `config_source` of a log level (DYNAMIC_BROKER_LOGGER_CONFIG).
 const LOGGER_CONFIG_SOURCE: i8 = 6;

@@ -20,16 +20,16 @@
 //! State, and rules that a lower module can enforce itself, do not belong here.
 
 mod auto_create;
-mod border;
-mod counters;
+mod convert;
 mod dispatch;
+mod duplicates;
+mod error_mapping;
 mod fetch_quota;
 mod handlers;
 mod loggers;
-mod memory;
-mod mentions;
-mod shape;
-mod transactions;
+mod partition_quota;
+mod request_metrics;
+mod txn_enrollment;
 mod txn_markers;
 
 use std::sync::Arc;
@@ -50,10 +50,10 @@ use crate::replica::Replicas;
 use crate::security::Authorizer;
 use crate::telemetry::Metrics;
 
-pub use counters::RequestCounters;
 pub use dispatch::Dispatcher;
 pub use fetch_quota::FetchQuota;
-pub use memory::PartitionQuota;
+pub use partition_quota::PartitionQuota;
+pub use request_metrics::RequestCounters;
 pub use txn_markers::LocalMarkerWriter;
 
 /// The controller did not respond. The requested change may still have been applied.

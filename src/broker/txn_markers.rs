@@ -9,7 +9,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use imbl::OrdSet;
 
-use super::border;
+use super::error_mapping;
 use crate::common::{TopicPartition, TxnEnd};
 use crate::config::BrokerConfig;
 use crate::coordinator::group::{GroupCoordinator, GroupError, RetriableGroupError as GroupNotNow};
@@ -57,7 +57,7 @@ impl LocalMarkerWriter {
         let outcomes = self.replicas.writer.write_markers(replica_writes, timeout).await;
         for (index, outcome) in indexes.into_iter().zip(outcomes) {
             codes[index] =
-                outcome.result.as_ref().err().map_or(ErrorCode::None, border::replica_code);
+                outcome.result.as_ref().err().map_or(ErrorCode::None, error_mapping::replica_code);
         }
         for (index, write) in offset_writes {
             codes[index] = write.await;
@@ -82,7 +82,7 @@ impl LocalMarkerWriter {
                 Some(Err(GroupError::Retriable(
                     GroupNotNow::NotCoordinator | GroupNotNow::NotAvailable | GroupNotNow::Loading,
                 ))) => ErrorCode::NotLeaderOrFollower,
-                Some(Err(error)) => border::group_code(&error),
+                Some(Err(error)) => error_mapping::group_code(&error),
             }
         }
     }

@@ -20,7 +20,6 @@
 //!
 //! The meaning of a request, and anything about topics or groups, does not belong here.
 
-mod admission;
 mod advertising;
 mod connection;
 mod events;
@@ -28,8 +27,9 @@ mod frames;
 mod limits;
 mod listener;
 mod memory;
-mod outbound;
 mod panics;
+mod response_queue;
+mod validation;
 
 use std::future::Future;
 use std::net::SocketAddr;

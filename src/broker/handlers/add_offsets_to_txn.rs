@@ -3,8 +3,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::arc_str;
+use crate::broker::convert::arc_str;
+use crate::broker::error_mapping;
 use crate::common::TopicPartition;
 use crate::coordinator::txn::{AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion};
 use crate::metadata::GROUP_TOPIC;
@@ -39,7 +39,7 @@ impl Handler for Api {
         match result.await {
             Ok(()) => response,
             Err(error) => {
-                let code = border::txn_code_for_version(&error, call.header.version, 2);
+                let code = error_mapping::txn_code_for_version(&error, call.header.version, 2);
                 response.with_error_code(code as i16)
             }
         }

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::mentions::dedup_partitions;
-use crate::broker::shape::arc_str;
+use crate::broker::convert::arc_str;
+use crate::broker::duplicates::dedup_partitions;
+use crate::broker::error_mapping;
 use crate::common::TopicPartition;
 use crate::coordinator::txn::{
     AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion, TxnCoordinatorError,
@@ -104,7 +104,7 @@ async fn handle_transaction(
             })
         }
         Err(refusal) => {
-            let code = border::txn_code_for_version(&refusal, version, 2);
+            let code = error_mapping::txn_code_for_version(&refusal, version, 2);
             topic_results(topics, |_| code)
         }
     }

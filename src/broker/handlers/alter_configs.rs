@@ -2,8 +2,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{config_resource, wire_str};
+use crate::broker::convert::{config_resource, wire_str};
+use crate::broker::error_mapping;
 use crate::controller::{AlterConfigResult, NewConfigs, ReplaceConfigsParams};
 use crate::protocol::messages::alter_configs_request::AlterConfigsResource;
 use crate::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
@@ -31,7 +31,7 @@ impl Handler for Api {
         let responses = match broker.call_controller(params, broker.request_timeout_ms()).await {
             Ok(results) => results.iter().map(resource_response).collect(),
             Err(error) => {
-                let code = border::controller_call_code(&error) as i16;
+                let code = error_mapping::controller_call_code(&error) as i16;
                 let to_error = |resource: &AlterConfigsResource| {
                     AlterConfigsResourceResponse::default()
                         .with_error_code(code)
@@ -58,7 +58,7 @@ fn to_new_configs(resource: &AlterConfigsResource) -> NewConfigs {
 }
 
 fn resource_response(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
-    let (code, message) = border::config_code_and_message(&result.result);
+    let (code, message) = error_mapping::config_code_and_message(&result.result);
     AlterConfigsResourceResponse::default()
         .with_error_code(code as i16)
         .with_error_message(message.map(|message| wire_str(&message)))

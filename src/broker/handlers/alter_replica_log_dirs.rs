@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
+use crate::broker::error_mapping;
 use crate::common::TopicPartition;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::alter_replica_log_dirs_response::{
@@ -42,7 +42,8 @@ impl Handler for Api {
             let start_move = |((topic, index), path): ((TopicName, i32), String)| {
                 let outcome =
                     replicas.lifecycle.move_replica(&TopicPartition::new(&**topic, index), &path);
-                let code = outcome.err().map_or(ErrorCode::None, |error| border::move_code(&error));
+                let code =
+                    outcome.err().map_or(ErrorCode::None, |error| error_mapping::move_code(&error));
                 (topic, index, code)
             };
             destinations.into_iter().map(start_move).collect::<Vec<_>>()

@@ -4,7 +4,7 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::shape::wire_str;
+use crate::broker::convert::wire_str;
 use crate::controller::FEATURES;
 use crate::metadata::Image;
 use crate::protocol::api::{self, ApiKey, ListenerScope};

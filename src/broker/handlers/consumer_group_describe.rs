@@ -3,8 +3,8 @@
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{GROUP_OPERATIONS, arc_str, operations, optional_wire_str, wire_str};
+use crate::broker::convert::{GROUP_OPERATIONS, arc_str, operations, optional_wire_str, wire_str};
+use crate::broker::error_mapping;
 use crate::coordinator::group::GroupError;
 use crate::coordinator::group::consumer::{
     AssignedTopic, ConsumerGroupDescription, ConsumerMemberDescription,
@@ -73,7 +73,7 @@ fn described_group(
             .with_members(description.members.iter().map(described_member).collect())
             .with_authorized_operations(operations),
         Err(error) => {
-            let group = group.with_error_code(border::group_code(error) as i16);
+            let group = group.with_error_code(error_mapping::group_code(error) as i16);
             match error {
                 GroupError::Consumer(_) => {
                     group.with_error_message(Some(wire_str(&error.to_string())))

@@ -4,8 +4,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{arc_str, optional_arc_str, wire_str};
+use crate::broker::convert::{arc_str, optional_arc_str, wire_str};
+use crate::broker::error_mapping;
 use crate::common::TopicId;
 use crate::coordinator::group::consumer::{
     Assignment, ConsumerHeartbeatParams, ConsumerHeartbeatResult,
@@ -37,7 +37,7 @@ impl Handler for Api {
         match broker.groups.consumer_heartbeat(to_params(call)).await {
             Ok(result) => to_response(&result),
             Err(error) => response
-                .with_error_code(border::group_code(&error) as i16)
+                .with_error_code(error_mapping::group_code(&error) as i16)
                 .with_error_message(Some(wire_str(&error.to_string()))),
         }
     }

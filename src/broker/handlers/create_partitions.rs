@@ -2,10 +2,10 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::memory::PartitionMemoryError;
-use crate::broker::mentions::has_unique;
-use crate::broker::shape::{arc_str, wire_str};
+use crate::broker::convert::{arc_str, wire_str};
+use crate::broker::duplicates::has_unique;
+use crate::broker::error_mapping;
+use crate::broker::partition_quota::PartitionMemoryError;
 use crate::common::BrokerId;
 use crate::controller::{
     ControllerError, CreatePartitionsParams, CreatePartitionsResult, NewPartitions,
@@ -50,7 +50,7 @@ impl Handler for Api {
         let results = match broker.call_controller(params, timeout_ms).await {
             Ok(results) => results.iter().map(topic_result).chain(over_quota).collect(),
             Err(error) => {
-                let code = border::controller_call_code(&error) as i16;
+                let code = error_mapping::controller_call_code(&error) as i16;
                 let to_error = |topic: &CreatePartitionsTopic| {
                     let name = topic.name.clone();
                     CreatePartitionsTopicResult::default().with_name(name).with_error_code(code)
@@ -82,7 +82,7 @@ fn topic_result(result: &CreatePartitionsResult) -> CreatePartitionsTopicResult 
             let message =
                 (*error != ControllerError::UnknownTopic).then(|| wire_str(&error.to_string()));
             response
-                .with_error_code(border::controller_code(error) as i16)
+                .with_error_code(error_mapping::controller_code(error) as i16)
                 .with_error_message(message)
         }
     }

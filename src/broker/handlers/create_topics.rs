@@ -3,10 +3,10 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::memory::PartitionMemoryError;
-use crate::broker::mentions::has_unique;
-use crate::broker::shape::{arc_str, wire_str};
+use crate::broker::convert::{arc_str, wire_str};
+use crate::broker::duplicates::has_unique;
+use crate::broker::error_mapping;
+use crate::broker::partition_quota::PartitionMemoryError;
 use crate::common;
 use crate::config::ConfigEntry;
 use crate::controller::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
@@ -57,7 +57,7 @@ impl Handler for Api {
         let topics = match broker.call_controller(params, timeout_ms).await {
             Ok(results) => results.into_iter().map(topic_result).chain(over_quota).collect(),
             Err(error) => {
-                let code = border::controller_call_code(&error);
+                let code = error_mapping::controller_call_code(&error);
                 request
                     .topics
                     .iter()
@@ -92,7 +92,7 @@ fn topic_result(result: CreateTopicResult) -> CreatableTopicResult {
     match result.result {
         Ok(created) => created_topic_result(name, &created),
         Err(error) => {
-            let code = border::controller_code(&error);
+            let code = error_mapping::controller_code(&error);
             topic_error(name, code, Some(error.to_string()))
         }
     }

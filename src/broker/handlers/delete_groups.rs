@@ -3,8 +3,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{arc_str, wire_str};
+use crate::broker::convert::{arc_str, wire_str};
+use crate::broker::error_mapping;
 use crate::protocol::messages::delete_groups::DeletableGroupResult;
 use crate::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use crate::security::{Access, Operation, Resource};
@@ -24,7 +24,7 @@ impl Handler for Api {
         let deleted = broker.groups.delete_groups(ids).await;
         let results = deleted.into_iter().map(|(id, outcome)| DeletableGroupResult {
             group_id: wire_str(&id),
-            error_code: border::group_result_code(&outcome),
+            error_code: error_mapping::group_result_code(&outcome),
             // Kafka sends a message only when a plugin fails (KIP-1331).
             error_message: None,
         });

@@ -2,8 +2,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::mentions::dedup_partitions;
+use crate::broker::duplicates::dedup_partitions;
+use crate::broker::error_mapping;
 use crate::metadata;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::delete_records_response::{
@@ -71,5 +71,5 @@ fn delete_records(
         .partition(topic, partition)
         .ok_or(RetriableReplicaError::UnknownPartition.into());
     let deleted = partition.and_then(|partition| partition.delete_records(before));
-    deleted.map_err(|error: ReplicaError| border::replica_code(&error))
+    deleted.map_err(|error: ReplicaError| error_mapping::replica_code(&error))
 }

@@ -3,9 +3,9 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::mentions::has_unique;
-use crate::broker::shape::{arc_str, wire_str};
+use crate::broker::convert::{arc_str, wire_str};
+use crate::broker::duplicates::has_unique;
+use crate::broker::error_mapping;
 use crate::common::TopicId;
 use crate::controller::{ControllerError, DeleteTopicResult, DeleteTopicsParams, TopicReference};
 use crate::protocol::error::ErrorCode;
@@ -35,7 +35,7 @@ impl Handler for Api {
         let responses = match broker.call_controller(params, timeout_ms).await {
             Ok(results) => results.iter().map(|result| topic_result(result, version)).collect(),
             Err(error) => {
-                let code = border::controller_call_code(&error) as i16;
+                let code = error_mapping::controller_call_code(&error) as i16;
                 let to_error = |topic: &TopicReference| {
                     DeletableTopicResult::default()
                         .with_name(topic.name.as_deref().map(|name| TopicName(wire_str(name))))
@@ -65,7 +65,7 @@ fn topic_references(request: &DeleteTopicsRequest, version: i16) -> Vec<TopicRef
 
 /// Clients know TOPIC_DELETION_DISABLED since v3.
 fn error_code_for_version(error: &ControllerError, version: i16) -> ErrorCode {
-    match border::controller_code(error) {
+    match error_mapping::controller_code(error) {
         ErrorCode::TopicDeletionDisabled if version < 3 => ErrorCode::InvalidRequest,
         code => code,
     }

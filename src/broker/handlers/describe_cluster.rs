@@ -3,7 +3,7 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::shape::{CLUSTER_OPERATIONS, operations, optional_wire_str, wire_str};
+use crate::broker::convert::{CLUSTER_OPERATIONS, operations, optional_wire_str, wire_str};
 use crate::common;
 use crate::controller::METADATA_FEATURE;
 use crate::metadata::Endpoint;

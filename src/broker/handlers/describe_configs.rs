@@ -2,7 +2,7 @@
 //! (KIP-226), v3 types and documentation (KIP-569).
 
 use super::{Call, Handler, RepeatLimitedItem};
-use crate::broker::shape::{config_resource, wire_str};
+use crate::broker::convert::{config_resource, wire_str};
 use crate::broker::{Broker, loggers};
 use crate::config::{self, ConfigEntry};
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs};

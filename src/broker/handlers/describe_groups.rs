@@ -3,8 +3,8 @@
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{GROUP_OPERATIONS, arc_str, operations, optional_wire_str, wire_str};
+use crate::broker::convert::{GROUP_OPERATIONS, arc_str, operations, optional_wire_str, wire_str};
+use crate::broker::error_mapping;
 use crate::coordinator::group::{
     ClassicGroupDescription, ClassicGroupState, ClassicMemberDescription, GroupClientError,
     GroupError, GroupId,
@@ -63,10 +63,10 @@ fn described_group(
                 return group;
             }
             group
-                .with_error_code(border::group_code(&error) as i16)
+                .with_error_code(error_mapping::group_code(&error) as i16)
                 .with_error_message(Some(wire_str(&error.to_string())))
         }
-        Err(error) => group.with_error_code(border::group_code(&error) as i16),
+        Err(error) => group.with_error_code(error_mapping::group_code(&error) as i16),
     }
 }
 

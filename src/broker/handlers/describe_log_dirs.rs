@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::shape::wire_str;
+use crate::broker::convert::wire_str;
 use crate::common::TopicPartition;
 use crate::controller::supports_cordons;
 use crate::protocol::error::ErrorCode;

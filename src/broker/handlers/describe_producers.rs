@@ -3,8 +3,8 @@
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::wire_str;
+use crate::broker::convert::wire_str;
+use crate::broker::error_mapping;
 use crate::common::NO_OFFSET;
 use crate::controller::{ControllerError, check_topic_name};
 use crate::protocol::error::ErrorCode;
@@ -81,7 +81,7 @@ fn describe_partition(
             let rows = active.into_iter().map(|(id, producer)| producer_state(id.0, &producer));
             response.with_active_producers(rows.collect())
         }
-        Err(error) => response.with_error_code(border::replica_code(&error) as i16),
+        Err(error) => response.with_error_code(error_mapping::replica_code(&error) as i16),
     }
 }
 

@@ -3,8 +3,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::wire_str;
+use crate::broker::convert::wire_str;
+use crate::broker::error_mapping;
 use crate::controller::ControllerError;
 use crate::metadata::METADATA_TOPIC;
 use crate::protocol::messages::describe_quorum_request::TopicData as AskedTopic;
@@ -56,7 +56,7 @@ fn unknown_partition(partition_index: i32) -> PartitionData {
     let unknown = ControllerError::UnknownTopic;
     PartitionData::default()
         .with_partition_index(partition_index)
-        .with_error_code(border::controller_code(&unknown) as i16)
+        .with_error_code(error_mapping::controller_code(&unknown) as i16)
         .with_error_message(Some(wire_str(&unknown.to_string())))
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::shape::{TOPIC_OPERATIONS, wire_str};
+use crate::broker::convert::{TOPIC_OPERATIONS, wire_str};
 use crate::common;
 use crate::controller::check_topic_name;
 use crate::metadata::{self, Image, PartitionRegistration};

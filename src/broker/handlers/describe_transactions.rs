@@ -2,8 +2,8 @@
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{arc_str, wire_str};
+use crate::broker::convert::{arc_str, wire_str};
+use crate::broker::error_mapping;
 use crate::coordinator::txn::{TxnDescription, partitions_by_topic};
 use crate::protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use crate::protocol::messages::{
@@ -37,7 +37,7 @@ impl Handler for Api {
                 Ok(txn) => transaction_state(id, &txn),
                 Err(error) => TransactionState::default()
                     .with_transactional_id(id.clone())
-                    .with_error_code(border::txn_code(&error) as i16),
+                    .with_error_code(error_mapping::txn_code(&error) as i16),
             });
         }
         DescribeTransactionsResponse::default().with_transaction_states(states)

@@ -3,8 +3,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::arc_str;
+use crate::broker::convert::arc_str;
+use crate::broker::error_mapping;
 use crate::coordinator::txn::{EndTxnParams, ProducerIdAndEpoch, TransactionVersion};
 use crate::protocol::messages::{self, EndTxnRequest, EndTxnResponse};
 use crate::security::{Access, Operation, Resource};
@@ -38,7 +38,7 @@ impl Handler for Api {
                 .with_producer_id(messages::ProducerId(producer.id.0))
                 .with_producer_epoch(producer.epoch.0),
             Err(error) => {
-                let code = border::txn_code_for_version(&error, version, 2);
+                let code = error_mapping::txn_code_for_version(&error, version, 2);
                 response.with_error_code(code as i16)
             }
         }

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::{Call, Handler};
-use crate::broker::border::{self, LeaderHints};
-use crate::broker::shape::wire_str;
+use crate::broker::convert::wire_str;
+use crate::broker::error_mapping::{self, LeaderHints};
 use crate::broker::{Broker, FetchQuota};
 use crate::common::{LeaderEpoch, TopicId};
 use crate::protocol::error::ErrorCode;
@@ -48,7 +48,7 @@ impl Handler for Api {
             sessions.begin_fetch(session_params(broker, request, version), broker.env.clock.now());
         let fetching = match opened {
             Ok(fetching) => fetching,
-            Err(error) => return error_response(border::fetch_session_code(&error)),
+            Err(error) => return error_response(error_mapping::fetch_session_code(&error)),
         };
         let requested = fetching.partitions.clone();
         let mut params = fetch_params(request, version, isolation, fetching.partitions);
@@ -62,7 +62,7 @@ impl Handler for Api {
         let now = broker.env.clock.now();
         let session_id = match sessions.finish_fetch(fetching.ticket, &mut result, requested, now) {
             Ok(session_id) => session_id,
-            Err(error) => return error_response(border::fetch_session_code(&error)),
+            Err(error) => return error_response(error_mapping::fetch_session_code(&error)),
         };
         let records = broker.replicas.reader.prepare_records(&mut result).await;
         to_response(broker, call, result, records, session_id)
@@ -214,7 +214,7 @@ fn partition_response(
     match part.result {
         Ok(read) => partition_data(part.partition, read, records),
         Err(error) => {
-            let code = border::replica_code(&error);
+            let code = error_mapping::replica_code(&error);
             // Kafka sends null aborted transactions for a failed read, and an empty list for a
             // partition that it did not try to read.
             let is_unknown =

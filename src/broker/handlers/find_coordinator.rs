@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::auto_create;
-use crate::broker::shape::wire_str;
+use crate::broker::convert::wire_str;
 use crate::common::BrokerId;
 use crate::metadata::{GROUP_TOPIC, TXN_TOPIC};
 use crate::protocol::StrBytes;

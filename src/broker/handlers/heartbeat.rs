@@ -2,8 +2,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{arc_str, optional_arc_str};
+use crate::broker::convert::{arc_str, optional_arc_str};
+use crate::broker::error_mapping;
 use crate::coordinator::group::HeartbeatParams;
 use crate::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use crate::security::{Access, Operation, Resource};
@@ -25,6 +25,7 @@ impl Handler for Api {
             member_id: arc_str(&request.member_id),
             group_instance_id: optional_arc_str(request.group_instance_id.as_ref()),
         });
-        HeartbeatResponse::default().with_error_code(border::group_result_code(&outcome.await))
+        HeartbeatResponse::default()
+            .with_error_code(error_mapping::group_result_code(&outcome.await))
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{Call, Handler};
-use crate::broker::shape::{config_resource, wire_str};
-use crate::broker::{Broker, border, loggers};
+use crate::broker::convert::{config_resource, wire_str};
+use crate::broker::{Broker, error_mapping, loggers};
 use crate::controller::{AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits};
 use crate::metadata::ConfigResourceType;
 use crate::protocol::error::ErrorCode;
@@ -44,7 +44,10 @@ impl Handler for Api {
             match broker.call_controller(params, broker.request_timeout_ms()).await {
                 Ok(controller_results) => results = controller_results,
                 Err(error) => {
-                    return error_response(request, border::controller_call_code(&error) as i16);
+                    return error_response(
+                        request,
+                        error_mapping::controller_call_code(&error) as i16,
+                    );
                 }
             }
         }
@@ -97,7 +100,7 @@ fn to_config_edits(resource: &AlterConfigsResource) -> ConfigEdits {
 }
 
 fn resource_response(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
-    let (code, message) = border::config_code_and_message(&result.result);
+    let (code, message) = error_mapping::config_code_and_message(&result.result);
     AlterConfigsResourceResponse::default()
         .with_error_code(code as i16)
         .with_error_message(message.map(|message| wire_str(&message)))

@@ -4,8 +4,8 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::auto_create;
-use crate::broker::border;
-use crate::broker::shape::arc_str;
+use crate::broker::convert::arc_str;
+use crate::broker::error_mapping;
 use crate::coordinator::txn::{InitProducerIdParams, ProducerIdAndEpoch};
 use crate::metadata::TXN_TOPIC;
 use crate::protocol::error::ErrorCode;
@@ -34,7 +34,7 @@ impl Handler for Api {
             (None, ..) => {
                 let allocated = broker.producer_ids.allocate().await;
                 let allocated = allocated.map(|id| ProducerIdAndEpoch::new(id.0, 0));
-                allocated.map_err(|error| border::producer_ids_code(&error))
+                allocated.map_err(|error| error_mapping::producer_ids_code(&error))
             }
             (Some(id), is_new, _) => {
                 // A client that knows only one broker may have skipped FindCoordinator (decision
@@ -47,7 +47,9 @@ impl Handler for Api {
                     new_producer_id: None,
                 });
                 let version = call.header.version;
-                producer.await.map_err(|refusal| border::txn_code_for_version(&refusal, version, 4))
+                producer
+                    .await
+                    .map_err(|refusal| error_mapping::txn_code_for_version(&refusal, version, 4))
             }
         };
         let response = InitProducerIdResponse::default();

@@ -4,8 +4,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{arc_str, optional_arc_str, optional_wire_str, wire_str};
+use crate::broker::convert::{arc_str, optional_arc_str, optional_wire_str, wire_str};
+use crate::broker::error_mapping;
 use crate::coordinator::group::{JoinGroupError, JoinParams, JoinProtocol, JoinResult};
 use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
@@ -83,7 +83,7 @@ fn to_response(result: &JoinResult, version: i16) -> JoinGroupResponse {
 
 fn error_response(rejection: &JoinGroupError, version: i16) -> JoinGroupResponse {
     JoinGroupResponse::default()
-        .with_error_code(border::group_code(&rejection.error) as i16)
+        .with_error_code(error_mapping::group_code(&rejection.error) as i16)
         .with_generation_id(-1)
         .with_protocol_type(None)
         .with_protocol_name(if version >= 7 { None } else { Some(wire_str("")) })

@@ -3,8 +3,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{arc_str, optional_arc_str, optional_wire_str, wire_str};
+use crate::broker::convert::{arc_str, optional_arc_str, optional_wire_str, wire_str};
+use crate::broker::error_mapping;
 use crate::coordinator::group::{LeaveParams, LeavingMember, MemberLeaveResult};
 use crate::protocol::messages::leave_group_response::MemberResponse;
 use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
@@ -25,12 +25,13 @@ impl Handler for Api {
         let response = LeaveGroupResponse::default();
         match outcome {
             Ok(results) if version < 3 => {
-                let code =
-                    results.first().map_or(0, |result| border::group_result_code(&result.result));
+                let code = results
+                    .first()
+                    .map_or(0, |result| error_mapping::group_result_code(&result.result));
                 response.with_error_code(code)
             }
             Ok(results) => response.with_members(results.iter().map(member_response).collect()),
-            Err(error) => response.with_error_code(border::group_code(&error) as i16),
+            Err(error) => response.with_error_code(error_mapping::group_code(&error) as i16),
         }
     }
 }
@@ -55,5 +56,5 @@ fn member_response(result: &MemberLeaveResult) -> MemberResponse {
     MemberResponse::default()
         .with_member_id(wire_str(&result.member.member_id))
         .with_group_instance_id(optional_wire_str(result.member.group_instance_id.as_ref()))
-        .with_error_code(border::group_result_code(&result.result))
+        .with_error_code(error_mapping::group_result_code(&result.result))
 }

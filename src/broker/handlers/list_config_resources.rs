@@ -3,7 +3,7 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::shape::wire_str;
+use crate::broker::convert::wire_str;
 use crate::metadata::{ConfigResourceType, Image};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::list_config_resources_response::ConfigResource;

@@ -3,8 +3,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::wire_str;
+use crate::broker::convert::wire_str;
+use crate::broker::error_mapping;
 use crate::coordinator::group::ListGroupsParams;
 use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
@@ -36,9 +36,8 @@ impl Handler for Api {
                 });
                 ListGroupsResponse::default().with_groups(groups.collect())
             }
-            Err(error) => {
-                ListGroupsResponse::default().with_error_code(border::group_code(&error) as i16)
-            }
+            Err(error) => ListGroupsResponse::default()
+                .with_error_code(error_mapping::group_code(&error) as i16),
         }
     }
 }

@@ -5,9 +5,9 @@ use std::collections::HashSet;
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::mentions::dedup_partitions;
-use crate::broker::shape::current_epoch;
+use crate::broker::convert::current_epoch;
+use crate::broker::duplicates::dedup_partitions;
+use crate::broker::error_mapping;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -61,7 +61,7 @@ impl Handler for Api {
         let requested =
             partitions.filter(|partition| partition.error_code == ErrorCode::None as i16);
         for (partition, result) in requested.zip(result) {
-            let outcome = result.map_err(|error| border::list_offsets_code(&error, version));
+            let outcome = result.map_err(|error| error_mapping::list_offsets_code(&error, version));
             *partition = partition_response(partition.partition_index, outcome);
         }
         ListOffsetsResponse { topics, ..ListOffsetsResponse::default() }
@@ -93,8 +93,9 @@ fn to_params(
         .filter(|lookup| version >= first_version(*lookup))
         .ok_or(ErrorCode::UnsupportedVersion)?;
     let epoch = current_epoch(requested.current_leader_epoch);
-    let unknown =
-        || border::list_offsets_code(&RetriableReplicaError::UnknownPartition.into(), version);
+    let unknown = || {
+        error_mapping::list_offsets_code(&RetriableReplicaError::UnknownPartition.into(), version)
+    };
     let partition =
         broker.replicas.topics.partition(topic, requested.partition_index).ok_or_else(unknown)?;
     Ok(ListOffsetParams { partition, spec: lookup, isolation, current_leader_epoch: epoch })

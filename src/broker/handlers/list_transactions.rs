@@ -5,8 +5,8 @@ use std::collections::HashSet;
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::wire_str;
+use crate::broker::convert::wire_str;
+use crate::broker::error_mapping;
 use crate::common::ProducerId;
 use crate::coordinator::txn::{TxnFilter, TxnListing, TxnState};
 use crate::protocol::StrBytes;
@@ -57,9 +57,8 @@ impl Handler for Api {
                 response.with_transaction_states(listed.iter().map(transaction_state).collect())
             }
             // An error response does not report the unknown state filters.
-            Err(error) => {
-                ListTransactionsResponse::default().with_error_code(border::txn_code(&error) as i16)
-            }
+            Err(error) => ListTransactionsResponse::default()
+                .with_error_code(error_mapping::txn_code(&error) as i16),
         }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::{Call, Handler};
-use crate::broker::shape::{
+use crate::broker::convert::{
     AUTHORIZED_OPERATIONS_OMITTED, CLUSTER_OPERATIONS, TOPIC_OPERATIONS, arc_str, operations,
     optional_wire_str, wire_str,
 };

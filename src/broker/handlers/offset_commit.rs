@@ -3,8 +3,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{arc_str, optional_arc_str, wire_str};
+use crate::broker::convert::{arc_str, optional_arc_str, wire_str};
+use crate::broker::error_mapping;
 use crate::common::TopicId;
 use crate::coordinator::group::{
     OffsetCommitParams, OffsetCommitPartition, OffsetCommitTopic, OffsetTopicResult,
@@ -55,7 +55,7 @@ fn to_commit_topic(topic: &OffsetCommitRequestTopic) -> OffsetCommitTopic {
 
 fn topic_response(topic: &OffsetTopicResult) -> OffsetCommitResponseTopic {
     let partitions = topic.partitions.iter().map(|(partition_index, outcome)| {
-        let error_code = border::group_result_code(outcome);
+        let error_code = error_mapping::group_result_code(outcome);
         OffsetCommitResponsePartition { partition_index: *partition_index, error_code }
     });
     OffsetCommitResponseTopic {

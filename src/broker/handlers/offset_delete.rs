@@ -3,8 +3,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{arc_str, wire_str};
+use crate::broker::convert::{arc_str, wire_str};
+use crate::broker::error_mapping;
 use crate::coordinator::group::{OffsetDeleteParams, OffsetTopicResult};
 use crate::protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -33,9 +33,8 @@ impl Handler for Api {
         match broker.groups.delete_offsets(params).await {
             Ok(topics) => OffsetDeleteResponse::default()
                 .with_topics(topics.iter().map(topic_response).collect()),
-            Err(error) => {
-                OffsetDeleteResponse::default().with_error_code(border::group_code(&error) as i16)
-            }
+            Err(error) => OffsetDeleteResponse::default()
+                .with_error_code(error_mapping::group_code(&error) as i16),
         }
     }
 }
@@ -44,7 +43,7 @@ fn topic_response(topic: &OffsetTopicResult) -> OffsetDeleteResponseTopic {
     let partitions = topic.partitions.iter().map(|(index, outcome)| {
         OffsetDeleteResponsePartition::default()
             .with_partition_index(*index)
-            .with_error_code(border::group_result_code(outcome))
+            .with_error_code(error_mapping::group_result_code(outcome))
     });
     OffsetDeleteResponseTopic::default()
         .with_name(TopicName(wire_str(&topic.name)))

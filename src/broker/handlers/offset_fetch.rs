@@ -3,8 +3,8 @@
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{arc_str, optional_arc_str, wire_str};
+use crate::broker::convert::{arc_str, optional_arc_str, wire_str};
+use crate::broker::error_mapping;
 use crate::common::TopicId;
 use crate::coordinator::group::{
     FetchedOffset, FetchedTopicOffsets, GroupError, OffsetFetchParams, OffsetFetchTopic,
@@ -94,10 +94,10 @@ fn single_group_response(
             OffsetFetchResponse { topics: topics.collect(), ..response }
         }
         Err(error) if version >= 2 => {
-            OffsetFetchResponse { error_code: border::group_code(&error) as i16, ..response }
+            OffsetFetchResponse { error_code: error_mapping::group_code(&error) as i16, ..response }
         }
         Err(error) => {
-            let error_code = border::group_code(&error) as i16;
+            let error_code = error_mapping::group_code(&error) as i16;
             let topics = request.topics.iter().flatten().map(|topic| OffsetFetchResponseTopic {
                 name: topic.name.clone(),
                 partitions: topic
@@ -130,7 +130,7 @@ fn single_group_partition(partition: &FetchedOffset) -> OffsetFetchResponseParti
         committed_offset: partition.offset,
         committed_leader_epoch: partition.leader_epoch,
         metadata: Some(wire_str(&partition.metadata)),
-        error_code: border::group_result_code(&partition.result),
+        error_code: error_mapping::group_result_code(&partition.result),
     }
 }
 
@@ -172,7 +172,7 @@ fn group_response(
         Err(error) => OffsetFetchResponseGroup {
             group_id,
             topics: Vec::new(),
-            error_code: border::group_code(&error) as i16,
+            error_code: error_mapping::group_code(&error) as i16,
         },
     }
 }
@@ -183,7 +183,7 @@ fn topic_response(topic: &FetchedTopicOffsets) -> OffsetFetchResponseTopics {
         committed_offset: partition.offset,
         committed_leader_epoch: partition.leader_epoch,
         metadata: Some(wire_str(&partition.metadata)),
-        error_code: border::group_result_code(&partition.result),
+        error_code: error_mapping::group_result_code(&partition.result),
     });
     OffsetFetchResponseTopics {
         name: wire_str(&topic.name),

@@ -3,8 +3,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::current_epoch;
+use crate::broker::convert::current_epoch;
+use crate::broker::error_mapping;
 use crate::common::{LeaderEpoch, NO_OFFSET};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
@@ -61,7 +61,7 @@ fn epoch_end_offset(
         Ok(result) => (ErrorCode::None, result.unwrap_or(undefined)),
         Err(error) => {
             let error: ReplicaError = error;
-            (border::replica_code(&error), undefined)
+            (error_mapping::replica_code(&error), undefined)
         }
     };
     EpochEndOffset::default()

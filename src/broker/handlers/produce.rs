@@ -11,10 +11,10 @@ use bytes::Bytes;
 
 use super::Call;
 use crate::broker::Broker;
-use crate::broker::border::{self, LeaderHints, PartitionProduceError};
+use crate::broker::convert::{arc_str, wire_str};
 use crate::broker::dispatch::{decode_request, encode_response};
-use crate::broker::shape::{arc_str, wire_str};
-use crate::broker::transactions::{
+use crate::broker::error_mapping::{self, LeaderHints, PartitionProduceError};
+use crate::broker::txn_enrollment::{
     EnrollmentTarget, PartitionEnrollment, TransactionalWriter, enroll_partitions,
 };
 use crate::common::{NO_OFFSET, TopicId, VerificationGuard};
@@ -115,7 +115,7 @@ async fn enroll_transactional_partitions(
         positions.into_iter().zip(enroll_partitions(broker, &writer, &targets).await)
     {
         enrollments[position] =
-            guard.map_err(|rejection| border::enrollment_error(&rejection, enrollment));
+            guard.map_err(|rejection| error_mapping::enrollment_error(&rejection, enrollment));
     }
     Ok(enrollments)
 }
@@ -307,7 +307,7 @@ fn partition_response(
         ..PartitionProduceResponse::default()
     };
     let Err(error) = &outcome.result else { return response };
-    let rejection = border::produce_error(error, &format_args!("{}-{index}", topic()));
+    let rejection = error_mapping::produce_error(error, &format_args!("{}-{index}", topic()));
     let mut response = with_error(response, &rejection);
     if version >= 10
         && let Some((leader_id, leader_epoch)) = leaders.record_leader(error)

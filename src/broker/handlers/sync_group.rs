@@ -3,8 +3,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{arc_str, optional_arc_str, optional_wire_str};
+use crate::broker::convert::{arc_str, optional_arc_str, optional_wire_str};
+use crate::broker::error_mapping;
 use crate::coordinator::group::{GroupClientError, SyncParams};
 use crate::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use crate::security::{Access, Operation, Resource};
@@ -22,7 +22,7 @@ impl Handler for Api {
         let request = &call.request;
         let names = (&request.protocol_type, &request.protocol_name);
         if call.header.version >= 5 && matches!(names, (None, _) | (_, None)) {
-            let code = border::group_code(&GroupClientError::InconsistentProtocol.into());
+            let code = error_mapping::group_code(&GroupClientError::InconsistentProtocol.into());
             return SyncGroupResponse::default().with_error_code(code as i16);
         }
         match broker.groups.sync_group(to_params(request)).await {
@@ -30,9 +30,8 @@ impl Handler for Api {
                 .with_protocol_type(optional_wire_str(synced.protocol_type.as_ref()))
                 .with_protocol_name(optional_wire_str(synced.protocol_name.as_ref()))
                 .with_assignment(synced.assignment),
-            Err(error) => {
-                SyncGroupResponse::default().with_error_code(border::group_code(&error) as i16)
-            }
+            Err(error) => SyncGroupResponse::default()
+                .with_error_code(error_mapping::group_code(&error) as i16),
         }
     }
 }

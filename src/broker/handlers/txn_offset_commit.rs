@@ -4,9 +4,9 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::{arc_str, optional_arc_str, wire_str};
-use crate::broker::transactions::{
+use crate::broker::convert::{arc_str, optional_arc_str, wire_str};
+use crate::broker::error_mapping;
+use crate::broker::txn_enrollment::{
     EnrollmentTarget, PartitionEnrollment, TransactionalWriter, enroll_partitions,
 };
 use crate::common::{ProducerEpoch, ProducerId, TopicId};
@@ -101,7 +101,7 @@ fn to_commit_topic(topic: &TxnOffsetCommitRequestTopic) -> OffsetCommitTopic {
 
 fn topic_response(topic: &OffsetTopicResult, version: i16) -> TxnOffsetCommitResponseTopic {
     let partitions = topic.partitions.iter().map(|(partition_index, outcome)| {
-        let mut error_code = border::group_result_code(outcome);
+        let mut error_code = error_mapping::group_result_code(outcome);
         // Clients before 2.0 crash on COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
         if version < 2 && error_code == ErrorCode::CoordinatorLoadInProgress as i16 {
             error_code = ErrorCode::CoordinatorNotAvailable as i16;

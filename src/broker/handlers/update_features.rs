@@ -3,8 +3,8 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::border;
-use crate::broker::shape::wire_str;
+use crate::broker::convert::wire_str;
+use crate::broker::error_mapping;
 use crate::controller::{FeatureUpdate, UpdateFeaturesParams};
 use crate::protocol::messages::update_features_request::FeatureUpdateKey;
 use crate::protocol::messages::update_features_response::UpdatableFeatureResult;
@@ -44,11 +44,11 @@ impl Handler for Api {
                      error: {refusal}"
                 );
                 response
-                    .with_error_code(border::controller_code(&refusal) as i16)
+                    .with_error_code(error_mapping::controller_code(&refusal) as i16)
                     .with_error_message(Some(wire_str(&message)))
             }
             Err(error) => response
-                .with_error_code(border::controller_call_code(&error) as i16)
+                .with_error_code(error_mapping::controller_call_code(&error) as i16)
                 .with_error_message(None),
         }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::shape::{arc_str, wire_str};
+use crate::broker::convert::{arc_str, wire_str};
 use crate::common::{ProducerEpoch, ProducerId, TopicName, TopicPartition, TxnEnd};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::transactions::{

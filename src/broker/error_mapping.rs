@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::shape::{optional_wire_str, wire_str};
-use super::transactions::PartitionEnrollment;
+use super::convert::{optional_wire_str, wire_str};
+use super::txn_enrollment::PartitionEnrollment;
 use super::{Broker, ControllerCallError};
 use crate::controller::{
     BrokerRequestError, ControllerError as ControllerRefusal, ProducerIdError,

@@ -1,7 +1,7 @@
 //! One client connection. Requests start in order and responses are written in order. Every
 //! completely received request is processed, even if the peer has disconnected since.
 
-mod waiting;
+mod polling;
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use super::admission::{InvalidFrameError, ValidatedRequest, validate_frame};
 use super::events::{ConnectionClosed, FrameRejected, HandlerPanicked, WarningRateLimits};
 use super::frames::FrameBuffer;
 use super::limits::ConnectionSettings;
 use super::memory::{MemoryCharge, MemoryPool, SMALL_BYTES};
-use super::outbound::ResponseQueue;
 use super::panics::catch_panic;
+use super::response_queue::ResponseQueue;
+use super::validation::{InvalidFrameError, ValidatedRequest, validate_frame};
 use super::{
     CloseReason, IncomingRequest, ListenerInfo, Reply, RequestProgress, Service, ShutdownSignal,
 };
@@ -27,7 +27,7 @@ use crate::protocol::api::ApiKey;
 use crate::protocol::wire::ResponseChunk;
 use crate::security::Session;
 use crate::telemetry::{Event as _, Metrics};
-use waiting::{BoxedTimer, ConnectionEvent, FrameReservation, timer_at};
+use polling::{BoxedTimer, ConnectionEvent, FrameReservation, timer_at};
 
 /// A connection yields to other tasks after this many frames or bytes.
 const FRAMES_PER_TURN: usize = 64;
@@ -398,5 +398,4 @@ fn waits_for_other_clients(key: ApiKey) -> bool {
 }
 
 #[cfg(test)]
-#[path = "connection_tests.rs"]
 mod tests;

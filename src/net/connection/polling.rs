@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use super::{Connection, DisconnectReason, InputState, NetworkContext};
 use crate::env::Instant;
-use crate::net::admission::InvalidFrameError;
 use crate::net::frames::FrameBuffer;
 use crate::net::memory::MemoryCharge;
-use crate::net::outbound::ResponseQueue;
+use crate::net::response_queue::ResponseQueue;
+use crate::net::validation::InvalidFrameError;
 use crate::net::{Reply, RequestProgress, Service};
 
 /// The most that one drain of the socket reads. The default receive buffer is smaller.

@@ -1,10 +1,8 @@
 //! Tests of request ordering on one connection, and the fake service that all connection tests use.
 //! `disconnect` covers closing and shutdown, `backpressure` memory and fairness.
 
-#[path = "connection/bounds_tests.rs"]
-mod bounds;
-#[path = "connection/ends_tests.rs"]
-mod ends;
+mod backpressure;
+mod disconnect;
 
 use std::sync::Mutex;
 use std::time::Duration;
