@@ -3,15 +3,13 @@
 use std::sync::Arc;
 
 use crate::common::LeaderEpoch;
-use crate::metadata::ConfigResourceType;
 use crate::protocol::StrBytes;
 use crate::protocol::text::truncate_to_wire_limit;
-use crate::security::Resource;
 
-/// `authorized_operations` where they were not asked for (KIP-430).
+/// The value of an `authorized_operations` field that the client did not request (KIP-430).
 pub const AUTHORIZED_OPERATIONS_OMITTED: i32 = i32::MIN;
-/// All operations of a topic, a group, the cluster: bit n for AclOperation n. Without an
-/// authorizer everyone may do everything.
+/// The operations that apply to each resource type, with bit n set for ACL operation n. Handlers
+/// report all of them, and authorization clears those that the client is denied.
 pub const TOPIC_OPERATIONS: i32 = 0x0df8;
 pub const GROUP_OPERATIONS: i32 = 0x0d48;
 pub const CLUSTER_OPERATIONS: i32 = 0x1fa0;
@@ -31,32 +29,18 @@ pub fn wire_str(text: &str) -> StrBytes {
 }
 
 pub fn optional_wire_str(text: Option<&Arc<str>>) -> Option<StrBytes> {
-    text.map(|text| self::wire_str(text))
+    text.map(|text| wire_str(text))
 }
 
-/// The leader epoch that a client sent. Only -1 means unknown; a lower value is just stale. Fetch
+/// The leader epoch that a client wire_epoch. Only -1 means unknown; a lower value is just stale. Fetch
 /// differs: it treats every negative epoch as unknown.
-pub fn current_epoch(sent: i32) -> Option<LeaderEpoch> {
-    Some(LeaderEpoch(sent)).filter(|epoch| *epoch != LeaderEpoch::NONE)
+pub fn current_epoch(wire_epoch: i32) -> Option<LeaderEpoch> {
+    Some(LeaderEpoch(wire_epoch)).filter(|epoch| *epoch != LeaderEpoch::NONE)
 }
 
-/// Whose rights a config request needs: a topic's, a group's, or the cluster's.
-pub fn config_resource(kind: i8, name: &str) -> Resource<'_> {
-    match ConfigResourceType::from_number(kind) {
-        Some(ConfigResourceType::Topic) => Resource::Topic(name),
-        Some(ConfigResourceType::Group) => Resource::Group(name),
-        Some(
-            ConfigResourceType::Broker
-            | ConfigResourceType::BrokerLogger
-            | ConfigResourceType::ClientMetrics,
-        )
-        | None => Resource::Cluster,
-    }
-}
-
-/// The operations that an answer names, if it was asked to.
-pub fn operations(asked: bool, all: i32) -> i32 {
-    if asked { all } else { AUTHORIZED_OPERATIONS_OMITTED }
+/// The value of an `authorized_operations` field, given `all` operations of the resource type.
+pub fn authorized_operations(is_requested: bool, all: i32) -> i32 {
+    if is_requested { all } else { AUTHORIZED_OPERATIONS_OMITTED }
 }
 
 #[cfg(test)]

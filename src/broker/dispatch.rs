@@ -1,4 +1,4 @@
-//! From an admitted request to its answer's frame: version, decoding, handler, encoding.
+//! Takes every request through the same steps: decode, authorize, handle, encode.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -9,13 +9,15 @@ use std::time::Duration;
 use bytes::BufMut;
 use tracing::error;
 
-use super::handlers::{self, Call, Handler, RepeatLimitedItem};
+use super::Broker;
+use super::authorization::{AccessContext, AccessDecision, Authorize, authorize_fetch};
+use super::handlers::{self, Call, Handler, RepeatLimitedItem, api_versions, fetch, produce};
 use super::request_metrics::{RequestMeasurement, RequestSample};
-use super::{Broker, handlers::api_versions};
 use crate::net::{CloseReason, IncomingRequest, Reply, RequestProgress, Service};
 use crate::protocol::header::{RequestHeader, write_response_header};
+use crate::protocol::messages::{FetchRequest, ProduceRequest};
 use crate::protocol::wire::{ResponseChunks, WireOutput as _, WireRequest, WireResponse};
-use crate::security::Allowed;
+use crate::security::Authorizer;
 
 /// How often one request may name the same item to describe (decision D10).
 const REPEATS_MAX: usize = 16;
@@ -23,11 +25,95 @@ const REPEATS_MAX: usize = 16;
 /// Serves the requests of all listeners of one broker.
 pub struct Dispatcher {
     broker: Arc<Broker>,
+    authorizer: Option<Arc<dyn Authorizer>>,
 }
 
 impl Dispatcher {
-    pub fn new(broker: Arc<Broker>) -> Self {
-        Self { broker }
+    /// Without an `authorizer` every request is allowed.
+    pub fn new(broker: Arc<Broker>, authorizer: Option<Arc<dyn Authorizer>>) -> Self {
+        Self { broker, authorizer }
+    }
+
+    /// The authorization step of every API: applies the API's `rule` to the request.
+    #[inline]
+    fn authorize<R, T: 'static>(
+        &self,
+        call: &mut Call<R>,
+        rule: impl FnOnce(&mut R, AccessContext) -> AccessDecision<T>,
+    ) -> AccessDecision<T> {
+        let Some(authorizer) = &self.authorizer else { return AccessDecision::allow() };
+        let access = AccessContext::new(&self.broker, authorizer, call);
+        rule(&mut call.request, access)
+    }
+
+    /// Serves any API other than Produce and Fetch.
+    pub(super) async fn serve<H: Handler>(&self, incoming: IncomingRequest) -> RequestProgress {
+        let mut call = match decode_request::<H::Request>(incoming) {
+            Ok(call) => call,
+            Err(reply) => return RequestProgress::Done(reply),
+        };
+        if let Some(item) = find_excessive_repeat(H::repeat_limited_items(&call.request)) {
+            let RequestHeader { key, version, .. } = &call.header;
+            let name = item.name.escape_ascii();
+            let reason = format!("{key} v{version}: names `{name}` more than {REPEATS_MAX} times");
+            return RequestProgress::Done(Reply::Close(CloseReason::BadRequest(reason)));
+        }
+        let response = match self.authorize(&mut call, Authorize::authorize) {
+            AccessDecision::Proceed(amendment) => {
+                let mut response = H::handle(&self.broker, &call).await;
+                amendment.apply(&mut response);
+                response
+            }
+            AccessDecision::Deny(response) => response,
+        };
+        RequestProgress::Done(encode_response(&self.broker, &call.header, &response))
+    }
+
+    /// Serves a Produce. Its handler encodes the response, which may be deferred or not sent.
+    pub(super) async fn serve_produce(&self, incoming: IncomingRequest) -> RequestProgress {
+        let mut call = match decode_request::<ProduceRequest>(incoming) {
+            Ok(call) => call,
+            Err(reply) => return RequestProgress::Done(reply),
+        };
+        let denied = match self.authorize(&mut call, Authorize::authorize) {
+            AccessDecision::Proceed(amendment) => amendment,
+            AccessDecision::Deny(response) => {
+                return RequestProgress::Done(produce::denial_reply(
+                    &self.broker,
+                    &call,
+                    &response,
+                ));
+            }
+        };
+        produce::handle(&self.broker, call, denied).await
+    }
+
+    /// Serves a Fetch, which is authorized once its session has supplied all partitions.
+    pub(super) async fn serve_fetch(&self, incoming: IncomingRequest) -> RequestProgress {
+        let broker = &*self.broker;
+        let mut call = match decode_request::<FetchRequest>(incoming) {
+            Ok(call) => call,
+            Err(reply) => return RequestProgress::Done(reply),
+        };
+        let (mut params, pending) = match fetch::begin(broker, &call).await {
+            Ok(fetch) => fetch,
+            Err(response) => {
+                return RequestProgress::Done(encode_response(broker, &call.header, &response));
+            }
+        };
+        let decision = self.authorize(&mut call, |request, access| {
+            authorize_fetch(request, &mut params.partitions, &access)
+        });
+        let result = match decision {
+            AccessDecision::Proceed(amendment) => {
+                let mut result = broker.replicas.reader.fetch(params).await;
+                amendment.apply(&mut result);
+                result
+            }
+            AccessDecision::Deny(result) => result,
+        };
+        let response = fetch::finish(broker, &call, pending, result).await;
+        RequestProgress::Done(encode_response(broker, &call.header, &response))
     }
 }
 
@@ -40,20 +126,21 @@ impl Service for Dispatcher {
             return RequestProgress::Done(encode_response(broker, &v0_header, &response));
         }
         match broker.request_counters.count(header.key, header.version, &broker.env.clock) {
-            None => handlers::route(broker, incoming).await,
-            Some(sample) => Box::pin(route_timed(broker, incoming, sample)).await,
+            None => handlers::route(self, incoming).await,
+            Some(sample) => Box::pin(route_timed(self, incoming, sample)).await,
         }
     }
 }
 
 /// Serves a sampled request and records its times once the response is ready.
 async fn route_timed(
-    broker: &Arc<Broker>,
+    dispatcher: &Dispatcher,
     incoming: IncomingRequest,
     sample: RequestSample,
 ) -> RequestProgress {
+    let broker = &dispatcher.broker;
     let (key, body_bytes) = (incoming.header.key, incoming.body.len());
-    let mut serving = pin!(handlers::route(broker, incoming));
+    let mut serving = pin!(handlers::route(dispatcher, incoming));
     let mut first_poll_end = None;
     let served = poll_fn(|cx| {
         let progress = serving.as_mut().poll(cx);
@@ -69,29 +156,10 @@ async fn route_timed(
     let broker = broker.clone();
     RequestProgress::AwaitingAcks(Box::pin(async move {
         let reply = reply.await;
-        broker.request_counters.record(
-            key,
-            sample,
-            &RequestMeasurement { end: broker.env.clock.now(), ..measurement },
-        );
+        let end = broker.env.clock.now();
+        broker.request_counters.record(key, sample, &RequestMeasurement { end, ..measurement });
         reply
     }))
-}
-
-/// Decodes, asks the handler, encodes.
-pub async fn serve<H: Handler>(broker: &Broker, incoming: IncomingRequest) -> RequestProgress {
-    let mut call = match decode_request::<H::Request>(incoming) {
-        Ok(call) => call,
-        Err(reply) => return RequestProgress::Done(reply),
-    };
-    if let Some((name, ..)) = find_excessive_repeat(H::repeat_limited_items(&call.request)) {
-        let (RequestHeader { key, version, .. }, name) = (&call.header, name.escape_ascii());
-        let reason = format!("{key} v{version}: names `{name}` more than {REPEATS_MAX} times");
-        return RequestProgress::Done(Reply::Close(CloseReason::BadRequest(reason)));
-    }
-    call.allowed = broker.authorizer.judge(&call.session, || H::access(&call.request));
-    let response = H::handle(broker, &call).await;
-    RequestProgress::Done(encode_response(broker, &call.header, &response))
 }
 
 /// Finds an item that occurs more than [`REPEATS_MAX`] times. Real clients name an item once;
@@ -109,10 +177,10 @@ fn find_excessive_repeat<'a>(
 
 /// # Errors
 /// Returns a reply that closes the connection if the body is not valid for its key and version.
-pub fn decode_request<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Reply> {
+fn decode_request<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Reply> {
     let IncomingRequest { header, mut body, peer, listener, session, .. } = incoming;
     match R::decode(&mut body, header.version) {
-        Ok(request) => Ok(Call { header, request, peer, listener, session, allowed: Allowed::All }),
+        Ok(request) => Ok(Call { header, request, peer, listener, session }),
         Err(error) => {
             let reason = format!("{} v{}: {error}", header.key, header.version);
             Err(Reply::Close(CloseReason::BadRequest(reason)))
@@ -127,17 +195,17 @@ pub fn encode_response<R: WireResponse>(
     response: &R,
 ) -> Reply {
     broker.request_counters.count_errors(header.key, header.version, response);
-    let mut pieces = ResponseChunks::new();
-    pieces.buffer().put_i32(0); // the size, known at the end
-    write_response_header(header.key, header.version, header.correlation_id, pieces.buffer());
-    if let Err(error) = response.encode_chunks(&mut pieces, header.version) {
-        error!(api_key = %header.key, version = header.version, %error, "answer cannot be encoded");
-        let reason = format!("the answer cannot be encoded: {error}");
+    let mut chunks = ResponseChunks::new();
+    chunks.buffer().put_i32(0); // The size is filled in below.
+    write_response_header(header.key, header.version, header.correlation_id, chunks.buffer());
+    if let Err(error) = response.encode_chunks(&mut chunks, header.version) {
+        error!(api_key = %header.key, version = header.version, %error, "response cannot be encoded");
+        let reason = format!("the response cannot be encoded: {error}");
         return Reply::Close(CloseReason::BadRequest(reason));
     }
-    let throttle = Duration::ZERO; // quotas are not enforced in this version: nothing throttles
-    let size = pieces.size_bytes() - 4;
-    let (mut head, rest) = pieces.into_head_and_rest();
+    let throttle = Duration::ZERO; // Client quotas are not implemented.
+    let size = chunks.size_bytes() - 4;
+    let (mut head, rest) = chunks.into_head_and_rest();
     head[..4].copy_from_slice(&(size as u32).to_be_bytes());
     Reply::Frame { head: head.freeze(), rest, throttle }
 }
@@ -148,16 +216,18 @@ mod tests {
 
     #[test]
     fn only_repeats_of_the_same_item_count_towards_the_limit() {
-        let repeats = |count: usize| std::iter::repeat_n((&b"g"[..], &b"t"[..], 0), count);
+        let repeats = |count: usize| std::iter::repeat_n(RepeatLimitedItem::named("g"), count);
         assert_eq!(find_excessive_repeat(repeats(REPEATS_MAX)), None);
         assert_eq!(find_excessive_repeat(repeats(REPEATS_MAX + 1)), repeats(1).next());
         let names: Vec<String> = (0..1_000).map(|number| number.to_string()).collect();
         assert_eq!(
-            find_excessive_repeat(names.iter().map(|name| (name.as_bytes(), &b""[..], 0))),
+            find_excessive_repeat(names.iter().map(|name| RepeatLimitedItem::named(name))),
             None
         );
         assert_eq!(
-            find_excessive_repeat((0..1_000).map(|partition| (&b""[..], &b"t"[..], partition))),
+            find_excessive_repeat(
+                (0..1_000).map(|partition| RepeatLimitedItem::indexed("t", partition))
+            ),
             None
         );
     }

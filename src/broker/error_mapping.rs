@@ -1,50 +1,45 @@
 //! Maps the typed errors of the lower modules to Kafka's error codes. Matches on those errors have
 //! no `_` arm, so a new variant does not compile until it has a code here.
 
-use std::collections::BTreeSet;
-
-use super::convert::{optional_wire_str, wire_str};
+use super::ControllerCallError;
 use super::txn_enrollment::PartitionEnrollment;
-use super::{Broker, ControllerCallError};
-use crate::controller::{
-    BrokerRequestError, ControllerError as ControllerRefusal, ProducerIdError,
-};
+use crate::controller::{BrokerRequestError, ControllerError, ProducerIdError};
 use crate::coordinator::group::consumer::ConsumerGroupError;
-use crate::coordinator::group::{
-    GroupClientError as GroupFault, GroupError, RetriableGroupError as GroupNotNow,
-};
-use crate::coordinator::txn::{RetriableTxnError as TxnNotNow, TxnCoordinatorError, TxnError};
+use crate::coordinator::group::{GroupClientError, GroupError, RetriableGroupError};
+use crate::coordinator::txn::{RetriableTxnError, TxnCoordinatorError, TxnError};
 use crate::machine::{JournalProducerError, SubmitError};
-use crate::net::ListenerInfo;
-use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchError;
 use crate::protocol::error::ErrorCode;
 use crate::replica::{FetchSessionError, ReplicaClientError, ReplicaError, RetriableReplicaError};
-use crate::storage::LogClientError as LogFault;
+use crate::storage::LogClientError;
 
 pub fn group_code(error: &GroupError) -> ErrorCode {
     match error {
-        GroupError::Client(fault) => group_client_code(fault),
-        GroupError::Retriable(not_now) => match not_now {
-            GroupNotNow::MemberIdRequired => ErrorCode::MemberIdRequired,
-            GroupNotNow::RebalanceInProgress => ErrorCode::RebalanceInProgress,
-            GroupNotNow::UnstableOffset => ErrorCode::UnstableOffsetCommit,
-            GroupNotNow::Loading => ErrorCode::CoordinatorLoadInProgress,
-            GroupNotNow::NotCoordinator => ErrorCode::NotCoordinator,
-            GroupNotNow::NotAvailable => ErrorCode::CoordinatorNotAvailable,
+        GroupError::Client(error) => group_client_code(error),
+        GroupError::Retriable(error) => match error {
+            RetriableGroupError::MemberIdRequired => ErrorCode::MemberIdRequired,
+            RetriableGroupError::RebalanceInProgress => ErrorCode::RebalanceInProgress,
+            RetriableGroupError::UnstableOffset => ErrorCode::UnstableOffsetCommit,
+            RetriableGroupError::Loading => ErrorCode::CoordinatorLoadInProgress,
+            RetriableGroupError::NotCoordinator => ErrorCode::NotCoordinator,
+            RetriableGroupError::NotAvailable => ErrorCode::CoordinatorNotAvailable,
         },
-        GroupError::Consumer(fault) => consumer_group_code(fault),
-        GroupError::Producer(fault) => producer_code(*fault),
-        GroupError::Transaction(refusal) => txn_write_code(refusal),
+        GroupError::Consumer(error) => consumer_group_code(error),
+        GroupError::Producer(error) => producer_code(*error),
+        GroupError::Transaction(error) => txn_write_code(error),
         GroupError::TooLarge { .. } => ErrorCode::UnknownServerError,
     }
 }
 
-pub fn txn_code(refusal: &TxnCoordinatorError) -> ErrorCode {
-    match refusal {
-        TxnCoordinatorError::Retriable(TxnNotNow::Loading) => ErrorCode::CoordinatorLoadInProgress,
-        TxnCoordinatorError::Retriable(TxnNotNow::NotCoordinator) => ErrorCode::NotCoordinator,
-        TxnCoordinatorError::Retriable(TxnNotNow::NotAvailable) => {
+pub fn txn_code(error: &TxnCoordinatorError) -> ErrorCode {
+    match error {
+        TxnCoordinatorError::Retriable(RetriableTxnError::Loading) => {
+            ErrorCode::CoordinatorLoadInProgress
+        }
+        TxnCoordinatorError::Retriable(RetriableTxnError::NotCoordinator) => {
+            ErrorCode::NotCoordinator
+        }
+        TxnCoordinatorError::Retriable(RetriableTxnError::NotAvailable) => {
             ErrorCode::CoordinatorNotAvailable
         }
         TxnCoordinatorError::Txn(error) => match error {
@@ -139,24 +134,26 @@ fn consumer_group_code(error: &ConsumerGroupError) -> ErrorCode {
     }
 }
 
-fn group_client_code(error: &GroupFault) -> ErrorCode {
+fn group_client_code(error: &GroupClientError) -> ErrorCode {
     match error {
-        GroupFault::InvalidGroupId => ErrorCode::InvalidGroupId,
-        GroupFault::InvalidSessionTimeout { .. } => ErrorCode::InvalidSessionTimeout,
-        GroupFault::UnknownMember | GroupFault::PendingMemberWithInstance => {
+        GroupClientError::InvalidGroupId => ErrorCode::InvalidGroupId,
+        GroupClientError::InvalidSessionTimeout { .. } => ErrorCode::InvalidSessionTimeout,
+        GroupClientError::UnknownMember | GroupClientError::PendingMemberWithInstance => {
             ErrorCode::UnknownMemberId
         }
-        GroupFault::IllegalGeneration { .. } => ErrorCode::IllegalGeneration,
-        GroupFault::FencedInstance => ErrorCode::FencedInstanceId,
-        GroupFault::InconsistentProtocol => ErrorCode::InconsistentGroupProtocol,
-        GroupFault::GroupFull { .. } => ErrorCode::GroupMaxSizeReached,
-        GroupFault::GroupNotFound(_) | GroupFault::NotClassic(_) => ErrorCode::GroupIdNotFound,
-        GroupFault::GroupNotEmpty => ErrorCode::NonEmptyGroup,
-        GroupFault::NameTooLong => ErrorCode::InvalidRequest,
-        GroupFault::SubscribedToTopic => ErrorCode::GroupSubscribedToTopic,
-        GroupFault::MetadataTooLarge => ErrorCode::OffsetMetadataTooLarge,
-        GroupFault::UnknownTopicOrPartition => ErrorCode::UnknownTopicOrPartition,
-        GroupFault::UnknownTopicId(_) => ErrorCode::UnknownTopicId,
+        GroupClientError::IllegalGeneration { .. } => ErrorCode::IllegalGeneration,
+        GroupClientError::FencedInstance => ErrorCode::FencedInstanceId,
+        GroupClientError::InconsistentProtocol => ErrorCode::InconsistentGroupProtocol,
+        GroupClientError::GroupFull { .. } => ErrorCode::GroupMaxSizeReached,
+        GroupClientError::GroupNotFound(_) | GroupClientError::NotClassic(_) => {
+            ErrorCode::GroupIdNotFound
+        }
+        GroupClientError::GroupNotEmpty => ErrorCode::NonEmptyGroup,
+        GroupClientError::NameTooLong => ErrorCode::InvalidRequest,
+        GroupClientError::SubscribedToTopic => ErrorCode::GroupSubscribedToTopic,
+        GroupClientError::MetadataTooLarge => ErrorCode::OffsetMetadataTooLarge,
+        GroupClientError::UnknownTopicOrPartition => ErrorCode::UnknownTopicOrPartition,
+        GroupClientError::UnknownTopicId(_) => ErrorCode::UnknownTopicId,
     }
 }
 
@@ -172,31 +169,31 @@ pub fn controller_call_code(error: &ControllerCallError) -> ErrorCode {
             SubmitError::NotReady(_) | SubmitError::Loading | SubmitError::Interrupted,
         ) => ErrorCode::NotController,
         // This does not occur in practice: the controller never writes for a producer.
-        ControllerCallError::Controller(SubmitError::ProducerRejected(fault)) => {
-            producer_code(*fault)
+        ControllerCallError::Controller(SubmitError::ProducerRejected(error)) => {
+            producer_code(*error)
         }
         ControllerCallError::TimedOut => ErrorCode::RequestTimedOut,
     }
 }
 
 /// The code for one item that the controller rejected.
-pub fn controller_code(error: &ControllerRefusal) -> ErrorCode {
+pub fn controller_code(error: &ControllerError) -> ErrorCode {
     match error {
-        ControllerRefusal::TopicExists(_) => ErrorCode::TopicAlreadyExists,
-        ControllerRefusal::TopicName(_) => ErrorCode::InvalidTopicException,
-        ControllerRefusal::UnknownTopic | ControllerRefusal::NoTopicToConfigure(_) => {
+        ControllerError::TopicExists(_) => ErrorCode::TopicAlreadyExists,
+        ControllerError::TopicName(_) => ErrorCode::InvalidTopicException,
+        ControllerError::UnknownTopic | ControllerError::NoTopicToConfigure(_) => {
             ErrorCode::UnknownTopicOrPartition
         }
-        ControllerRefusal::UnknownTopicId => ErrorCode::UnknownTopicId,
-        ControllerRefusal::DeletionDisabled => ErrorCode::TopicDeletionDisabled,
-        ControllerRefusal::Partitions(_) => ErrorCode::InvalidPartitions,
-        ControllerRefusal::ReplicationFactor(_) => ErrorCode::InvalidReplicationFactor,
-        ControllerRefusal::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
-        ControllerRefusal::Config(_) => ErrorCode::InvalidConfig,
-        ControllerRefusal::Request(_) => ErrorCode::InvalidRequest,
-        ControllerRefusal::TooLarge(_) => ErrorCode::PolicyViolation,
-        ControllerRefusal::Feature(_) => ErrorCode::InvalidUpdateVersion,
-        ControllerRefusal::Broker(fault) => match fault {
+        ControllerError::UnknownTopicId => ErrorCode::UnknownTopicId,
+        ControllerError::DeletionDisabled => ErrorCode::TopicDeletionDisabled,
+        ControllerError::Partitions(_) => ErrorCode::InvalidPartitions,
+        ControllerError::ReplicationFactor(_) => ErrorCode::InvalidReplicationFactor,
+        ControllerError::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
+        ControllerError::Config(_) => ErrorCode::InvalidConfig,
+        ControllerError::Request(_) => ErrorCode::InvalidRequest,
+        ControllerError::TooLarge(_) => ErrorCode::PolicyViolation,
+        ControllerError::Feature(_) => ErrorCode::InvalidUpdateVersion,
+        ControllerError::Broker(error) => match error {
             BrokerRequestError::DuplicateRegistration => ErrorCode::DuplicateBrokerRegistration,
             BrokerRequestError::UnsupportedFeature { .. } => ErrorCode::UnsupportedVersion,
             BrokerRequestError::StaleEpoch { .. } => ErrorCode::StaleBrokerEpoch,
@@ -208,7 +205,7 @@ pub fn controller_code(error: &ControllerRefusal) -> ErrorCode {
 
 /// The error code and message for one resource's config change.
 pub fn config_code_and_message(
-    outcome: &Result<(), ControllerRefusal>,
+    outcome: &Result<(), ControllerError>,
 ) -> (ErrorCode, Option<String>) {
     match outcome {
         Ok(()) => (ErrorCode::None, None),
@@ -220,7 +217,7 @@ pub fn config_code_and_message(
 pub fn producer_ids_code(error: &ProducerIdError) -> ErrorCode {
     match error {
         ProducerIdError::Retriable(_) => ErrorCode::CoordinatorLoadInProgress,
-        ProducerIdError::Rejected(refusal) => match controller_code(refusal) {
+        ProducerIdError::Rejected(error) => match controller_code(error) {
             ErrorCode::UnknownServerError => ErrorCode::UnknownServerError,
             _ => ErrorCode::CoordinatorLoadInProgress,
         },
@@ -230,8 +227,8 @@ pub fn producer_ids_code(error: &ProducerIdError) -> ErrorCode {
 /// The code for an error on one partition, in Produce, Fetch or any other API.
 pub fn replica_code(error: &ReplicaError) -> ErrorCode {
     match error {
-        ReplicaError::Client(refusal) => replica_client_code(refusal),
-        ReplicaError::Retriable(not_now) => match not_now {
+        ReplicaError::Client(error) => replica_client_code(error),
+        ReplicaError::Retriable(error) => match error {
             RetriableReplicaError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
             RetriableReplicaError::NotLeader { .. } => ErrorCode::NotLeaderOrFollower,
             RetriableReplicaError::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
@@ -249,14 +246,15 @@ pub fn replica_code(error: &ReplicaError) -> ErrorCode {
     }
 }
 
-fn replica_client_code(refusal: &ReplicaClientError) -> ErrorCode {
-    match refusal {
+fn replica_client_code(error: &ReplicaClientError) -> ErrorCode {
+    match error {
         ReplicaClientError::UnknownTopicId => ErrorCode::UnknownTopicId,
         ReplicaClientError::InconsistentTopicId => ErrorCode::InconsistentTopicId,
+        ReplicaClientError::TopicAuthorizationFailed => ErrorCode::TopicAuthorizationFailed,
         ReplicaClientError::InvalidRequiredAcks(_) => ErrorCode::InvalidRequiredAcks,
         ReplicaClientError::InternalTopic => ErrorCode::InvalidTopicException,
         ReplicaClientError::Batch(error) => batch_code(error),
-        ReplicaClientError::Log(fault) => log_code(fault),
+        ReplicaClientError::Log(error) => log_code(error),
         ReplicaClientError::OffsetOutOfRange { .. } | ReplicaClientError::SegmentDeleted => {
             ErrorCode::OffsetOutOfRange
         }
@@ -285,16 +283,16 @@ fn batch_code(error: &BatchError) -> ErrorCode {
     }
 }
 
-fn log_code(error: &LogFault) -> ErrorCode {
+fn log_code(error: &LogClientError) -> ErrorCode {
     match error {
-        LogFault::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-        LogFault::BatchExceedsSegment { .. } => ErrorCode::RecordListTooLarge,
-        LogFault::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
-        LogFault::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
-        LogFault::InsideTransaction { .. } | LogFault::NoTransaction { .. } => {
+        LogClientError::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+        LogClientError::BatchExceedsSegment { .. } => ErrorCode::RecordListTooLarge,
+        LogClientError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
+        LogClientError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
+        LogClientError::InsideTransaction { .. } | LogClientError::NoTransaction { .. } => {
             ErrorCode::InvalidTxnState
         }
-        LogFault::StaleCoordinator { .. } => ErrorCode::TransactionCoordinatorFenced,
+        LogClientError::StaleCoordinator { .. } => ErrorCode::TransactionCoordinatorFenced,
     }
 }
 
@@ -341,7 +339,7 @@ pub fn produce_error(
             let records = match error {
                 BatchError::InvalidRecords(errors) => {
                     let named = errors.listed.iter();
-                    named.map(|fault| (fault.batch_index, Some(fault.message(partition)))).collect()
+                    named.map(|error| (error.batch_index, Some(error.message(partition)))).collect()
                 }
                 _ => Vec::new(),
             };
@@ -350,58 +348,4 @@ pub fn produce_error(
         _ => (None, Vec::new()),
     };
     PartitionProduceError { code, message, record_errors: records }
-}
-
-/// Collects the leaders that a response redirects the client to, so that the response can include
-/// their endpoints (KIP-951).
-pub struct LeaderHints<'a> {
-    broker: &'a Broker,
-    listener: &'a ListenerInfo,
-    leader_ids: BTreeSet<i32>,
-}
-
-/// A leader's address on the listener that the client is connected to.
-pub struct LeaderEndpoint {
-    pub id: i32,
-    pub host: StrBytes,
-    pub port: i32,
-    pub rack: Option<StrBytes>,
-}
-
-impl<'a> LeaderHints<'a> {
-    pub fn new(broker: &'a Broker, listener: &'a ListenerInfo) -> Self {
-        Self { broker, listener, leader_ids: BTreeSet::new() }
-    }
-
-    /// If `error` says that this broker is not the leader, records the actual leader and returns
-    /// its id and epoch.
-    pub fn record_leader(&mut self, error: &ReplicaError) -> Option<(i32, i32)> {
-        let ReplicaError::Retriable(RetriableReplicaError::NotLeader { leader, epoch }) = error
-        else {
-            return None;
-        };
-        let leader = leader.map_or(-1, |id| id.0);
-        if leader >= 0 {
-            self.leader_ids.insert(leader);
-        }
-        Some((leader, epoch.0))
-    }
-
-    pub fn endpoints(&self) -> Vec<LeaderEndpoint> {
-        if self.leader_ids.is_empty() {
-            return Vec::new();
-        }
-        let image = self.broker.image();
-        let address = |id: &i32| {
-            let node = image.broker(crate::common::BrokerId(*id))?;
-            let endpoint = self.broker.endpoint_for(self.listener, node.id, &node.endpoints)?;
-            Some(LeaderEndpoint {
-                id: *id,
-                host: wire_str(&endpoint.host),
-                port: i32::from(endpoint.port),
-                rack: optional_wire_str(node.rack.as_ref()),
-            })
-        };
-        self.leader_ids.iter().filter_map(address).collect()
-    }
 }

@@ -19,6 +19,7 @@
 //!
 //! State, and rules that a lower module can enforce itself, do not belong here.
 
+mod authorization;
 mod auto_create;
 mod convert;
 mod dispatch;
@@ -26,6 +27,7 @@ mod duplicates;
 mod error_mapping;
 mod fetch_quota;
 mod handlers;
+mod leader_hints;
 mod loggers;
 mod partition_quota;
 mod request_metrics;
@@ -47,7 +49,6 @@ use crate::machine::{Journal, SubmitError};
 use crate::metadata::{Endpoint, Image, Publisher};
 use crate::net::{AdvertisedHost, ListenerInfo};
 use crate::replica::Replicas;
-use crate::security::Authorizer;
 use crate::telemetry::Metrics;
 
 pub use dispatch::Dispatcher;
@@ -83,7 +84,6 @@ pub struct Broker {
     /// The endpoints of this node's controller listeners.
     pub controller_endpoints: Vec<Endpoint>,
     pub producer_ids: Arc<ProducerIdAllocator>,
-    pub authorizer: Authorizer,
     pub request_counters: RequestCounters,
     pub headroom: Headroom,
     pub partition_quota: PartitionQuota,

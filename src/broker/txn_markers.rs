@@ -12,7 +12,7 @@ use imbl::OrdSet;
 use super::error_mapping;
 use crate::common::{TopicPartition, TxnEnd};
 use crate::config::BrokerConfig;
-use crate::coordinator::group::{GroupCoordinator, GroupError, RetriableGroupError as GroupNotNow};
+use crate::coordinator::group::{GroupCoordinator, GroupError, RetriableGroupError};
 use crate::coordinator::txn::{MarkerWriter, PartitionsToRetry, TxnMarkers};
 use crate::env::Env;
 use crate::metadata::{GROUP_TOPIC, Publisher};
@@ -80,7 +80,9 @@ impl LocalMarkerWriter {
                 Some(Ok(())) => ErrorCode::None,
                 // The sender of a marker addresses partition leaders, not group coordinators.
                 Some(Err(GroupError::Retriable(
-                    GroupNotNow::NotCoordinator | GroupNotNow::NotAvailable | GroupNotNow::Loading,
+                    RetriableGroupError::NotCoordinator
+                    | RetriableGroupError::NotAvailable
+                    | RetriableGroupError::Loading,
                 ))) => ErrorCode::NotLeaderOrFollower,
                 Some(Err(error)) => error_mapping::group_code(&error),
             }

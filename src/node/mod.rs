@@ -59,7 +59,6 @@ use crate::config::BrokerConfig;
 use crate::env::Env;
 use crate::http;
 use crate::replica::{HousekeepingIntervals, LogCleaner};
-use crate::security::Authorizer;
 use crate::storage::LogDir;
 use crate::telemetry::Metrics;
 
@@ -154,7 +153,6 @@ impl Node {
             controller: metadata.handle.clone(),
             quorum: metadata.quorum.clone(),
             controller_endpoints: advertised.controller,
-            authorizer: Authorizer::default(),
             request_counters: RequestCounters::default(),
             headroom,
             partition_quota: budget.partition_quota(),
@@ -196,7 +194,7 @@ impl Node {
     /// Lets benchmarks send requests without a socket.
     #[cfg(feature = "internals")]
     pub fn dispatch(&self) -> crate::broker::Dispatcher {
-        crate::broker::Dispatcher::new(self.broker.clone())
+        crate::broker::Dispatcher::new(self.broker.clone(), None)
     }
 
     /// Closes the listeners, waits up to `grace` for requests in progress, and flushes the logs.

@@ -45,7 +45,7 @@ impl SocketServer {
         let config = broker.config.load_full();
         let server = Arc::new(Self {
             broker: broker.clone(),
-            dispatch: Arc::new(Dispatcher::new(broker.clone())),
+            dispatch: Arc::new(Dispatcher::new(broker.clone(), None)),
             quotas: ConnectionQuotas::new(settings::connection_limits(
                 &config,
                 &broker.env.net,

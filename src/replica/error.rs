@@ -27,6 +27,9 @@ pub enum ReplicaError {
 pub enum ReplicaClientError {
     #[error("there is no topic with this id")]
     UnknownTopicId,
+    /// Set by the broker's authorization step, so that the fetch session records the error.
+    #[error("the client is not authorized to read this topic")]
+    TopicAuthorizationFailed,
     #[error("acks={0} is invalid; use -1, 0 or 1")]
     InvalidRequiredAcks(i16),
     #[error("clients may not write to an internal topic")]

@@ -52,7 +52,7 @@ pub use cleaner::LogCleaner;
 pub use error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 pub use fetch::{
     FetchParams, FetchPartition, FetchResult, FetchSessionError, FetchSessionParams,
-    FetchedPartition, ListOffsetParams,
+    FetchedPartition, ListOffsetParams, SessionTicket,
 };
 pub use gauges::count_partitions_with_late_transactions;
 pub use housekeeping::HousekeepingIntervals;

@@ -321,6 +321,7 @@ pub fn error_label(error: &ReplicaError) -> &'static str {
         },
         ReplicaError::Client(client_error) => match client_error {
             ReplicaClientError::UnknownTopicId => "unknown id",
+            ReplicaClientError::TopicAuthorizationFailed => "not authorized",
             ReplicaClientError::InconsistentTopicId => "inconsistent id",
             ReplicaClientError::InvalidRequiredAcks(_) => "acks",
             ReplicaClientError::InternalTopic => "internal",

@@ -1,12 +1,16 @@
-//! Who is asking, and what they may do.
-//! Lives here: [`Session`], the authentication of one connection as a state machine without I/O;
-//! [`Access`], what a request touches; the [`Authorizer`], which says what of it is allowed.
-//! May not live here: sockets, Kafka error codes, where rules are stored.
-//! So far every session is anonymous and everything is allowed; the shapes are those that TLS,
-//! SASL and ACLs will fill, so that nothing above has to change.
+//! Authentication and authorization of clients.
+//!
+//! - `session.rs`: the authentication state of one connection, without I/O.
+//! - `authorizer.rs`: the [`Authorizer`] trait with its resources and operations.
+//!
+//! TLS, SASL and ACLs are not implemented: every session is anonymous, and a node runs without an
+//! authorizer, which allows everything.
+//!
+//! Sockets, Kafka error codes and the storage of rules do not belong here. Neither do the
+//! permissions that each API requires, which are in `broker::authorization`.
 
-mod access;
+mod authorizer;
 mod session;
 
-pub use access::{Access, Allowed, Authorizer, Operation, Resource};
-pub use session::{Principal, Session};
+pub use authorizer::{AclOperation, Authorizer, ClientIdentity, Resource};
+pub use session::Session;

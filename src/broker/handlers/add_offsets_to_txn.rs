@@ -9,18 +9,11 @@ use crate::common::TopicPartition;
 use crate::coordinator::txn::{AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion};
 use crate::metadata::GROUP_TOPIC;
 use crate::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = AddOffsetsToTxnRequest;
-
-    fn access(request: &AddOffsetsToTxnRequest) -> Access<'_> {
-        let id = Resource::TransactionalId(&request.transactional_id);
-        let group = Resource::Group(&request.group_id);
-        Access { items: vec![(id, Operation::Write), (group, Operation::Read)] }
-    }
 
     async fn handle(
         broker: &Broker,

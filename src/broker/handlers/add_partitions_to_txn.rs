@@ -13,7 +13,7 @@ use crate::coordinator::txn::{
     AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion, TxnCoordinatorError,
     VerifyPartitionsParams,
 };
-use crate::metadata::is_internal_topic;
+use crate::metadata::{Image, is_internal_topic};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -22,24 +22,14 @@ use crate::protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-use crate::security::{Access, Operation, Resource};
 
 /// Earlier versions are sent by producers.
-const FIRST_BROKER_VERSION: i16 = 4;
+pub const FIRST_BROKER_VERSION: i16 = 4;
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = AddPartitionsToTxnRequest;
-
-    fn access(request: &AddPartitionsToTxnRequest) -> Access<'_> {
-        if !request.transactions.is_empty() {
-            return Access::one(Resource::Cluster, Operation::ClusterAction);
-        }
-        let id = Resource::TransactionalId(&request.v3_and_below_transactional_id);
-        let topics = request.v3_and_below_topics.iter().map(|topic| Resource::Topic(&topic.name));
-        Access::each([id].into_iter().chain(topics), Operation::Write)
-    }
 
     async fn handle(
         broker: &Broker,
@@ -48,12 +38,12 @@ impl Handler for Api {
         let (request, version) = (&call.request, call.header.version);
         let response = AddPartitionsToTxnResponse::default();
         if version < FIRST_BROKER_VERSION {
-            let only = AddPartitionsToTxnTransaction::default()
+            let transaction = AddPartitionsToTxnTransaction::default()
                 .with_transactional_id(request.v3_and_below_transactional_id.clone())
                 .with_producer_id(request.v3_and_below_producer_id)
                 .with_producer_epoch(request.v3_and_below_producer_epoch)
                 .with_topics(request.v3_and_below_topics.clone());
-            let results = handle_transaction(broker, &only, version).await;
+            let results = handle_transaction(broker, &transaction, version).await;
             return response.with_results_by_topic_v3_and_below(results);
         }
         let mut results = Vec::with_capacity(request.transactions.len());
@@ -77,18 +67,10 @@ async fn handle_transaction(
 ) -> TopicResults {
     let topics = &transaction.topics;
     let image = broker.image();
-    let refusal = |partition: &TopicPartition| {
-        if version < FIRST_BROKER_VERSION && is_internal_topic(&partition.topic) {
-            return Some(ErrorCode::TopicAuthorizationFailed);
-        }
-        let topic = image.topic(&partition.topic);
-        let exists = topic.is_some_and(|topic| topic.partition(partition.partition).is_some());
-        (!exists).then_some(ErrorCode::UnknownTopicOrPartition)
-    };
-    if topics.iter().flat_map(topic_partitions).any(|partition| refusal(&partition).is_some()) {
-        let rest = ErrorCode::OperationNotAttempted;
+    let error_for = |partition: &TopicPartition| partition_error(&image, partition, version);
+    if topics.iter().flat_map(topic_partitions).any(|partition| error_for(&partition).is_some()) {
         return topic_results(&dedup_topics(topics), |partition| {
-            refusal(&partition).unwrap_or(rest)
+            error_for(&partition).unwrap_or(ErrorCode::OperationNotAttempted)
         });
     }
     let outcome = match transaction.verify_only {
@@ -98,16 +80,30 @@ async fn handle_transaction(
     match outcome {
         Ok(None) => topic_results(topics, |_| ErrorCode::None),
         Ok(Some(missing)) => {
-            topic_results(&dedup_topics(topics), |one| match missing.contains(&one) {
+            topic_results(&dedup_topics(topics), |partition| match missing.contains(&partition) {
                 true => ErrorCode::TransactionAbortable,
                 false => ErrorCode::None,
             })
         }
-        Err(refusal) => {
-            let code = error_mapping::txn_code_for_version(&refusal, version, 2);
+        Err(error) => {
+            let code = error_mapping::txn_code_for_version(&error, version, 2);
             topic_results(topics, |_| code)
         }
     }
+}
+
+/// The reason why `partition` cannot be part of a transaction, if any.
+pub fn partition_error(
+    image: &Image,
+    partition: &TopicPartition,
+    version: i16,
+) -> Option<ErrorCode> {
+    if version < FIRST_BROKER_VERSION && is_internal_topic(&partition.topic) {
+        return Some(ErrorCode::TopicAuthorizationFailed);
+    }
+    let topic = image.topic(&partition.topic);
+    let exists = topic.is_some_and(|topic| topic.partition(partition.partition).is_some());
+    (!exists).then_some(ErrorCode::UnknownTopicOrPartition)
 }
 
 async fn add_partitions(
@@ -162,7 +158,7 @@ fn dedup_topics(topics: &[AddPartitionsToTxnTopic]) -> Vec<AddPartitionsToTxnTop
     topics.collect()
 }
 
-fn topic_results(
+pub fn topic_results(
     topics: &[AddPartitionsToTxnTopic],
     code: impl Fn(TopicPartition) -> ErrorCode,
 ) -> TopicResults {

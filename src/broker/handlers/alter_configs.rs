@@ -2,24 +2,17 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::convert::{config_resource, wire_str};
+use crate::broker::convert::wire_str;
 use crate::broker::error_mapping;
 use crate::controller::{AlterConfigResult, NewConfigs, ReplaceConfigsParams};
 use crate::protocol::messages::alter_configs_request::AlterConfigsResource;
 use crate::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use crate::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
-use crate::security::{Access, Operation};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = AlterConfigsRequest;
-
-    fn access(request: &AlterConfigsRequest) -> Access<'_> {
-        let resources = request.resources.iter();
-        let resources = resources.map(|r| config_resource(r.resource_type, &r.resource_name));
-        Access::each(resources, Operation::AlterConfigs)
-    }
 
     async fn handle(broker: &Broker, call: &Call<AlterConfigsRequest>) -> AlterConfigsResponse {
         let request = &call.request;

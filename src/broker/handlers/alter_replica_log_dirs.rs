@@ -13,16 +13,11 @@ use crate::protocol::messages::alter_replica_log_dirs_response::{
 use crate::protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
 };
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = AlterReplicaLogDirsRequest;
-
-    fn access(_: &AlterReplicaLogDirsRequest) -> Access<'_> {
-        Access::one(Resource::Cluster, Operation::Alter)
-    }
 
     async fn handle(
         broker: &Broker,

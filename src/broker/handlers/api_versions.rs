@@ -13,16 +13,11 @@ use crate::protocol::messages::api_versions::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use crate::security::Access;
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = ApiVersionsRequest;
-
-    fn access(_: &ApiVersionsRequest) -> Access<'_> {
-        Access::none()
-    }
 
     async fn handle(broker: &Broker, call: &Call<ApiVersionsRequest>) -> ApiVersionsResponse {
         let (request, version) = (&call.request, call.header.version);

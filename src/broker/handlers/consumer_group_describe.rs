@@ -3,7 +3,9 @@
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
-use crate::broker::convert::{GROUP_OPERATIONS, arc_str, operations, optional_wire_str, wire_str};
+use crate::broker::convert::{
+    GROUP_OPERATIONS, arc_str, authorized_operations, optional_wire_str, wire_str,
+};
 use crate::broker::error_mapping;
 use crate::coordinator::group::GroupError;
 use crate::coordinator::group::consumer::{
@@ -14,7 +16,6 @@ use crate::protocol::messages::consumer_group_describe_response::{self as answer
 use crate::protocol::messages::{
     self, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId,
 };
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
@@ -24,15 +25,10 @@ const MEMBER_TYPE_CONSUMER: i8 = 1;
 impl Handler for Api {
     type Request = ConsumerGroupDescribeRequest;
 
-    fn access(request: &ConsumerGroupDescribeRequest) -> Access<'_> {
-        let groups = request.group_ids.iter().map(|group| Resource::Group(group));
-        Access::each(groups, Operation::Describe)
-    }
-
     fn repeat_limited_items(
         request: &ConsumerGroupDescribeRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
-        request.group_ids.iter().map(|group| (group.as_bytes(), [].as_slice(), 0))
+        request.group_ids.iter().map(|group| RepeatLimitedItem::named(group))
     }
 
     async fn handle(
@@ -48,7 +44,8 @@ impl Handler for Api {
             };
             return response.with_groups(request.group_ids.iter().map(to_error).collect());
         }
-        let operations = operations(request.include_authorized_operations, GROUP_OPERATIONS);
+        let operations =
+            authorized_operations(request.include_authorized_operations, GROUP_OPERATIONS);
         let ids = request.group_ids.iter().map(|group| arc_str(group)).collect();
         let described = broker.groups.describe_consumer_groups(ids).await;
         let groups = described.iter().map(|(id, outcome)| {

@@ -15,16 +15,11 @@ use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     consumer_group_heartbeat_response as answer,
 };
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = ConsumerGroupHeartbeatRequest;
-
-    fn access(request: &ConsumerGroupHeartbeatRequest) -> Access<'_> {
-        Access::one(Resource::Group(&request.group_id), Operation::Read)
-    }
 
     async fn handle(
         broker: &Broker,

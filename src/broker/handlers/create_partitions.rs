@@ -13,17 +13,11 @@ use crate::controller::{
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = CreatePartitionsRequest;
-
-    fn access(request: &CreatePartitionsRequest) -> Access<'_> {
-        let topics = request.topics.iter().map(|topic| Resource::Topic(&topic.name));
-        Access::each(topics, Operation::Alter)
-    }
 
     async fn handle(
         broker: &Broker,

@@ -17,17 +17,11 @@ use crate::protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult,
 };
 use crate::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = CreateTopicsRequest;
-
-    fn access(request: &CreateTopicsRequest) -> Access<'_> {
-        let topics = request.topics.iter().map(|topic| Resource::Topic(&topic.name));
-        Access::each(topics, Operation::Create)
-    }
 
     async fn handle(broker: &Broker, call: &Call<CreateTopicsRequest>) -> CreateTopicsResponse {
         let request = &call.request;

@@ -7,17 +7,11 @@ use crate::broker::convert::{arc_str, wire_str};
 use crate::broker::error_mapping;
 use crate::protocol::messages::delete_groups::DeletableGroupResult;
 use crate::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = DeleteGroupsRequest;
-
-    fn access(request: &DeleteGroupsRequest) -> Access<'_> {
-        let groups = request.groups_names.iter().map(|name| Resource::Group(name));
-        Access::each(groups, Operation::Delete)
-    }
 
     async fn handle(broker: &Broker, call: &Call<DeleteGroupsRequest>) -> DeleteGroupsResponse {
         let ids = call.request.groups_names.iter().map(|name| arc_str(name)).collect();

@@ -11,7 +11,6 @@ use crate::protocol::messages::delete_records_response::{
 };
 use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use crate::replica::{ReplicaError, RetriableReplicaError};
-use crate::security::{Access, Operation, Resource};
 
 /// The low watermark that Kafka reports with an error.
 const NO_LOW_WATERMARK: i64 = -1;
@@ -20,11 +19,6 @@ pub struct Api;
 
 impl Handler for Api {
     type Request = DeleteRecordsRequest;
-
-    fn access(request: &DeleteRecordsRequest) -> Access<'_> {
-        let topics = request.topics.iter().map(|topic| Resource::Topic(&topic.name));
-        Access::each(topics, Operation::Delete)
-    }
 
     async fn handle(broker: &Broker, call: &Call<DeleteRecordsRequest>) -> DeleteRecordsResponse {
         let offsets_by_topic = dedup_partitions(call.request.topics.iter().map(|topic| {

@@ -11,18 +11,11 @@ use crate::controller::{ControllerError, DeleteTopicResult, DeleteTopicsParams, 
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
 use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = DeleteTopicsRequest;
-
-    fn access(request: &DeleteTopicsRequest) -> Access<'_> {
-        let references = request.topics.iter().filter_map(|topic| topic.name.as_ref());
-        let names = request.topic_names.iter().chain(references);
-        Access::each(names.map(|name| Resource::Topic(name)), Operation::Delete)
-    }
 
     async fn handle(broker: &Broker, call: &Call<DeleteTopicsRequest>) -> DeleteTopicsResponse {
         let request = &call.request;

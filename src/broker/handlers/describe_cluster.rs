@@ -3,14 +3,15 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::convert::{CLUSTER_OPERATIONS, operations, optional_wire_str, wire_str};
+use crate::broker::convert::{
+    CLUSTER_OPERATIONS, authorized_operations, optional_wire_str, wire_str,
+};
 use crate::common;
 use crate::controller::METADATA_FEATURE;
 use crate::metadata::Endpoint;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use crate::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
-use crate::security::{Access, Operation, Resource};
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
@@ -21,10 +22,6 @@ pub struct Api;
 
 impl Handler for Api {
     type Request = DescribeClusterRequest;
-
-    fn access(_: &DescribeClusterRequest) -> Access<'_> {
-        Access::one(Resource::Cluster, Operation::Describe)
-    }
 
     async fn handle(
         broker: &Broker,
@@ -49,7 +46,10 @@ impl Handler for Api {
         let response = DescribeClusterResponse::default()
             .with_endpoint_type(listener_type)
             .with_cluster_id(wire_str(&broker.cluster_id))
-            .with_cluster_authorized_operations(operations(requested, CLUSTER_OPERATIONS));
+            .with_cluster_authorized_operations(authorized_operations(
+                requested,
+                CLUSTER_OPERATIONS,
+            ));
         let listener = &call.listener;
         if listener_type == CONTROLLERS {
             let endpoint = broker.endpoint_for(listener, broker.id, &broker.controller_endpoints);

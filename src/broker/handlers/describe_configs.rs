@@ -2,7 +2,7 @@
 //! (KIP-226), v3 types and documentation (KIP-569).
 
 use super::{Call, Handler, RepeatLimitedItem};
-use crate::broker::convert::{config_resource, wire_str};
+use crate::broker::convert::wire_str;
 use crate::broker::{Broker, loggers};
 use crate::config::{self, ConfigEntry};
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs};
@@ -16,7 +16,6 @@ use crate::protocol::messages::describe_configs_request::DescribeConfigsResource
 use crate::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use crate::security::{Access, Operation};
 use crate::telemetry::loggers::global;
 
 /// The `config_source` of a client-metrics subscription's configs.
@@ -29,20 +28,12 @@ type CodeAndMessage = (ErrorCode, String);
 impl Handler for Api {
     type Request = StreamedDescribeConfigsRequest;
 
-    fn access(
-        StreamedDescribeConfigsRequest(request): &StreamedDescribeConfigsRequest,
-    ) -> Access<'_> {
-        let resources = request.resources.iter();
-        let resources = resources.map(|r| config_resource(r.resource_type, &r.resource_name));
-        Access::each(resources, Operation::DescribeConfigs)
-    }
-
     fn repeat_limited_items(
         StreamedDescribeConfigsRequest(request): &StreamedDescribeConfigsRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         let resources = request.resources.iter();
         resources.map(|resource| {
-            (resource.resource_name.as_bytes(), [].as_slice(), resource.resource_type.into())
+            RepeatLimitedItem::indexed(&resource.resource_name, resource.resource_type.into())
         })
     }
 

@@ -3,7 +3,9 @@
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
-use crate::broker::convert::{GROUP_OPERATIONS, arc_str, operations, optional_wire_str, wire_str};
+use crate::broker::convert::{
+    GROUP_OPERATIONS, arc_str, authorized_operations, optional_wire_str, wire_str,
+};
 use crate::broker::error_mapping;
 use crate::coordinator::group::{
     ClassicGroupDescription, ClassicGroupState, ClassicMemberDescription, GroupClientError,
@@ -11,27 +13,22 @@ use crate::coordinator::group::{
 };
 use crate::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use crate::protocol::messages::{self, DescribeGroupsRequest, DescribeGroupsResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = DescribeGroupsRequest;
 
-    fn access(request: &DescribeGroupsRequest) -> Access<'_> {
-        let groups = request.groups.iter().map(|group| Resource::Group(group));
-        Access::each(groups, Operation::Describe)
-    }
-
     fn repeat_limited_items(
         request: &DescribeGroupsRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
-        request.groups.iter().map(|group| (group.as_bytes(), [].as_slice(), 0))
+        request.groups.iter().map(|group| RepeatLimitedItem::named(group))
     }
 
     async fn handle(broker: &Broker, call: &Call<DescribeGroupsRequest>) -> DescribeGroupsResponse {
         let ids = call.request.groups.iter().map(|group| arc_str(group)).collect();
-        let operations = operations(call.request.include_authorized_operations, GROUP_OPERATIONS);
+        let operations =
+            authorized_operations(call.request.include_authorized_operations, GROUP_OPERATIONS);
         let described = broker.groups.describe_groups(ids).await;
         let groups = described.into_iter().map(|(id, outcome)| {
             described_group(&id, outcome, call.header.version)

@@ -14,16 +14,11 @@ use crate::protocol::messages::describe_log_dirs::{
 };
 use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use crate::replica::{LogDescription, LogDirDescription};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = DescribeLogDirsRequest;
-
-    fn access(_: &DescribeLogDirsRequest) -> Access<'_> {
-        Access::one(Resource::Cluster, Operation::Describe)
-    }
 
     async fn handle(
         broker: &Broker,

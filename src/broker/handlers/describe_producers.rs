@@ -13,7 +13,6 @@ use crate::protocol::messages::describe_producers_response::{
 };
 use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use crate::replica::RetriableReplicaError;
-use crate::security::{Access, Operation, Resource};
 use crate::storage::ProducerEntry;
 
 pub struct Api;
@@ -21,18 +20,13 @@ pub struct Api;
 impl Handler for Api {
     type Request = DescribeProducersRequest;
 
-    fn access(request: &DescribeProducersRequest) -> Access<'_> {
-        let topics = request.topics.iter().map(|topic| Resource::Topic(&topic.name));
-        Access::each(topics, Operation::Read)
-    }
-
     fn repeat_limited_items(
         request: &DescribeProducersRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         let topics = request.topics.iter();
         topics.flat_map(|topic| {
-            let name = topic.name.as_bytes();
-            topic.partition_indexes.iter().map(move |index| (name, [].as_slice(), *index))
+            let indexes = topic.partition_indexes.iter();
+            indexes.map(|index| RepeatLimitedItem::indexed(&topic.name, *index))
         })
     }
 

@@ -12,16 +12,11 @@ use crate::protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
 use crate::protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = DescribeQuorumRequest;
-
-    fn access(_: &DescribeQuorumRequest) -> Access<'_> {
-        Access::one(Resource::Cluster, Operation::Describe)
-    }
 
     async fn handle(broker: &Broker, call: &Call<DescribeQuorumRequest>) -> DescribeQuorumResponse {
         let topics = &call.request.topics;

@@ -11,7 +11,7 @@ use crate::controller::check_topic_name;
 use crate::metadata::{self, Image, PartitionRegistration};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::describe_topic_partitions_request::{
-    Cursor as AskedCursor, TopicRequest,
+    Cursor as RequestCursor, TopicRequest,
 };
 use crate::protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -19,17 +19,11 @@ use crate::protocol::messages::describe_topic_partitions_response::{
 use crate::protocol::messages::{
     BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
 };
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = DescribeTopicPartitionsRequest;
-
-    fn access(request: &DescribeTopicPartitionsRequest) -> Access<'_> {
-        let topics = request.topics.iter().map(|topic| Resource::Topic(&topic.name));
-        Access::each(topics, Operation::Describe)
-    }
 
     async fn handle(
         broker: &Broker,
@@ -37,11 +31,8 @@ impl Handler for Api {
     ) -> DescribeTopicPartitionsResponse {
         let (request, image) = (&call.request, broker.image());
         let page_max = broker.config.load().network.max_request_partition_size_limit;
-        if request.cursor.as_ref().is_some_and(|cursor| !is_valid_cursor(cursor, request)) {
-            return error_response(request, ErrorCode::InvalidRequest);
-        }
-        if request.topics.iter().any(|topic| topic.name.is_empty()) {
-            return error_response(request, ErrorCode::UnknownServerError);
+        if let Some(response) = reject_invalid(request) {
+            return response;
         }
         // Kafka returns at least one partition.
         let limit = request.response_partition_limit.min(page_max).max(1) as usize;
@@ -49,23 +40,34 @@ impl Handler for Api {
         if names.is_empty() {
             names = image.topics().names().map(|name| &**name).collect();
         }
-        let from =
-            request.cursor.as_ref().map(|cursor| (&**cursor.topic_name, cursor.partition_index));
+
         let mut page = PageBuilder {
             image: &image,
             listener: &call.listener.name,
             remaining_partitions: limit,
             next_cursor: None,
         };
-        let topics = page.describe_topics(&names, from, !request.topics.is_empty());
+        let topics =
+            page.describe_topics(&names, request.cursor.as_ref(), !request.topics.is_empty());
         DescribeTopicPartitionsResponse::default()
             .with_topics(topics)
             .with_next_cursor(page.next_cursor)
     }
 }
 
+/// The error response, if the request has an invalid cursor or an empty topic name.
+pub fn reject_invalid(
+    request: &DescribeTopicPartitionsRequest,
+) -> Option<DescribeTopicPartitionsResponse> {
+    if request.cursor.as_ref().is_some_and(|cursor| !is_valid_cursor(cursor, request)) {
+        return Some(error_response(request, ErrorCode::InvalidRequest));
+    }
+    let has_empty_name = request.topics.iter().any(|topic| topic.name.is_empty());
+    has_empty_name.then(|| error_response(request, ErrorCode::UnknownServerError))
+}
+
 /// A cursor must point at a partition of a requested topic.
-fn is_valid_cursor(cursor: &AskedCursor, request: &DescribeTopicPartitionsRequest) -> bool {
+fn is_valid_cursor(cursor: &RequestCursor, request: &DescribeTopicPartitionsRequest) -> bool {
     let is_cursor_topic = |topic: &TopicRequest| topic.name == cursor.topic_name;
     let topics = &request.topics;
     cursor.partition_index >= 0 && (topics.is_empty() || topics.iter().any(is_cursor_topic))
@@ -100,10 +102,10 @@ impl PageBuilder<'_> {
     fn describe_topics(
         &mut self,
         names: &BTreeSet<&str>,
-        from: Option<(&str, i32)>,
+        cursor: Option<&RequestCursor>,
         were_named: bool,
     ) -> Vec<DescribeTopicPartitionsResponseTopic> {
-        let first = from.map_or("", |(topic, _)| topic);
+        let first = cursor.map_or("", |cursor| &cursor.topic_name);
         let mut topics = Vec::new();
         for name in names.range(first..) {
             if self.next_cursor.is_none() && self.remaining_partitions == 0 {
@@ -113,7 +115,7 @@ impl PageBuilder<'_> {
                 break;
             }
             let start =
-                from.filter(|(topic, _)| topic == name).map_or(0, |(_, partition)| partition);
+                cursor.filter(|_| *name == first).map_or(0, |cursor| cursor.partition_index);
             topics.extend(self.describe_topic(name, start, were_named));
         }
         topics

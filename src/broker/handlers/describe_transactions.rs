@@ -9,22 +9,16 @@ use crate::protocol::messages::describe_transactions_response::{TopicData, Trans
 use crate::protocol::messages::{
     self, DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId,
 };
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = DescribeTransactionsRequest;
 
-    fn access(request: &DescribeTransactionsRequest) -> Access<'_> {
-        let ids = request.transactional_ids.iter().map(|id| Resource::TransactionalId(id));
-        Access::each(ids, Operation::Describe)
-    }
-
     fn repeat_limited_items(
         request: &DescribeTransactionsRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
-        request.transactional_ids.iter().map(|id| (id.as_bytes(), [].as_slice(), 0))
+        request.transactional_ids.iter().map(|id| RepeatLimitedItem::named(id))
     }
 
     async fn handle(

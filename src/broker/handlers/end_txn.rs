@@ -7,16 +7,11 @@ use crate::broker::convert::arc_str;
 use crate::broker::error_mapping;
 use crate::coordinator::txn::{EndTxnParams, ProducerIdAndEpoch, TransactionVersion};
 use crate::protocol::messages::{self, EndTxnRequest, EndTxnResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = EndTxnRequest;
-
-    fn access(request: &EndTxnRequest) -> Access<'_> {
-        Access::one(Resource::TransactionalId(&request.transactional_id), Operation::Write)
-    }
 
     async fn handle(broker: &Broker, call: &Call<EndTxnRequest>) -> EndTxnResponse {
         let (request, version) = (&call.request, call.header.version);

@@ -1,11 +1,16 @@
 //! Fetch (key 1): returns record batches as they are stored. v7 adds sessions (KIP-227), v12
 //! divergence detection (KIP-595), v13 topic ids (KIP-516), v16 leader hints (KIP-951).
+//!
+//! An incremental request names only the partitions that changed. The dispatcher therefore calls
+//! [`begin`] to get the full list from the session, authorizes and reads it, and calls [`finish`].
 
 use std::time::Duration;
 
-use super::{Call, Handler};
+use super::Call;
 use crate::broker::convert::wire_str;
-use crate::broker::error_mapping::{self, LeaderHints};
+use crate::broker::error_mapping;
+use crate::broker::fetch_quota::FetchPermit;
+use crate::broker::leader_hints::LeaderHints;
 use crate::broker::{Broker, FetchQuota};
 use crate::common::{LeaderEpoch, TopicId};
 use crate::protocol::error::ErrorCode;
@@ -17,55 +22,68 @@ use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::wire::ResponseRecords;
 use crate::replica::{
     FetchParams, FetchPartition, FetchResult, FetchSessionParams, FetchedPartition, IsolationLevel,
-    LogReadInfo, RetriableReplicaError, TopicRef,
+    LogReadInfo, RetriableReplicaError, SessionTicket, TopicRef,
 };
-use crate::security::{Access, Operation, Resource};
 
-pub struct Api;
+/// The state that a Fetch holds while its partitions are read.
+pub struct PendingFetch<'a> {
+    ticket: SessionTicket,
+    /// All partitions of the fetch, including those that authorization removes from the read.
+    requested: Vec<FetchPartition>,
+    _permit: Option<FetchPermit<'a>>,
+}
 
-impl Handler for Api {
-    type Request = FetchRequest;
-
-    fn access(request: &FetchRequest) -> Access<'_> {
-        let topics = request.topics.iter().map(|topic| Resource::Topic(&topic.topic));
-        Access::each(topics, Operation::Read)
+/// Resolves the request's topics and merges it into its fetch session.
+///
+/// # Errors
+/// Returns the response to a request with an invalid isolation level or session.
+pub async fn begin<'a>(
+    broker: &'a Broker,
+    call: &Call<FetchRequest>,
+) -> Result<(FetchParams, PendingFetch<'a>), FetchResponse> {
+    let (request, version) = (&call.request, call.header.version);
+    let Some(isolation) = IsolationLevel::from_wire(request.isolation_level) else {
+        return Err(invalid_isolation_response(request, version));
+    };
+    let clock = &broker.env.clock;
+    let permit = match &broker.fetch_quota {
+        Some(quota) if partition_count(request) > FetchQuota::FREE_PARTITIONS => {
+            Some(quota.acquire(partition_count(request), max_wait(request), clock).await)
+        }
+        _ => None,
+    };
+    let context = broker
+        .replicas
+        .fetch_sessions
+        .begin_fetch(session_params(broker, request, version), clock.now())
+        .map_err(|error| error_response(error_mapping::fetch_session_code(&error)))?;
+    let requested = context.partitions.clone();
+    let mut params = fetch_params(request, version, isolation, context.partitions);
+    if permit.as_ref().is_some_and(|permit| !permit.may_wait) {
+        params.max_wait = Duration::ZERO;
     }
+    Ok((params, PendingFetch { ticket: context.ticket, requested, _permit: permit }))
+}
 
-    async fn handle(broker: &Broker, call: &Call<FetchRequest>) -> FetchResponse {
-        let (request, version) = (&call.request, call.header.version);
-        let Some(isolation) = IsolationLevel::from_wire(request.isolation_level) else {
-            return invalid_isolation_response(request, version);
-        };
-        let permit = match &broker.fetch_quota {
-            Some(quota) if partition_count(request) > FetchQuota::FREE_PARTITIONS => {
-                let (count, clock) = (partition_count(request), &broker.env.clock);
-                Some(quota.acquire(count, max_wait(request), clock).await)
-            }
-            _ => None,
-        };
-        let sessions = &broker.replicas.fetch_sessions;
-        let opened =
-            sessions.begin_fetch(session_params(broker, request, version), broker.env.clock.now());
-        let fetching = match opened {
-            Ok(fetching) => fetching,
-            Err(error) => return error_response(error_mapping::fetch_session_code(&error)),
-        };
-        let requested = fetching.partitions.clone();
-        let mut params = fetch_params(request, version, isolation, fetching.partitions);
-        if permit.as_ref().is_some_and(|permit| !permit.may_wait) {
-            params.max_wait = Duration::ZERO;
+/// Updates the session and builds the response. `result` must have one entry for each partition
+/// that [`begin`] returned, in the same order.
+pub async fn finish(
+    broker: &Broker,
+    call: &Call<FetchRequest>,
+    pending: PendingFetch<'_>,
+    mut result: FetchResult,
+) -> FetchResponse {
+    if is_follower(&call.request) {
+        reject_follower(broker, &mut result);
+    }
+    let sessions = &broker.replicas.fetch_sessions;
+    let now = broker.env.clock.now();
+    match sessions.finish_fetch(pending.ticket, &mut result, pending.requested, now) {
+        Ok(session_id) => {
+            let records = broker.replicas.reader.prepare_records(&mut result).await;
+            to_response(broker, call, result, records, session_id)
         }
-        let mut result = broker.replicas.reader.fetch(params).await;
-        if is_follower(request) {
-            reject_follower(broker, &mut result);
-        }
-        let now = broker.env.clock.now();
-        let session_id = match sessions.finish_fetch(fetching.ticket, &mut result, requested, now) {
-            Ok(session_id) => session_id,
-            Err(error) => return error_response(error_mapping::fetch_session_code(&error)),
-        };
-        let records = broker.replicas.reader.prepare_records(&mut result).await;
-        to_response(broker, call, result, records, session_id)
+        Err(error) => error_response(error_mapping::fetch_session_code(&error)),
     }
 }
 
@@ -89,16 +107,16 @@ fn invalid_isolation_response(request: &FetchRequest, version: i16) -> FetchResp
     FetchResponse { responses: responses.collect(), ..error_response(code) }
 }
 
-fn is_follower(request: &FetchRequest) -> bool {
+pub fn is_follower(request: &FetchRequest) -> bool {
     request.replica_id >= 0 || request.replica_state.replica_id >= 0
 }
 
 /// Partitions have no followers, so a fetch that claims to come from one is rejected.
 fn reject_follower(broker: &Broker, result: &mut FetchResult) {
-    for part in result.partitions.iter_mut().filter(|part| part.result.is_ok()) {
-        let partition = broker.replicas.topics.partition(&part.topic.name(), part.partition);
+    for fetched in result.partitions.iter_mut().filter(|fetched| fetched.result.is_ok()) {
+        let partition = broker.replicas.topics.partition(&fetched.topic.name(), fetched.partition);
         let epoch = partition.map_or(LeaderEpoch::NONE, |partition| partition.leader_epoch());
-        part.result =
+        fetched.result =
             Err(RetriableReplicaError::NotLeader { leader: Some(broker.id), epoch }.into());
     }
 }
@@ -112,10 +130,10 @@ fn session_params(broker: &Broker, request: &FetchRequest, version: i16) -> Fetc
             broker.replicas.topics.resolve_name(name)
         }
     };
-    let mut parts = Vec::with_capacity(request.topics.len());
+    let mut requested = Vec::with_capacity(request.topics.len());
     for FetchTopic { topic: name, topic_id, partitions } in &request.topics {
         let topic: TopicRef = topic(name, *topic_id);
-        parts.extend(partitions.iter().map(|partition| FetchPartition {
+        requested.extend(partitions.iter().map(|partition| FetchPartition {
             topic: topic.clone(),
             partition: partition.partition,
             fetch_offset: partition.fetch_offset,
@@ -133,13 +151,13 @@ fn session_params(broker: &Broker, request: &FetchRequest, version: i16) -> Fetc
         epoch: request.session_epoch,
         by_topic_id,
         privileged: is_follower(request),
-        partitions: parts,
+        partitions: requested,
         forgotten: forgotten.collect(),
     }
 }
 
-fn known_epoch(sent: i32) -> Option<LeaderEpoch> {
-    Some(LeaderEpoch(sent)).filter(|epoch| epoch.0 >= 0)
+fn known_epoch(wire_epoch: i32) -> Option<LeaderEpoch> {
+    Some(LeaderEpoch(wire_epoch)).filter(|epoch| epoch.0 >= 0)
 }
 
 fn partition_count(request: &FetchRequest) -> usize {
@@ -155,7 +173,7 @@ fn fetch_params(
     request: &FetchRequest,
     version: i16,
     isolation: IsolationLevel,
-    parts: Vec<FetchPartition>,
+    requested: Vec<FetchPartition>,
 ) -> FetchParams {
     FetchParams {
         isolation,
@@ -163,7 +181,7 @@ fn fetch_params(
         min_bytes: request.min_bytes,
         max_bytes: request.max_bytes,
         by_topic_id: version >= 13,
-        partitions: parts,
+        partitions: requested,
     }
 }
 
@@ -177,16 +195,16 @@ fn to_response(
     let mut leaders = LeaderHints::new(broker, &call.listener);
     let mut responses: Vec<FetchableTopicResponse> = Vec::new();
     let mut last: Option<TopicRef> = None;
-    for (part, records) in result.partitions.into_iter().zip(records) {
-        if !last.as_ref().is_some_and(|topic| topic.is_same(&part.topic)) {
+    for (fetched, records) in result.partitions.into_iter().zip(records) {
+        if !last.as_ref().is_some_and(|topic| topic.is_same(&fetched.topic)) {
             responses.push(FetchableTopicResponse {
-                topic: wire_str(&part.topic.name()),
-                topic_id: part.topic.id().0,
+                topic: wire_str(&fetched.topic.name()),
+                topic_id: fetched.topic.id().0,
                 partitions: Vec::new(),
             });
-            last = Some(part.topic.clone());
+            last = Some(fetched.topic.clone());
         }
-        let data = partition_response(part, records, call.header.version, &mut leaders);
+        let data = partition_response(fetched, records, call.header.version, &mut leaders);
         if let Some(topic) = responses.last_mut() {
             topic.partitions.push(data);
         }
@@ -206,20 +224,20 @@ fn to_response(
 }
 
 fn partition_response(
-    part: FetchedPartition,
+    fetched: FetchedPartition,
     records: ResponseRecords,
     version: i16,
     leaders: &mut LeaderHints<'_>,
 ) -> PartitionData {
-    match part.result {
-        Ok(read) => partition_data(part.partition, read, records),
+    match fetched.result {
+        Ok(read) => partition_data(fetched.partition, read, records),
         Err(error) => {
             let code = error_mapping::replica_code(&error);
             // Kafka sends null aborted transactions for a failed read, and an empty list for a
             // partition that it did not try to read.
             let is_unknown =
                 matches!(code, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
-            let mut response = partition_error(part.partition, code, is_unknown.then(Vec::new));
+            let mut response = partition_error(fetched.partition, code, is_unknown.then(Vec::new));
             if version >= 16
                 && let Some((leader_id, leader_epoch)) = leaders.record_leader(&error)
             {

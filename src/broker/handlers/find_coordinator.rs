@@ -11,11 +11,13 @@ use crate::protocol::StrBytes;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::find_coordinator_response::Coordinator;
 use crate::protocol::messages::{self, FindCoordinatorRequest, FindCoordinatorResponse};
-use crate::security::{Access, Operation, Resource};
 
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
-const SHARE: i8 = 2;
+pub const KEY_TYPE_GROUP: i8 = 0;
+pub const KEY_TYPE_TRANSACTION: i8 = 1;
+const KEY_TYPE_SHARE: i8 = 2;
+
+/// Earlier versions name a single key.
+pub const FIRST_BATCHED_VERSION: i16 = 4;
 
 pub struct Api;
 
@@ -25,29 +27,15 @@ struct CoordinatorEndpoint {
     port: i32,
 }
 
-/// Why there is none to name.
-struct Nowhere {
-    code: ErrorCode,
-    message: Option<String>,
-}
-
 impl Handler for Api {
     type Request = FindCoordinatorRequest;
-
-    fn access(request: &FindCoordinatorRequest) -> Access<'_> {
-        let keys = request.coordinator_keys.iter().chain([&request.key]).map(|key| &**key);
-        match request.key_type {
-            TRANSACTION => Access::each(keys.map(Resource::TransactionalId), Operation::Describe),
-            _ => Access::each(keys.map(Resource::Group), Operation::Describe),
-        }
-    }
 
     async fn handle(
         broker: &Broker,
         call: &Call<FindCoordinatorRequest>,
     ) -> FindCoordinatorResponse {
         let (request, version) = (&call.request, call.header.version);
-        if version < 4 {
+        if version < FIRST_BATCHED_VERSION {
             return single_key_response(
                 find_coordinator(broker, call, &request.key).await,
                 version,
@@ -57,7 +45,8 @@ impl Handler for Api {
         for key in &request.coordinator_keys {
             let result = find_coordinator(broker, call, key).await;
             // Kafka sends an error message only for an unknown key type.
-            let is_known_type = matches!(request.key_type, GROUP | TRANSACTION | SHARE);
+            let is_known_type =
+                matches!(request.key_type, KEY_TYPE_GROUP | KEY_TYPE_TRANSACTION | KEY_TYPE_SHARE);
             coordinators.push(coordinator_entry(key, result, is_known_type));
         }
         FindCoordinatorResponse::default().with_coordinators(coordinators)
@@ -68,16 +57,16 @@ async fn find_coordinator(
     broker: &Broker,
     call: &Call<FindCoordinatorRequest>,
     key: &str,
-) -> Result<CoordinatorEndpoint, Nowhere> {
+) -> Result<CoordinatorEndpoint, ErrorCode> {
     let name = match call.request.key_type {
-        GROUP => GROUP_TOPIC,
-        TRANSACTION => TXN_TOPIC,
-        _ => return Err(Nowhere { code: ErrorCode::InvalidRequest, message: None }),
+        KEY_TYPE_GROUP => GROUP_TOPIC,
+        KEY_TYPE_TRANSACTION => TXN_TOPIC,
+        _ => return Err(ErrorCode::InvalidRequest),
     };
     auto_create::ensure_internal_topic(broker, name).await;
     let image = broker.image();
     let partition = match call.request.key_type {
-        TRANSACTION => broker.txns.coordinator_partition(key),
+        KEY_TYPE_TRANSACTION => broker.txns.coordinator_partition(key),
         _ => broker.groups.coordinator_partition(key),
     };
     let topic = image.topic(name);
@@ -91,12 +80,12 @@ async fn find_coordinator(
             host: wire_str(&endpoint.host),
             port: i32::from(endpoint.port),
         }),
-        _ => Err(Nowhere { code: ErrorCode::CoordinatorNotAvailable, message: None }),
+        _ => Err(ErrorCode::CoordinatorNotAvailable),
     }
 }
 
 fn single_key_response(
-    result: Result<CoordinatorEndpoint, Nowhere>,
+    result: Result<CoordinatorEndpoint, ErrorCode>,
     version: i16,
 ) -> FindCoordinatorResponse {
     let response = FindCoordinatorResponse::default();
@@ -106,10 +95,10 @@ fn single_key_response(
             .with_node_id(messages::BrokerId(endpoint.id.0))
             .with_host(endpoint.host)
             .with_port(endpoint.port),
-        Err(nowhere) => {
-            let message = error_message(&nowhere);
+        Err(code) => {
+            let message = error_message(code);
             response
-                .with_error_code(nowhere.code as i16)
+                .with_error_code(code as i16)
                 .with_error_message(Some(message).filter(|_| version >= 1))
                 .with_node_id(messages::BrokerId(-1))
                 .with_port(-1)
@@ -119,7 +108,7 @@ fn single_key_response(
 
 fn coordinator_entry(
     key: &StrBytes,
-    result: Result<CoordinatorEndpoint, Nowhere>,
+    result: Result<CoordinatorEndpoint, ErrorCode>,
     is_known_type: bool,
 ) -> Coordinator {
     let coordinator = Coordinator::default().with_key(key.clone());
@@ -129,24 +118,24 @@ fn coordinator_entry(
             .with_host(endpoint.host)
             .with_port(endpoint.port)
             .with_error_message(Some(wire_str(""))),
-        Err(nowhere) => coordinator
-            .with_error_code(nowhere.code as i16)
+        Err(code) => coordinator
+            .with_error_code(code as i16)
             .with_error_message(Some(if is_known_type {
                 wire_str("")
             } else {
-                error_message(&nowhere)
+                error_message(code)
             }))
             .with_node_id(messages::BrokerId(-1))
             .with_port(-1),
     }
 }
 
-fn error_message(nowhere: &Nowhere) -> StrBytes {
-    wire_str(nowhere.message.as_deref().unwrap_or(match nowhere.code {
+fn error_message(code: ErrorCode) -> StrBytes {
+    wire_str(match code {
         ErrorCode::CoordinatorNotAvailable => "The coordinator is not available.",
         _ => {
             "This most likely occurs because of a request being malformed by the client library \
              or the message was sent to an incompatible broker. See the broker logs for more details."
         }
-    }))
+    })
 }

@@ -6,16 +6,11 @@ use crate::broker::convert::{arc_str, optional_arc_str};
 use crate::broker::error_mapping;
 use crate::coordinator::group::HeartbeatParams;
 use crate::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = HeartbeatRequest;
-
-    fn access(request: &HeartbeatRequest) -> Access<'_> {
-        Access::one(Resource::Group(&request.group_id), Operation::Read)
-    }
 
     async fn handle(broker: &Broker, call: &Call<HeartbeatRequest>) -> HeartbeatResponse {
         let request = &call.request;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Call, Handler};
-use crate::broker::convert::{config_resource, wire_str};
+use crate::broker::convert::wire_str;
 use crate::broker::{Broker, error_mapping, loggers};
 use crate::controller::{AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits};
 use crate::metadata::ConfigResourceType;
@@ -11,19 +11,12 @@ use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use crate::protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use crate::protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
-use crate::security::{Access, Operation};
 use crate::telemetry::loggers::global;
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = IncrementalAlterConfigsRequest;
-
-    fn access(request: &IncrementalAlterConfigsRequest) -> Access<'_> {
-        let resources = request.resources.iter();
-        let resources = resources.map(|r| config_resource(r.resource_type, &r.resource_name));
-        Access::each(resources, Operation::AlterConfigs)
-    }
 
     async fn handle(
         broker: &Broker,

@@ -10,19 +10,11 @@ use crate::coordinator::txn::{InitProducerIdParams, ProducerIdAndEpoch};
 use crate::metadata::TXN_TOPIC;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = InitProducerIdRequest;
-
-    fn access(request: &InitProducerIdRequest) -> Access<'_> {
-        match &request.transactional_id {
-            Some(id) => Access::one(Resource::TransactionalId(id), Operation::Write),
-            None => Access::one(Resource::Cluster, Operation::IdempotentWrite),
-        }
-    }
 
     async fn handle(broker: &Broker, call: &Call<InitProducerIdRequest>) -> InitProducerIdResponse {
         let request = &call.request;

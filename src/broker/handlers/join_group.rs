@@ -9,16 +9,11 @@ use crate::broker::error_mapping;
 use crate::coordinator::group::{JoinGroupError, JoinParams, JoinProtocol, JoinResult};
 use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = JoinGroupRequest;
-
-    fn access(request: &JoinGroupRequest) -> Access<'_> {
-        Access::one(Resource::Group(&request.group_id), Operation::Read)
-    }
 
     async fn handle(broker: &Broker, call: &Call<JoinGroupRequest>) -> JoinGroupResponse {
         let version = call.header.version;

@@ -8,16 +8,11 @@ use crate::broker::error_mapping;
 use crate::coordinator::group::{LeaveParams, LeavingMember, MemberLeaveResult};
 use crate::protocol::messages::leave_group_response::MemberResponse;
 use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = LeaveGroupRequest;
-
-    fn access(request: &LeaveGroupRequest) -> Access<'_> {
-        Access::one(Resource::Group(&request.group_id), Operation::Read)
-    }
 
     async fn handle(broker: &Broker, call: &Call<LeaveGroupRequest>) -> LeaveGroupResponse {
         let version = call.header.version;

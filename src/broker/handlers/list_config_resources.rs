@@ -8,7 +8,6 @@ use crate::metadata::{ConfigResourceType, Image};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::list_config_resources_response::ConfigResource;
 use crate::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
-use crate::security::{Access, Operation, Resource};
 
 /// The resource types in the order of Kafka's response.
 const KINDS: &[ConfigResourceType] = &[
@@ -23,10 +22,6 @@ pub struct Api;
 
 impl Handler for Api {
     type Request = ListConfigResourcesRequest;
-
-    fn access(_: &ListConfigResourcesRequest) -> Access<'_> {
-        Access::one(Resource::Cluster, Operation::DescribeConfigs)
-    }
 
     async fn handle(
         broker: &Broker,

@@ -8,16 +8,11 @@ use crate::broker::error_mapping;
 use crate::coordinator::group::ListGroupsParams;
 use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = ListGroupsRequest;
-
-    fn access(_: &ListGroupsRequest) -> Access<'_> {
-        Access::one(Resource::Cluster, Operation::Describe)
-    }
 
     async fn handle(broker: &Broker, call: &Call<ListGroupsRequest>) -> ListGroupsResponse {
         let names = |filter: &[crate::protocol::StrBytes]| {

@@ -16,17 +16,11 @@ use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use crate::replica::{
     IsolationLevel, ListOffsetParams, ListedOffset, OffsetSpec, RetriableReplicaError,
 };
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = ListOffsetsRequest;
-
-    fn access(request: &ListOffsetsRequest) -> Access<'_> {
-        let topics = request.topics.iter().map(|topic| Resource::Topic(&topic.name));
-        Access::each(topics, Operation::Describe)
-    }
 
     async fn handle(broker: &Broker, call: &Call<ListOffsetsRequest>) -> ListOffsetsResponse {
         let (request, version) = (&call.request, call.header.version);

@@ -15,7 +15,6 @@ use crate::protocol::messages::list_transactions_response::TransactionState;
 use crate::protocol::messages::{
     self, ListTransactionsRequest, ListTransactionsResponse, TransactionalId,
 };
-use crate::security::Access;
 
 /// State names that Kafka accepts in a filter but that are never listed.
 const UNLISTED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
@@ -24,10 +23,6 @@ pub struct Api;
 
 impl Handler for Api {
     type Request = ListTransactionsRequest;
-
-    fn access(_: &ListTransactionsRequest) -> Access<'_> {
-        Access::none()
-    }
 
     async fn handle(
         broker: &Broker,

@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::{Call, Handler};
 use crate::broker::convert::{
-    AUTHORIZED_OPERATIONS_OMITTED, CLUSTER_OPERATIONS, TOPIC_OPERATIONS, arc_str, operations,
-    optional_wire_str, wire_str,
+    AUTHORIZED_OPERATIONS_OMITTED, CLUSTER_OPERATIONS, TOPIC_OPERATIONS, arc_str,
+    authorized_operations, optional_wire_str, wire_str,
 };
 use crate::broker::{Broker, auto_create};
 use crate::common::TopicId;
@@ -20,7 +20,6 @@ use crate::protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use crate::protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
@@ -34,17 +33,12 @@ struct ResponseOptions<'a> {
 impl Handler for Api {
     type Request = MetadataRequest;
 
-    fn access(request: &MetadataRequest) -> Access<'_> {
-        let names = request.topics.iter().flatten().filter_map(|topic| topic.name.as_deref());
-        Access::each(names.map(|name| Resource::Topic(name)), Operation::Describe)
-    }
-
     async fn handle(broker: &Broker, call: &Call<MetadataRequest>) -> MetadataResponse {
         let (request, version) = (&call.request, call.header.version);
         let options = ResponseOptions {
             listener: &call.listener.name,
             version,
-            topic_operations: operations(
+            topic_operations: authorized_operations(
                 request.include_topic_authorized_operations,
                 TOPIC_OPERATIONS,
             ),
@@ -83,7 +77,7 @@ impl Handler for Api {
 }
 
 /// Only v12 and later may omit the name or give an id.
-fn is_valid_for_version(topic: &MetadataRequestTopic, version: i16) -> bool {
+pub fn is_valid_for_version(topic: &MetadataRequestTopic, version: i16) -> bool {
     version >= 12 || (topic.name.is_some() && topic.topic_id.is_nil())
 }
 
@@ -196,7 +190,7 @@ fn listener_endpoint<'a>(
     node.endpoints.iter().find(|endpoint| *endpoint.name == *listener)
 }
 
-fn invalid_request_response(topics: &[MetadataRequestTopic]) -> MetadataResponse {
+pub fn invalid_request_response(topics: &[MetadataRequestTopic]) -> MetadataResponse {
     let topics = topics.iter().map(|topic| {
         MetadataResponseTopic::default()
             .with_error_code(ErrorCode::InvalidRequest as i16)
@@ -227,5 +221,8 @@ fn to_response(
         .with_cluster_id(Some(wire_str(&broker.cluster_id)))
         .with_controller_id(BrokerId(broker.random_alive_broker_id(image)))
         .with_topics(topics)
-        .with_cluster_authorized_operations(operations(include_operations, CLUSTER_OPERATIONS))
+        .with_cluster_authorized_operations(authorized_operations(
+            include_operations,
+            CLUSTER_OPERATIONS,
+        ))
 }

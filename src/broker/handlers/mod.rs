@@ -1,7 +1,11 @@
-//! One file per API key, one word in the list below: the listing is the table of what is served.
+//! One handler per API key, each in the file named after its API.
+//!
+//! To add an API, implement [`Handler`] in a new file, list it in `handlers!` below, and implement
+//! [`Authorize`] for its request. The crate does not compile until every served key has all three.
+//! Produce and Fetch run in several stages, so the dispatcher has a method for each instead.
 
 mod add_offsets_to_txn;
-mod add_partitions_to_txn;
+pub mod add_partitions_to_txn;
 mod alter_configs;
 mod alter_replica_log_dirs;
 pub mod api_versions;
@@ -18,11 +22,11 @@ mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
-mod describe_topic_partitions;
+pub mod describe_topic_partitions;
 mod describe_transactions;
 mod end_txn;
-mod fetch;
-mod find_coordinator;
+pub mod fetch;
+pub mod find_coordinator;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
@@ -32,37 +36,37 @@ mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_transactions;
-mod metadata;
+pub mod metadata;
 mod offset_commit;
 mod offset_delete;
-mod offset_fetch;
+pub mod offset_fetch;
 mod offset_for_leader_epoch;
-mod produce;
+pub mod produce;
 mod sync_group;
 mod txn_offset_commit;
 mod update_features;
-mod write_txn_markers;
+pub mod write_txn_markers;
 
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::{Broker, dispatch};
+use super::authorization::Authorize;
+use super::{Broker, Dispatcher};
 use crate::controller::Recipient;
 use crate::net::{CloseReason, IncomingRequest, ListenerInfo, Reply, RequestProgress};
 use crate::protocol::api::ApiKey;
 use crate::protocol::header::RequestHeader;
 use crate::protocol::wire::WireRequest;
-use crate::security::{Access, Allowed, Session};
+use crate::security::Session;
 
-/// One request on its way through a handler.
+/// A decoded request with its header and the connection it arrived on.
 pub struct Call<R> {
     pub header: RequestHeader,
     pub request: R,
     pub peer: SocketAddr,
     pub listener: Arc<ListenerInfo>,
     pub session: Session,
-    pub allowed: Allowed,
 }
 
 impl<R> Call<R> {
@@ -75,22 +79,39 @@ impl<R> Call<R> {
     }
 }
 
-/// A group, a topic, a transactional id; what of it; a partition, or the kind where there are several.
-pub type RepeatLimitedItem<'a> = (&'a [u8], &'a [u8], i32);
+/// Identifies an item that a response describes in full each time the request names it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct RepeatLimitedItem<'a> {
+    /// The group, topic, transactional id or config resource.
+    pub name: &'a [u8],
+    /// The topic's name or id, for a group's committed offset.
+    pub topic: &'a [u8],
+    /// The partition or the config resource type.
+    pub index: i32,
+}
 
-/// Serves one API key: reads the request, asks one lower room, shapes the answer.
+impl<'a> RepeatLimitedItem<'a> {
+    pub fn named(name: &'a str) -> Self {
+        Self::indexed(name, 0)
+    }
+
+    pub fn indexed(name: &'a str, index: i32) -> Self {
+        Self { name: name.as_bytes(), topic: &[], index }
+    }
+}
+
+/// Serves one API key: converts the request, calls one lower module and builds the response.
 pub trait Handler {
     const KEY: ApiKey = <Self::Request as WireRequest>::KEY;
-    type Request: WireRequest + Send + Sync;
+    type Request: Authorize + Send + Sync + 'static;
 
-    /// What the request needs permission for, item by item.
-    fn access(request: &Self::Request) -> Access<'_>;
-
-    /// The things that the answer describes, each at length: it must not grow with every mention of one.
+    /// The items that make the response grow each time the request names them. The dispatcher
+    /// rejects a request that repeats one too often (decision D10).
     fn repeat_limited_items(_: &Self::Request) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         std::iter::empty()
     }
 
+    /// `call.request` holds only the items that the client is authorized for, possibly none.
     fn handle(
         broker: &Broker,
         call: &Call<Self::Request>,
@@ -99,13 +120,14 @@ pub trait Handler {
 
 macro_rules! handlers {
     ($($name:ident)*) => {
-        /// Runs the handler of the request's key. Cold futures are boxed, so that a connection
-        /// does not carry room for the largest of them.
-        pub async fn route(broker: &Arc<Broker>, incoming: IncomingRequest) -> RequestProgress {
+        /// Serves a request with the handler of its key. All futures but Produce's are boxed, so
+        /// that a connection's task is not as large as the largest of them.
+        pub async fn route(dispatcher: &Dispatcher, incoming: IncomingRequest) -> RequestProgress {
             match incoming.header.key {
-                ApiKey::Produce => produce::serve(broker, incoming).await,
+                ApiKey::Produce => dispatcher.serve_produce(incoming).await,
+                ApiKey::Fetch => Box::pin(dispatcher.serve_fetch(incoming)).await,
                 $(<$name::Api as Handler>::KEY => {
-                    Box::pin(dispatch::serve::<$name::Api>(broker, incoming)).await
+                    Box::pin(dispatcher.serve::<$name::Api>(incoming)).await
                 })*
                 key => {
                     let reason = format!("{key} has no handler");
@@ -114,7 +136,8 @@ macro_rules! handlers {
             }
         }
 
-        const HANDLED_KEYS: &[ApiKey] = &[ApiKey::Produce, $(<$name::Api as Handler>::KEY),*];
+        const HANDLED_KEYS: &[ApiKey] =
+            &[ApiKey::Produce, ApiKey::Fetch, $(<$name::Api as Handler>::KEY),*];
     };
 }
 
@@ -140,7 +163,6 @@ handlers! {
     describe_topic_partitions
     describe_transactions
     end_txn
-    fetch
     find_coordinator
     heartbeat
     incremental_alter_configs
@@ -164,19 +186,19 @@ handlers! {
 
 /// Checks at compile time that the handlers and the API table list the same keys.
 const _: () = {
-    let mut at = 0;
+    let mut index = 0;
     let mut handled = 0;
-    while at < ApiKey::ALL.len() {
-        let key = ApiKey::ALL[at];
+    while index < ApiKey::ALL.len() {
+        let key = ApiKey::ALL[index];
         if key.spec().is_some() {
             assert!(contains(HANDLED_KEYS, key), "a key of the API table has no handler");
             handled += 1;
         }
-        at += 1;
+        index += 1;
     }
     assert!(
         handled == HANDLED_KEYS.len(),
-        "a handler's key is not in the API table, or it stands twice"
+        "a handler's key is not in the API table, or is listed twice"
     );
 };
 

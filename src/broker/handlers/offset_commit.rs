@@ -13,16 +13,11 @@ use crate::protocol::messages::offsets::{
     OffsetCommitRequestTopic, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = OffsetCommitRequest;
-
-    fn access(request: &OffsetCommitRequest) -> Access<'_> {
-        Access::one(Resource::Group(&request.group_id), Operation::Read)
-    }
 
     async fn handle(broker: &Broker, call: &Call<OffsetCommitRequest>) -> OffsetCommitResponse {
         let (request, version) = (&call.request, call.header.version);

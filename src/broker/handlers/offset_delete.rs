@@ -10,16 +10,11 @@ use crate::protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use crate::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = OffsetDeleteRequest;
-
-    fn access(request: &OffsetDeleteRequest) -> Access<'_> {
-        Access::one(Resource::Group(&request.group_id), Operation::Delete)
-    }
 
     async fn handle(broker: &Broker, call: &Call<OffsetDeleteRequest>) -> OffsetDeleteResponse {
         let topics = call.request.topics.iter().map(|topic| {

@@ -11,46 +11,40 @@ use crate::coordinator::group::{
 };
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::offsets::{
-    OffsetFetchRequestGroup, OffsetFetchResponseGroup, OffsetFetchResponsePartition,
-    OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchResponseGroup,
+    OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
+    OffsetFetchResponseTopics,
 };
 use crate::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
-use crate::security::{Access, Operation, Resource};
+
+/// Earlier versions name a single group.
+pub const FIRST_BATCHED_VERSION: i16 = 8;
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = OffsetFetchRequest;
 
-    fn access(request: &OffsetFetchRequest) -> Access<'_> {
-        let groups = request.groups.iter().map(|group| &*group.group_id);
-        let groups = groups.chain([&*request.group_id]).map(Resource::Group);
-        Access::each(groups, Operation::Describe)
-    }
-
     fn repeat_limited_items(
         request: &OffsetFetchRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         let single_group = request.topics.iter().flatten().flat_map(|topic| {
-            let name = topic.name.as_bytes();
-            let id = request.group_id.as_bytes();
-            topic.partition_indexes.iter().map(move |index| (id, name, *index))
+            offset_items(&request.group_id, topic.name.as_bytes(), &topic.partition_indexes)
         });
         let batched_groups = request.groups.iter().flat_map(|group| {
-            let id = group.group_id.as_bytes();
             let topics = group.topics.iter().flatten().flat_map(move |topic| {
                 let by_id = topic.topic_id.as_bytes().as_slice();
                 let topic_name = if topic.name.is_empty() { by_id } else { topic.name.as_bytes() };
-                topic.partition_indexes.iter().map(move |index| (id, topic_name, *index))
+                offset_items(&group.group_id, topic_name, &topic.partition_indexes)
             });
-            topics.chain([(id, [].as_slice(), 0)])
+            topics.chain([RepeatLimitedItem::named(&group.group_id)])
         });
         single_group.chain(batched_groups)
     }
 
     async fn handle(broker: &Broker, call: &Call<OffsetFetchRequest>) -> OffsetFetchResponse {
         let (request, version) = (&call.request, call.header.version);
-        if version < 8 {
+        if version < FIRST_BATCHED_VERSION {
             let outcome = broker.groups.fetch_offsets(single_group_params(request)).await;
             return single_group_response(request, outcome, version);
         }
@@ -63,6 +57,18 @@ impl Handler for Api {
     }
 }
 
+fn offset_items<'a>(
+    group_id: &'a str,
+    topic: &'a [u8],
+    partitions: &'a [i32],
+) -> impl Iterator<Item = RepeatLimitedItem<'a>> {
+    partitions.iter().map(move |&index| RepeatLimitedItem {
+        name: group_id.as_bytes(),
+        topic,
+        index,
+    })
+}
+
 fn single_group_params(request: &OffsetFetchRequest) -> OffsetFetchParams {
     let topics = request.topics.as_ref().map(|topics| {
         let topics = topics.iter().map(|topic| OffsetFetchTopic {
@@ -72,13 +78,16 @@ fn single_group_params(request: &OffsetFetchRequest) -> OffsetFetchParams {
         });
         topics.collect()
     });
-    let (group_id, require_stable) = (arc_str(&request.group_id), request.require_stable);
-    let (member_id, member_epoch, by_topic_id) = (None, -1, false);
-    OffsetFetchParams { group_id, topics, member_id, member_epoch, require_stable, by_topic_id }
+    OffsetFetchParams {
+        group_id: arc_str(&request.group_id),
+        topics,
+        member_id: None,
+        member_epoch: -1,
+        require_stable: request.require_stable,
+        by_topic_id: false,
+    }
 }
 
-/// Builds the response before v8. v1 has no top-level error code, so every requested partition
-/// carries the group's error.
 fn single_group_response(
     request: &OffsetFetchRequest,
     outcome: Result<Vec<FetchedTopicOffsets>, GroupError>,
@@ -93,35 +102,38 @@ fn single_group_response(
             });
             OffsetFetchResponse { topics: topics.collect(), ..response }
         }
-        Err(error) if version >= 2 => {
-            OffsetFetchResponse { error_code: error_mapping::group_code(&error) as i16, ..response }
-        }
         Err(error) => {
-            let error_code = error_mapping::group_code(&error) as i16;
-            let topics = request.topics.iter().flatten().map(|topic| OffsetFetchResponseTopic {
-                name: topic.name.clone(),
-                partitions: topic
-                    .partition_indexes
-                    .iter()
-                    .map(|index| single_group_partition_error(*index, error_code))
-                    .collect(),
-            });
-            OffsetFetchResponse { topics: topics.collect(), ..response }
+            single_group_error(request, error_mapping::group_code(&error) as i16, version)
         }
     }
 }
 
-fn single_group_partition_error(
-    partition_index: i32,
+/// v1 has no top-level error code, so every requested partition carries the group's error.
+pub fn single_group_error(
+    request: &OffsetFetchRequest,
     error_code: i16,
-) -> OffsetFetchResponsePartition {
-    OffsetFetchResponsePartition {
-        partition_index,
+    version: i16,
+) -> OffsetFetchResponse {
+    if version >= 2 {
+        return OffsetFetchResponse { error_code, ..Default::default() };
+    }
+    let topics = request.topics.iter().flatten();
+    let topics = topics.map(|topic| single_group_topic_error(topic, error_code)).collect();
+    OffsetFetchResponse { topics, ..Default::default() }
+}
+
+pub fn single_group_topic_error(
+    topic: &OffsetFetchRequestTopic,
+    error_code: i16,
+) -> OffsetFetchResponseTopic {
+    let partitions = topic.partition_indexes.iter().map(|index| OffsetFetchResponsePartition {
+        partition_index: *index,
         committed_offset: -1,
         committed_leader_epoch: -1,
         metadata: Some(wire_str("")),
         error_code,
-    }
+    });
+    OffsetFetchResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
 }
 
 fn single_group_partition(partition: &FetchedOffset) -> OffsetFetchResponsePartition {

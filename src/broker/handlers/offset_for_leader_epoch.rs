@@ -13,17 +13,11 @@ use crate::protocol::messages::offset_for_leader_epoch_response::{
 };
 use crate::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use crate::replica::{ReplicaError, RetriableReplicaError};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = OffsetForLeaderEpochRequest;
-
-    fn access(request: &OffsetForLeaderEpochRequest) -> Access<'_> {
-        let topics = request.topics.iter().map(|topic| Resource::Topic(&topic.topic));
-        Access::each(topics, Operation::Describe)
-    }
 
     async fn handle(
         broker: &Broker,

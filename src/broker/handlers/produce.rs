@@ -7,19 +7,19 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use super::Call;
 use crate::broker::Broker;
+use crate::broker::authorization::Amendment;
 use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::dispatch::{decode_request, encode_response};
-use crate::broker::error_mapping::{self, LeaderHints, PartitionProduceError};
+use crate::broker::dispatch::encode_response;
+use crate::broker::error_mapping::{self, PartitionProduceError};
+use crate::broker::leader_hints::LeaderHints;
 use crate::broker::txn_enrollment::{
     EnrollmentTarget, PartitionEnrollment, TransactionalWriter, enroll_partitions,
 };
 use crate::common::{NO_OFFSET, TopicId, VerificationGuard};
 use crate::coordinator::txn::ProducerIdAndEpoch;
-use crate::net::{CloseReason, IncomingRequest, Reply, RequestProgress};
+use crate::net::{CloseReason, Reply, RequestProgress};
 use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::error::ErrorCode;
@@ -35,36 +35,45 @@ use crate::replica::{
 
 /// As in Kafka, only this client id may write to internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
+/// The logged reason for closing the connection of a denied producer with acks=0.
+const NOT_AUTHORIZED: &str = "the client is not authorized";
 
-/// Runs one Produce up to its appends.
-pub async fn serve(broker: &Arc<Broker>, incoming: IncomingRequest) -> RequestProgress {
-    let mut call = match decode_request::<ProduceRequest>(incoming) {
-        Ok(call) => call,
-        Err(reply) => return RequestProgress::Done(reply),
-    };
+/// Appends the request's batches. `denied` adds the errors of the topics that authorization
+/// removed, and is empty if there are none.
+pub async fn handle(
+    broker: &Arc<Broker>,
+    mut call: Call<ProduceRequest>,
+    denied: Amendment<ProduceResponse>,
+) -> RequestProgress {
     remove_duplicate_partitions(&mut call.request);
     let enrollments = match &call.request.transactional_id {
         None if has_transactional_records(&call.request) => {
             let code = ErrorCode::TransactionalIdAuthorizationFailed;
-            return RequestProgress::Done(reject_request(broker, &call, code, None));
+            return RequestProgress::Done(fail_request(broker, &call, code, None, denied));
         }
         None => Vec::new(),
         Some(id) => match Box::pin(enroll_transactional_partitions(broker, id, &call)).await {
             Ok(enrollments) => enrollments,
             Err((code, message)) => {
-                return RequestProgress::Done(reject_request(broker, &call, code, Some(message)));
+                return RequestProgress::Done(fail_request(
+                    broker,
+                    &call,
+                    code,
+                    Some(message),
+                    denied,
+                ));
             }
         },
     };
     match broker.replicas.writer.produce(to_params(broker, &call, &enrollments)).await {
         ProduceResult::Complete(outcomes) => {
-            RequestProgress::Done(to_reply(broker, &call, &enrollments, outcomes))
+            RequestProgress::Done(to_reply(broker, &call, &enrollments, outcomes, denied))
         }
         ProduceResult::Delayed(acks) => {
             let broker = broker.clone();
             RequestProgress::AwaitingAcks(Box::pin(async move {
                 let outcomes = acks.wait().await;
-                to_reply(&broker, &call, &enrollments, outcomes)
+                to_reply(&broker, &call, &enrollments, outcomes, denied)
             }))
         }
     }
@@ -83,12 +92,15 @@ async fn enroll_transactional_partitions(
     call: &Call<ProduceRequest>,
 ) -> Result<Enrollments, (ErrorCode, &'static str)> {
     let version = call.header.version;
-    let (mut enrollments, mut targets, mut producer) = (Vec::new(), Vec::new(), None);
+    let mut enrollments = Vec::new();
+    let mut targets = Vec::new();
+    let mut positions = Vec::new();
+    let mut producer = None;
     for data in &call.request.topic_data {
         for part in &data.partition_data {
             let position = enrollments.len();
             enrollments.push(Ok(VerificationGuard::NotRequired));
-            let header = part.records.as_ref().and_then(transactional_header);
+            let header = part.records.as_deref().and_then(BatchHeader::parse_transactional);
             let Some(header) = header.filter(BatchHeader::has_producer_id) else { continue };
             let batch_producer =
                 ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
@@ -100,20 +112,15 @@ async fn enroll_transactional_partitions(
                 find_topic(broker, data, version).and_then(|topic| topic.partition(part.index));
             // The append reports an unknown partition.
             let Ok(partition) = replica else { continue };
-            targets.push((
-                position,
-                EnrollmentTarget { partition, base_sequence: header.base_sequence },
-            ));
+            positions.push(position);
+            targets.push(EnrollmentTarget { partition, base_sequence: header.base_sequence });
         }
     }
-    let Some(batch_producer) = producer else { return Ok(enrollments) };
+    let Some(producer) = producer else { return Ok(enrollments) };
     let enrollment = PartitionEnrollment::for_produce(version);
-    let writer =
-        TransactionalWriter { transactional_id: arc_str(id), producer: batch_producer, enrollment };
-    let (positions, targets): (Vec<usize>, Vec<EnrollmentTarget>) = targets.into_iter().unzip();
-    for (position, guard) in
-        positions.into_iter().zip(enroll_partitions(broker, &writer, &targets).await)
-    {
+    let writer = TransactionalWriter { transactional_id: arc_str(id), producer, enrollment };
+    let guards = enroll_partitions(broker, &writer, &targets).await;
+    for (position, guard) in positions.into_iter().zip(guards) {
         enrollments[position] =
             guard.map_err(|rejection| error_mapping::enrollment_error(&rejection, enrollment));
     }
@@ -187,14 +194,12 @@ fn find_topic(
     }
 }
 
-fn transactional_header(records: &Bytes) -> Option<BatchHeader> {
-    BatchHeader::parse_transactional(records)
-}
-
-fn has_transactional_records(request: &ProduceRequest) -> bool {
+pub fn has_transactional_records(request: &ProduceRequest) -> bool {
     let mut parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     parts.any(|part| {
-        part.records.as_ref().is_some_and(|records| transactional_header(records).is_some())
+        part.records
+            .as_ref()
+            .is_some_and(|records| BatchHeader::parse_transactional(records).is_some())
     })
 }
 
@@ -222,13 +227,16 @@ fn to_reply(
     call: &Call<ProduceRequest>,
     enrollments: &Enrollments,
     outcomes: Vec<PartitionAppendResult>,
+    denied: Amendment<ProduceResponse>,
 ) -> Reply {
     let mut failure = None;
     if call.request.acks == 0 {
-        let rejected = enrollments.iter().filter_map(|enrollments| enrollments.as_ref().err());
+        let rejected = enrollments.iter().filter_map(|enrollment| enrollment.as_ref().err());
         let rejected = rejected.map(|rejection| &rejection.code as &dyn Display);
         let failed = outcomes.iter().filter_map(|outcome| outcome.result.as_ref().err());
-        let Some(error) = rejected.chain(failed.map(|error| error as _)).next() else {
+        let denial = (!denied.is_empty()).then_some(&NOT_AUTHORIZED as _);
+        let Some(error) = rejected.chain(failed.map(|error| error as _)).chain(denial).next()
+        else {
             return Reply::NoResponse;
         };
         failure = Some(error.to_string());
@@ -263,7 +271,8 @@ fn to_reply(
         rack: node.rack,
     });
     let node_endpoints = node_endpoints.collect();
-    let response = ProduceResponse { responses, throttle_time_ms: 0, node_endpoints };
+    let mut response = ProduceResponse { responses, throttle_time_ms: 0, node_endpoints };
+    denied.apply(&mut response);
     match failure {
         None => encode_response(broker, &call.header, &response),
         Some(failure) => close_connection(broker, call, &response, failure),
@@ -338,29 +347,59 @@ fn empty_partition_response() -> PartitionProduceResponse {
     PartitionProduceResponse { base_offset: NO_OFFSET, ..PartitionProduceResponse::default() }
 }
 
-fn reject_request(
+/// Fails every authorized partition with the same error.
+#[cold]
+fn fail_request(
     broker: &Broker,
     call: &Call<ProduceRequest>,
     code: ErrorCode,
     message: Option<&str>,
+    denied: Amendment<ProduceResponse>,
 ) -> Reply {
-    let responses = call.request.topic_data.iter().map(|topic| TopicProduceResponse {
-        name: topic.name.clone(),
-        topic_id: topic.topic_id,
-        partition_responses: topic
-            .partition_data
-            .iter()
-            .map(|part| PartitionProduceResponse {
-                index: part.index,
-                error_code: code as i16,
-                error_message: message.map(wire_str),
-                ..empty_partition_response()
-            })
-            .collect(),
-    });
-    let response = ProduceResponse { responses: responses.collect(), ..Default::default() };
+    let mut response = error_response(&call.request, code as i16, message);
+    denied.apply(&mut response);
     match call.request.acks {
         0 => close_connection(broker, call, &response, code.to_string()),
         _ => encode_response(broker, &call.header, &response),
+    }
+}
+
+/// The reply to a request that authorization denied as a whole.
+#[cold]
+pub fn denial_reply(
+    broker: &Broker,
+    call: &Call<ProduceRequest>,
+    response: &ProduceResponse,
+) -> Reply {
+    match call.request.acks {
+        0 => close_connection(broker, call, response, NOT_AUTHORIZED.to_owned()),
+        _ => encode_response(broker, &call.header, response),
+    }
+}
+
+pub fn error_response(
+    request: &ProduceRequest,
+    code: i16,
+    message: Option<&str>,
+) -> ProduceResponse {
+    let topics = request.topic_data.iter().map(|topic| topic_error(topic, code, message));
+    ProduceResponse { responses: topics.collect(), ..Default::default() }
+}
+
+pub fn topic_error(
+    topic: &TopicProduceData,
+    error_code: i16,
+    message: Option<&str>,
+) -> TopicProduceResponse {
+    let partitions = topic.partition_data.iter().map(|partition| PartitionProduceResponse {
+        index: partition.index,
+        error_code,
+        error_message: message.map(wire_str),
+        ..empty_partition_response()
+    });
+    TopicProduceResponse {
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+        partition_responses: partitions.collect(),
     }
 }

@@ -7,16 +7,11 @@ use crate::broker::convert::{arc_str, optional_arc_str, optional_wire_str};
 use crate::broker::error_mapping;
 use crate::coordinator::group::{GroupClientError, SyncParams};
 use crate::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = SyncGroupRequest;
-
-    fn access(request: &SyncGroupRequest) -> Access<'_> {
-        Access::one(Resource::Group(&request.group_id), Operation::Read)
-    }
 
     async fn handle(broker: &Broker, call: &Call<SyncGroupRequest>) -> SyncGroupResponse {
         let request = &call.request;

@@ -21,20 +21,11 @@ use crate::protocol::messages::transactions::{
     TxnOffsetCommitRequestTopic, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use crate::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = TxnOffsetCommitRequest;
-
-    fn access(request: &TxnOffsetCommitRequest) -> Access<'_> {
-        let id = (Resource::TransactionalId(&request.transactional_id), Operation::Write);
-        let group = (Resource::Group(&request.group_id), Operation::Read);
-        let topics = request.topics.iter().map(|topic| Resource::Topic(&topic.name));
-        let topics = topics.map(|topic| (topic, Operation::Read));
-        Access { items: [id, group].into_iter().chain(topics).collect() }
-    }
 
     async fn handle(
         broker: &Broker,

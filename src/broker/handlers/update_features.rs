@@ -9,16 +9,11 @@ use crate::controller::{FeatureUpdate, UpdateFeaturesParams};
 use crate::protocol::messages::update_features_request::FeatureUpdateKey;
 use crate::protocol::messages::update_features_response::UpdatableFeatureResult;
 use crate::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = UpdateFeaturesRequest;
-
-    fn access(_: &UpdateFeaturesRequest) -> Access<'_> {
-        Access::one(Resource::Cluster, Operation::Alter)
-    }
 
     async fn handle(broker: &Broker, call: &Call<UpdateFeaturesRequest>) -> UpdateFeaturesResponse {
         let request = &call.request;

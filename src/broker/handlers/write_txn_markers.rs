@@ -14,34 +14,38 @@ use crate::protocol::messages::transactions::{
     WritableTxnMarkerTopicResult,
 };
 use crate::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
-use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
 impl Handler for Api {
     type Request = WriteTxnMarkersRequest;
 
-    fn access(_: &WriteTxnMarkersRequest) -> Access<'_> {
-        Access::one(Resource::Cluster, Operation::ClusterAction)
-    }
-
     async fn handle(
         broker: &Broker,
         call: &Call<WriteTxnMarkersRequest>,
     ) -> WriteTxnMarkersResponse {
         let markers = &call.request.markers;
-        let writes: Vec<(TopicPartition, TxnEnd)> =
-            markers.iter().flat_map(partition_markers).collect();
-        let codes = broker.markers.write(writes.clone()).await;
-        // Kafka groups the results by producer. For a duplicate partition the last result wins.
-        let empty_results = markers.iter().map(|marker| (marker.producer_id, CodesByTopic::new()));
-        let mut results: BTreeMap<i64, CodesByTopic> = empty_results.collect();
-        for ((partition, end), code) in writes.into_iter().zip(codes) {
-            let topics = results.entry(end.producer_id.0).or_default();
-            topics.entry(partition.topic).or_default().insert(partition.partition, code);
-        }
-        WriteTxnMarkersResponse { markers: results.into_iter().map(marker_result).collect() }
+        let codes =
+            broker.markers.write(markers.iter().flat_map(partition_markers).collect()).await;
+        to_response(markers, codes)
     }
+}
+
+/// `codes` has one entry per partition of `markers`, in order.
+pub fn to_response(
+    markers: &[WritableTxnMarker],
+    codes: impl IntoIterator<Item = ErrorCode>,
+) -> WriteTxnMarkersResponse {
+    // Kafka groups the results by producer. For a duplicate partition the last result wins.
+    let empty_results = markers.iter().map(|marker| (marker.producer_id, CodesByTopic::new()));
+    let mut results: BTreeMap<i64, CodesByTopic> = empty_results.collect();
+    for ((partition, end), code) in markers.iter().flat_map(partition_markers).zip(codes) {
+        let topics = results.entry(end.producer_id.0).or_default();
+        topics.entry(partition.topic).or_default().insert(partition.partition, code);
+    }
+    let results =
+        results.into_iter().map(|(producer_id, topics)| marker_result(producer_id, topics));
+    WriteTxnMarkersResponse { markers: results.collect() }
 }
 
 /// The error codes of one producer's markers, by topic and partition.
@@ -65,7 +69,7 @@ fn partition_markers(
     partitions.map(move |partition| (partition, end))
 }
 
-fn marker_result((producer_id, topics): (i64, CodesByTopic)) -> WritableTxnMarkerResult {
+fn marker_result(producer_id: i64, topics: CodesByTopic) -> WritableTxnMarkerResult {
     let partition = |(partition_index, code)| WritableTxnMarkerPartitionResult {
         partition_index,
         error_code: code as i16,

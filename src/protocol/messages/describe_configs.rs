@@ -44,6 +44,17 @@ impl StreamedDescribeConfigsResponse {
         Self { error_codes, results: encoding.map(|()| bytes.freeze()) }
     }
 
+    /// Appends the results of `other`, which must be encoded in the same version.
+    pub fn append(&mut self, other: Self) {
+        if other.error_codes.is_empty() {
+            return;
+        }
+        self.error_codes.extend(other.error_codes);
+        if let Ok(first) = &self.results {
+            self.results = other.results.map(|second| [&first[..], &second].concat().into());
+        }
+    }
+
     fn write(&self, out: &mut impl WireOutput, version: i16) -> Result<(), EncodeError> {
         let to_error = |reason| EncodeError::Library { message: "DescribeConfigsResponse", reason };
         let results = self.results.clone().map_err(to_error)?;

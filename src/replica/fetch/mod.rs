@@ -33,7 +33,7 @@ use crate::telemetry::Metrics;
 pub use list_offsets::ListOffsetParams;
 pub use planner::{FetchParams, FetchPartition, FetchResult, FetchedPartition};
 pub(super) use session::FetchSessionCache;
-pub use session::{FetchSessionError, FetchSessionParams};
+pub use session::{FetchSessionError, FetchSessionParams, SessionTicket};
 
 /// Serves reads from the partitions that this broker leads.
 pub struct ReplicaReader {

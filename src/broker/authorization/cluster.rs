@@ -1,0 +1,103 @@
+//! Authorization of the APIs for discovery and cluster administration.
+
+use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
+use crate::broker::handlers::find_coordinator;
+use crate::protocol::messages::alter_replica_log_dirs_response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
+use crate::protocol::messages::find_coordinator_response::Coordinator;
+use crate::protocol::messages::{
+    AlterReplicaLogDirsRequest, ApiVersionsRequest, BrokerId, DescribeClusterRequest,
+    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest, FindCoordinatorRequest,
+    UpdateFeaturesRequest,
+};
+use crate::security::AclOperation::{Alter, ClusterAction, Describe};
+use crate::security::Resource::{Cluster, Group, TransactionalId};
+
+/// Clients send ApiVersions before they authenticate, so it needs no permission.
+impl Authorize for ApiVersionsRequest {
+    fn authorize(&mut self, _: AccessContext) -> AccessDecision<Self::Response> {
+        AccessDecision::allow()
+    }
+}
+
+impl Authorize for FindCoordinatorRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        let key_denial = |key: &str| match self.key_type {
+            find_coordinator::KEY_TYPE_GROUP => access.denial(Describe, Group(key)),
+            find_coordinator::KEY_TYPE_TRANSACTION => access.denial(Describe, TransactionalId(key)),
+            _ => access.denial(ClusterAction, Cluster),
+        };
+        if access.version < find_coordinator::FIRST_BATCHED_VERSION {
+            return AccessDecision::deny_if(key_denial(&self.key), |code| {
+                Self::Response::default()
+                    .with_error_code(code)
+                    .with_error_message(denial_message(code))
+                    .with_node_id(BrokerId(-1))
+                    .with_port(-1)
+            });
+        }
+        let denied = take_denied(&mut self.coordinator_keys, |key| {
+            let code = key_denial(key)?;
+            let coordinator = Coordinator::default().with_key(key.clone()).with_error_code(code);
+            Some(coordinator.with_node_id(BrokerId(-1)).with_port(-1))
+        });
+        AccessDecision::append(denied, |response: &mut Self::Response| &mut response.coordinators)
+    }
+}
+
+impl Authorize for DescribeClusterRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        if access.is_controller_listener
+            && let Some(code) = access.denial(Alter, Cluster)
+        {
+            let response = Self::Response::default().with_error_code(code);
+            return AccessDecision::Deny(response.with_error_message(denial_message(code)));
+        }
+        AccessDecision::amend(move |response: &mut Self::Response| {
+            access.restrict_operations(&mut response.cluster_authorized_operations, Cluster);
+        })
+    }
+}
+
+impl Authorize for DescribeQuorumRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        AccessDecision::deny_if(access.denial(Describe, Cluster), |code| {
+            Self::Response::default().with_error_code(code).with_error_message(denial_message(code))
+        })
+    }
+}
+
+impl Authorize for UpdateFeaturesRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        AccessDecision::deny_if(access.denial(Alter, Cluster), |code| {
+            Self::Response::default().with_error_code(code).with_error_message(denial_message(code))
+        })
+    }
+}
+
+impl Authorize for DescribeLogDirsRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        AccessDecision::deny_if(access.denial(Describe, Cluster), |error_code| {
+            DescribeLogDirsResponse { error_code, ..Default::default() }
+        })
+    }
+}
+
+impl Authorize for AlterReplicaLogDirsRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        AccessDecision::deny_if(access.denial(Alter, Cluster), |code| {
+            let results = self.dirs.iter().flat_map(|dir| &dir.topics).map(|topic| {
+                let partitions = topic.partitions.iter().map(|index| {
+                    AlterReplicaLogDirPartitionResult::default()
+                        .with_partition_index(*index)
+                        .with_error_code(code)
+                });
+                AlterReplicaLogDirTopicResult::default()
+                    .with_topic_name(topic.name.clone())
+                    .with_partitions(partitions.collect())
+            });
+            Self::Response::default().with_results(results.collect())
+        })
+    }
+}

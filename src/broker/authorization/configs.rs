@@ -1,0 +1,85 @@
+//! Authorization of the APIs that describe or change configs.
+
+use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
+use crate::metadata::ConfigResourceType;
+use crate::protocol::messages::describe_configs::{
+    StreamedDescribeConfigsRequest, StreamedDescribeConfigsResponse,
+};
+use crate::protocol::messages::describe_configs_response::DescribeConfigsResult;
+use crate::protocol::messages::{
+    AlterConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+    alter_configs_response, incremental_alter_configs_response,
+};
+use crate::security::AclOperation::{AlterConfigs, DescribeConfigs};
+use crate::security::Resource;
+
+impl Authorize for StreamedDescribeConfigsRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        let denied = take_denied(&mut self.0.resources, |resource| {
+            let protected = acl_resource(resource.resource_type, &resource.resource_name);
+            let code = access.denial(DescribeConfigs, protected)?;
+            let result = DescribeConfigsResult::default()
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name.clone())
+                .with_error_code(code)
+                .with_error_message(denial_message(code));
+            Some(result)
+        });
+        let denied = StreamedDescribeConfigsResponse::new(denied.into_iter(), access.version);
+        AccessDecision::amend(|response: &mut Self::Response| response.append(denied))
+    }
+}
+
+impl Authorize for AlterConfigsRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        let denied = take_denied(&mut self.resources, |resource| {
+            let protected = acl_resource(resource.resource_type, &resource.resource_name);
+            let code = access.denial(AlterConfigs, protected)?;
+            let result = alter_configs_response::AlterConfigsResourceResponse::default()
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name.clone())
+                .with_error_code(code)
+                .with_error_message(denial_message(code));
+            Some(result)
+        });
+        AccessDecision::append(denied, |response: &mut Self::Response| &mut response.responses)
+    }
+}
+
+impl Authorize for IncrementalAlterConfigsRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        let denied = take_denied(&mut self.resources, |resource| {
+            let protected = acl_resource(resource.resource_type, &resource.resource_name);
+            let code = access.denial(AlterConfigs, protected)?;
+            let result =
+                incremental_alter_configs_response::AlterConfigsResourceResponse::default()
+                    .with_resource_type(resource.resource_type)
+                    .with_resource_name(resource.resource_name.clone())
+                    .with_error_code(code)
+                    .with_error_message(denial_message(code));
+            Some(result)
+        });
+        AccessDecision::append(denied, |response: &mut Self::Response| &mut response.responses)
+    }
+}
+
+impl Authorize for ListConfigResourcesRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        let code = access.denial(DescribeConfigs, Resource::Cluster);
+        AccessDecision::deny_if(code, |code| Self::Response::default().with_error_code(code))
+    }
+}
+
+/// The resource whose permissions protect a config resource.
+fn acl_resource(resource_type: i8, name: &str) -> Resource<'_> {
+    match ConfigResourceType::from_number(resource_type) {
+        Some(ConfigResourceType::Topic) => Resource::Topic(name),
+        Some(ConfigResourceType::Group) => Resource::Group(name),
+        Some(
+            ConfigResourceType::Broker
+            | ConfigResourceType::BrokerLogger
+            | ConfigResourceType::ClientMetrics,
+        )
+        | None => Resource::Cluster,
+    }
+}

@@ -1,0 +1,194 @@
+//! The permissions that each API requires, and the response to a client that lacks them. Both
+//! follow Kafka's `KafkaApis` and `ControllerApis`.
+//!
+//! The dispatcher applies an API's rule ([`Authorize`]) before it calls the handler. The rule
+//! either denies the whole request, or removes the denied items and returns an [`Amendment`] that
+//! adds their errors to the handler's response. Amendments also remove hidden entries from
+//! listings. Handlers have no access to the authorizer, and without an authorizer no rule runs.
+//!
+//! The rules are grouped by subject: `records.rs`, `topics.rs`, `groups.rs`, `offsets.rs`,
+//! `transactions.rs`, `configs.rs` and `cluster.rs`. Their tests need a whole node and are in
+//! `node/authorization_tests/`.
+//!
+//! Invariants:
+//!
+//! - A topic id is resolved to its name before the check. An unknown id never reaches the handler,
+//!   because its topic could appear in between.
+//! - The response for a name that the client may not describe does not reveal whether it exists.
+//!
+//! Limitation: the group coordinator matches a consumer's regular expression against all topics,
+//! so an assignment can contain the id of a hidden topic. Fetching from it is still denied.
+
+mod cluster;
+mod configs;
+mod groups;
+mod offsets;
+mod records;
+mod topics;
+mod transactions;
+
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::Broker;
+use super::convert::AUTHORIZED_OPERATIONS_OMITTED;
+use super::handlers::Call;
+use crate::common::{TopicId, TopicName};
+use crate::protocol::StrBytes;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::wire::WireRequest;
+use crate::security::{AclOperation, Authorizer, ClientIdentity, Resource};
+
+pub use records::authorize_fetch;
+
+/// The authorization rule of one API. A handler's request type must implement it.
+#[diagnostic::on_unimplemented(note = "state the API's permissions in `broker/authorization/`")]
+pub trait Authorize: WireRequest {
+    /// Removes everything from the request that the client is not authorized for.
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response>;
+}
+
+/// The result of authorizing a request whose response has the type `R`.
+#[must_use]
+pub enum AccessDecision<R> {
+    /// The handler runs on what remains of the request, and its response is then amended.
+    Proceed(Amendment<R>),
+    /// The handler does not run, and the client gets this response.
+    Deny(R),
+}
+
+impl<R: 'static> AccessDecision<R> {
+    pub fn allow() -> Self {
+        Self::Proceed(Amendment(None))
+    }
+
+    /// Denies the request if there is an error code, and allows it otherwise.
+    fn deny_if(code: Option<i16>, to_response: impl FnOnce(i16) -> R) -> Self {
+        code.map_or_else(Self::allow, |code| Self::Deny(to_response(code)))
+    }
+
+    /// Proceeds, and applies `edit` to the response.
+    fn amend(edit: impl FnOnce(&mut R) + Send + 'static) -> Self {
+        Self::Proceed(Amendment(Some(Box::new(edit))))
+    }
+
+    /// Proceeds, and appends the `denied` entries to one list of the response.
+    fn append<T: Send + 'static>(denied: Vec<T>, list: fn(&mut R) -> &mut Vec<T>) -> Self {
+        if denied.is_empty() {
+            return Self::allow();
+        }
+        Self::amend(move |response| list(response).extend(denied))
+    }
+}
+
+type ResponseEdit<R> = Box<dyn FnOnce(&mut R) + Send>;
+
+/// The change that authorization makes to a handler's response before it is sent.
+#[must_use]
+pub struct Amendment<R>(Option<ResponseEdit<R>>);
+
+impl<R> Amendment<R> {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    #[inline]
+    pub fn apply(self, response: &mut R) {
+        if let Some(edit) = self.0 {
+            edit(response);
+        }
+    }
+}
+
+/// Checks the permissions of the client that sent one request.
+pub struct AccessContext {
+    broker: Arc<Broker>,
+    authorizer: Arc<dyn Authorizer>,
+    client: ClientIdentity,
+    /// The API version of the request.
+    version: i16,
+    is_controller_listener: bool,
+}
+
+impl AccessContext {
+    pub fn new<R>(broker: &Arc<Broker>, authorizer: &Arc<dyn Authorizer>, call: &Call<R>) -> Self {
+        let principal = call.session.principal().clone();
+        Self {
+            broker: broker.clone(),
+            authorizer: authorizer.clone(),
+            client: ClientIdentity { principal, host: call.peer.ip() },
+            version: call.header.version,
+            is_controller_listener: call.listener.is_controller,
+        }
+    }
+
+    fn allows(&self, operation: AclOperation, resource: Resource<'_>) -> bool {
+        self.authorizer.allows(&self.client, operation, resource)
+    }
+
+    /// The error code to respond with, or `None` if the operation is allowed.
+    fn denial(&self, operation: AclOperation, resource: Resource<'_>) -> Option<i16> {
+        let code = match resource {
+            Resource::Topic(_) => ErrorCode::TopicAuthorizationFailed,
+            Resource::Group(_) => ErrorCode::GroupAuthorizationFailed,
+            Resource::Cluster => ErrorCode::ClusterAuthorizationFailed,
+            Resource::TransactionalId(_) => ErrorCode::TransactionalIdAuthorizationFailed,
+        };
+        (!self.allows(operation, resource)).then_some(code as i16)
+    }
+
+    /// Like [`Self::denial`] for a topic. If the request identifies it by `id`, `name` is ignored,
+    /// and an id that cannot be resolved is denied with UNKNOWN_TOPIC_ID.
+    fn topic_denial(&self, operation: AclOperation, name: &str, id: Option<Uuid>) -> Option<i16> {
+        match id.map(|id| self.resolve_topic_id(id)) {
+            None => self.denial(operation, Resource::Topic(name)),
+            Some(Some(name)) => self.denial(operation, Resource::Topic(&name)),
+            Some(None) => Some(ErrorCode::UnknownTopicId as i16),
+        }
+    }
+
+    fn resolve_topic_id(&self, id: Uuid) -> Option<TopicName> {
+        self.broker.image().topics().by_id(TopicId(id)).map(|topic| topic.name.clone())
+    }
+
+    /// Clears the bits of denied operations in an `authorized_operations` field (KIP-430). A client
+    /// that may not describe the resource learns of none.
+    fn restrict_operations(&self, bits: &mut i32, resource: Resource<'_>) {
+        if *bits == AUTHORIZED_OPERATIONS_OMITTED {
+            return;
+        }
+        if !self.allows(AclOperation::Describe, resource) {
+            *bits = 0;
+        }
+        for operation in AclOperation::ALL {
+            let bit = 1 << operation as i32;
+            if *bits & bit != 0 && !self.allows(operation, resource) {
+                *bits &= !bit;
+            }
+        }
+    }
+}
+
+/// Removes the items for which `to_error` returns a response entry, and returns those entries.
+fn take_denied<T, E>(items: &mut Vec<T>, mut to_error: impl FnMut(&T) -> Option<E>) -> Vec<E> {
+    let mut denied = Vec::new();
+    items.retain(|item| {
+        let Some(entry) = to_error(item) else { return true };
+        denied.push(entry);
+        false
+    });
+    denied
+}
+
+/// Kafka's default message for an authorization error code.
+fn denial_message(code: i16) -> Option<StrBytes> {
+    let message = match ErrorCode::try_from(code).ok()? {
+        ErrorCode::TopicAuthorizationFailed => "Topic authorization failed.",
+        ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
+        ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
+        ErrorCode::TransactionalIdAuthorizationFailed => "Transactional Id authorization failed.",
+        _ => return None,
+    };
+    Some(StrBytes::from_static_str(message))
+}

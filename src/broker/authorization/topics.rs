@@ -1,0 +1,197 @@
+//! Authorization of the APIs that list, create, grow or delete topics.
+
+use uuid::Uuid;
+
+use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
+use crate::broker::convert::wire_str;
+use crate::broker::handlers::{describe_topic_partitions, metadata};
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use crate::protocol::messages::create_topics_response::CreatableTopicResult;
+use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
+use crate::protocol::messages::describe_topic_partitions_request::TopicRequest;
+use crate::protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponseTopic;
+use crate::protocol::messages::metadata_response::MetadataResponseTopic;
+use crate::protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+    DescribeTopicPartitionsRequest, MetadataRequest, TopicName,
+};
+use crate::security::AclOperation::{Alter, Create, Delete, Describe, DescribeConfigs};
+use crate::security::Resource::{Cluster, Topic};
+
+impl Authorize for MetadataRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        let version = access.version;
+        if self.topics.iter().flatten().any(|topic| !metadata::is_valid_for_version(topic, version))
+        {
+            let topics = self.topics.as_deref().unwrap_or_default();
+            return AccessDecision::Deny(metadata::invalid_request_response(topics));
+        }
+        let denied = take_denied_metadata_topics(self, &access);
+        let is_all_denied = !denied.is_empty() && self.topics.as_ref().is_some_and(Vec::is_empty);
+        AccessDecision::amend(move |response: &mut Self::Response| {
+            // In v0 the handler takes the emptied list for a request for all topics.
+            if is_all_denied {
+                response.topics.clear();
+            }
+            response.topics.retain_mut(|topic| {
+                let Some(name) = &topic.name else { return true };
+                access.restrict_operations(&mut topic.topic_authorized_operations, Topic(name));
+                access.allows(Describe, Topic(name))
+            });
+            response.topics.extend(denied);
+            access.restrict_operations(&mut response.cluster_authorized_operations, Cluster);
+        })
+    }
+}
+
+/// Removes the topics that the client may not describe, and those that the request would create
+/// although the client may not create them.
+fn take_denied_metadata_topics(
+    request: &mut MetadataRequest,
+    access: &AccessContext,
+) -> Vec<MetadataResponseTopic> {
+    let Some(topics) = &mut request.topics else { return Vec::new() };
+    let error = |code| MetadataResponseTopic::default().with_error_code(code);
+    if topics.iter().any(|topic| !topic.topic_id.is_nil()) {
+        // Names are ignored beside ids, and must not take effect once the ids are removed.
+        topics.retain(|topic| !topic.topic_id.is_nil());
+        return take_denied(topics, |topic| {
+            let code = access.topic_denial(Describe, "", Some(topic.topic_id))?;
+            Some(error(code).with_name(None).with_topic_id(topic.topic_id))
+        });
+    }
+    let image = access.broker.image();
+    let is_creation_enabled = request.allow_auto_topic_creation
+        && access.broker.config.load().topics.auto_create_topics_enable;
+    let mut creates_topics = false;
+    let denied = take_denied(topics, |topic| {
+        let name = topic.name.as_ref()?;
+        let mut code = access.denial(Describe, Topic(name));
+        if code.is_none() && is_creation_enabled && image.topic(name).is_none() {
+            code = creation_denial(name, access);
+            creates_topics |= code.is_none();
+        }
+        Some(error(code?).with_name(Some(name.clone())))
+    });
+    // A client that may create nothing must not recreate a topic that is deleted after this check.
+    request.allow_auto_topic_creation = creates_topics;
+    denied
+}
+
+fn creation_denial(topic: &str, access: &AccessContext) -> Option<i16> {
+    if access.allows(Create, Cluster) { None } else { access.denial(Create, Topic(topic)) }
+}
+
+/// A request for all topics becomes one for the visible topics. Filtering the response instead
+/// would let hidden topics fill the page and appear in its cursor.
+impl Authorize for DescribeTopicPartitionsRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        if let Some(response) = describe_topic_partitions::reject_invalid(self) {
+            return AccessDecision::Deny(response);
+        }
+        let lists_all = self.topics.is_empty();
+        if lists_all {
+            let to_request =
+                |name: &str| TopicRequest::default().with_name(TopicName(wire_str(name)));
+            self.topics =
+                access.broker.image().topics().names().map(|name| to_request(name)).collect();
+        }
+        if let Some(cursor) = &self.cursor {
+            self.topics.retain(|topic| topic.name >= cursor.topic_name);
+        }
+        let mut denied = take_denied(&mut self.topics, |topic| {
+            let code = access.denial(Describe, Topic(&topic.name))?;
+            let result = DescribeTopicPartitionsResponseTopic::default().with_error_code(code);
+            Some(result.with_name(Some(topic.name.clone())))
+        });
+        if lists_all {
+            denied.clear();
+        }
+        if self.topics.is_empty() {
+            return AccessDecision::Deny(Self::Response::default().with_topics(denied));
+        }
+        // If the cursor's topic was removed, the page starts at the next topic.
+        self.cursor
+            .take_if(|cursor| self.topics.iter().all(|topic| topic.name != cursor.topic_name));
+        AccessDecision::amend(move |response: &mut Self::Response| {
+            for topic in &mut response.topics {
+                let Some(name) = &topic.name else { continue };
+                access.restrict_operations(&mut topic.topic_authorized_operations, Topic(name));
+            }
+            response.topics.extend(denied);
+        })
+    }
+}
+
+impl Authorize for CreateTopicsRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        let denied = take_denied(&mut self.topics, |topic| {
+            let code = creation_denial(&topic.name, &access)?;
+            let result = CreatableTopicResult::default()
+                .with_name(topic.name.clone())
+                .with_error_code(code)
+                .with_error_message(Some(wire_str("Authorization failed.")));
+            Some(result)
+        });
+        AccessDecision::amend(move |response: &mut Self::Response| {
+            for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
+                if let Some(code) = access.denial(DescribeConfigs, Topic(&topic.name)) {
+                    topic.topic_config_error_code = code;
+                    topic.num_partitions = -1;
+                    topic.replication_factor = -1;
+                    topic.configs = Some(Vec::new());
+                }
+            }
+            response.topics.extend(denied);
+        })
+    }
+}
+
+impl Authorize for CreatePartitionsRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        let denied = take_denied(&mut self.topics, |topic| {
+            let code = access.denial(Alter, Topic(&topic.name))?;
+            let result = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
+            Some(result.with_error_code(code))
+        });
+        AccessDecision::append(denied, |response: &mut Self::Response| &mut response.results)
+    }
+}
+
+impl Authorize for DeleteTopicsRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        if access.allows(Delete, Cluster) {
+            return AccessDecision::allow();
+        }
+        let mut denied =
+            take_denied(&mut self.topic_names, |name| deny_deletion_by_name(name, &access));
+        denied.extend(take_denied(&mut self.topics, |topic| match &topic.name {
+            // The controller rejects an entry that has both a name and an id, or neither.
+            Some(name) => deny_deletion_by_name(name, &access),
+            None if topic.topic_id.is_nil() => None,
+            None => deny_deletion_by_id(topic.topic_id, &access),
+        }));
+        AccessDecision::append(denied, |response: &mut Self::Response| &mut response.responses)
+    }
+}
+
+fn deny_deletion_by_name(name: &TopicName, access: &AccessContext) -> Option<DeletableTopicResult> {
+    let code = access.denial(Describe, Topic(name)).or_else(|| {
+        let code = access.denial(Delete, Topic(name))?;
+        let exists = access.broker.image().topic(name).is_some();
+        Some(if exists { code } else { ErrorCode::UnknownTopicOrPartition as i16 })
+    })?;
+    Some(deletion_error(code).with_name(Some(name.clone())))
+}
+
+fn deny_deletion_by_id(id: Uuid, access: &AccessContext) -> Option<DeletableTopicResult> {
+    let code = access.topic_denial(Delete, "", Some(id))?;
+    let name = access.resolve_topic_id(id).filter(|name| access.allows(Describe, Topic(name)));
+    let name = name.map(|name| TopicName(wire_str(&name)));
+    Some(deletion_error(code).with_name(name).with_topic_id(id))
+}
+
+fn deletion_error(code: i16) -> DeletableTopicResult {
+    DeletableTopicResult::default().with_error_code(code).with_error_message(denial_message(code))
+}
