@@ -140,12 +140,8 @@ async fn serve(dispatch: &Dispatcher, frame: Bytes) -> Result<(), String> {
         body,
         is_version_supported: true,
         peer: SocketAddr::from((Ipv4Addr::LOCALHOST, 1)),
-        listener: Arc::new(ListenerInfo {
-            name: name.clone(),
-            is_controller: false,
-            host: Default::default(),
-        }),
-        session: Session::anonymous(name),
+        listener: Arc::new(ListenerInfo { name, is_controller: false, host: Default::default() }),
+        session: Session::anonymous(),
     };
     match dispatch.call(incoming).await {
         RequestProgress::Done(Reply::Frame { .. }) => Ok(()),

@@ -48,7 +48,7 @@ pub use connection::NetworkContext;
 pub use events::WarningRateLimits;
 pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings};
 pub use listener::{ShutdownSignal, serve};
-pub use memory::{MemoryCharge, MemoryPool};
+pub use memory::MemoryPool;
 
 /// The listener that received a request. Its name selects the endpoints in responses.
 #[derive(Debug, Clone, PartialEq, Eq)]

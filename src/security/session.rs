@@ -27,7 +27,6 @@ impl fmt::Display for Principal {
 /// The authentication state of a connection. It lives as long as the connection does.
 #[derive(Debug, Clone)]
 pub struct Session {
-    listener: Arc<str>,
     state: AuthenticationState,
 }
 
@@ -39,16 +38,8 @@ enum AuthenticationState {
 
 impl Session {
     /// Creates the session of a plaintext connection, which needs no handshake.
-    pub fn anonymous(listener: impl Into<Arc<str>>) -> Self {
-        Self {
-            listener: listener.into(),
-            state: AuthenticationState::Anonymous(Principal::anonymous()),
-        }
-    }
-
-    /// The name of the listener that accepted the connection.
-    pub fn listener(&self) -> &Arc<str> {
-        &self.listener
+    pub fn anonymous() -> Self {
+        Self { state: AuthenticationState::Anonymous(Principal::anonymous()) }
     }
 
     pub fn principal(&self) -> &Principal {
@@ -63,9 +54,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plaintext_session_is_anonymous_and_knows_its_listener() {
-        let session = Session::anonymous("INSIDE");
+    fn a_plaintext_session_is_anonymous() {
+        let session = Session::anonymous();
         assert_eq!(session.principal().to_string(), "User:ANONYMOUS");
-        assert_eq!(&**session.listener(), "INSIDE");
     }
 }

@@ -125,7 +125,7 @@ impl<S: Service> Connection<S> {
         Self {
             stream,
             peer,
-            session: Session::anonymous(listener.name.clone()),
+            session: Session::anonymous(),
             listener,
             service,
             inbound: FrameBuffer::default(),
