@@ -16,6 +16,8 @@
 //! applies dynamic settings, and `gauges/` reads node-wide metrics. `sim/` runs a whole node on the
 //! simulated `env`.
 
+#[cfg(test)]
+mod authorization_tests;
 mod coordinators;
 mod cordon;
 mod descriptors;
