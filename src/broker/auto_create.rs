@@ -33,7 +33,7 @@ pub async fn create_missing_topics(
         };
     }
     let code = |name: &Arc<str>| {
-        let rejection = rejected.iter().find(|(of, _)| of == name).map(|(_, code)| *code);
+        let rejection = rejected.iter().find(|(topic, _)| topic == name).map(|(_, code)| *code);
         rejection.unwrap_or_else(|| match check_topic_name(name) {
             Ok(()) => ErrorCode::UnknownTopicOrPartition,
             Err(_) => ErrorCode::InvalidTopicException,

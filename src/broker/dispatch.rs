@@ -119,7 +119,8 @@ impl Dispatcher {
 
 impl Service for Dispatcher {
     async fn call(&self, incoming: IncomingRequest) -> RequestProgress {
-        let (broker, header) = (&self.broker, &incoming.header);
+        let broker = &self.broker;
+        let header = &incoming.header;
         if !incoming.is_version_supported {
             let response = api_versions::unsupported_version_response();
             let v0_header = RequestHeader { version: 0, ..header.clone() };
@@ -139,7 +140,8 @@ async fn route_timed(
     sample: RequestSample,
 ) -> RequestProgress {
     let broker = &dispatcher.broker;
-    let (key, body_bytes) = (incoming.header.key, incoming.body.len());
+    let key = incoming.header.key;
+    let body_bytes = incoming.body.len();
     let mut serving = pin!(handlers::route(dispatcher, incoming));
     let mut first_poll_end = None;
     let served = poll_fn(|cx| {

@@ -34,14 +34,14 @@ pub fn describe(loggers: Option<&Loggers>, names: &[&str]) -> Vec<DescribeConfig
         [] => Some((logger_name(module), level)),
         _ => Some(((*names.iter().find(|name| is_name_of(name, module))?).to_owned(), level)),
     });
-    let rows = selected.map(|(name, level)| {
+    let entries = selected.map(|(name, level)| {
         let known = LEVELS.iter().find(|(_, candidate)| candidate == level);
         DescribeConfigsResourceResult::default()
             .with_name(wire_str(&name))
             .with_value(Some(wire_str(known.map_or("OFF", |(level_name, _)| level_name))))
             .with_config_source(LOGGER_CONFIG_SOURCE)
     });
-    rows.collect()
+    entries.collect()
 }
 
 /// Applies IncrementalAlterConfigs edits to the log levels, atomically per resource.
@@ -111,7 +111,8 @@ fn is_name_of(name: &str, module: &str) -> bool {
 fn parse_level(logger: &str, level_name: &str) -> Result<Level, InvalidConfigError> {
     let known = LEVELS.iter().find(|(known, _)| *known == level_name);
     known.map(|(_, level)| *level).ok_or_else(|| {
-        let (logger, level) = (logger.to_owned(), level_name.to_owned());
+        let logger = logger.to_owned();
+        let level = level_name.to_owned();
         InvalidConfigError::LogLevel { logger, level }
     })
 }
@@ -155,8 +156,9 @@ mod tests {
             let message = results[0].result.as_ref().err().map(ToString::to_string);
             assert_eq!(message.unwrap_or_default(), expected, "{case}");
         }
-        let described = describe(Some(&loggers), &["ottla::net", "ottla::broker", "nobody"]);
-        let described: Vec<_> = described.iter().map(|row| row.value.as_deref().unwrap()).collect();
+        let described = describe(Some(&loggers), &["ottla::net", "ottla::broker", "unknown"]);
+        let described: Vec<_> =
+            described.iter().map(|entry| entry.value.as_deref().unwrap()).collect();
         assert_eq!(described, ["INFO", "DEBUG"]);
     }
 
@@ -171,8 +173,8 @@ mod tests {
     #[test]
     fn every_logger_can_be_changed_under_a_name_that_kafka_configs_allows() {
         let loggers = Loggers::detached("info,openraft::core::sm=warn");
-        for row in describe(Some(&loggers), &[]) {
-            let name = row.name.as_str();
+        for entry in describe(Some(&loggers), &[]) {
+            let name = entry.name.as_str();
             assert!(name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)), "{name}");
             let resources = [edits("1", &[(name, SET, Some("TRACE"))])];
             assert!(alter(Some(&loggers), BrokerId(1), &resources, false)[0].result.is_ok());

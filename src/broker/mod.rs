@@ -1,7 +1,7 @@
 //! The Kafka API layer: turns a validated request into a response.
 //!
 //! `dispatch.rs` decodes a request, authorizes it (`authorization.rs`), runs the handler for its
-//! API key (`handlers/`, one file per key) and encodes the response into pieces that are sent with
+//! API key (`handlers/`, one file per key) and encodes the response into chunks that are sent with
 //! one vectored write. A handler converts the request, calls one lower module and builds the
 //! response. Handlers share these files:
 //!
@@ -62,7 +62,7 @@ pub use txn_markers::LocalMarkerWriter;
 pub enum ControllerCallError {
     #[error(transparent)]
     Controller(#[from] SubmitError),
-    #[error("the controller did not answer in time")]
+    #[error("the controller did not respond in time")]
     TimedOut,
 }
 
@@ -185,7 +185,7 @@ mod tests {
     async fn a_change_starts_only_with_a_positive_timeout_and_is_then_awaited() {
         #[rustfmt::skip]
         let table = [
-            // timeout  takes   begun  answered
+            // timeout  takes   starts completes
             (0,         0,      false, false),
             (-1,        5,      false, false),
             (i32::MIN,  5,      false, false),
@@ -194,14 +194,18 @@ mod tests {
             (60_000,    40_000, true,  true),
         ];
         let clock = Clock::simulated(0);
-        for (timeout_ms, takes_ms, begun, answered) in table {
-            let mut has_begun = false;
+        for (timeout_ms, takes_ms, starts, completes) in table {
+            let mut has_started = false;
             let change = async {
-                has_begun = true;
+                has_started = true;
                 clock.sleep(Duration::from_millis(takes_ms)).await;
             };
             let outcome = with_request_timeout(&clock, timeout_ms, 30_000, change).await;
-            assert_eq!((has_begun, outcome.is_ok()), (begun, answered), "{timeout_ms} {takes_ms}");
+            assert_eq!(
+                (has_started, outcome.is_ok()),
+                (starts, completes),
+                "{timeout_ms} {takes_ms}"
+            );
         }
     }
 }

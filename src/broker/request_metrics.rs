@@ -76,9 +76,9 @@ pub struct RequestMeasurement {
 impl Default for RequestCounters {
     fn default() -> Self {
         let mut keys = Vec::new();
-        for row in api::supported_apis() {
-            keys.resize_with(row.key as usize, ApiCounters::default);
-            let versions = (0..=row.max_version).map(|_| VersionCounters::default()).collect();
+        for spec in api::supported_apis() {
+            keys.resize_with(spec.key as usize, ApiCounters::default);
+            let versions = (0..=spec.max_version).map(|_| VersionCounters::default()).collect();
             keys.push(ApiCounters { versions, ..ApiCounters::default() });
         }
         Self(keys)
@@ -115,7 +115,8 @@ impl RequestCounters {
     ) {
         let Some(counters) = self.0.get(key as usize) else { return };
         let micros = |from: Instant, to: Instant| (to - from).as_micros() as u64;
-        let (mut samples, now) = (lock(&counters.samples), measurement.end.0);
+        let mut samples = lock(&counters.samples);
+        let now = measurement.end.0;
         samples.total_us.record(micros(started_at, measurement.end), weight, now);
         samples.local_us.record(micros(started_at, measurement.local_end), weight, now);
         samples.remote_us.record(micros(measurement.local_end, measurement.end), weight, now);
@@ -123,13 +124,14 @@ impl RequestCounters {
     }
 
     pub fn report_metrics(&self, page: &mut MetricsPage) {
-        for row in api::supported_apis() {
-            let (counters, name) = (&self.0[row.key as usize], row.key.name());
+        for spec in api::supported_apis() {
+            let counters = &self.0[spec.key as usize];
+            let name = spec.key.name();
             counters.report_errors(page, name);
-            counters.report_requests(page, name, row.min_version);
-            if row.key == ApiKey::Fetch {
+            counters.report_requests(page, name, spec.min_version);
+            if spec.key == ApiKey::Fetch {
                 // Kafka reports each Fetch again by sender type. Only consumers are served here.
-                counters.report_requests(page, "FetchConsumer", row.min_version);
+                counters.report_requests(page, "FetchConsumer", spec.min_version);
             }
         }
     }
@@ -214,8 +216,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn rare_requests_are_all_timed_and_frequent_ones_are_sampled() {
-        let (counters, clock) = (RequestCounters::default(), Clock::simulated(0));
-        let (mut sent, mut total_weight) = (0, 0);
+        let counters = RequestCounters::default();
+        let clock = Clock::simulated(0);
+        let mut sent = 0;
+        let mut total_weight = 0;
         let table =
             [(50, 200, 50..=50), (60, 0, 60..=60), (100_000, 0, 787..=900), (300, 200, 173..=300)];
         for (requests, pause_ms, expected) in table {
@@ -236,7 +240,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn request_time_is_split_into_local_and_remote_time() {
-        let (counters, clock) = (RequestCounters::default(), Clock::simulated(0));
+        let counters = RequestCounters::default();
+        let clock = Clock::simulated(0);
         assert!([-1, 999].iter().all(|v| counters.count(ApiKey::Fetch, *v, &clock).is_none()));
         let sample = counters.count(ApiKey::Fetch, 12, &clock).unwrap();
         let [local_end, end] = [512, 2_048].map(|us| clock.now() + Duration::from_micros(us));

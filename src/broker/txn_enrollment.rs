@@ -169,7 +169,7 @@ async fn verify_partitions(
     };
     match broker.txns.verify_partitions(params).await {
         Ok(verified) => {
-            let to_result = |(_, is_enrolled): (_, bool)| {
+            let to_result = |(_, is_enrolled)| {
                 if is_enrolled { Ok(()) } else { Err(not_enrolled.into()) }
             };
             verified.into_iter().map(to_result).collect()

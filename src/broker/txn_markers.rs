@@ -35,7 +35,8 @@ impl LocalMarkerWriter {
         let timeout_ms = self.config.load().network.request_timeout_ms;
         let timeout = Duration::from_millis(timeout_ms.max(0) as u64);
         let mut codes = vec![ErrorCode::None; partition_markers.len()];
-        let (mut offset_writes, mut replica_writes) = (Vec::new(), Vec::new());
+        let mut offset_writes = Vec::new();
+        let mut replica_writes = Vec::new();
         for (index, (partition, marker)) in partition_markers.into_iter().enumerate() {
             if marker.producer_id.0 < 0 || marker.producer_epoch.0 < 0 {
                 // Kafka has no more specific code for this either.
@@ -71,8 +72,8 @@ impl LocalMarkerWriter {
         marker: TxnEnd,
         timeout: Duration,
     ) -> impl Future<Output = ErrorCode> + Send + use<> {
-        let (clock, write) =
-            (self.env.clock.clone(), self.groups.end_transaction(partition, marker));
+        let clock = self.env.clock.clone();
+        let write = self.groups.end_transaction(partition, marker);
         let deadline = clock.deadline_in(timeout);
         async move {
             match clock.timeout_at(deadline, write).await {

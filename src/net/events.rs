@@ -55,7 +55,7 @@ impl Event for ConnectionRejected<'_> {
     fn emit(self, metrics: &Metrics) {
         metrics.connections_refused.with_label_values(&[self.listener]).inc();
         if let Some(suppressed) = self.limits.connections.try_acquire(self.now.0) {
-            warn!(peer = %self.peer, suppressed, "connection refused, {} reached", self.limit);
+            warn!(peer = %self.peer, suppressed, "connection rejected, {} reached", self.limit);
         }
     }
 }
@@ -114,7 +114,7 @@ impl Event for FrameRejected<'_> {
                 version = self.version,
                 reason = self.reason,
                 suppressed,
-                "request frame refused, closing the connection"
+                "request frame rejected, closing the connection"
             );
         }
     }

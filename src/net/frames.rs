@@ -122,7 +122,8 @@ impl FrameBuffer {
     /// # Errors
     /// The system is out of memory. That closes this connection instead of aborting the node.
     fn reserve_space(&mut self) -> io::Result<&mut BytesMut> {
-        let (buffered, frame_bytes) = (self.bytes.len(), self.front_frame_bytes());
+        let buffered = self.bytes.len();
+        let frame_bytes = self.front_frame_bytes();
         let missing = frame_bytes.saturating_sub(buffered);
         if missing > 0 && frame_bytes > self.small_bytes && frame_bytes <= self.trusted_bytes {
             if self.bytes.capacity() < frame_bytes {
@@ -259,7 +260,8 @@ mod tests {
 
     /// Reads all of `sent` and returns the sizes of the complete frames.
     fn receive(buffer: &mut FrameBuffer, mut sent: &[u8]) -> Vec<usize> {
-        let (mut context, mut sizes) = (Context::from_waker(std::task::Waker::noop()), Vec::new());
+        let mut context = Context::from_waker(std::task::Waker::noop());
+        let mut sizes = Vec::new();
         while !sent.is_empty() {
             assert!(matches!(buffer.poll_read(&mut sent, &mut context), Poll::Ready(Ok(1..))));
             while buffer.has_frame(i32::MAX) {
@@ -309,7 +311,8 @@ mod tests {
         for (is_crowded, size, bytes_max) in [(false, 600_000, 128 << 10), (true, 60_000, 16 << 10)]
         {
             let sent = [&i32::to_be_bytes(size)[..], &vec![0; size as usize]].concat().repeat(9);
-            let (mut stream, mut buffer) = (&sent[..], FrameBuffer::default());
+            let mut stream = &sent[..];
+            let mut buffer = FrameBuffer::default();
             for _ in 0..9 {
                 while buffer.next_frame(i32::MAX).unwrap().is_none() {
                     buffer.set_crowded(is_crowded);

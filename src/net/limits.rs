@@ -149,7 +149,8 @@ impl ConnectionQuotaState {
         &mut self,
         listener: &ListenerInfo,
     ) -> [(&mut ConnectionUsage, Option<ConnectionLimit>); 2] {
-        let (limits, name) = (&self.limits, &listener.name);
+        let limits = &self.limits;
+        let name = &listener.name;
         let listener_limit = limits.listeners.get(name).copied().unwrap_or(limits.broker);
         let broker_limit =
             (limits.protected_listener.as_ref() != Some(name)).then_some(limits.broker);
@@ -183,7 +184,7 @@ impl ConnectionQuotaState {
             tracing::warn!(
                 connections,
                 set_by,
-                "no more connections fit, new ones wait for others to end"
+                "connection limit reached, new connections wait until others close"
             );
         }
     }

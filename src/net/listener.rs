@@ -103,7 +103,8 @@ pub async fn serve<S: Service>(
         let (stream, peer, slot) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                let (listener, limits) = (&info.name, &context.warn_limits);
+                let listener = &info.name;
+                let limits = &context.warn_limits;
                 let now = context.env.clock.now();
                 AcceptFailed { listener, error: &error, limits, now }.emit(&context.metrics);
                 context.env.clock.sleep(ACCEPT_RETRY_BACKOFF).await;
@@ -113,7 +114,8 @@ pub async fn serve<S: Service>(
         let slot = match slot {
             Ok(slot) => slot,
             Err(limit) => {
-                let (listener, limits) = (&info.name, &context.warn_limits);
+                let listener = &info.name;
+                let limits = &context.warn_limits;
                 let now = context.env.clock.now();
                 ConnectionRejected { limit, listener, peer, limits, now }.emit(&context.metrics);
                 continue;

@@ -181,7 +181,8 @@ mod tests {
     #[tokio::test]
     async fn a_huge_charge_is_not_overtaken_by_later_large_ones() {
         let memory = MemoryPool::new(10 * MB);
-        let (first, second) = (memory.charge(4 * MB).await, memory.charge(4 * MB).await);
+        let first = memory.charge(4 * MB).await;
+        let second = memory.charge(4 * MB).await;
         let mut huge = memory.clone().charge_owned(1000 * MB);
         assert!(!is_ready(huge.as_mut()));
         // A later charge must queue behind it, or a stream of them could starve it.
@@ -225,8 +226,8 @@ mod tests {
     async fn a_cancelled_waiter_does_not_block_the_queue() {
         let memory = MemoryPool::new(MB);
         let held = memory.force_charge(2 * MB);
-        let (mut first, mut second) =
-            (memory.clone().charge_owned(MB), memory.clone().charge_owned(MB));
+        let mut first = memory.clone().charge_owned(MB);
+        let mut second = memory.clone().charge_owned(MB);
         assert!(!is_ready(first.as_mut()) && !is_ready(second.as_mut()));
         drop((held, first));
         drop(second.await);

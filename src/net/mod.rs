@@ -94,7 +94,7 @@ pub enum Reply {
 /// Why the broker closes a connection, as shown in the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CloseReason {
-    #[error("request refused: {0}")]
+    #[error("request rejected: {0}")]
     BadRequest(String),
     #[error("a Produce with acks=0 failed: {0}")]
     FailedWithoutAcks(String),

@@ -31,7 +31,7 @@ type PageCacheLoad = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 /// threads prefetch those that may be on disk only, just before they are sent.
 #[derive(Default)]
 pub struct ResponseQueue {
-    pieces: VecDeque<ResponseChunk>,
+    chunks: VecDeque<ResponseChunk>,
     unsent_bytes: usize,
     /// How many of the next file bytes are known to be in the page cache.
     cached_bytes: usize,
@@ -53,13 +53,13 @@ impl ResponseQueue {
         }
     }
 
-    pub fn push(&mut self, piece: ResponseChunk) {
-        self.unsent_bytes += piece.size_bytes();
-        self.pieces.push_back(piece);
+    pub fn push(&mut self, chunk: ResponseChunk) {
+        self.unsent_bytes += chunk.size_bytes();
+        self.chunks.push_back(chunk);
     }
 
     pub fn is_empty(&self) -> bool {
-        self.pieces.is_empty()
+        self.chunks.is_empty()
     }
 
     pub fn unsent_bytes(&self) -> usize {
@@ -77,7 +77,7 @@ impl ResponseQueue {
         stream: &mut Stream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        let written = match self.pieces.front() {
+        let written = match self.chunks.front() {
             None => return Poll::Ready(Ok(())),
             Some(ResponseChunk::File(_)) => ready!(self.poll_send_file(stream, cx))?,
             Some(ResponseChunk::Bytes(_)) => ready!(self.poll_write_bytes(stream, cx))?,
@@ -89,21 +89,21 @@ impl ResponseQueue {
         Poll::Ready(Ok(()))
     }
 
-    /// Writes the in-memory pieces that precede the next file piece.
+    /// Writes the in-memory chunks that precede the next file chunk.
     fn poll_write_bytes(
         &self,
         stream: &mut Stream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        if let (1, Some(ResponseChunk::Bytes(only))) = (self.pieces.len(), self.pieces.front()) {
+        if let (1, Some(ResponseChunk::Bytes(only))) = (self.chunks.len(), self.chunks.front()) {
             // This uses `send`, which is cheaper in the kernel than `writev`.
             return Pin::new(stream).poll_write(cx, only);
         }
         let mut slices = [IoSlice::new(&[]); SLICES_MAX];
         let mut count = 0;
         let mut file_follows = false;
-        for (slice, piece) in slices.iter_mut().zip(&self.pieces) {
-            let ResponseChunk::Bytes(bytes) = piece else {
+        for (slice, chunk) in slices.iter_mut().zip(&self.chunks) {
+            let ResponseChunk::Bytes(bytes) = chunk else {
                 file_follows = true;
                 break;
             };
@@ -117,14 +117,14 @@ impl ResponseQueue {
         }
     }
 
-    /// Sends bytes of the file piece at the front.
+    /// Sends bytes of the file chunk at the front.
     fn poll_send_file(
         &mut self,
         stream: &mut Stream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
         let count = ready!(self.poll_prefetch(stream, cx))?;
-        let Some(ResponseChunk::File(slice)) = self.pieces.front() else {
+        let Some(ResponseChunk::File(slice)) = self.chunks.front() else {
             return Poll::Ready(Ok(0));
         };
         let sent = match self.copies_files {
@@ -139,14 +139,14 @@ impl ResponseQueue {
         sent
     }
 
-    /// Waits until part of the first file piece can be sent without disk I/O, and returns its size.
+    /// Waits until part of the first file chunk can be sent without disk I/O, and returns its size.
     fn poll_prefetch(&mut self, stream: &Stream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if let Some(loading) = &mut self.loading {
             let loaded = ready!(loading.as_mut().poll(cx));
             self.loading = None;
             loaded?;
         }
-        let Some(ResponseChunk::File(front)) = self.pieces.front() else {
+        let Some(ResponseChunk::File(front)) = self.chunks.front() else {
             return Poll::Ready(Ok(0));
         };
         let Some(readers) = front.readers.as_ref().filter(|_| front.is_cold || self.has_waited)
@@ -174,7 +174,7 @@ impl ResponseQueue {
     /// The next file slices in the queue, up to `bytes_max` in total.
     fn next_slices(&self, bytes_max: usize) -> Vec<FileSlice> {
         let mut remaining_bytes = bytes_max;
-        let slices = self.pieces.iter().filter_map(|piece| match piece {
+        let slices = self.chunks.iter().filter_map(|chunk| match chunk {
             ResponseChunk::File(slice) => Some(slice),
             ResponseChunk::Bytes(_) => None,
         });
@@ -188,7 +188,7 @@ impl ResponseQueue {
 
     fn advance(&mut self, mut written: usize) {
         self.unsent_bytes -= written;
-        while let Some(front) = self.pieces.front_mut() {
+        while let Some(front) = self.chunks.front_mut() {
             if written < front.size_bytes() {
                 match front {
                     ResponseChunk::Bytes(bytes) => bytes.advance(written),
@@ -197,7 +197,7 @@ impl ResponseQueue {
                 return;
             }
             written -= front.size_bytes();
-            self.pieces.pop_front();
+            self.chunks.pop_front();
         }
         (self.cached_bytes, self.has_waited) = (0, false);
     }
@@ -215,14 +215,14 @@ mod tests {
     use crate::env::{DiskReaders, File, Files, OpenMode, Tasks};
 
     /// Drains the queue. Returns the bytes that the peer read and the result of the last write.
-    async fn send(mut outbound: ResponseQueue, pipe_bytes: usize) -> (Vec<u8>, io::Result<()>) {
+    async fn send(mut queue: ResponseQueue, pipe_bytes: usize) -> (Vec<u8>, io::Result<()>) {
         let (mut server, mut client) = Stream::pair(pipe_bytes);
         let write = async {
             let mut result = Ok(());
-            while result.is_ok() && !outbound.is_empty() {
-                result = std::future::poll_fn(|cx| outbound.poll_write(&mut server, cx)).await;
+            while result.is_ok() && !queue.is_empty() {
+                result = std::future::poll_fn(|cx| queue.poll_write(&mut server, cx)).await;
             }
-            assert!(result.is_err() || outbound.unsent_bytes() == 0);
+            assert!(result.is_err() || queue.unsent_bytes() == 0);
             drop(server);
             result
         };
@@ -236,37 +236,38 @@ mod tests {
         Arc::new(files.open(Path::new(path), OpenMode::Read).unwrap())
     }
 
-    fn cold_piece(file: &Arc<File>, position: u64, size_bytes: usize) -> ResponseChunk {
+    fn cold_chunk(file: &Arc<File>, position: u64, size_bytes: usize) -> ResponseChunk {
         let readers = Some(DiskReaders::new(Tasks::current(), 16 << 20));
         let slice = FileSlice::new(file.clone(), position, size_bytes);
         ResponseChunk::File(FileSlice { is_cold: true, readers, ..slice })
     }
 
     #[tokio::test]
-    async fn partial_writes_deliver_all_pieces_in_order() {
+    async fn partial_writes_deliver_all_chunks_in_order() {
         let files = Files::Sim(Default::default());
         let stored: Vec<u8> = (0..=255).collect();
         files.write(Path::new("/stored"), &stored).unwrap();
         let file = open(&files, "/stored");
-        let mut outbound = ResponseQueue::default();
+        let mut queue = ResponseQueue::default();
         let mut expected = Vec::new();
         for n in 0..200u8 {
-            let (position, size_bytes) = (u64::from(n), n as usize % 7 + 1);
+            let position = u64::from(n);
+            let size_bytes = n as usize % 7 + 1;
             match n % 3 {
-                0 => outbound.push(ResponseChunk::File(FileSlice::new(
+                0 => queue.push(ResponseChunk::File(FileSlice::new(
                     file.clone(),
                     position,
                     size_bytes,
                 ))),
-                1 => outbound.push(cold_piece(&file, position, size_bytes)),
-                _ => outbound.push(ResponseChunk::Bytes(Bytes::from(vec![n; size_bytes]))),
+                1 => queue.push(cold_chunk(&file, position, size_bytes)),
+                _ => queue.push(ResponseChunk::Bytes(Bytes::from(vec![n; size_bytes]))),
             }
             match n % 3 {
                 2 => expected.extend(vec![n; size_bytes]),
                 _ => expected.extend_from_slice(&stored[n as usize..][..size_bytes]),
             }
         }
-        let (received, result) = send(outbound, 5).await;
+        let (received, result) = send(queue, 5).await;
         assert!(result.is_ok());
         assert_eq!(received, expected);
     }
@@ -282,10 +283,10 @@ mod tests {
         let (mut server, _) = listener.accept().await.unwrap();
         let file = Arc::new(File::Real(tempfile::tempfile().unwrap()));
         file.write_all_at(&[b"a"], 0).unwrap();
-        let mut outbound = ResponseQueue::default();
-        outbound.disable_sendfile(&server);
-        outbound.push(ResponseChunk::File(FileSlice::new(file.clone(), 0, 1)));
-        std::future::poll_fn(|cx| outbound.poll_write(&mut server, cx)).await.unwrap();
+        let mut queue = ResponseQueue::default();
+        queue.disable_sendfile(&server);
+        queue.push(ResponseChunk::File(FileSlice::new(file.clone(), 0, 1)));
+        std::future::poll_fn(|cx| queue.poll_write(&mut server, cx)).await.unwrap();
         file.write_all_at(&[b"b"], 0).unwrap();
         assert_eq!(client.read_u8().await.unwrap(), b'a');
     }
@@ -295,20 +296,19 @@ mod tests {
     async fn cold_records_are_prefetched_off_the_runtime_thread() {
         let stored = Files::Real.read(Path::new("/proc/version")).unwrap();
         let file = open(&Files::Real, "/proc/version");
-        let mut outbound = ResponseQueue::default();
+        let mut queue = ResponseQueue::default();
         for _ in 0..3 * PREFETCH_SLICES {
-            outbound.push(cold_piece(&file, 0, stored.len()));
-            outbound.push(ResponseChunk::Bytes(Bytes::from_static(b"|")));
+            queue.push(cold_chunk(&file, 0, stored.len()));
+            queue.push(ResponseChunk::Bytes(Bytes::from_static(b"|")));
         }
         let (mut server, _client) = Stream::pair(1 << 20);
-        let mut once =
-            std::pin::pin!(std::future::poll_fn(|cx| outbound.poll_write(&mut server, cx)));
+        let mut once = std::pin::pin!(std::future::poll_fn(|cx| queue.poll_write(&mut server, cx)));
         let mut context = Context::from_waker(std::task::Waker::noop());
         assert!(
             once.as_mut().poll(&mut context).is_pending(),
             "the runtime's thread does not wait"
         );
-        let (received, result) = send(outbound, 1000).await;
+        let (received, result) = send(queue, 1000).await;
         assert!(result.is_ok());
         assert_eq!(received, [&stored[..], b"|"].concat().repeat(3 * PREFETCH_SLICES));
     }
@@ -322,22 +322,22 @@ mod tests {
                 let path = Path::new("/stored");
                 files.write(path, &stored).unwrap();
                 let file = Arc::new(files.open(path, OpenMode::ReadWrite).unwrap());
-                let mut outbound = ResponseQueue::default();
-                outbound.push(match is_cold {
-                    true => cold_piece(&file, 0, stored.len()),
+                let mut queue = ResponseQueue::default();
+                queue.push(match is_cold {
+                    true => cold_chunk(&file, 0, stored.len()),
                     false => ResponseChunk::File(FileSlice::new(file.clone(), 0, stored.len())),
                 });
                 // Part of the file is sent before it is deleted or truncated.
                 let (mut server, client) = Stream::pair(70_000);
-                std::future::poll_fn(|cx| outbound.poll_write(&mut server, cx)).await.unwrap();
-                let sent = stored.len() - outbound.unsent_bytes();
+                std::future::poll_fn(|cx| queue.poll_write(&mut server, cx)).await.unwrap();
+                let sent = stored.len() - queue.unsent_bytes();
                 assert!(sent > 0 && sent <= 70_000);
                 drop(client);
                 match truncate_to {
                     Some(size_bytes) => file.set_len(size_bytes).unwrap(),
                     None => files.remove_file(path).unwrap(),
                 }
-                let (received, result) = send(outbound, 1000).await;
+                let (received, result) = send(queue, 1000).await;
                 let end = truncate_to.map_or(stored.len(), |size_bytes| size_bytes as usize);
                 assert!(stored[sent..end].starts_with(&received), "nothing else is sent");
                 match truncate_to {

@@ -34,7 +34,8 @@ pub fn validate_frame(
 ) -> Result<ValidatedRequest, InvalidFrameError> {
     let read_i16 =
         |offset: usize| Some(i16::from_be_bytes([*frame.get(offset)?, *frame.get(offset + 1)?]));
-    let (api_key, version) = (read_i16(0), read_i16(2));
+    let api_key = read_i16(0);
+    let version = read_i16(2);
     let invalid = |reason: String| InvalidFrameError { api_key, version, reason };
     let header = RequestHeader::parse(&mut frame).map_err(|error| invalid(error.to_string()))?;
     let is_version_supported =

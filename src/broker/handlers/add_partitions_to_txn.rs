@@ -35,7 +35,8 @@ impl Handler for Api {
         broker: &Broker,
         call: &Call<AddPartitionsToTxnRequest>,
     ) -> AddPartitionsToTxnResponse {
-        let (request, version) = (&call.request, call.header.version);
+        let request = &call.request;
+        let version = call.header.version;
         let response = AddPartitionsToTxnResponse::default();
         if version < FIRST_BROKER_VERSION {
             let transaction = AddPartitionsToTxnTransaction::default()

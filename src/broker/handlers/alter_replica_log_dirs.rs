@@ -34,14 +34,14 @@ impl Handler for Api {
         }
         let replicas = broker.replicas.clone();
         let task = broker.env.tasks.spawn_blocking(move || {
-            let start_move = |((topic, index), path): ((TopicName, i32), String)| {
+            let outcomes = destinations.into_iter().map(|((topic, index), path)| {
                 let outcome =
                     replicas.lifecycle.move_replica(&TopicPartition::new(&**topic, index), &path);
                 let code =
                     outcome.err().map_or(ErrorCode::None, |error| error_mapping::move_code(&error));
                 (topic, index, code)
-            };
-            destinations.into_iter().map(start_move).collect::<Vec<_>>()
+            });
+            outcomes.collect::<Vec<_>>()
         });
         let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
         let outcomes = match task.await {
@@ -55,9 +55,9 @@ impl Handler for Api {
             let partition = AlterReplicaLogDirPartitionResult::default()
                 .with_partition_index(index)
                 .with_error_code(code as i16);
-            results.iter_mut().last().into_iter().for_each(|last| {
-                last.partitions.push(partition.clone());
-            });
+            if let Some(last) = results.last_mut() {
+                last.partitions.push(partition);
+            }
         }
         AlterReplicaLogDirsResponse::default().with_results(results)
     }

@@ -20,7 +20,8 @@ impl Handler for Api {
     type Request = ApiVersionsRequest;
 
     async fn handle(broker: &Broker, call: &Call<ApiVersionsRequest>) -> ApiVersionsResponse {
-        let (request, version) = (&call.request, call.header.version);
+        let request = &call.request;
+        let version = call.header.version;
         if let Some(code) = validation_error(broker, request, version) {
             return ApiVersionsResponse { error_code: code as i16, ..Default::default() };
         }

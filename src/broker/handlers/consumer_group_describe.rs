@@ -12,7 +12,7 @@ use crate::coordinator::group::consumer::{
     AssignedTopic, ConsumerGroupDescription, ConsumerMemberDescription,
 };
 use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::consumer_group_describe_response::{self as answer, DescribedGroup};
+use crate::protocol::messages::consumer_group_describe_response::{self as wire, DescribedGroup};
 use crate::protocol::messages::{
     self, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId,
 };
@@ -81,10 +81,11 @@ fn described_group(
     }
 }
 
-fn described_member(described: &ConsumerMemberDescription) -> answer::Member {
-    let (subscription, current) = (&described.member.subscription, &described.member.current);
+fn described_member(described: &ConsumerMemberDescription) -> wire::Member {
+    let subscription = &described.member.subscription;
+    let current = &described.member.current;
     let topics = subscription.topics.iter().map(|name| messages::TopicName(wire_str(name)));
-    answer::Member::default()
+    wire::Member::default()
         .with_member_id(wire_str(&described.id))
         .with_instance_id(optional_wire_str(subscription.instance_id.as_ref()))
         .with_rack_id(optional_wire_str(subscription.rack_id.as_ref()))
@@ -102,12 +103,12 @@ fn described_member(described: &ConsumerMemberDescription) -> answer::Member {
         })
 }
 
-fn wire_assignment(topics: &[AssignedTopic]) -> answer::Assignment {
+fn wire_assignment(topics: &[AssignedTopic]) -> wire::Assignment {
     let topics = topics.iter().map(|topic| {
-        answer::TopicPartitions::default()
+        wire::TopicPartitions::default()
             .with_topic_id(topic.id.0)
             .with_topic_name(messages::TopicName(wire_str(&topic.name)))
             .with_partitions(topic.partitions.clone())
     });
-    answer::Assignment::default().with_topic_partitions(topics.collect())
+    wire::Assignment::default().with_topic_partitions(topics.collect())
 }

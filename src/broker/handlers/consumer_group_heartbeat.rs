@@ -13,7 +13,7 @@ use crate::coordinator::group::consumer::{
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
-    consumer_group_heartbeat_response as answer,
+    consumer_group_heartbeat_response as wire,
 };
 
 pub struct Api;
@@ -69,11 +69,11 @@ fn to_params(call: &Call<ConsumerGroupHeartbeatRequest>) -> ConsumerHeartbeatPar
 fn to_response(result: &ConsumerHeartbeatResult) -> ConsumerGroupHeartbeatResponse {
     let assignment = result.assignment.as_ref().map(|assignment| {
         let topics = assignment.iter().map(|(topic, partitions)| {
-            answer::TopicPartitions::default()
+            wire::TopicPartitions::default()
                 .with_topic_id(topic.0)
                 .with_partitions(partitions.iter().copied().collect())
         });
-        answer::Assignment::default().with_topic_partitions(topics.collect())
+        wire::Assignment::default().with_topic_partitions(topics.collect())
     });
     ConsumerGroupHeartbeatResponse::default()
         .with_member_id(Some(wire_str(&result.member_id)))

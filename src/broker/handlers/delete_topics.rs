@@ -49,11 +49,11 @@ fn topic_references(request: &DeleteTopicsRequest, version: i16) -> Vec<TopicRef
             names.map(|name| TopicReference { name: Some(arc_str(name)), id: TopicId::NONE });
         return references.collect();
     }
-    let states = request.topics.iter().map(|topic| TopicReference {
+    let references = request.topics.iter().map(|topic| TopicReference {
         name: topic.name.as_ref().map(|name| arc_str(name)),
         id: TopicId(topic.topic_id),
     });
-    states.collect()
+    references.collect()
 }
 
 /// Clients know TOPIC_DELETION_DISABLED since v3.
@@ -84,7 +84,8 @@ mod tests {
     fn disabled_deletion_has_its_own_error_code_since_v3() {
         let codes = [1, 2, 3, 6]
             .map(|version| error_code_for_version(&ControllerError::DeletionDisabled, version));
-        let (old, new) = (ErrorCode::InvalidRequest, ErrorCode::TopicDeletionDisabled);
+        let old = ErrorCode::InvalidRequest;
+        let new = ErrorCode::TopicDeletionDisabled;
         assert_eq!(codes, [old, old, new, new]);
         assert_eq!(
             error_code_for_version(&ControllerError::UnknownTopic, 1),

@@ -27,7 +27,8 @@ impl Handler for Api {
         broker: &Broker,
         call: &Call<DescribeClusterRequest>,
     ) -> DescribeClusterResponse {
-        let (request, version) = (&call.request, call.header.version);
+        let request = &call.request;
+        let version = call.header.version;
         let listener_type = if call.listener.is_controller { CONTROLLERS } else { BROKERS };
         let image = broker.image();
         if listener_type == CONTROLLERS
@@ -86,10 +87,11 @@ fn endpoint_type_error(
     let (code, message) = match requested {
         requested if requested == listener_type => return None,
         BROKERS | CONTROLLERS => {
-            let (listener_type, requested) = (name(listener_type), name(requested));
+            let listener_type = name(listener_type);
+            let requested = name(requested);
             let message = format!(
-                "The request was sent to an endpoint of type {listener_type}, but we wanted an endpoint of \
-                 type {requested}"
+                "The request was sent to an endpoint of type {listener_type}, but we wanted an \
+                 endpoint of type {requested}"
             );
             (ErrorCode::MismatchedEndpointType, message)
         }

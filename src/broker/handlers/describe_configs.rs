@@ -64,8 +64,9 @@ fn describe_resource(
 ) -> Result<Vec<DescribeConfigsResourceResult>, CodeAndMessage> {
     let keys: Vec<&str> = resource.configuration_keys.iter().flatten().map(|key| &**key).collect();
     let name: &str = &resource.resource_name;
-    let to_entries =
-        |rows: Vec<ConfigEntry>| rows.iter().map(|row| config_entry(row, request)).collect();
+    let to_entries = |entries: Vec<ConfigEntry>| {
+        entries.iter().map(|entry| config_entry(entry, request)).collect()
+    };
     match ConfigResourceType::from_number(resource.resource_type) {
         Some(ConfigResourceType::Topic) => describe_topic(broker, name, &keys).map(to_entries),
         Some(ConfigResourceType::Broker) => describe_broker(broker, name, &keys).map(to_entries),
@@ -85,8 +86,9 @@ fn describe_resource(
         }
         Some(ConfigResourceType::Group) => {
             let overrides = broker.image().configs(&ConfigResource::group(name)).map(to_values);
-            let rows = broker.config.load().describe_group(&overrides.unwrap_or_default(), &keys);
-            Ok(to_entries(rows))
+            let entries =
+                broker.config.load().describe_group(&overrides.unwrap_or_default(), &keys);
+            Ok(to_entries(entries))
         }
         None => {
             let message = "This most likely occurs because of a request being malformed by the \
@@ -156,13 +158,13 @@ fn describe_client_metrics(
     let configs = configs.unwrap_or_default();
     let selected =
         configs.iter().filter(|(key, _)| keys.is_empty() || keys.contains(&key.as_str()));
-    let rows = selected.map(|(key, value)| {
+    let entries = selected.map(|(key, value)| {
         DescribeConfigsResourceResult::default()
             .with_name(wire_str(key))
             .with_value(Some(wire_str(value)))
             .with_config_source(CLIENT_METRICS_SOURCE)
     });
-    rows.collect()
+    entries.collect()
 }
 
 fn to_values(configs: &std::sync::Arc<Configs>) -> config::ConfigMap {
@@ -170,23 +172,23 @@ fn to_values(configs: &std::sync::Arc<Configs>) -> config::ConfigMap {
 }
 
 fn config_entry(
-    row: &ConfigEntry,
+    entry: &ConfigEntry,
     request: &DescribeConfigsRequest,
 ) -> DescribeConfigsResourceResult {
-    let synonyms = row.synonyms.iter().filter(|_| request.include_synonyms).map(|synonym| {
+    let synonyms = entry.synonyms.iter().filter(|_| request.include_synonyms).map(|synonym| {
         DescribeConfigsSynonym::default()
             .with_name(wire_str(&synonym.name))
             .with_value(synonym.value.as_deref().map(wire_str))
             .with_source(synonym.source as i8)
     });
-    let doc: Option<StrBytes> = row.doc.filter(|_| request.include_documentation).map(wire_str);
+    let doc: Option<StrBytes> = entry.doc.filter(|_| request.include_documentation).map(wire_str);
     DescribeConfigsResourceResult::default()
-        .with_name(wire_str(&row.name))
-        .with_value(row.value.as_deref().map(wire_str))
-        .with_read_only(row.is_read_only)
-        .with_config_source(row.source as i8)
-        .with_is_sensitive(row.is_sensitive)
+        .with_name(wire_str(&entry.name))
+        .with_value(entry.value.as_deref().map(wire_str))
+        .with_read_only(entry.is_read_only)
+        .with_config_source(entry.source as i8)
+        .with_is_sensitive(entry.is_sensitive)
         .with_synonyms(synonyms.collect())
-        .with_config_type(row.config_type.map_or(0, config::ConfigType::code))
+        .with_config_type(entry.config_type.map_or(0, config::ConfigType::code))
         .with_documentation(doc)
 }

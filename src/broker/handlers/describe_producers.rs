@@ -72,8 +72,8 @@ fn describe_partition(
     let partition = partition.ok_or(RetriableReplicaError::UnknownPartition.into());
     match partition.and_then(|partition| partition.active_producers()) {
         Ok(active) => {
-            let rows = active.into_iter().map(|(id, producer)| producer_state(id.0, &producer));
-            response.with_active_producers(rows.collect())
+            let states = active.into_iter().map(|(id, producer)| producer_state(id.0, &producer));
+            response.with_active_producers(states.collect())
         }
         Err(error) => response.with_error_code(error_mapping::replica_code(&error) as i16),
     }

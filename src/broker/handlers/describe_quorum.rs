@@ -7,7 +7,7 @@ use crate::broker::convert::wire_str;
 use crate::broker::error_mapping;
 use crate::controller::ControllerError;
 use crate::metadata::METADATA_TOPIC;
-use crate::protocol::messages::describe_quorum_request::TopicData as AskedTopic;
+use crate::protocol::messages::describe_quorum_request::TopicData as RequestedTopic;
 use crate::protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
@@ -41,7 +41,7 @@ impl Handler for Api {
 }
 
 /// Whether the request names exactly the single partition of the metadata log.
-fn is_metadata_partition_only(topics: &[AskedTopic]) -> bool {
+fn is_metadata_partition_only(topics: &[RequestedTopic]) -> bool {
     let [topic] = topics else { return false };
     let [partition] = &topic.partitions[..] else { return false };
     **topic.topic_name == *METADATA_TOPIC && partition.partition_index == 0

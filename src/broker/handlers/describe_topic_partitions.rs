@@ -29,7 +29,8 @@ impl Handler for Api {
         broker: &Broker,
         call: &Call<DescribeTopicPartitionsRequest>,
     ) -> DescribeTopicPartitionsResponse {
-        let (request, image) = (&call.request, broker.image());
+        let request = &call.request;
+        let image = broker.image();
         let page_max = broker.config.load().network.max_request_partition_size_limit;
         if let Some(response) = reject_invalid(request) {
             return response;

@@ -14,7 +14,8 @@ impl Handler for Api {
     type Request = EndTxnRequest;
 
     async fn handle(broker: &Broker, call: &Call<EndTxnRequest>) -> EndTxnResponse {
-        let (request, version) = (&call.request, call.header.version);
+        let request = &call.request;
+        let version = call.header.version;
         let result = broker.txns.end_txn(EndTxnParams {
             transactional_id: arc_str(&request.transactional_id),
             producer: ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch),

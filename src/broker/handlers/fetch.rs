@@ -41,7 +41,8 @@ pub async fn begin<'a>(
     broker: &'a Broker,
     call: &Call<FetchRequest>,
 ) -> Result<(FetchParams, PendingFetch<'a>), FetchResponse> {
-    let (request, version) = (&call.request, call.header.version);
+    let request = &call.request;
+    let version = call.header.version;
     let Some(isolation) = IsolationLevel::from_wire(request.isolation_level) else {
         return Err(invalid_isolation_response(request, version));
     };

@@ -34,7 +34,8 @@ impl Handler for Api {
         broker: &Broker,
         call: &Call<FindCoordinatorRequest>,
     ) -> FindCoordinatorResponse {
-        let (request, version) = (&call.request, call.header.version);
+        let request = &call.request;
+        let version = call.header.version;
         if version < FIRST_BATCHED_VERSION {
             return single_key_response(
                 find_coordinator(broker, call, &request.key).await,

@@ -41,7 +41,7 @@ impl Handler for Api {
                 let version = call.header.version;
                 producer
                     .await
-                    .map_err(|refusal| error_mapping::txn_code_for_version(&refusal, version, 4))
+                    .map_err(|error| error_mapping::txn_code_for_version(&error, version, 4))
             }
         };
         let response = InitProducerIdResponse::default();

@@ -26,7 +26,8 @@ impl Handler for Api {
 }
 
 fn to_params(call: &Call<JoinGroupRequest>) -> JoinParams {
-    let (request, version) = (&call.request, call.header.version);
+    let request = &call.request;
+    let version = call.header.version;
     let protocols = request.protocols.iter();
     let protocols = protocols
         .map(|protocol| JoinProtocol {

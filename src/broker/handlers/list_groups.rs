@@ -18,8 +18,8 @@ impl Handler for Api {
         let names = |filter: &[crate::protocol::StrBytes]| {
             filter.iter().map(ToString::to_string).collect::<Vec<String>>()
         };
-        let (states, types) =
-            (names(&call.request.states_filter), names(&call.request.types_filter));
+        let states = names(&call.request.states_filter);
+        let types = names(&call.request.types_filter);
         match broker.groups.list_groups(&ListGroupsParams { states, types }).await {
             Ok(groups) => {
                 let groups = groups.iter().map(|group| {

@@ -23,7 +23,8 @@ impl Handler for Api {
     type Request = ListOffsetsRequest;
 
     async fn handle(broker: &Broker, call: &Call<ListOffsetsRequest>) -> ListOffsetsResponse {
-        let (request, version) = (&call.request, call.header.version);
+        let request = &call.request;
+        let version = call.header.version;
         let isolation = IsolationLevel::from_wire(request.isolation_level);
         let duplicates = duplicate_partitions(request);
         let mut lookups = Vec::new();
@@ -63,7 +64,8 @@ impl Handler for Api {
 }
 
 fn duplicate_partitions(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
-    let (mut seen, mut duplicates) = (HashSet::new(), HashSet::new());
+    let mut seen = HashSet::new();
+    let mut duplicates = HashSet::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
             let name = (&*topic.name, partition.partition_index);

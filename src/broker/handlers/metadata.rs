@@ -34,7 +34,8 @@ impl Handler for Api {
     type Request = MetadataRequest;
 
     async fn handle(broker: &Broker, call: &Call<MetadataRequest>) -> MetadataResponse {
-        let (request, version) = (&call.request, call.header.version);
+        let request = &call.request;
+        let version = call.header.version;
         let options = ResponseOptions {
             listener: &call.listener.name,
             version,
@@ -64,7 +65,8 @@ impl Handler for Api {
         let may_create = request.allow_auto_topic_creation;
         let codes = auto_create::create_missing_topics(broker, &names, may_create).await;
         let image = broker.image();
-        let (mut existing, mut missing) = (Vec::new(), Vec::new());
+        let mut existing = Vec::new();
+        let mut missing = Vec::new();
         for (name, error_code) in names.iter().zip(codes) {
             match (image.topic(name), error_code) {
                 (Some(topic), _) => existing.push(describe_topic(topic, &image, &options)),

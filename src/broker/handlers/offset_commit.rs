@@ -20,7 +20,8 @@ impl Handler for Api {
     type Request = OffsetCommitRequest;
 
     async fn handle(broker: &Broker, call: &Call<OffsetCommitRequest>) -> OffsetCommitResponse {
-        let (request, version) = (&call.request, call.header.version);
+        let request = &call.request;
+        let version = call.header.version;
         let outcomes = broker.groups.commit_offsets(OffsetCommitParams {
             group_id: arc_str(&request.group_id),
             generation_id: request.generation_id_or_member_epoch,
@@ -44,7 +45,8 @@ fn to_commit_topic(topic: &OffsetCommitRequestTopic) -> OffsetCommitTopic {
         leader_epoch: partition.committed_leader_epoch,
         metadata: optional_arc_str(partition.committed_metadata.as_ref()),
     });
-    let (id, name) = (TopicId(topic.topic_id), arc_str(&topic.name));
+    let id = TopicId(topic.topic_id);
+    let name = arc_str(&topic.name);
     OffsetCommitTopic { id, name, partitions: partitions.collect() }
 }
 

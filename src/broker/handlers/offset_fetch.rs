@@ -43,7 +43,8 @@ impl Handler for Api {
     }
 
     async fn handle(broker: &Broker, call: &Call<OffsetFetchRequest>) -> OffsetFetchResponse {
-        let (request, version) = (&call.request, call.header.version);
+        let request = &call.request;
+        let version = call.header.version;
         if version < FIRST_BATCHED_VERSION {
             let outcome = broker.groups.fetch_offsets(single_group_params(request)).await;
             return single_group_response(request, outcome, version);

@@ -12,7 +12,7 @@ use crate::protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
 use crate::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
-use crate::replica::{ReplicaError, RetriableReplicaError};
+use crate::replica::RetriableReplicaError;
 
 pub struct Api;
 
@@ -53,10 +53,7 @@ fn epoch_end_offset(
     let undefined = (LeaderEpoch::NONE, NO_OFFSET);
     let (code, (epoch, offset)) = match result {
         Ok(result) => (ErrorCode::None, result.unwrap_or(undefined)),
-        Err(error) => {
-            let error: ReplicaError = error;
-            (error_mapping::replica_code(&error), undefined)
-        }
+        Err(error) => (error_mapping::replica_code(&error), undefined),
     };
     EpochEndOffset::default()
         .with_error_code(code as i16)

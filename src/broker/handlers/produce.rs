@@ -97,10 +97,10 @@ async fn enroll_transactional_partitions(
     let mut positions = Vec::new();
     let mut producer = None;
     for data in &call.request.topic_data {
-        for part in &data.partition_data {
+        for entry in &data.partition_data {
             let position = enrollments.len();
             enrollments.push(Ok(VerificationGuard::NotRequired));
-            let header = part.records.as_deref().and_then(BatchHeader::parse_transactional);
+            let header = entry.records.as_deref().and_then(BatchHeader::parse_transactional);
             let Some(header) = header.filter(BatchHeader::has_producer_id) else { continue };
             let batch_producer =
                 ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
@@ -109,7 +109,7 @@ async fn enroll_transactional_partitions(
                 return Err((ErrorCode::InvalidProducerIdMapping, message));
             }
             let replica =
-                find_topic(broker, data, version).and_then(|topic| topic.partition(part.index));
+                find_topic(broker, data, version).and_then(|topic| topic.partition(entry.index));
             // The append reports an unknown partition.
             let Ok(partition) = replica else { continue };
             positions.push(position);
@@ -129,15 +129,16 @@ async fn enroll_transactional_partitions(
 
 /// As in Kafka, only the last entry of a duplicate partition counts.
 fn remove_duplicate_partitions(request: &mut ProduceRequest) {
-    let parts: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
-    if parts < 2 {
+    let count: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
+    if count < 2 {
         return;
     }
-    let mut seen = HashSet::with_capacity(parts);
+    let mut seen = HashSet::with_capacity(count);
     for topic in request.topic_data.iter_mut().rev() {
-        let (name, id) = (topic.name.clone(), topic.topic_id);
+        let name = topic.name.clone();
+        let id = topic.topic_id;
         topic.partition_data.reverse();
-        topic.partition_data.retain(|part| seen.insert((name.clone(), id, part.index)));
+        topic.partition_data.retain(|entry| seen.insert((name.clone(), id, entry.index)));
         topic.partition_data.reverse();
     }
     request.topic_data.retain(|topic| !topic.partition_data.is_empty());
@@ -149,8 +150,9 @@ fn to_params(
     call: &Call<ProduceRequest>,
     enrollments: &Enrollments,
 ) -> ProduceParams {
-    let (request, version) = (&call.request, call.header.version);
-    let mut parts = Vec::with_capacity(request.topic_data.len());
+    let request = &call.request;
+    let version = call.header.version;
+    let mut partitions = Vec::with_capacity(request.topic_data.len());
     let mut enrollments = enrollments.iter();
     for data in &request.topic_data {
         for partition in &data.partition_data {
@@ -160,7 +162,7 @@ fn to_params(
             };
             let records = partition.records.clone().unwrap_or_default();
             let topic = find_topic(broker, data, version);
-            parts.push(PartitionAppend {
+            partitions.push(PartitionAppend {
                 topic,
                 partition: partition.index,
                 records,
@@ -173,7 +175,7 @@ fn to_params(
         timeout: Duration::from_millis(request.timeout_ms.max(0) as u64),
         version,
         internal_topics_allowed: call.header.client_id.as_deref() == Some(ADMIN_CLIENT_ID),
-        partitions: parts,
+        partitions,
     }
 }
 
@@ -195,9 +197,10 @@ fn find_topic(
 }
 
 pub fn has_transactional_records(request: &ProduceRequest) -> bool {
-    let mut parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    parts.any(|part| {
-        part.records
+    let mut partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    partitions.any(|entry| {
+        entry
+            .records
             .as_ref()
             .is_some_and(|records| BatchHeader::parse_transactional(records).is_some())
     })
@@ -251,14 +254,14 @@ fn to_reply(
             .partition_data
             .iter()
             .zip(&mut results)
-            .map(|(part, result)| match result {
+            .map(|(entry, result)| match result {
                 PartitionOutcome::Rejected(rejection) => with_error(
-                    PartitionProduceResponse { index: part.index, ..empty_partition_response() },
+                    PartitionProduceResponse { index: entry.index, ..empty_partition_response() },
                     rejection,
                 ),
                 PartitionOutcome::Appended(outcome) => {
                     let name = || topic_name(broker, topic, version);
-                    partition_response(name, part.index, &outcome, version, &mut leaders)
+                    partition_response(name, entry.index, &outcome, version, &mut leaders)
                 }
             })
             .collect(),

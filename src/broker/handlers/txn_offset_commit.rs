@@ -31,7 +31,8 @@ impl Handler for Api {
         broker: &Broker,
         call: &Call<TxnOffsetCommitRequest>,
     ) -> TxnOffsetCommitResponse {
-        let (request, version) = (&call.request, call.header.version);
+        let request = &call.request;
+        let version = call.header.version;
         let params = OffsetCommitParams {
             group_id: arc_str(&request.group_id),
             generation_id: request.generation_id_or_member_epoch,
@@ -64,8 +65,8 @@ async fn enroll_offsets_partition(
         .topics
         .partition(GROUP_TOPIC, index)
         .ok_or(RetriableTxnError::NotCoordinator)?;
-    let (producer_id, producer_epoch) =
-        (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
+    let producer_id = ProducerId(request.producer_id);
+    let producer_epoch = ProducerEpoch(request.producer_epoch);
     let writer = TransactionalWriter {
         transactional_id: arc_str(&request.transactional_id),
         producer: ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch },
@@ -86,7 +87,8 @@ fn to_commit_topic(topic: &TxnOffsetCommitRequestTopic) -> OffsetCommitTopic {
         leader_epoch: partition.committed_leader_epoch,
         metadata: optional_arc_str(partition.committed_metadata.as_ref()),
     });
-    let (id, name) = (TopicId(topic.topic_id), arc_str(&topic.name));
+    let id = TopicId(topic.topic_id);
+    let name = arc_str(&topic.name);
     OffsetCommitTopic { id, name, partitions: partitions.collect() }
 }
 

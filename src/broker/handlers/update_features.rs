@@ -33,13 +33,13 @@ impl Handler for Api {
                 response.with_error_message(None).with_results(results.collect())
             }
             Ok(Ok(())) => response.with_error_message(None),
-            Ok(Err(refusal)) => {
+            Ok(Err(error)) => {
                 let message = format!(
                     "The update failed for all features since the following feature had an \
-                     error: {refusal}"
+                     error: {error}"
                 );
                 response
-                    .with_error_code(error_mapping::controller_code(&refusal) as i16)
+                    .with_error_code(error_mapping::controller_code(&error) as i16)
                     .with_error_message(Some(wire_str(&message)))
             }
             Err(error) => response

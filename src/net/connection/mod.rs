@@ -47,6 +47,12 @@ struct PendingReply {
     _frame_charge: Option<MemoryCharge>,
 }
 
+/// The memory that a running request is charged for.
+struct RequestCharges {
+    frame: MemoryCharge,
+    _decoded: MemoryCharge,
+}
+
 /// The settings and resources that connections share.
 pub struct NetworkContext {
     pub env: Env,
@@ -69,7 +75,7 @@ enum DisconnectReason {
     PeerClosed,
     #[error("idle for longer than connections.max.idle.ms")]
     Idle,
-    #[error("the broker stops")]
+    #[error("the broker is shutting down")]
     Shutdown,
     #[error(transparent)]
     Closed(#[from] CloseReason),
@@ -194,7 +200,8 @@ impl<S: Service> Connection<S> {
     /// have more work.
     async fn run_turn(&mut self) -> Result<bool, DisconnectReason> {
         // A turn starts right after an event, so `last_active` saves a clock read.
-        let (turn_start, mut started_bytes) = (self.last_active, 0);
+        let turn_start = self.last_active;
+        let mut started_bytes = 0;
         for _ in 0..FRAMES_PER_TURN {
             if self.input == InputState::Open && self.is_throttled() {
                 return Ok(false);
@@ -274,9 +281,9 @@ impl<S: Service> Connection<S> {
             listener: self.listener.clone(),
             session: self.session.clone(),
         };
-        let mut charges = Some((frame, decoded));
+        let mut charges = Some(RequestCharges { frame, _decoded: decoded });
         let progress = self.call_service(incoming, &mut charges).await?;
-        let frame = charges.map(|(frame, _)| frame);
+        let frame = charges.map(|charges| charges.frame);
         match progress {
             Ok(RequestProgress::Done(reply)) if self.pending_acks.is_empty() => {
                 self.enqueue_reply(reply)
@@ -323,7 +330,7 @@ impl<S: Service> Connection<S> {
     async fn call_service(
         &mut self,
         incoming: IncomingRequest,
-        charges: &mut Option<(MemoryCharge, MemoryCharge)>,
+        charges: &mut Option<RequestCharges>,
     ) -> Result<Result<RequestProgress, String>, DisconnectReason> {
         let waits_for_others = waits_for_other_clients(incoming.header.key);
         let service = self.service.clone();
@@ -360,8 +367,8 @@ impl<S: Service> Connection<S> {
             Reply::Frame { head, rest, throttle } => {
                 let mut in_memory = head.len();
                 self.outbound.push(ResponseChunk::Bytes(head));
-                for piece in rest {
-                    if let ResponseChunk::Bytes(bytes) = &piece {
+                for chunk in rest {
+                    if let ResponseChunk::Bytes(bytes) = &chunk {
                         in_memory += bytes.len();
                     } else if let Some(connections_max) =
                         self.context.limits.sendfile_connections_max
@@ -369,7 +376,7 @@ impl<S: Service> Connection<S> {
                     {
                         self.outbound.disable_sendfile(&self.stream);
                     }
-                    self.outbound.push(piece);
+                    self.outbound.push(chunk);
                 }
                 match &mut self.unsent_charge {
                     Some(unsent) => unsent.add(in_memory),

@@ -53,7 +53,7 @@ fn a_client_that_does_not_read_has_at_most_two_responses_queued() {
         assert!(started * METADATA_BYTES <= UNSENT_BYTES_MAX + METADATA_BYTES, "{started}");
         let mut response = vec![0; 8 + METADATA_BYTES];
         for id in 0..1000 {
-            client.stream.read_exact(&mut response).await.expect("an answer");
+            client.stream.read_exact(&mut response).await.expect("a response");
             assert_eq!(response[4..8], i32::to_be_bytes(id));
         }
     });
@@ -79,7 +79,7 @@ fn stalled_clients_exceed_the_response_pool_by_at_most_one_response_each() {
         let mut response = vec![0; 8 + METADATA_BYTES];
         for id in 0..10 {
             reader.send(ApiKey::Metadata, id).await;
-            reader.stream.read_exact(&mut response).await.expect("an answer");
+            reader.stream.read_exact(&mut response).await.expect("a response");
         }
         drop(clients);
         reader.take_events().await;
@@ -132,7 +132,7 @@ fn a_complete_large_frame_is_not_dropped_when_others_wait_for_memory() {
             other.write(&produce_without_acks(1, 2 * MB)[..1000]).await;
             context.env.clock.sleep(Duration::from_secs(60)).await;
             assert!(context.frame_memory.has_waiters());
-            held.send(()).expect("waiting");
+            held.send(()).expect("the request is pending");
             assert_eq!([client.read_response_id().await, client.read_response_id().await], [1, 2]);
         });
     }
@@ -157,7 +157,7 @@ fn a_stalled_client_does_not_block_the_memory_queue() {
         stalled.write(&produce_without_acks(3, 2 * MB)[..1000]).await;
         stalled.take_events().await;
         assert!(context.frame_memory.has_waiters());
-        held.send(()).expect("waiting");
+        held.send(()).expect("the request is pending");
         stalled.take_events().await;
         let mut other = connect_to(&context);
         let large = produce_without_acks(1, 2 * MB);
@@ -186,7 +186,7 @@ fn a_request_that_waits_for_memory_does_not_delay_earlier_responses() {
         client.write(&fetch_request(2, 10_000)).await;
         let mut response = vec![0; 8 + METADATA_BYTES];
         let read = client.stream.read_exact(&mut response);
-        with_timeout(&context, read).await.expect("an answer");
+        with_timeout(&context, read).await.expect("a response");
         assert_eq!(client.take_events().await, ["started 1"]);
         drop(full);
         assert_eq!(client.read_response_id().await, 2);
@@ -221,7 +221,7 @@ fn frames_of_producers_that_wait_for_a_slow_disk_are_accounted_for() {
         }
         assert_eq!(client.take_events().await.len(), 10);
         assert!(context.frame_memory.used_bytes() > 10 * MB);
-        held.into_iter().for_each(|held| held.send(()).expect("waiting"));
+        held.into_iter().for_each(|held| held.send(()).expect("the request is pending"));
         for id in 0..10 {
             assert_eq!(client.read_response_id().await, id);
         }
@@ -234,7 +234,8 @@ fn a_busy_client_does_not_starve_other_clients() {
     run_in_real_time(async {
         let mut context = test_context();
         Arc::get_mut(&mut context).expect("not shared yet").env.clock = Clock::real();
-        let (mut busy, mut other) = (connect_to(&context), connect_to(&context));
+        let mut busy = connect_to(&context);
+        let mut other = connect_to(&context);
         let sent = minimal_request(ApiKey::ApiVersions, SLOW_ID).repeat(50);
         busy.write(&sent).await;
         other.send(ApiKey::ApiVersions, 1).await;
@@ -250,7 +251,8 @@ fn a_connection_yields_even_if_its_next_request_is_always_ready() {
         run_in_real_time(async {
             let mut context = test_context();
             Arc::get_mut(&mut context).expect("not shared yet").env.clock = Clock::real();
-            let mut busy = connect_over(Stream::pair(32 << 20), &context);
+            let (client_end, server_end) = Stream::pair(32 << 20);
+            let mut busy = connect_over(client_end, server_end, &context);
             let mut other = connect_to(&context);
             busy.write(&frame.repeat(20)).await;
             other.send(ApiKey::ApiVersions, 1).await;

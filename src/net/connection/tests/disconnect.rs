@@ -23,7 +23,8 @@ fn a_half_closed_client_still_gets_every_response_in_order() {
     run_in_paused_time(async {
         for key in WAITING_APIS.into_iter().chain([ApiKey::Produce, ApiKey::ApiVersions]) {
             let mut client = connect();
-            let (first, second) = (client.hold(1), client.hold(2));
+            let first = client.hold(1);
+            let second = client.hold(2);
             for id in 1..=3 {
                 client.send(key, id).await;
             }
@@ -32,14 +33,14 @@ fn a_half_closed_client_still_gets_every_response_in_order() {
             client.stream.shutdown().await.expect("open connection");
             assert_eq!(client.take_events().await[0], "started 1", "{key}");
             tokio::time::advance(Duration::from_secs(601)).await;
-            first.send(()).expect("waiting still");
+            first.send(()).expect("the request is pending");
             client.take_events().await;
-            second.send(()).expect("waiting still");
+            second.send(()).expect("the request is pending");
             for id in 1..=3 {
                 assert_eq!(client.read_response_id().await, id, "{key}");
             }
-            assert_eq!(client.stream.read(&mut [0]).await.expect("end"), 0, "{key}");
-            client.connection.await.expect("it ended in order");
+            assert_eq!(client.stream.read(&mut [0]).await.expect("end of stream"), 0, "{key}");
+            client.connection.await.expect("the connection task does not panic");
         }
     });
 }
@@ -59,11 +60,11 @@ fn produces_without_acks_are_processed_after_the_client_closes() {
                 let TestClient { mut stream, events, connection, .. } = client;
                 if is_half_close {
                     stream.shutdown().await.expect("open connection");
-                    connection.await.expect("it ended in order");
+                    connection.await.expect("the connection task does not panic");
                 } else {
                     // Writing the first response fails, because the client is gone.
                     drop(stream);
-                    connection.await.expect("it ended in order");
+                    connection.await.expect("the connection task does not panic");
                 }
                 assert_eq!(
                     *events.lock().expect("events"),
@@ -79,7 +80,8 @@ fn produces_without_acks_are_processed_after_the_client_closes() {
 fn requests_received_before_a_reset_are_processed() {
     run_in_real_time(async {
         for waiting in WAITING_APIS.into_iter().map(Some).chain([None]) {
-            let mut client = connect_over(tcp_pair().await, &test_context());
+            let (client_end, server_end) = tcp_pair().await;
+            let mut client = connect_over(client_end, server_end, &test_context());
             let _held = client.hold(1);
             // A single write ensures that everything arrives before the reset.
             let mut sent = minimal_request(ApiKey::ApiVersions, 0);
@@ -91,10 +93,10 @@ fn requests_received_before_a_reset_are_processed() {
             let TestClient { stream, events, connection, .. } = client;
             if let Stream::Tcp(stream) = &stream {
                 // Closing a socket with an unread response sends a reset.
-                stream.readable().await.expect("an answer");
+                stream.readable().await.expect("a response");
             }
             drop(stream);
-            connection.await.expect("it ended in order");
+            connection.await.expect("the connection task does not panic");
             let mut expected = start_events(if waiting.is_some() { 0..2 } else { 0..1 });
             expected.extend(waiting.map(|_| "dropped 1".to_owned()));
             expected.extend(start_events(2..=201));
@@ -122,8 +124,8 @@ fn shutdown_abandons_waiting_requests_and_completes_the_rest() {
             if is_waited_for {
                 assert_eq!(client.read_response_id().await, 1, "{key}");
             }
-            assert_eq!(client.stream.read(&mut [0]).await.expect("end"), 0, "{key}");
-            client.connection.await.expect("it ended in order");
+            assert_eq!(client.stream.read(&mut [0]).await.expect("end of stream"), 0, "{key}");
+            client.connection.await.expect("the connection task does not panic");
         }
     });
 }
@@ -138,7 +140,7 @@ fn shutdown_processes_requests_sent_before_it() {
             client.write(&produce_without_acks(id, 100)).await;
         }
         context.shutdown.trigger();
-        client.connection.await.expect("it ended in order");
+        client.connection.await.expect("the connection task does not panic");
         assert_eq!(*client.events.lock().expect("events"), start_events(0..100));
     });
 }

@@ -17,7 +17,7 @@ use crate::env::{Clock, Files, Net, Random, Tasks};
 
 /// Records which requests were started and dropped, in order.
 type EventLog = Arc<Mutex<Vec<String>>>;
-/// The correlation ids whose response waits for a signal. All others get theirs at once.
+/// The correlation ids whose response waits for a signal. All others get server_end at once.
 type HeldRequests = Arc<Mutex<Vec<(i32, oneshot::Receiver<()>)>>>;
 
 /// The correlation id on which the service panics.
@@ -64,7 +64,7 @@ impl Service for FakeService {
     async fn call(&self, incoming: IncomingRequest) -> RequestProgress {
         let id = incoming.header.correlation_id;
         self.events.lock().expect("events").push(format!("started {id}"));
-        assert!(id != PANICKING_ID, "the service is asked to break");
+        assert!(id != PANICKING_ID, "the test requested this panic");
         if id == SLOW_ID {
             let clock = Clock::real();
             while clock.now().0 < TIME_PER_TURN {}
@@ -130,11 +130,17 @@ fn connect() -> TestClient {
 }
 
 fn connect_to(context: &Arc<NetworkContext>) -> TestClient {
-    connect_over(Stream::pair(1 << 16), context)
+    let (client_end, server_end) = Stream::pair(1 << 16);
+    connect_over(client_end, server_end, context)
 }
 
-fn connect_over((ours, theirs): (Stream, Stream), context: &Arc<NetworkContext>) -> TestClient {
-    let (events, held) = (EventLog::default(), HeldRequests::default());
+fn connect_over(
+    client_end: Stream,
+    server_end: Stream,
+    context: &Arc<NetworkContext>,
+) -> TestClient {
+    let events = EventLog::default();
+    let held = HeldRequests::default();
     let info = Arc::new(ListenerInfo {
         name: "PLAINTEXT".into(),
         is_controller: false,
@@ -143,9 +149,9 @@ fn connect_over((ours, theirs): (Stream, Stream), context: &Arc<NetworkContext>)
     let metadata = Bytes::from(vec![0; METADATA_BYTES]);
     let service = Arc::new(FakeService { events: events.clone(), held: held.clone(), metadata });
     let peer = SocketAddr::from(([127, 0, 0, 1], 1));
-    let connection = Connection::new(theirs, peer, info, service, context.clone());
+    let connection = Connection::new(server_end, peer, info, service, context.clone());
     let connection = tokio::task::spawn_local(connection.run());
-    TestClient { stream: ours, events, held, connection }
+    TestClient { stream: client_end, events, held, connection }
 }
 
 /// The size of a Metadata response in a cluster with a few thousand topics.
@@ -225,7 +231,7 @@ impl TestClient {
 
     async fn read_response_id(&mut self) -> i32 {
         let mut frame = [0; 8];
-        self.stream.read_exact(&mut frame).await.expect("an answer");
+        self.stream.read_exact(&mut frame).await.expect("a response");
         i32::from_be_bytes([frame[4], frame[5], frame[6], frame[7]])
     }
 
@@ -260,7 +266,7 @@ fn a_request_starts_when_all_earlier_ones_are_answered() {
         client.send(ApiKey::ApiVersions, 1).await;
         client.send(ApiKey::ApiVersions, 2).await;
         assert_eq!(client.take_events().await, ["started 1"]);
-        first.send(()).expect("waiting");
+        first.send(()).expect("the request is pending");
         assert_eq!((client.read_response_id().await, client.read_response_id().await), (1, 2));
         assert_eq!(client.take_events().await, ["started 2"]);
     });
@@ -270,14 +276,15 @@ fn a_request_starts_when_all_earlier_ones_are_answered() {
 fn only_produce_starts_while_acknowledgements_are_pending() {
     run_in_paused_time(async {
         let mut client = connect();
-        let (first, second) = (client.hold(1), client.hold(2));
+        let first = client.hold(1);
+        let second = client.hold(2);
         client.send(ApiKey::Produce, 1).await;
         client.send(ApiKey::Produce, 2).await;
         client.send(ApiKey::ApiVersions, 3).await;
         assert_eq!(client.take_events().await, ["started 1", "started 2"]);
-        second.send(()).expect("waiting");
-        assert!(client.take_events().await.is_empty(), "the answer of 2 waits for that of 1");
-        first.send(()).expect("waiting");
+        second.send(()).expect("the request is pending");
+        assert!(client.take_events().await.is_empty(), "response 2 waits for response 1");
+        first.send(()).expect("the request is pending");
         let ids = (
             client.read_response_id().await,
             client.read_response_id().await,
@@ -298,7 +305,7 @@ fn a_panic_or_a_bad_frame_closes_the_connection_after_earlier_responses() {
                 _ => client.stream.write_all(b"GET / HTTP/1.1\r\n").await.expect("open"),
             }
             assert_eq!(client.read_response_id().await, 1, "{bad}");
-            assert_eq!(client.stream.read(&mut [0]).await.expect("end"), 0, "{bad}");
+            assert_eq!(client.stream.read(&mut [0]).await.expect("end of stream"), 0, "{bad}");
         }
     });
 }
@@ -312,14 +319,14 @@ fn an_idle_connection_is_closed_unless_a_request_is_outstanding() {
         client.take_events().await;
         tokio::time::advance(Duration::from_secs(601)).await;
         assert!(client.take_events().await.is_empty());
-        held.send(()).expect("still waiting");
+        held.send(()).expect("the request is pending");
         assert_eq!(client.read_response_id().await, 1);
         for _ in 0..2 {
             client.take_events().await;
             tokio::time::advance(Duration::from_secs(601)).await;
         }
         client.take_events().await;
-        assert_eq!(client.stream.read(&mut [0]).await.expect("end"), 0);
+        assert_eq!(client.stream.read(&mut [0]).await.expect("end of stream"), 0);
     });
 }
 
