@@ -8,15 +8,17 @@ use std::sync::{Arc, Weak};
 use arc_swap::ArcSwap;
 use indexmap::IndexSet;
 
-use super::census::GroupCounts;
 use super::consumer::{
     ConsumerGroupDescription, ConsumerHeartbeatParams, ConsumerHeartbeatResult,
     DescribeConsumerGroup, JOIN_EPOCH, StoreResolvedRegexes, resolve_regexes, validate_heartbeat,
 };
-use super::delete::{DeleteGroup, DeleteTopicOffsets};
+use super::decider::DeletionProgress;
+use super::delete::DeleteGroup;
 use super::describe::{DescribeClassicGroup, ListShardGroups};
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
-use super::machine::{DeletionProgress, GroupConfig, GroupEffect, GroupInputs};
+use super::machine::{GroupConfig, GroupEffect, GroupInputs};
+use super::metrics::GroupCounts;
+use super::offsets::DeleteTopicOffsets;
 use super::state::GroupMachine;
 use super::types::{
     ClassicGroupDescription, GroupId, GroupListing, HeartbeatParams, JoinGroupError, JoinParams,

@@ -1,10 +1,9 @@
 //! Decides DescribeGroups (classic groups only) and ListGroups (all group types).
 
-use super::error::{GroupClientError, GroupError};
-use super::live::{ClassicGroup, ClassicMember};
-use super::machine::{ClassicGroups, GroupDecider, GroupRequest, group_not_found};
+use super::classic::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroups, ClassicMember};
+use super::decider::{GroupDecider, GroupRequest};
+use super::error::{GroupClientError, GroupError, group_not_found};
 use super::state::{GroupMetadata, StoredGroup};
-use super::subscription::CONSUMER_PROTOCOL_TYPE;
 use super::types::{
     CLASSIC_TYPE, CONSUMER_TYPE, ClassicGroupDescription, ClassicGroupState,
     ClassicMemberDescription, GroupId, GroupListing, ListGroupsParams,

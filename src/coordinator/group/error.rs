@@ -1,6 +1,7 @@
 //! Errors of the group coordinator. The broker maps them to Kafka error codes.
 
 use super::consumer::ConsumerGroupError;
+use super::types::GroupId;
 use crate::common::TopicId;
 use crate::coordinator::txn::TxnCoordinatorError;
 use crate::machine::JournalProducerError;
@@ -87,4 +88,8 @@ pub enum RetriableGroupError {
     NotCoordinator,
     #[error("the coordinator cannot write to its partition now")]
     NotAvailable,
+}
+
+pub fn group_not_found(group_id: &GroupId) -> GroupError {
+    GroupClientError::GroupNotFound(group_id.to_string()).into()
 }

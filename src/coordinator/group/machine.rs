@@ -1,26 +1,21 @@
 //! The [`Machine`] implementation for one partition of `__consumer_offsets`, with its inputs, soft
 //! state and effects.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
+use std::sync::atomic::AtomicI64;
 
 use arc_swap::ArcSwap;
 
+use super::classic::{ClassicGroup, ClassicGroups};
 use super::consumer::TopicWatches;
-use super::error::{GroupClientError, GroupError};
+use super::decider::GroupDecider;
 use super::events::{RebalanceReason, RebalanceStart};
-use super::live::ClassicGroup;
 use super::record::GroupRecord;
 use super::state::{GroupMachine, StoredGroup};
 use super::timers::{GroupTimer, GroupTimers, TimerFired};
 use super::types::GroupId;
-use crate::common::Offset;
 use crate::env::Instant;
-use crate::machine::{
-    Context, Decision, JournalBatch, Machine, Position, ReplayEntry, Request, Ticket,
-};
+use crate::machine::{Context, Decision, Machine, Position, ReplayEntry};
 use crate::metadata::Image;
 
 /// The maximum number of expired timers handled in one round; the next round follows immediately.
@@ -43,13 +38,6 @@ impl GroupInputs {
         let (image, last_topic_creation_offset) = (ArcSwap::default(), AtomicI64::new(0));
         Self { config, image, last_topic_creation_offset }
     }
-}
-
-/// The progress of a deletion whose tombstones may need several batches.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DeletionProgress {
-    Partial,
-    Done,
 }
 
 /// A side effect of a decision, delivered after the commit: telemetry or background work.
@@ -153,154 +141,4 @@ impl Machine for GroupMachine {
     fn next_deadline(&self, soft: &GroupSoftState) -> Option<Instant> {
         soft.timers.next_deadline()
     }
-}
-
-/// The classic groups of a shard that are loaded into memory.
-pub type ClassicGroups = BTreeMap<GroupId, Box<ClassicGroup>>;
-
-/// A request whose own decision always produces its response.
-///
-/// JoinGroup and SyncGroup may be parked until a later decision, so they implement [`Request`]
-/// directly.
-pub trait GroupRequest {
-    type Response: Send + 'static;
-
-    /// Adds the request's records and effects to `decider` and returns the response, which the
-    /// runtime releases after the commit.
-    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response;
-}
-
-impl<R: GroupRequest> Request<GroupMachine> for R {
-    type Response = R::Response;
-
-    fn decide(
-        self,
-        machine: &GroupMachine,
-        soft: &mut GroupSoftState,
-        ticket: Ticket<R::Response>,
-        cx: &GroupContext<'_>,
-    ) -> Decision<GroupMachine> {
-        let mut decider = GroupDecider::new(machine, &mut soft.timers, &mut soft.topic_watches, cx);
-        let response = self.handle(&mut decider, &mut soft.classic_groups);
-        decider.decision.respond(ticket, response);
-        decider.decision
-    }
-}
-
-/// Builds one [`Decision`]. Its methods are spread over the files that implement each request.
-pub struct GroupDecider<'a> {
-    pub state: &'a GroupMachine,
-    pub timers: &'a mut GroupTimers,
-    pub topic_watches: &'a mut TopicWatches,
-    pub config: Arc<GroupConfig>,
-    pub image: Arc<Image>,
-    pub last_topic_creation_offset: Offset,
-    pub cx: &'a GroupContext<'a>,
-    pub decision: Decision<GroupMachine>,
-    /// An upper bound on the size of the batch that holds the decision's records.
-    batch_bytes: usize,
-}
-
-impl<'a> GroupDecider<'a> {
-    pub fn new(
-        state: &'a GroupMachine,
-        timers: &'a mut GroupTimers,
-        topic_watches: &'a mut TopicWatches,
-        cx: &'a GroupContext<'a>,
-    ) -> Self {
-        Self {
-            state,
-            timers,
-            topic_watches,
-            config: cx.inputs.config.load_full(),
-            image: cx.inputs.image.load_full(),
-            last_topic_creation_offset: cx
-                .inputs
-                .last_topic_creation_offset
-                .load(Ordering::Relaxed),
-            cx,
-            decision: Decision::default(),
-            batch_bytes: JournalBatch::HEADER_BYTES,
-        }
-    }
-
-    /// The value of `group.max.size`.
-    pub fn classic_size_max(&self) -> usize {
-        usize::try_from(self.config.max_size).unwrap_or(0)
-    }
-
-    /// Schedules the next scan for expired offsets.
-    pub fn arm_expiry_timer(&mut self) {
-        let interval_ms = self.config.offsets_retention_check_interval_ms;
-        let interval = Duration::from_millis(u64::try_from(interval_ms).unwrap_or(0));
-        self.timers.arm(GroupTimer::OffsetExpiry, self.cx.now + interval);
-    }
-
-    /// Returns the classic group, loading it from its record if it is not in memory.
-    pub fn load_classic_group<'g>(
-        &self,
-        groups: &'g mut ClassicGroups,
-        id: &GroupId,
-    ) -> Option<&'g mut ClassicGroup> {
-        if !groups.contains_key(id) {
-            let metadata = self.state.classic_metadata(id)?;
-            groups.insert(id.clone(), Box::new(ClassicGroup::from_metadata(id.clone(), metadata)));
-        }
-        groups.get_mut(id).map(|group| &mut **group)
-    }
-
-    /// Drops the group from memory if its record describes it completely.
-    pub fn unload_if_idle(&self, groups: &mut ClassicGroups, id: &GroupId) {
-        if groups.get(id).is_some_and(|group| group.is_idle()) {
-            groups.remove(id);
-        }
-    }
-
-    /// Adds a record without a size check. Use it only for small records.
-    pub fn add_record(&mut self, record: GroupRecord) {
-        self.batch_bytes += record.size_bytes_max();
-        self.decision.records.push(record);
-    }
-
-    /// Adds all of `records` if they fit in this decision's batch.
-    ///
-    /// # Errors
-    /// [`GroupError::TooLarge`] if they do not; nothing is added.
-    pub fn try_add_records(&mut self, records: Vec<GroupRecord>) -> Result<(), GroupError> {
-        let bytes_max = self.cx.batch_bytes_max;
-        let added: usize = records.iter().map(GroupRecord::size_bytes_max).sum();
-        let bytes = self.batch_bytes + added;
-        let count = self.decision.records.len() + records.len();
-        if bytes > bytes_max || count > Decision::<GroupMachine>::RECORDS_MAX {
-            return Err(GroupError::TooLarge { bytes, bytes_max });
-        }
-        records.into_iter().for_each(|record| self.add_record(record));
-        Ok(())
-    }
-
-    /// Adds as many of `records` as fit in this decision's batch, and returns whether any remain.
-    ///
-    /// # Errors
-    /// [`GroupError::TooLarge`] if a record does not even fit in an empty batch.
-    pub fn add_records_that_fit(
-        &mut self,
-        records: impl IntoIterator<Item = GroupRecord>,
-    ) -> Result<DeletionProgress, GroupError> {
-        for record in records {
-            let bytes_max = self.cx.batch_bytes_max;
-            let bytes = self.batch_bytes + record.size_bytes_max();
-            let count = self.decision.records.len() + 1;
-            if bytes > bytes_max || count > Decision::<GroupMachine>::RECORDS_MAX {
-                let has_records = !self.decision.records.is_empty();
-                let too_large = GroupError::TooLarge { bytes, bytes_max };
-                return if has_records { Ok(DeletionProgress::Partial) } else { Err(too_large) };
-            }
-            self.add_record(record);
-        }
-        Ok(DeletionProgress::Done)
-    }
-}
-
-pub fn group_not_found(group_id: &GroupId) -> GroupError {
-    GroupClientError::GroupNotFound(group_id.to_string()).into()
 }

@@ -1,38 +1,68 @@
-//! The classic consumer group coordinator (JoinGroup, SyncGroup, Heartbeat, LeaveGroup; KIP-62,
-//! KIP-345, KIP-394, KIP-814) and the offsets of all groups: one [`Machine`](crate::machine::Machine)
-//! over each partition of `__consumer_offsets`, and the [`GroupCoordinator`] that routes to those
-//! that this broker leads.
-//! Lives here: the states of a group, who may move them, which protocol and which leader it gets,
-//! when members, pending ids and offsets expire, what is in its records.
-//! May not live here: sockets, files, the clock (time comes in `Context`), Kafka's error codes
-//! (`broker::border` maps [`GroupError`]), who may do what (`broker::dispatch`).
-//! Replicated ([`Groups`]): offsets and the last finished generation. Soft: a rebalance under way,
-//! parked joins and syncs, deadlines; a new coordinator starts from a stable or empty group, as
-//! Kafka's does.
+//! The group coordinator: classic groups, consumer groups (KIP-848) and committed offsets.
+//!
+//! A group id hashes to a partition of `__consumer_offsets`. Each such partition on this broker has
+//! a *shard*: a [`Runtime`](crate::machine::Runtime) that runs a
+//! [`GroupMachine`](state::GroupMachine) and uses the partition's log as its journal.
+//!
+//! # The path of a heartbeat
+//!
+//! 1. The broker's handler calls [`GroupCoordinator::heartbeat`] (classic protocol) or
+//!    [`GroupCoordinator::consumer_heartbeat`], which submits the parameters to the group's shard.
+//! 2. The runtime locks the shard and decides the request by calling its
+//!    [`GroupRequest`](decider::GroupRequest) implementation, in `classic/heartbeat.rs` or
+//!    `consumer/heartbeat.rs`.
+//! 3. Both renew the member's session timer. A consumer heartbeat that changes the group also adds
+//!    [`GroupRecord`](record::GroupRecord)s to the decision; a classic heartbeat never does.
+//! 4. The runtime encodes the records (`record.rs`), appends them to the journal
+//!    (`replica::PartitionJournal`) and replays them into the machine (`state.rs`).
+//! 5. The response is released once everything appended so far is committed (D1).
+//!
+//! All other requests take the same path, except OffsetFetch, which only reads the state. To add
+//! one, implement `GroupRequest` next to its logic and submit it from a method of the coordinator.
+//!
+//! # Files
+//!
+//! - `coordinator.rs`: the API for handlers; routing; starting shards as the metadata changes.
+//! - `types.rs`, `error.rs`: the parameters, results and errors of that API.
+//! - `machine.rs`, `decider.rs`, `timers.rs`: the `Machine` implementation and its building blocks.
+//! - `state.rs`, `record.rs`: the replicated state and the records that change it.
+//! - `classic/`, `consumer/`: the two rebalance protocols. A further group type gets its own
+//!   directory and a variant of [`StoredGroup`](state::StoredGroup).
+//! - `unsupported.rs`: share and streams groups, which are retained but not served.
+//! - `offsets/`: committing, fetching, deleting and expiring offsets.
+//! - `describe.rs`, `delete.rs`: describing, listing and deleting groups.
+//! - `events.rs`, `metrics.rs`: log lines, counters and gauges.
+//! - `tests/`: unit tests and, in `tests/sim/`, a simulation with slow journals and failovers.
+//!
+//! # Invariants
+//!
+//! - Offsets, consumer groups and the last completed generation of each classic group are
+//!   replicated, and change only by replaying records.
+//! - Classic rebalances in progress, parked requests and timers are soft state. After a failover a
+//!   classic group resumes from its last record, as in Kafka.
+//! - A group id has one type at a time, and keeps its offsets when the type changes.
+//!
+//! Decisions do no I/O and take the time from their `Context`. Wire messages, Kafka's error codes
+//! and authorization belong in `broker`.
 
-mod census;
-mod commit;
+mod classic;
 pub mod consumer;
 mod coordinator;
+mod decider;
 mod delete;
 mod describe;
 mod error;
 mod events;
-mod join;
-mod leave;
-mod live;
 mod machine;
+mod metrics;
 mod offsets;
-mod other;
-mod rebalance;
 mod record;
 mod state;
-mod subscription;
-mod sync;
 #[cfg(test)]
 mod tests;
 mod timers;
 mod types;
+mod unsupported;
 
 pub use coordinator::{GroupCoordinator, GroupEffectHandler};
 pub use error::{GroupClientError, GroupError, RetriableGroupError};

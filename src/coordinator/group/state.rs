@@ -7,12 +7,12 @@ use imbl::{OrdMap, OrdSet};
 
 use super::consumer::{ConsumerChange, ConsumerGroup};
 use super::error::RetriableGroupError;
-use super::other::UnsupportedGroup;
 use super::record::GroupRecord;
 use super::types::{
     ClassicGroupState, FetchedOffset, FetchedTopicOffsets, GroupId, InstanceId, MemberId,
     OffsetFetchTopic,
 };
+use super::unsupported::UnsupportedGroup;
 use crate::common::{NO_OFFSET, Offset, ProducerId, TopicId, TopicName};
 use crate::machine::{EntryKind, Position, ReplayEntry};
 use crate::protocol::records::group::UnsupportedGroupRecord;

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::change::without_epochs;
 use super::heartbeat::find_consumer_group;
+use super::record::without_epochs;
 use super::state::{Assignment, ConsumerGroup, ConsumerMember};
 use crate::common::{TopicId, TopicName};
+use crate::coordinator::group::classic::ClassicGroups;
+use crate::coordinator::group::decider::{GroupDecider, GroupRequest};
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::machine::{ClassicGroups, GroupDecider, GroupRequest};
 use crate::coordinator::group::types::{GroupId, MemberId};
 use crate::metadata::Image;
 

@@ -4,17 +4,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::change::ConsumerChange;
-use super::hash::hash_topics;
-use super::heartbeat::{find_consumer_group, unknown_member_error};
+use super::draft::GroupDraft;
+use super::error::{ConsumerGroupError, unknown_member_error};
+use super::heartbeat::find_consumer_group;
+use super::metadata_hash::hash_topics;
+use super::record::ConsumerChange;
 use super::state::{ConsumerGroup, ConsumerMember, CurrentAssignment, MemberState, TargetEpoch};
-use super::step::GroupDraft;
-use super::types::{
-    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, STATIC_LEAVE_EPOCH,
-};
+use super::types::{ConsumerHeartbeatParams, ConsumerHeartbeatResult, STATIC_LEAVE_EPOCH};
+use crate::coordinator::group::classic::ClassicGroups;
+use crate::coordinator::group::decider::GroupDecider;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::events::{RebalanceCause, RebalanceReason};
-use crate::coordinator::group::machine::{ClassicGroups, GroupDecider};
 use crate::coordinator::group::timers::{GroupTimer, timeout_from_ms};
 use crate::coordinator::group::types::{GroupId, InstanceId, MemberId};
 
@@ -146,6 +146,26 @@ impl GroupDecider<'_> {
         for (member_id, member) in &group.members {
             self.arm_member_timer(GroupTimer::Session, id, member_id, session_timeout_ms);
             self.update_revocation_timer(id, member_id, &CurrentAssignment::default(), member);
+        }
+    }
+
+    /// Arms the revocation timer if the member now has partitions to revoke, and cancels it
+    /// otherwise. An unchanged assignment leaves the timer alone.
+    pub fn update_revocation_timer(
+        &mut self,
+        group_id: &GroupId,
+        member_id: &MemberId,
+        previous: &CurrentAssignment,
+        member: &ConsumerMember,
+    ) {
+        if *previous == *member.current || member.subscription.classic.is_some() {
+            return;
+        }
+        if member.current.state == MemberState::Unrevoked {
+            let timeout_ms = member.subscription.rebalance_timeout_ms;
+            self.arm_member_timer(GroupTimer::Revocation, group_id, member_id, timeout_ms);
+        } else {
+            self.timers.cancel(&GroupTimer::Revocation(group_id.clone(), member_id.clone()));
         }
     }
 }

@@ -3,33 +3,27 @@
 use std::sync::Arc;
 
 use super::assignor::Assignor;
-use super::change::{ConsumerChange, without_epochs};
+use super::draft::GroupDraft;
+use super::error::{ConsumerGroupError, not_found_error, unknown_member_error};
 use super::fence::validate_instance_owner;
-use super::regex::validate_regex;
+use super::record::{ConsumerChange, without_epochs};
 use super::state::{
-    Assignment, ConsumerGroup, ConsumerMember, CurrentAssignment, MemberState, MemberSubscription,
-    ResolvedRegex,
+    Assignment, ConsumerGroup, ConsumerMember, CurrentAssignment, MemberSubscription,
 };
-use super::step::GroupDraft;
 use super::types::{
-    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH, LEAVE_EPOCH,
-    STATIC_LEAVE_EPOCH,
+    ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH,
 };
 use crate::common::format_uuid;
 use crate::config::GroupSettings;
+use crate::coordinator::group::classic::ClassicGroups;
+use crate::coordinator::group::decider::{GroupDecider, GroupRequest};
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::events::RebalanceReason;
-use crate::coordinator::group::machine::{
-    ClassicGroups, GroupConfig, GroupDecider, GroupEffect, GroupRequest,
-};
+use crate::coordinator::group::machine::GroupConfig;
 use crate::coordinator::group::state::GroupMachine;
 use crate::coordinator::group::timers::GroupTimer;
 use crate::coordinator::group::types::{ClassicGroupState, GroupId, InstanceId, MemberId};
 use crate::env::Random;
 use crate::metadata::ConfigResource;
-
-/// The minimum time between two resolutions of a group's regular expressions.
-const REGEX_REFRESH_MIN_INTERVAL_MS: i64 = 10_000;
 
 /// The consequences of updating a member's subscription.
 #[derive(Debug, Clone, Copy, Default)]
@@ -37,63 +31,6 @@ pub struct SubscriptionUpdate {
     pub topics_changed: bool,
     /// Whether the group needs a new epoch, and with it a new target assignment.
     pub needs_epoch_bump: bool,
-}
-
-/// Runs the checks that do not depend on the state of the group.
-///
-/// # Errors
-/// [`ConsumerGroupError::InvalidRequest`] or [`ConsumerGroupError::UnsupportedAssignor`].
-pub fn validate_heartbeat(
-    params: &ConsumerHeartbeatParams,
-    config: &GroupConfig,
-) -> Result<(), ConsumerGroupError> {
-    let is_blank = |text: &str| text.trim().is_empty();
-    let is_blank_option = |text: &Option<Arc<str>>| text.as_deref().is_some_and(is_blank);
-    let invalid = |message| Err(ConsumerGroupError::InvalidRequest(message));
-    let needs_id = params.requires_member_id
-        || params.member_epoch > JOIN_EPOCH
-        || params.member_epoch == LEAVE_EPOCH;
-    if needs_id && is_blank(&params.member_id) {
-        return invalid("MemberId can't be empty.");
-    }
-    if is_blank(&params.group_id) {
-        return invalid("GroupId can't be empty.");
-    }
-    if is_blank_option(&params.instance_id) {
-        return invalid("InstanceId can't be empty.");
-    }
-    if is_blank_option(&params.rack_id) {
-        return invalid("RackId can't be empty.");
-    }
-    match params.member_epoch {
-        JOIN_EPOCH if params.rebalance_timeout_ms == -1 => {
-            return invalid("RebalanceTimeoutMs must be provided in first request.");
-        }
-        JOIN_EPOCH if params.owned.as_ref().is_none_or(|owned| !owned.is_empty()) => {
-            return invalid("TopicPartitions must be empty when (re-)joining.");
-        }
-        JOIN_EPOCH if params.topics.is_none() && params.regex.is_none() => {
-            return invalid(
-                "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
-            );
-        }
-        STATIC_LEAVE_EPOCH if params.instance_id.is_none() => {
-            return invalid("InstanceId can't be null.");
-        }
-        epoch if epoch < STATIC_LEAVE_EPOCH => return invalid("MemberEpoch is invalid."),
-        _ => {}
-    }
-    let Some(sent) = &params.assignor else { return Ok(()) };
-    let names = config.consumer_assignors.iter().map(|name| match Assignor::from_name(name) {
-        Some(assignor) => assignor.name(),
-        None => name,
-    });
-    let supported: Vec<&str> = names.collect();
-    if supported.contains(&&**sent) {
-        return Ok(());
-    }
-    let supported = supported.join(", ");
-    Err(ConsumerGroupError::UnsupportedAssignor { sent: sent.clone(), supported })
 }
 
 impl GroupRequest for ConsumerHeartbeatParams {
@@ -108,12 +45,6 @@ impl GroupRequest for ConsumerHeartbeatParams {
 }
 
 impl GroupDecider<'_> {
-    /// The group's dynamic configs, with the broker's settings as defaults.
-    pub fn group_settings(&self, id: &GroupId) -> GroupSettings {
-        let overrides = self.image.configs(&ConfigResource::group(id.clone()));
-        GroupSettings::resolve(overrides.map(|overrides| &**overrides), &self.config)
-    }
-
     fn handle_heartbeat(
         &mut self,
         groups: &mut ClassicGroups,
@@ -161,26 +92,6 @@ impl GroupDecider<'_> {
             heartbeat_interval_ms: settings.heartbeat_interval_ms,
             assignment: sends_assignment.then(|| without_epochs(&member.current.assigned)),
         })
-    }
-
-    /// Arms the revocation timer if the member now has partitions to revoke, and cancels it
-    /// otherwise. An unchanged assignment leaves the timer alone.
-    pub fn update_revocation_timer(
-        &mut self,
-        group_id: &GroupId,
-        member_id: &MemberId,
-        previous: &CurrentAssignment,
-        member: &ConsumerMember,
-    ) {
-        if *previous == *member.current || member.subscription.classic.is_some() {
-            return;
-        }
-        if member.current.state == MemberState::Unrevoked {
-            let timeout_ms = member.subscription.rebalance_timeout_ms;
-            self.arm_member_timer(GroupTimer::Revocation, group_id, member_id, timeout_ms);
-        } else {
-            self.timers.cancel(&GroupTimer::Revocation(group_id.clone(), member_id.clone()));
-        }
     }
 
     /// Starts a draft of the consumer group. A joining member creates the group if necessary: an
@@ -248,85 +159,68 @@ impl GroupDecider<'_> {
         })
     }
 
-    /// Moves a member from the regular expression `old` to `new` (either may be empty), and
-    /// requests a resolution of the group's expressions if one is due. Returns whether the
-    /// expression changed and its topics are already known.
-    fn update_regexes(
-        &mut self,
-        draft: &mut GroupDraft,
-        old: &Arc<str>,
-        new: &Arc<str>,
-    ) -> Result<bool, ConsumerGroupError> {
-        let (mut is_resolved, mut is_due) = (false, false);
-        if old != new {
-            if !old.is_empty() && draft.group.regex_subscriber_count(old) == 0 {
-                draft.push(ConsumerChange::Regex(old.clone(), None));
-            }
-            if new.is_empty() {
-                is_resolved = true;
-            } else if draft.group.regex_subscriber_count(new) == 1 {
-                validate_regex(new)?;
-                is_due = true;
-            } else {
-                is_resolved = draft.group.regexes.contains_key(new);
-            }
-        }
-        let regexes = draft.group.subscribed_regexes();
-        if regexes.len() == 0 {
-            return Ok(is_resolved);
-        }
-        let watch = self.topic_watches.entry(draft.id.clone()).or_default();
-        if watch.is_resolving {
-            return Ok(is_resolved);
-        }
-        let last = draft.group.regexes.values().next();
-        if last
-            .is_some_and(|last| self.cx.now_ms <= last.timestamp_ms + REGEX_REFRESH_MIN_INTERVAL_MS)
-        {
-            return Ok(is_resolved);
-        }
-        let refresh_ms = i64::from(self.config.consumer_regex_refresh_interval_ms);
-        is_due |= regexes.len() != draft.group.regexes.len();
-        is_due |= last.is_none_or(|last| {
-            last.version < self.last_topic_creation_offset
-                || self.cx.now_ms > last.timestamp_ms + refresh_ms
-        });
-        if is_due {
-            watch.is_resolving = true;
-            let (group_id, regexes) = (draft.id.clone(), regexes.cloned().collect());
-            self.decision.effects.push(GroupEffect::ResolveRegexes { group_id, regexes });
-        }
-        Ok(is_resolved)
-    }
-
-    /// Stores the result of a background resolution, and bumps the epoch if the topics changed.
-    pub fn store_resolved_regexes(
-        &mut self,
-        groups: &mut ClassicGroups,
-        id: &GroupId,
-        resolved: Vec<(Arc<str>, Arc<ResolvedRegex>)>,
-    ) {
-        self.topic_watches.entry(id.clone()).or_default().is_resolving = false;
-        let Some(group) = self.state.consumer_group(id) else { return };
-        let mut draft = GroupDraft::new(id, group);
-        let mut topics_changed = false;
-        for (regex, resolved) in
-            resolved.into_iter().filter(|(r, _)| group.regex_subscriber_count(r) > 0)
-        {
-            topics_changed |= match group.regexes.get(&regex) {
-                Some(previous) => previous.topics != resolved.topics,
-                None => !resolved.topics.is_empty(),
-            };
-            draft.push(ConsumerChange::Regex(regex, Some(resolved)));
-        }
-        self.update_group_epoch(&mut draft, topics_changed.then(|| RebalanceReason::Topics.into()));
-        // If the records do not fit in a batch, the next refresh tries again.
-        let _ = self.write_draft(groups, &mut draft);
+    /// The group's dynamic configs, with the broker's settings as defaults.
+    pub fn group_settings(&self, id: &GroupId) -> GroupSettings {
+        let overrides = self.image.configs(&ConfigResource::group(id.clone()));
+        GroupSettings::resolve(overrides.map(|overrides| &**overrides), &self.config)
     }
 }
 
-pub fn not_found_error(message: String) -> GroupError {
-    ConsumerGroupError::GroupNotFound(message).into()
+/// Runs the checks that do not depend on the state of the group.
+///
+/// # Errors
+/// [`ConsumerGroupError::InvalidRequest`] or [`ConsumerGroupError::UnsupportedAssignor`].
+pub fn validate_heartbeat(
+    params: &ConsumerHeartbeatParams,
+    config: &GroupConfig,
+) -> Result<(), ConsumerGroupError> {
+    let is_blank = |text: &str| text.trim().is_empty();
+    let is_blank_option = |text: &Option<Arc<str>>| text.as_deref().is_some_and(is_blank);
+    let invalid = |message| Err(ConsumerGroupError::InvalidRequest(message));
+    let needs_id = params.requires_member_id
+        || params.member_epoch > JOIN_EPOCH
+        || params.member_epoch == LEAVE_EPOCH;
+    if needs_id && is_blank(&params.member_id) {
+        return invalid("MemberId can't be empty.");
+    }
+    if is_blank(&params.group_id) {
+        return invalid("GroupId can't be empty.");
+    }
+    if is_blank_option(&params.instance_id) {
+        return invalid("InstanceId can't be empty.");
+    }
+    if is_blank_option(&params.rack_id) {
+        return invalid("RackId can't be empty.");
+    }
+    match params.member_epoch {
+        JOIN_EPOCH if params.rebalance_timeout_ms == -1 => {
+            return invalid("RebalanceTimeoutMs must be provided in first request.");
+        }
+        JOIN_EPOCH if params.owned.as_ref().is_none_or(|owned| !owned.is_empty()) => {
+            return invalid("TopicPartitions must be empty when (re-)joining.");
+        }
+        JOIN_EPOCH if params.topics.is_none() && params.regex.is_none() => {
+            return invalid(
+                "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
+            );
+        }
+        STATIC_LEAVE_EPOCH if params.instance_id.is_none() => {
+            return invalid("InstanceId can't be null.");
+        }
+        epoch if epoch < STATIC_LEAVE_EPOCH => return invalid("MemberEpoch is invalid."),
+        _ => {}
+    }
+    let Some(sent) = &params.assignor else { return Ok(()) };
+    let names = config.consumer_assignors.iter().map(|name| match Assignor::from_name(name) {
+        Some(assignor) => assignor.name(),
+        None => name,
+    });
+    let supported: Vec<&str> = names.collect();
+    if supported.contains(&&**sent) {
+        return Ok(());
+    }
+    let supported = supported.join(", ");
+    Err(ConsumerGroupError::UnsupportedAssignor { sent: sent.clone(), supported })
 }
 
 /// Looks up an existing consumer group.
@@ -401,10 +295,6 @@ pub fn replace_static_member(
     draft.push(ConsumerChange::Target(new.clone(), Some(target)));
     draft.push(ConsumerChange::Current(new.clone(), Some(current.clone())));
     ConsumerMember { subscription: member.subscription.clone(), current }
-}
-
-pub fn unknown_member_error(member: &MemberId, group: &GroupId) -> ConsumerGroupError {
-    ConsumerGroupError::UnknownMember { member: member.clone(), group: group.clone() }
 }
 
 /// Accepts the current epoch and the join epoch. The previous epoch is also accepted if the member

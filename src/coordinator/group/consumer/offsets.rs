@@ -1,8 +1,7 @@
 //! Validates offset commits and fetches against the member epochs of a consumer group.
 
-use super::heartbeat::unknown_member_error;
+use super::error::{ConsumerGroupError, unknown_member_error};
 use super::state::{ConsumerGroup, ConsumerMember};
-use super::types::ConsumerGroupError;
 use crate::common::TopicId;
 use crate::coordinator::group::error::{GroupClientError, GroupError};
 use crate::coordinator::group::types::{GroupId, MemberId, OffsetCommitParams};

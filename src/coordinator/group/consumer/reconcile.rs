@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::error::ConsumerGroupError;
 use super::state::{Assignment, CurrentAssignment, MemberState, OwnedPartitions};
-use super::types::ConsumerGroupError;
 use crate::common::TopicId;
 
 /// The inputs of one reconciliation step, which is a pure function.

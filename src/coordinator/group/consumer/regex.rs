@@ -4,13 +4,21 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::draft::GroupDraft;
+use super::error::ConsumerGroupError;
+use super::record::ConsumerChange;
 use super::state::ResolvedRegex;
-use super::types::ConsumerGroupError;
 use crate::common::TopicName;
-use crate::coordinator::group::machine::{ClassicGroups, GroupDecider, GroupRequest};
+use crate::coordinator::group::classic::ClassicGroups;
+use crate::coordinator::group::decider::{GroupDecider, GroupRequest};
+use crate::coordinator::group::events::RebalanceReason;
+use crate::coordinator::group::machine::GroupEffect;
 use crate::coordinator::group::types::GroupId;
 use crate::coordinator::pattern::{Alphabet, compile};
 use crate::metadata::Image;
+
+/// The minimum time between two resolutions of a group's regular expressions.
+const REGEX_REFRESH_MIN_INTERVAL_MS: i64 = 10_000;
 
 /// Delivers the result of a [`GroupEffect::ResolveRegexes`] to its group.
 #[derive(Debug)]
@@ -27,11 +35,89 @@ impl GroupRequest for StoreResolvedRegexes {
     }
 }
 
+impl GroupDecider<'_> {
+    /// Moves a member from the regular expression `old` to `new` (either may be empty), and
+    /// requests a resolution of the group's expressions if one is due. Returns whether the
+    /// expression changed and its topics are already known.
+    pub fn update_regexes(
+        &mut self,
+        draft: &mut GroupDraft,
+        old: &Arc<str>,
+        new: &Arc<str>,
+    ) -> Result<bool, ConsumerGroupError> {
+        let (mut is_resolved, mut is_due) = (false, false);
+        if old != new {
+            if !old.is_empty() && draft.group.regex_subscriber_count(old) == 0 {
+                draft.push(ConsumerChange::Regex(old.clone(), None));
+            }
+            if new.is_empty() {
+                is_resolved = true;
+            } else if draft.group.regex_subscriber_count(new) == 1 {
+                validate_regex(new)?;
+                is_due = true;
+            } else {
+                is_resolved = draft.group.regexes.contains_key(new);
+            }
+        }
+        let regexes = draft.group.subscribed_regexes();
+        if regexes.len() == 0 {
+            return Ok(is_resolved);
+        }
+        let watch = self.topic_watches.entry(draft.id.clone()).or_default();
+        if watch.is_resolving {
+            return Ok(is_resolved);
+        }
+        let last = draft.group.regexes.values().next();
+        if last
+            .is_some_and(|last| self.cx.now_ms <= last.timestamp_ms + REGEX_REFRESH_MIN_INTERVAL_MS)
+        {
+            return Ok(is_resolved);
+        }
+        let refresh_ms = i64::from(self.config.consumer_regex_refresh_interval_ms);
+        is_due |= regexes.len() != draft.group.regexes.len();
+        is_due |= last.is_none_or(|last| {
+            last.version < self.last_topic_creation_offset
+                || self.cx.now_ms > last.timestamp_ms + refresh_ms
+        });
+        if is_due {
+            watch.is_resolving = true;
+            let (group_id, regexes) = (draft.id.clone(), regexes.cloned().collect());
+            self.decision.effects.push(GroupEffect::ResolveRegexes { group_id, regexes });
+        }
+        Ok(is_resolved)
+    }
+
+    /// Stores the result of a background resolution, and bumps the epoch if the topics changed.
+    fn store_resolved_regexes(
+        &mut self,
+        groups: &mut ClassicGroups,
+        id: &GroupId,
+        resolved: Vec<(Arc<str>, Arc<ResolvedRegex>)>,
+    ) {
+        self.topic_watches.entry(id.clone()).or_default().is_resolving = false;
+        let Some(group) = self.state.consumer_group(id) else { return };
+        let mut draft = GroupDraft::new(id, group);
+        let mut topics_changed = false;
+        for (regex, resolved) in
+            resolved.into_iter().filter(|(r, _)| group.regex_subscriber_count(r) > 0)
+        {
+            topics_changed |= match group.regexes.get(&regex) {
+                Some(previous) => previous.topics != resolved.topics,
+                None => !resolved.topics.is_empty(),
+            };
+            draft.push(ConsumerChange::Regex(regex, Some(resolved)));
+        }
+        self.update_group_epoch(&mut draft, topics_changed.then(|| RebalanceReason::Topics.into()));
+        // If the records do not fit in a batch, the next refresh tries again.
+        let _ = self.write_draft(groups, &mut draft);
+    }
+}
+
 /// Checks that `regex` compiles.
 ///
 /// # Errors
 /// [`ConsumerGroupError::InvalidRegex`] if it does not.
-pub fn validate_regex(regex: &str) -> Result<(), ConsumerGroupError> {
+fn validate_regex(regex: &str) -> Result<(), ConsumerGroupError> {
     let invalid = |why| ConsumerGroupError::InvalidRegex { regex: regex.to_owned(), why };
     compile(regex, Alphabet::Ascii).map(drop).map_err(invalid)
 }

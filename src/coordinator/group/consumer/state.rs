@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::change::ConsumerChange;
+use super::record::ConsumerChange;
 use crate::common::{TopicId, TopicName};
 use crate::coordinator::group::types::{InstanceId, JoinProtocol, MemberId};
 

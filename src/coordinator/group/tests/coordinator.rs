@@ -1,7 +1,7 @@
 //! The coordinator on real runtimes: routing, leadership changes and topic resolution.
 
-use super::bench::*;
-use super::cluster::CoordinatorFixture;
+use super::coordinator_fixture::CoordinatorFixture;
+use super::fixture::*;
 use super::*;
 use crate::common::TopicId;
 use crate::machine::testing::on_virtual_time;

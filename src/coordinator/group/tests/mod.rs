@@ -1,29 +1,30 @@
 //! Tests of the group coordinator. They use virtual time and no sockets. Most drive the machine
 //! directly (`fixture.rs`); `coordinator.rs` and `sim/` use runtimes (`coordinator_fixture.rs`).
 
-mod bench;
-mod cluster;
-mod consumers;
+mod consumer_groups;
 mod coordinator;
+mod coordinator_fixture;
+mod events;
+mod fixture;
 mod offsets;
-mod others;
-mod reasons;
 mod rebalance;
 mod sim;
 mod states;
-mod statics;
+mod static_members;
 mod transactions;
+mod unsupported;
 
 // The test files import these with `use super::*`.
 use super::GroupCoordinator;
+use super::classic::{JoinTicket, SyncTicket};
 use super::consumer::*;
-use super::delete::{DeleteGroup, DeleteTopicOffsets};
+use super::decider::DeletionProgress;
+use super::delete::DeleteGroup;
 use super::describe::{DescribeClassicGroup, ListShardGroups};
 use super::error::*;
 use super::events::{RebalanceReason, RebalanceStart};
-use super::join::JoinTicket;
-use super::machine::{DeletionProgress, GroupConfig, GroupEffect, GroupInputs, GroupSoftState};
+use super::machine::{GroupConfig, GroupEffect, GroupInputs, GroupSoftState};
+use super::offsets::DeleteTopicOffsets;
 use super::record::GroupRecord;
 use super::state::{GroupMachine, GroupMetadata};
-use super::sync::SyncTicket;
 use super::types::*;

@@ -1,6 +1,6 @@
 //! Committing, fetching, deleting and expiring offsets; listing and describing groups.
 
-use super::bench::*;
+use super::fixture::*;
 use super::*;
 use crate::common::TopicId;
 

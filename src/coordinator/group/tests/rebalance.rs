@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::bench::*;
+use super::fixture::*;
 use super::*;
 
 /// Renews every member's session.

@@ -1,6 +1,6 @@
 //! The response to each request in each state of a classic group.
 
-use super::bench::*;
+use super::fixture::*;
 use super::*;
 
 /// The states under test. Group `g` has a member in the last three; `Pending` is an empty group

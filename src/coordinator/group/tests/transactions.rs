@@ -1,6 +1,6 @@
 //! Transactional offset commits and transaction markers.
 
-use super::bench::*;
+use super::fixture::*;
 use super::*;
 use crate::common::{ProducerEpoch, ProducerId, TopicId, TxnEnd, VerificationGuard};
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::super::bench::{join_as, leaving_member, sync_as};
+use super::super::fixture::{join_as, leaving_member, sync_as};
 use super::super::*;
 use super::member::{ProtocolMix, SimMember};
 use super::{PARTITIONS, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS};

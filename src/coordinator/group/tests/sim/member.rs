@@ -5,7 +5,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::super::bench::commit_as;
+use super::super::fixture::commit_as;
 use super::super::*;
 use super::GroupSim;
 use crate::common::{Offset, TopicId};

@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use super::bench::default_config;
-use super::cluster::CoordinatorFixture;
+use super::coordinator_fixture::CoordinatorFixture;
+use super::fixture::default_config;
 use super::*;
 use crate::common::Offset;
 use crate::env::{Env, Random, Tasks, TraceHash};

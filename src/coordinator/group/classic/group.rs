@@ -7,16 +7,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::error::GroupClientError;
 use super::join::JoinTicket;
-use super::state::{GroupMetadata, MemberMetadata};
 use super::subscription::{CONSUMER_PROTOCOL_TYPE, parse_topics};
 use super::sync::SyncTicket;
-use super::types::{
+use crate::common::TopicName;
+use crate::coordinator::group::error::GroupClientError;
+use crate::coordinator::group::state::{GroupMetadata, MemberMetadata};
+use crate::coordinator::group::types::{
     ClassicGroupState, GroupId, InstanceId, JoinParams, JoinProtocol, JoinedMember, MemberId,
 };
-use crate::common::TopicName;
 use crate::coordinator::hash::java_bucket;
+
+/// The classic groups of a shard that are loaded into memory.
+pub type ClassicGroups = BTreeMap<GroupId, Box<ClassicGroup>>;
 
 /// A member of a classic group, from its first accepted join until it leaves or times out.
 #[derive(Debug, Clone)]

@@ -1,6 +1,6 @@
 //! Share and streams groups written by Kafka are retained and not mistaken for another type.
 
-use super::bench::*;
+use super::fixture::*;
 use super::*;
 use crate::machine::{EntryKind, JournalRecord, Record};
 

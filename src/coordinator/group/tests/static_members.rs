@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::bench::*;
+use super::fixture::*;
 use super::*;
 
 /// Creates a stable group of the static members `i` and `j` with distinct assignments. Returns them

@@ -5,22 +5,24 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::change::ConsumerChange;
-use super::classic::{encode_assignment, resolve_topic_ids};
-use super::hash::hash_topics;
-use super::heartbeat::not_found_error;
+use super::classic_members::{encode_assignment, resolve_topic_ids};
+use super::draft::GroupDraft;
+use super::error::not_found_error;
+use super::metadata_hash::hash_topics;
+use super::record::ConsumerChange;
 use super::state::{
     Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, CurrentAssignment,
     FIRST_EPOCH, GroupEpoch, MemberState, MemberSubscription, TargetEpoch,
 };
-use super::step::GroupDraft;
 use crate::config::MigrationPolicy;
+use crate::coordinator::group::classic::{
+    CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroups, ClassicMember,
+};
+use crate::coordinator::group::decider::GroupDecider;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::events::RebalanceCause;
-use crate::coordinator::group::live::{ClassicGroup, ClassicMember};
-use crate::coordinator::group::machine::{ClassicGroups, GroupDecider, GroupEffect};
+use crate::coordinator::group::machine::GroupEffect;
 use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::subscription::CONSUMER_PROTOCOL_TYPE;
 use crate::coordinator::group::types::{ClassicGroupState, GroupId, MemberId};
 use crate::protocol::records::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription,

@@ -5,16 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::error::{GroupClientError, GroupError, RetriableGroupError};
-use super::events::RebalanceReason;
-use super::live::ClassicGroup;
-use super::machine::{
-    ClassicGroups, GroupContext, GroupDecider, GroupEffect, GroupRequest, GroupSoftState,
-};
-use super::record::GroupRecord;
-use super::state::GroupMachine;
-use super::timers::GroupTimer;
-use super::types::{ClassicGroupState, HeartbeatParams, MemberId, SyncParams, SyncResult};
+use super::group::{ClassicGroup, ClassicGroups};
+use crate::coordinator::group::decider::GroupDecider;
+use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
+use crate::coordinator::group::events::RebalanceReason;
+use crate::coordinator::group::machine::{GroupContext, GroupEffect, GroupSoftState};
+use crate::coordinator::group::record::GroupRecord;
+use crate::coordinator::group::state::GroupMachine;
+use crate::coordinator::group::timers::GroupTimer;
+use crate::coordinator::group::types::{ClassicGroupState, MemberId, SyncParams, SyncResult};
 use crate::machine::{Decision, Request, Ticket};
 
 /// Identifies a SyncGroup that is waiting for its response.
@@ -35,19 +34,6 @@ impl Request<GroupMachine> for SyncParams {
             decider.decision.respond(ticket, Err(error));
         }
         decider.decision
-    }
-}
-
-impl GroupRequest for HeartbeatParams {
-    type Response = Result<(), GroupError>;
-
-    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
-        if let Some(group) = decider.state.consumer_group(&self.group_id) {
-            return decider.heartbeat_in_consumer_group(group, &self);
-        }
-        // A group that is not loaded has no members.
-        let group = groups.get(&self.group_id).ok_or(GroupClientError::UnknownMember)?;
-        decider.heartbeat_in_classic_group(group, &self)
     }
 }
 
@@ -135,24 +121,6 @@ impl GroupDecider<'_> {
         group.pending_sync.remove(member_id);
         if group.pending_sync.is_empty() {
             self.timers.cancel(&GroupTimer::Sync(group.id.clone()));
-        }
-    }
-
-    fn heartbeat_in_classic_group(
-        &mut self,
-        group: &ClassicGroup,
-        params: &HeartbeatParams,
-    ) -> Result<(), GroupError> {
-        group.validate_member(&params.member_id, params.group_instance_id.as_ref())?;
-        group.validate_generation(params.generation_id)?;
-        self.renew_session(group, &params.member_id);
-        match group.state {
-            ClassicGroupState::PreparingRebalance => {
-                Err(RetriableGroupError::RebalanceInProgress.into())
-            }
-            ClassicGroupState::Empty
-            | ClassicGroupState::CompletingRebalance
-            | ClassicGroupState::Stable => Ok(()),
         }
     }
 }

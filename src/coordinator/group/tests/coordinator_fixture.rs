@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 
-use super::bench::default_config;
+use super::fixture::default_config;
 use super::*;
 use crate::common::BrokerId;
 use crate::env::Env;

@@ -1,10 +1,12 @@
 //! Decides LeaveGroup, sent by a departing member or by an administrator removing static members.
 
-use super::error::{GroupClientError, GroupError};
-use super::events::RebalanceReason;
-use super::live::ClassicGroup;
-use super::machine::{ClassicGroups, GroupDecider, GroupRequest};
-use super::types::{ClassicGroupState, LeaveParams, LeavingMember, MemberId, MemberLeaveResult};
+use super::group::{ClassicGroup, ClassicGroups};
+use crate::coordinator::group::decider::{GroupDecider, GroupRequest};
+use crate::coordinator::group::error::{GroupClientError, GroupError};
+use crate::coordinator::group::events::RebalanceReason;
+use crate::coordinator::group::types::{
+    ClassicGroupState, LeaveParams, LeavingMember, MemberId, MemberLeaveResult,
+};
 
 impl GroupRequest for LeaveParams {
     type Response = Vec<MemberLeaveResult>;

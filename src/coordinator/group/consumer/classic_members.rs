@@ -6,21 +6,21 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::change::without_epochs;
+use super::draft::GroupDraft;
+use super::error::{ConsumerGroupError, unknown_member_error};
 use super::fence::validate_instance_owner;
-use super::heartbeat::{replace_static_member, unknown_member_error};
+use super::heartbeat::replace_static_member;
+use super::record::without_epochs;
 use super::state::{
     Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, MemberState,
     MemberSubscription,
 };
-use super::step::GroupDraft;
-use super::types::ConsumerGroupError;
 use crate::common::format_uuid;
 use crate::config::MigrationPolicy;
+use crate::coordinator::group::classic::{CONSUMER_PROTOCOL_TYPE, ClassicGroups};
+use crate::coordinator::group::decider::GroupDecider;
 use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
 use crate::coordinator::group::events::RebalanceReason;
-use crate::coordinator::group::machine::{ClassicGroups, GroupDecider};
-use crate::coordinator::group::subscription::CONSUMER_PROTOCOL_TYPE;
 use crate::coordinator::group::timers::GroupTimer;
 use crate::coordinator::group::types::{
     GroupId, HeartbeatParams, InstanceId, JoinGroupError, JoinParams, JoinResult, LeaveParams,

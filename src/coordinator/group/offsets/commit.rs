@@ -1,18 +1,20 @@
-//! Decides OffsetCommit, TxnOffsetCommit and OffsetDelete: validates the sender against the group,
-//! then writes a record for each offset.
+//! Decides OffsetCommit and TxnOffsetCommit: validates the sender against the group, then writes a
+//! record for each offset. Transaction markers are also written here.
 
 use std::sync::Arc;
 
-use super::error::{GroupClientError, GroupError, RetriableGroupError};
-use super::live::ClassicGroup;
-use super::machine::{ClassicGroups, GroupDecider, GroupEffect, GroupRequest, group_not_found};
-use super::record::{GroupRecord, NAME_BYTES_MAX};
-use super::state::{CommittedOffset, OffsetKey};
-use super::types::{
-    ClassicGroupState, OffsetCommitParams, OffsetCommitPartition, OffsetCommitTopic,
-    OffsetDeleteParams, OffsetTopicResult, OffsetTransaction,
+use crate::common::TxnEnd;
+use crate::coordinator::group::classic::ClassicGroups;
+use crate::coordinator::group::decider::{GroupDecider, GroupRequest};
+use crate::coordinator::group::error::{
+    GroupClientError, GroupError, RetriableGroupError, group_not_found,
 };
-use crate::common::{TopicId, TxnEnd};
+use crate::coordinator::group::record::{GroupRecord, NAME_BYTES_MAX};
+use crate::coordinator::group::state::{CommittedOffset, OffsetKey};
+use crate::coordinator::group::types::{
+    ClassicGroupState, OffsetCommitParams, OffsetCommitPartition, OffsetCommitTopic,
+    OffsetTopicResult, OffsetTransaction,
+};
 use crate::machine::AppendMode;
 
 impl GroupRequest for OffsetCommitParams {
@@ -29,19 +31,6 @@ impl GroupRequest for TxnEnd {
 
     fn handle(self, decider: &mut GroupDecider<'_>, _: &mut ClassicGroups) -> Self::Response {
         decider.decision.mode = AppendMode::Marker(self);
-    }
-}
-
-impl GroupRequest for OffsetDeleteParams {
-    type Response = Result<Vec<OffsetTopicResult>, GroupError>;
-
-    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
-        if !decider.state.has_group(&self.group_id) {
-            return Err(group_not_found(&self.group_id));
-        }
-        let classic = groups.get(&self.group_id).map(|group| &**group);
-        validate_offset_delete(classic)?;
-        decider.delete_offsets(classic, self)
     }
 }
 
@@ -176,50 +165,6 @@ impl GroupDecider<'_> {
         // A string never has more UTF-16 code units than bytes, so short ones need no count.
         let is_over = metadata.len() > length_max && metadata.encode_utf16().count() > length_max;
         is_over || has_expiry && metadata.len() > NAME_BYTES_MAX
-    }
-
-    fn delete_offsets(
-        &mut self,
-        group: Option<&ClassicGroup>,
-        params: OffsetDeleteParams,
-    ) -> Result<Vec<OffsetTopicResult>, GroupError> {
-        let mut records = Vec::new();
-        let mut outcomes = Vec::with_capacity(params.topics.len());
-        let consumer = self.state.consumer_group(&params.group_id);
-        for (name, partitions) in params.topics {
-            let is_subscribed = group.is_some_and(|group| group.is_subscribed(&name))
-                || consumer.is_some_and(|group| group.is_subscribed(&name));
-            let mut results = Vec::with_capacity(partitions.len());
-            for partition in partitions {
-                if is_subscribed {
-                    results.push((partition, Err(GroupClientError::SubscribedToTopic.into())));
-                    continue;
-                }
-                results.push((partition, Ok(())));
-                let key = OffsetKey::new(params.group_id.clone(), name.clone(), partition);
-                if self.state.committed_offset(&key).is_some() || self.state.is_pending(&key) {
-                    records.push(GroupRecord::Offset { key, value: None });
-                }
-            }
-            outcomes.push(OffsetTopicResult { id: TopicId::NONE, name, partitions: results });
-        }
-        let count = records.len();
-        self.try_add_records(records)?;
-        self.decision.effects.push(GroupEffect::OffsetsDeleted { count });
-        Ok(outcomes)
-    }
-}
-
-/// A group with members allows OffsetDelete only if it uses the consumer protocol. For other
-/// protocols the coordinator cannot know which topics are in use.
-fn validate_offset_delete(group: Option<&ClassicGroup>) -> Result<(), GroupClientError> {
-    match group {
-        Some(group)
-            if group.state != ClassicGroupState::Empty && !group.uses_consumer_protocol() =>
-        {
-            Err(GroupClientError::GroupNotEmpty)
-        }
-        _ => Ok(()),
     }
 }
 

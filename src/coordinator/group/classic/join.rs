@@ -2,13 +2,14 @@
 
 use uuid::Uuid;
 
-use super::error::{GroupClientError, GroupError, RetriableGroupError};
-use super::events::RebalanceReason;
-use super::live::{ClassicGroup, ClassicMember};
-use super::machine::{ClassicGroups, GroupContext, GroupDecider, GroupSoftState};
-use super::record::{GroupRecord, NAME_BYTES_MAX};
-use super::state::GroupMachine;
-use super::types::{
+use super::group::{ClassicGroup, ClassicGroups, ClassicMember};
+use crate::coordinator::group::decider::GroupDecider;
+use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
+use crate::coordinator::group::events::RebalanceReason;
+use crate::coordinator::group::machine::{GroupContext, GroupSoftState};
+use crate::coordinator::group::record::{GroupRecord, NAME_BYTES_MAX};
+use crate::coordinator::group::state::GroupMachine;
+use crate::coordinator::group::types::{
     ClassicGroupState, InstanceId, JoinGroupError, JoinParams, JoinResult, MemberId,
 };
 use crate::env::Random;

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::bench::*;
-use super::cluster::topic_records;
+use super::coordinator_fixture::topic_records;
+use super::fixture::*;
 use super::transactions::in_transaction;
 use super::*;
 use crate::common::TopicId;

@@ -1,13 +1,14 @@
 //! The state transitions of a classic rebalance, and the join, sync and session timeouts.
 
-use super::error::{GroupClientError, GroupError, RetriableGroupError};
-use super::events::{RebalanceCause, RebalanceReason, RebalanceStart};
+use super::group::{ClassicGroup, ClassicGroups, ClassicMember, InitialRebalanceDelay};
 use super::join::JoinTicket;
-use super::live::{ClassicGroup, ClassicMember, InitialRebalanceDelay};
-use super::machine::{ClassicGroups, GroupDecider, GroupEffect};
-use super::record::GroupRecord;
-use super::timers::{GroupTimer, timeout_from_ms};
-use super::types::{
+use crate::coordinator::group::decider::GroupDecider;
+use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
+use crate::coordinator::group::events::{RebalanceCause, RebalanceReason, RebalanceStart};
+use crate::coordinator::group::machine::GroupEffect;
+use crate::coordinator::group::record::GroupRecord;
+use crate::coordinator::group::timers::{GroupTimer, timeout_from_ms};
+use crate::coordinator::group::types::{
     CLASSIC_TYPE, ClassicGroupState, JoinGroupError, JoinResult, MemberId, SyncResult,
 };
 
@@ -242,32 +243,5 @@ impl GroupDecider<'_> {
     fn arm_join_timer(&mut self, group: &ClassicGroup, timeout_ms: i32) {
         self.timers
             .arm(GroupTimer::Join(group.id.clone()), self.cx.now + timeout_from_ms(timeout_ms));
-    }
-
-    /// Restarts the member's session timeout.
-    pub fn renew_session(&mut self, group: &ClassicGroup, member_id: &MemberId) {
-        if let Some(member) = group.members.get(member_id) {
-            self.arm_session_timer(group, member_id, member.session_timeout_ms);
-        }
-    }
-
-    pub fn arm_session_timer(
-        &mut self,
-        group: &ClassicGroup,
-        member_id: &MemberId,
-        timeout_ms: i32,
-    ) {
-        let timer = GroupTimer::Session(group.id.clone(), member_id.clone());
-        self.timers.arm(timer, self.cx.now + timeout_from_ms(timeout_ms));
-    }
-
-    pub fn renew_all_sessions(&mut self, group: &ClassicGroup) {
-        for member_id in group.members.keys() {
-            self.renew_session(group, member_id);
-        }
-    }
-
-    pub fn cancel_session_timer(&mut self, group: &ClassicGroup, member_id: &MemberId) {
-        self.timers.cancel(&GroupTimer::Session(group.id.clone(), member_id.clone()));
     }
 }

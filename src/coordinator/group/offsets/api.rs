@@ -5,14 +5,14 @@ use std::future::ready;
 
 use indexmap::map::{Entry, IndexMap};
 
-use super::coordinator::{GroupCoordinator, to_group_error, validate_group_id};
-use super::error::{GroupClientError, GroupError, RetriableGroupError};
-use super::state::{GroupMachine, OffsetKey};
-use super::types::{
+use crate::common::{TopicId, TopicName, TxnEnd};
+use crate::coordinator::group::coordinator::{GroupCoordinator, to_group_error, validate_group_id};
+use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
+use crate::coordinator::group::state::{GroupMachine, OffsetKey};
+use crate::coordinator::group::types::{
     FetchedOffset, FetchedTopicOffsets, OffsetCommitParams, OffsetCommitTopic, OffsetDeleteParams,
     OffsetFetchParams, OffsetFetchTopic, OffsetTopicResult, OffsetTransaction,
 };
-use crate::common::{TopicId, TopicName, TxnEnd};
 use crate::coordinator::txn::TxnCoordinatorError;
 use crate::metadata::Image;
 

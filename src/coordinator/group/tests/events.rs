@@ -3,10 +3,10 @@
 use std::io::{Read, Seek};
 use std::sync::Arc;
 
-use super::bench::*;
-use super::consumers::{
+use super::consumer_groups::{
     classic_join_as, first_heartbeat, fixture_with_topics, heartbeat, image_with_topics, send,
 };
+use super::fixture::*;
 use super::*;
 use crate::telemetry::{Event, Metrics};
 

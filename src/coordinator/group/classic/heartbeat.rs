@@ -1,0 +1,69 @@
+//! Decides Heartbeat. A classic heartbeat writes no records: it renews the member's session timer,
+//! and its response notifies the member of a rebalance. If the heartbeats stop, the timer fires and
+//! `handle_session_timeout` in `rebalance.rs` removes the member.
+
+use super::group::{ClassicGroup, ClassicGroups};
+use crate::coordinator::group::decider::{GroupDecider, GroupRequest};
+use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
+use crate::coordinator::group::timers::{GroupTimer, timeout_from_ms};
+use crate::coordinator::group::types::{ClassicGroupState, HeartbeatParams, MemberId};
+
+impl GroupRequest for HeartbeatParams {
+    type Response = Result<(), GroupError>;
+
+    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
+        if let Some(group) = decider.state.consumer_group(&self.group_id) {
+            return decider.heartbeat_in_consumer_group(group, &self);
+        }
+        // A group that is not loaded has no members.
+        let group = groups.get(&self.group_id).ok_or(GroupClientError::UnknownMember)?;
+        decider.heartbeat_in_classic_group(group, &self)
+    }
+}
+
+impl GroupDecider<'_> {
+    fn heartbeat_in_classic_group(
+        &mut self,
+        group: &ClassicGroup,
+        params: &HeartbeatParams,
+    ) -> Result<(), GroupError> {
+        group.validate_member(&params.member_id, params.group_instance_id.as_ref())?;
+        group.validate_generation(params.generation_id)?;
+        self.renew_session(group, &params.member_id);
+        match group.state {
+            ClassicGroupState::PreparingRebalance => {
+                Err(RetriableGroupError::RebalanceInProgress.into())
+            }
+            ClassicGroupState::Empty
+            | ClassicGroupState::CompletingRebalance
+            | ClassicGroupState::Stable => Ok(()),
+        }
+    }
+
+    /// Restarts the member's session timeout.
+    pub fn renew_session(&mut self, group: &ClassicGroup, member_id: &MemberId) {
+        if let Some(member) = group.members.get(member_id) {
+            self.arm_session_timer(group, member_id, member.session_timeout_ms);
+        }
+    }
+
+    pub fn arm_session_timer(
+        &mut self,
+        group: &ClassicGroup,
+        member_id: &MemberId,
+        timeout_ms: i32,
+    ) {
+        let timer = GroupTimer::Session(group.id.clone(), member_id.clone());
+        self.timers.arm(timer, self.cx.now + timeout_from_ms(timeout_ms));
+    }
+
+    pub fn renew_all_sessions(&mut self, group: &ClassicGroup) {
+        for member_id in group.members.keys() {
+            self.renew_session(group, member_id);
+        }
+    }
+
+    pub fn cancel_session_timer(&mut self, group: &ClassicGroup, member_id: &MemberId) {
+        self.timers.cancel(&GroupTimer::Session(group.id.clone(), member_id.clone()));
+    }
+}

@@ -1,0 +1,59 @@
+//! Errors that are specific to consumer groups.
+
+use std::sync::Arc;
+
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::types::{GroupId, InstanceId, MemberId};
+use crate::coordinator::pattern::PatternError;
+
+/// Why a consumer group rejected a request. Clients display the messages, so they match Kafka's.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ConsumerGroupError {
+    #[error("{0}")]
+    InvalidRequest(&'static str),
+    #[error("ServerAssignor {sent} is not supported. Supported assignors: {supported}.")]
+    UnsupportedAssignor { sent: Arc<str>, supported: String },
+    #[error("SubscribedTopicRegex `{regex}` is not a valid regular expression: {why}.")]
+    InvalidRegex { regex: String, why: PatternError },
+    #[error("{0}")]
+    GroupNotFound(String),
+    #[error("Member {member} is not a member of group {group}.")]
+    UnknownMember { member: MemberId, group: GroupId },
+    #[error("Instance id {0} is unknown.")]
+    UnknownInstance(InstanceId),
+    #[error(
+        "The consumer group member has a {} member epoch ({sent}) than the one known by the group \
+         coordinator ({current}). The member must abandon all its partitions and rejoin.",
+        if sent > current { "greater" } else { "smaller" }
+    )]
+    Fenced { sent: i32, current: i32 },
+    #[error(
+        "The consumer group member is in a unknown state. The member must abandon all its \
+         partitions and rejoin."
+    )]
+    UnknownState,
+    #[error("The consumer group has reached its maximum capacity of {0} members.")]
+    GroupFull(i32),
+    #[error(
+        "Static member {member} with instance id {instance} cannot join the group because the \
+         instance id is owned by {owner} member."
+    )]
+    InstanceUnreleased { member: MemberId, instance: InstanceId, owner: MemberId },
+    #[error("Static member {member} with instance id {instance} was fenced by member {owner}.")]
+    InstanceFenced { member: MemberId, instance: InstanceId, owner: MemberId },
+    /// An offset commit or fetch carried an epoch other than the member's.
+    #[error("member epoch {0} is not the current one")]
+    StaleEpoch(i32),
+    #[error("members of consumer groups commit with OffsetCommit 9 or later")]
+    CommitVersionTooOld,
+    #[error("{0}")]
+    Assignor(String),
+}
+
+pub fn not_found_error(message: String) -> GroupError {
+    ConsumerGroupError::GroupNotFound(message).into()
+}
+
+pub fn unknown_member_error(member: &MemberId, group: &GroupId) -> ConsumerGroupError {
+    ConsumerGroupError::UnknownMember { member: member.clone(), group: group.clone() }
+}

@@ -1,0 +1,122 @@
+//! The periodic scan that deletes offsets older than `offsets.retention.minutes`.
+
+use std::time::Duration;
+
+use crate::coordinator::group::classic::{ClassicGroup, ClassicGroups};
+use crate::coordinator::group::decider::{DeletionProgress, GroupDecider};
+use crate::coordinator::group::delete::group_tombstones;
+use crate::coordinator::group::machine::GroupEffect;
+use crate::coordinator::group::record::GroupRecord;
+use crate::coordinator::group::state::{CommittedOffset, GroupMetadata, OffsetKey, StoredGroup};
+use crate::coordinator::group::timers::GroupTimer;
+use crate::coordinator::group::types::{ClassicGroupState, GroupId};
+
+/// The maximum number of groups that the expiry scan visits in one decision.
+const EXPIRY_GROUPS_MAX: usize = 1_000;
+
+impl GroupDecider<'_> {
+    /// Schedules the next scan for expired offsets.
+    pub fn arm_expiry_timer(&mut self) {
+        let interval_ms = self.config.offsets_retention_check_interval_ms;
+        let interval = Duration::from_millis(u64::try_from(interval_ms).unwrap_or(0));
+        self.timers.arm(GroupTimer::OffsetExpiry, self.cx.now + interval);
+    }
+
+    /// Runs one bounded step of the expiry scan, starting at `cursor`, and re-arms the timer. Empty
+    /// groups that have no offsets left are deleted.
+    pub fn expire_offsets(&mut self, groups: &mut ClassicGroups, cursor: &mut Option<GroupId>) {
+        let first = cursor.take().unwrap_or_default();
+        let state = self.state;
+        for (visited, (group_id, stored)) in state.groups_from(first).enumerate() {
+            let is_finished = visited < EXPIRY_GROUPS_MAX
+                && self.expire_group(groups, group_id, stored) == DeletionProgress::Done;
+            if !is_finished {
+                *cursor = Some(group_id.clone());
+                break;
+            }
+        }
+        let is_offset = |record: &&GroupRecord| matches!(record, GroupRecord::Offset { .. });
+        let count = self.decision.records.iter().filter(is_offset).count();
+        if count > 0 {
+            self.decision.effects.push(GroupEffect::OffsetsExpired { count });
+        }
+        match cursor {
+            Some(_) => self.timers.arm(GroupTimer::OffsetExpiry, self.cx.now),
+            None => self.arm_expiry_timer(),
+        }
+    }
+
+    fn expire_group(
+        &mut self,
+        groups: &mut ClassicGroups,
+        group_id: &GroupId,
+        stored: &StoredGroup,
+    ) -> DeletionProgress {
+        let classic = groups.get(group_id);
+        let (metadata, consumer) = match stored {
+            StoredGroup::Classic(metadata) => (Some(metadata), None),
+            StoredGroup::Consumer(group) => (None, Some(group)),
+            // Its members cannot commit to this broker, so old offsets may still be needed.
+            StoredGroup::Unsupported(_) => return DeletionProgress::Done,
+        };
+        let is_empty = classic.is_none_or(|group| group.state == ClassicGroupState::Empty)
+            && consumer.is_none_or(|group| group.members.is_empty());
+        let (mut records, mut all_expired) = (Vec::new(), true);
+        for (key, committed) in self.state.group_offsets(group_id) {
+            let start_ms = match (classic, consumer) {
+                (_, Some(group)) => {
+                    let is_unused = !group.is_subscribed(&key.topic);
+                    is_unused.then_some(committed.commit_timestamp_ms)
+                }
+                (Some(group), None) if !is_empty => {
+                    retention_start_in_active_group(group, key, committed)
+                }
+                _ => metadata.map(|metadata| retention_start_in_empty_group(metadata, committed)),
+            };
+            let is_expired = start_ms.is_some_and(|start| self.is_expired(committed, start));
+            if is_expired && !self.state.is_pending(key) {
+                records.push(GroupRecord::offset_tombstone(key.clone()));
+            } else {
+                all_expired = false;
+            }
+        }
+        let deletes_group =
+            all_expired && is_empty && self.state.pending_offset_keys(group_id).next().is_none();
+        if deletes_group {
+            records.extend(group_tombstones(group_id, consumer.map(|group| &**group)));
+        }
+        let progress = self.add_records_that_fit(records);
+        if deletes_group && progress == Ok(DeletionProgress::Done) {
+            self.drop_soft_state(groups, group_id);
+        }
+        // Skip a record that is too large for any batch, or the scan would never end.
+        progress.unwrap_or(DeletionProgress::Done)
+    }
+
+    /// A retention time sent by the client (OffsetCommit v2 to v4) overrides the broker's.
+    fn is_expired(&self, committed: &CommittedOffset, start_ms: i64) -> bool {
+        let retention_ms = i64::from(self.config.offsets_retention_minutes) * 60_000;
+        let expires_ms = start_ms.saturating_add(retention_ms);
+        self.cx.now_ms >= committed.expire_timestamp_ms.unwrap_or(expires_ms)
+    }
+}
+
+/// Retention in an empty group starts when its last member left or, if it never had members, at the
+/// commit.
+fn retention_start_in_empty_group(metadata: &GroupMetadata, committed: &CommittedOffset) -> i64 {
+    let empty_since_ms = metadata.protocol_type.as_ref().and(metadata.state_timestamp_ms);
+    empty_since_ms.unwrap_or(committed.commit_timestamp_ms)
+}
+
+/// In a group with members, only offsets of unsubscribed topics expire, counting from the commit.
+/// Returns `None` for other offsets, and unless the group is stable with known subscriptions.
+fn retention_start_in_active_group(
+    group: &ClassicGroup,
+    key: &OffsetKey,
+    committed: &CommittedOffset,
+) -> Option<i64> {
+    let knows_topics =
+        group.state == ClassicGroupState::Stable && group.subscribed_topics.is_some();
+    let may_expire = knows_topics && !group.is_subscribed(&key.topic);
+    may_expire.then_some(committed.commit_timestamp_ms)
+}
