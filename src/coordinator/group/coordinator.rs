@@ -98,8 +98,8 @@ impl GroupCoordinator {
     }
 
     /// Submits `request` to the shard that owns `group_id`. The decision is made before this
-    /// returns; the future resolves to the response. Dropping the future abandons the response to a
-    /// parked join or sync.
+    /// returns. The future resolves to the response, which is often a `Result` itself, or fails if
+    /// the shard cannot respond. Dropping the future abandons the response but not the decision.
     pub(super) fn submit<R: Request<GroupMachine>>(
         &self,
         group_id: &str,
@@ -146,7 +146,8 @@ impl GroupCoordinator {
 
     /// Handles JoinGroup. If the join takes part in a rebalance, this waits for the new generation.
     pub async fn join_group(&self, params: JoinParams) -> Result<JoinResult, JoinGroupError> {
-        let (group_id, member_id) = (params.group_id.clone(), params.member_id.clone());
+        let group_id = params.group_id.clone();
+        let member_id = params.member_id.clone();
         let reject = |error| JoinGroupError { member_id: member_id.clone(), error };
         self.validate_join(&params).map_err(|error| reject(error.into()))?;
         self.check_memory(&group_id, |_| member_id.is_empty()).map_err(reject)?;
@@ -159,8 +160,10 @@ impl GroupCoordinator {
 
     fn validate_join(&self, params: &JoinParams) -> Result<(), GroupClientError> {
         validate_group_id(&params.group_id)?;
-        let (config, sent_ms) = (self.inner.config.load(), params.session_timeout_ms);
-        let (min_ms, max_ms) = (config.min_session_timeout_ms, config.max_session_timeout_ms);
+        let config = self.inner.config.load();
+        let sent_ms = params.session_timeout_ms;
+        let min_ms = config.min_session_timeout_ms;
+        let max_ms = config.max_session_timeout_ms;
         if (min_ms..=max_ms).contains(&sent_ms) {
             Ok(())
         } else {
@@ -174,8 +177,8 @@ impl GroupCoordinator {
         self.submit(&params.group_id.clone(), params).await?
     }
 
-    /// Handles a Heartbeat of the classic protocol. It succeeds while the shard is loading, because
-    /// sessions only start to run when loading is complete.
+    /// Handles a Heartbeat of the classic protocol, which is decided in `classic/heartbeat.rs`. It
+    /// succeeds while the shard is loading, because session timers only start after that.
     pub async fn heartbeat(&self, params: HeartbeatParams) -> Result<(), GroupError> {
         validate_group_id(&params.group_id)?;
         match self.submit(&params.group_id.clone(), params).await {
@@ -185,7 +188,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Handles ConsumerGroupHeartbeat (KIP-848).
+    /// Handles ConsumerGroupHeartbeat (KIP-848), which is decided in `consumer/heartbeat.rs`.
     ///
     /// # Errors
     /// The errors carry Kafka's messages. A fenced or unknown member must rejoin with epoch 0.
@@ -273,20 +276,16 @@ impl GroupCoordinator {
     pub async fn delete_groups(&self, ids: Vec<GroupId>) -> Vec<(GroupId, Result<(), GroupError>)> {
         let mut deleted = Vec::with_capacity(ids.len());
         for id in ids.into_iter().collect::<IndexSet<_>>() {
-            let result = loop {
-                match self
-                    .submit(&id, DeleteGroup { group_id: id.clone() })
-                    .await
-                    .unwrap_or_else(Err)
-                {
-                    Ok(DeletionProgress::Partial) => {}
-                    Ok(DeletionProgress::Done) => break Ok(()),
-                    Err(error) => break Err(error),
-                }
-            };
+            let result = self.delete_group(&id).await;
             deleted.push((id, result));
         }
         deleted
+    }
+
+    async fn delete_group(&self, group_id: &GroupId) -> Result<(), GroupError> {
+        let request = || DeleteGroup { group_id: group_id.clone() };
+        while self.submit(group_id, request()).await?? == DeletionProgress::Partial {}
+        Ok(())
     }
 
     /// Counts all groups and offsets, locking one shard at a time.
@@ -296,13 +295,12 @@ impl GroupCoordinator {
         counts
     }
 
-    /// Reports the successful commits in `commits` to the metrics and returns `commits` unchanged.
-    /// An effect of the decision would wake the shard's task for every commit.
-    pub(super) fn report_commits(&self, commits: Vec<OffsetTopicResult>) -> Vec<OffsetTopicResult> {
-        let partitions = commits.iter().flat_map(|topic| &topic.partitions);
+    /// Counts the successful commits for the metrics. This is done from the results, because an
+    /// effect in the decision would wake the shard's task for every commit.
+    pub(super) fn report_commits(&self, results: &[OffsetTopicResult]) {
+        let partitions = results.iter().flat_map(|topic| &topic.partitions);
         let count = partitions.filter(|(_, result)| result.is_ok()).count();
         (self.inner.on_effect)(GroupEffect::OffsetsCommitted { count });
-        commits
     }
 
     /// Stops all shards. No request is decided afterwards.
@@ -348,16 +346,18 @@ fn warn_about_ignored_configs(delta: &MetadataDelta) {
         let before = ignored_configs(&delta.before);
         let is_new = |ignored: &IgnoredSetting| !before.contains(ignored);
         for ignored in ignored_configs(&delta.after).into_iter().filter(is_new) {
-            let IgnoredSetting { name: key, value, reason, fallback: instead } = ignored;
+            let IgnoredSetting { name: key, value, reason, fallback } = ignored;
             let group = &*resource.name;
-            tracing::warn!(group, key, value, reason, %instead, "group setting left out");
+            tracing::warn!(group, key, value, reason, %fallback, "ignoring an invalid group setting");
         }
     }
 }
 
 impl GroupCoordinatorInner {
     fn start_shard(self: &Arc<Self>, journal: Arc<dyn Journal>) -> Runtime<GroupMachine> {
-        let (env, inputs, report) = (self.env.clone(), self.inputs.clone(), self.on_effect.clone());
+        let env = self.env.clone();
+        let inputs = self.inputs.clone();
+        let report = self.on_effect.clone();
         let inner = Arc::downgrade(self);
         let on_effect = Box::new(move |effect, _epoch| match effect {
             GroupEffect::ResolveRegexes { group_id, regexes } => {
@@ -382,11 +382,12 @@ fn spawn_regex_resolution(
     let env = inner.env.clone();
     env.tasks.clone().spawn_data(async move {
         let coordinator = GroupCoordinator { inner };
-        let (image, now_ms) = (coordinator.image(), env.clock.wall_ms());
+        let image = coordinator.image();
+        let now_ms = env.clock.wall_ms();
         let resolve = move || resolve_regexes(&regexes, &image, now_ms);
         let Ok(resolved) = env.tasks.spawn_blocking(resolve).await else { return };
         let request = StoreResolvedRegexes { group_id: group_id.clone(), resolved };
-        // Errors can be ignored: if the shard is gone, so is its record of this resolution.
+        // Errors can be ignored: the next leader of the shard requests its own resolution.
         drop(coordinator.submit(&group_id, request));
     });
 }

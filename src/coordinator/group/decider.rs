@@ -45,8 +45,11 @@ impl<R: GroupRequest> Request<GroupMachine> for R {
     }
 }
 
-/// Builds one [`Decision`]. Its methods are spread over the files that implement each request.
+/// Builds one [`Decision`]. Its methods are spread over the files that implement each request. The
+/// loaded [`ClassicGroups`] are passed alongside as `groups`, so that a method can borrow one of
+/// them and the decider mutably at the same time.
 pub struct GroupDecider<'a> {
+    /// The replicated state before this decision; it does not reflect the records added so far.
     pub state: &'a GroupMachine,
     pub timers: &'a mut GroupTimers,
     pub topic_watches: &'a mut TopicWatches,

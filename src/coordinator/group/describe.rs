@@ -55,7 +55,8 @@ impl GroupRequest for ListShardGroups {
                     (metadata.protocol_type.clone(), ClassicGroupState::Empty.name(), CLASSIC_TYPE)
                 }
             };
-            let (group_id, protocol_type) = (id.clone(), protocol_type.unwrap_or_default());
+            let group_id = id.clone();
+            let protocol_type = protocol_type.unwrap_or_default();
             GroupListing { group_id, protocol_type, state, group_type }
         });
         listings.filter(|group| self.matches(group)).collect()

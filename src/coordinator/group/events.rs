@@ -95,7 +95,7 @@ impl Event for GroupEffect {
                     member = cause.member_id.as_deref().map(truncate_for_log),
                     client_reason = cause.client_reason.as_deref().map(truncate_for_log),
                     "preparing to rebalance"
-                )
+                );
             }
             Self::RebalanceCompleted => metrics.group_rebalances.inc(),
             Self::ConsumerEpochBumped => metrics.consumer_group_rebalances.inc(),

@@ -19,7 +19,7 @@ use crate::machine::{Context, Decision, Machine, Position, ReplayEntry};
 use crate::metadata::Image;
 
 /// The maximum number of expired timers handled in one round; the next round follows immediately.
-const DUE_TIMERS_MAX: usize = 256;
+const EXPIRED_TIMERS_MAX: usize = 256;
 
 /// The broker's group settings.
 pub use crate::config::GroupKeys as GroupConfig;
@@ -35,7 +35,8 @@ pub struct GroupInputs {
 
 impl GroupInputs {
     pub fn new(config: Arc<ArcSwap<GroupConfig>>) -> Self {
-        let (image, last_topic_creation_offset) = (ArcSwap::default(), AtomicI64::new(0));
+        let image = ArcSwap::default();
+        let last_topic_creation_offset = AtomicI64::new(0);
         Self { config, image, last_topic_creation_offset }
     }
 }
@@ -134,7 +135,7 @@ impl Machine for GroupMachine {
     }
 
     fn expired_timers(&self, soft: &mut GroupSoftState, cx: &GroupContext<'_>) -> Vec<TimerFired> {
-        let expired = soft.timers.expired(cx.now, DUE_TIMERS_MAX).into_iter();
+        let expired = soft.timers.expired(cx.now, EXPIRED_TIMERS_MAX).into_iter();
         expired.map(|(timer, deadline)| TimerFired { timer, deadline }).collect()
     }
 

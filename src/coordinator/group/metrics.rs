@@ -43,7 +43,7 @@ impl GroupCounts {
                     let state = soft
                         .classic_groups
                         .get(id)
-                        .map_or(ClassicGroupState::Empty, |live| live.state);
+                        .map_or(ClassicGroupState::Empty, |group| group.state);
                     self.classic.entry(state.name())
                 }
                 StoredGroup::Consumer(group) => self.consumer.entry(group.state()),
@@ -54,15 +54,15 @@ impl GroupCounts {
     }
 
     pub fn write_metrics(&self, page: &mut MetricsPage) {
-        let mut by_state = |reading, counts: &CountsByState, states: &[&str]| {
+        let mut put_by_state = |metric, counts: &CountsByState, states: &[&str]| {
             for state in states {
-                page.put_labelled(reading, &[state], counts.get(*state).unwrap_or(&0));
+                page.put_labelled(metric, &[state], counts.get(*state).unwrap_or(&0));
             }
         };
-        by_state(ScrapedMetric::ClassicGroups, &self.classic, &CLASSIC_STATES);
-        by_state(ScrapedMetric::NumGroupsInState, &self.classic, &CLASSIC_STATES);
-        by_state(ScrapedMetric::ConsumerGroups, &self.consumer, &CONSUMER_STATES);
-        by_state(
+        put_by_state(ScrapedMetric::ClassicGroups, &self.classic, &CLASSIC_STATES);
+        put_by_state(ScrapedMetric::NumGroupsInState, &self.classic, &CLASSIC_STATES);
+        put_by_state(ScrapedMetric::ConsumerGroups, &self.consumer, &CONSUMER_STATES);
+        put_by_state(
             ScrapedMetric::GroupPartitions,
             &self.partitions,
             &["loading", "active", "failed"],

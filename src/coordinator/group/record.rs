@@ -50,7 +50,7 @@ impl GroupRecord {
         /// Covers the framing in the batch, the fixed-size fields and the length prefixes.
         const RECORD_OVERHEAD_BYTES: usize = 30 + 64;
         const MEMBER_OVERHEAD_BYTES: usize = 32;
-        let text = |text: &Option<Arc<str>>| text.as_ref().map_or(0, |text| text.len());
+        let string_bytes = |text: &Option<Arc<str>>| text.as_ref().map_or(0, |text| text.len());
         RECORD_OVERHEAD_BYTES
             + match self {
                 Self::Offset { key, value } => {
@@ -66,14 +66,14 @@ impl GroupRecord {
                     let members = value.members.iter().map(|member| {
                         MEMBER_OVERHEAD_BYTES
                             + member.member_id.len()
-                            + text(&member.group_instance_id)
+                            + string_bytes(&member.group_instance_id)
                             + member.client_id.len()
                             + member.client_host.len()
                             + member.subscription.len()
                             + member.assignment.len()
                     });
                     let names = [&value.protocol_type, &value.protocol_name, &value.leader];
-                    let names = names.into_iter().map(text);
+                    let names = names.into_iter().map(string_bytes);
                     group_id.len() + names.sum::<usize>() + members.sum::<usize>()
                 }
             }
@@ -107,7 +107,7 @@ impl Record for GroupRecord {
     }
 
     fn decode(record: &JournalRecord) -> Result<Option<Self>, String> {
-        let Some(key) = &record.key else { return Err("a record without a key".to_owned()) };
+        let Some(key) = &record.key else { return Err("the record has no key".to_owned()) };
         let decoded = stored::GroupRecord::decode(key, record.value.as_deref());
         Ok(match decoded.map_err(|error| error.to_string())? {
             stored::GroupRecord::GroupMetadata(key, value) => {

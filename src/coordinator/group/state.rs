@@ -95,10 +95,11 @@ pub struct StoredOffset {
 }
 
 impl GroupMachine {
+    /// Replays one journal entry. This is the only way in which the replicated state changes.
     pub(super) fn apply(&mut self, entry: ReplayEntry<&GroupRecord>, position: Position) {
         match (entry.kind, entry.record) {
             (EntryKind::Marker { producer_id, commit, .. }, _) => {
-                self.complete_transaction(producer_id, commit)
+                self.complete_transaction(producer_id, commit);
             }
             (_, None) => {}
             (_, Some(GroupRecord::Group { group_id, value })) => match value {

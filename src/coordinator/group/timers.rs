@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn a_moved_or_cancelled_deadline_does_not_fire() {
-        let (mut timers, join) = (GroupTimers::default(), GroupTimer::Join("g".into()));
+        let mut timers = GroupTimers::default();
+        let join = GroupTimer::Join("g".into());
         timers.arm(join.clone(), at(10));
         timers.arm(GroupTimer::OffsetExpiry, at(20));
         assert_eq!(timers.expired(at(15), 9), [(join.clone(), at(10))]);

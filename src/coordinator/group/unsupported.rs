@@ -45,7 +45,8 @@ impl UnsupportedGroup {
 
     /// The tombstones that delete the group.
     pub fn tombstones(&self, group_id: &GroupId) -> impl Iterator<Item = GroupRecord> {
-        let (kind, group_id) = (self.kind, group_id.clone());
+        let kind = self.kind;
+        let group_id = group_id.clone();
         let tombstone = move |key: Bytes| {
             let group_id = group_id.clone();
             GroupRecord::Unsupported(UnsupportedGroupRecord { kind, group_id, key, value: None })

@@ -33,7 +33,9 @@ pub struct ClassicMember {
     /// The supported protocols, in order of preference.
     pub protocols: Vec<JoinProtocol>,
     pub assignment: Bytes,
+    /// The member's parked JoinGroup, which waits for the next generation.
     pub awaiting_join: Option<JoinTicket>,
+    /// The member's parked SyncGroup, which waits for the leader's assignment.
     pub awaiting_sync: Option<SyncTicket>,
     /// Whether the member is in its first rebalance. It cannot heartbeat yet, so it can time out
     /// even while its join is parked.
@@ -331,10 +333,9 @@ impl ClassicGroup {
         self.subscribed_topics = self.compute_subscribed_topics();
     }
 
-    /// Returns `None` if the group does not use the consumer protocol or if any member's metadata
-    /// cannot be parsed.
+    /// Returns `None` if the protocol type is not `consumer` or a member's metadata is malformed.
     fn compute_subscribed_topics(&self) -> Option<BTreeSet<TopicName>> {
-        if !self.uses_consumer_protocol() {
+        if !self.has_consumer_protocol_type() {
             return None;
         }
         if self.members.is_empty() {
@@ -349,7 +350,7 @@ impl ClassicGroup {
     }
 
     /// Whether the protocol type is `consumer`, as opposed to `connect`, for example.
-    pub fn uses_consumer_protocol(&self) -> bool {
+    pub fn has_consumer_protocol_type(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
@@ -358,7 +359,7 @@ impl ClassicGroup {
     pub fn is_subscribed(&self, topic: &str) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
-            None => self.uses_consumer_protocol(),
+            None => self.has_consumer_protocol_type(),
         }
     }
 

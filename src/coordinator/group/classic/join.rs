@@ -56,10 +56,8 @@ impl GroupDecider<'_> {
         }
         if let Some(group) = self.state.unsupported_group(&id) {
             if !group.is_replaceable_by_classic() {
-                return Err(JoinGroupError::new(
-                    MemberId::default(),
-                    GroupClientError::InconsistentProtocol,
-                ));
+                let error = GroupClientError::InconsistentProtocol;
+                return Err(JoinGroupError::new(MemberId::default(), error));
             }
             if params.member_id.is_empty()
                 && let Err(error) = self.try_add_records(group.tombstones(&id).collect())
@@ -80,6 +78,7 @@ impl GroupDecider<'_> {
                 return Err(JoinGroupError::new(params.member_id, error));
             }
         }
+
         let records_before = self.decision.records.len();
         if is_new_group {
             if !params.member_id.is_empty() {
@@ -132,10 +131,8 @@ impl GroupDecider<'_> {
         ticket: JoinTicket,
     ) -> Result<(), JoinGroupError> {
         if !group.supports_protocols(&params.protocol_type, &params.protocols) {
-            return Err(JoinGroupError::new(
-                MemberId::default(),
-                GroupClientError::InconsistentProtocol,
-            ));
+            let error = GroupClientError::InconsistentProtocol;
+            return Err(JoinGroupError::new(MemberId::default(), error));
         }
         let prefix = params.group_instance_id.as_ref().unwrap_or(&params.client_id);
         let uuid: Uuid = Random::seeded(self.cx.seed).uuid();
@@ -197,10 +194,8 @@ impl GroupDecider<'_> {
         }
         if group.pending_join.contains(&member_id) {
             if params.group_instance_id.is_some() {
-                return Err(JoinGroupError::new(
-                    member_id,
-                    GroupClientError::PendingMemberWithInstance,
-                ));
+                let error = GroupClientError::PendingMemberWithInstance;
+                return Err(JoinGroupError::new(member_id, error));
             }
             self.add_member(group, params, member_id, ticket);
             return Ok(());
@@ -208,20 +203,20 @@ impl GroupDecider<'_> {
         if let Err(error) = group.validate_member(&member_id, params.group_instance_id.as_ref()) {
             return Err(JoinGroupError::new(member_id, error));
         }
-        let is_changed =
+        let protocols_changed =
             group.members.get(&member_id).is_none_or(|member| member.protocols != params.protocols);
-        let rejoins = match group.state {
+        let needs_rebalance = match group.state {
             ClassicGroupState::PreparingRebalance => true,
-            ClassicGroupState::CompletingRebalance => is_changed,
+            ClassicGroupState::CompletingRebalance => protocols_changed,
             // The leader rejoins when it detects a change that the coordinator does not track, such
             // as new partitions.
-            ClassicGroupState::Stable => is_changed || group.is_leader(&member_id),
+            ClassicGroupState::Stable => protocols_changed || group.is_leader(&member_id),
             ClassicGroupState::Empty => {
                 return Err(JoinGroupError::new(member_id, GroupClientError::UnknownMember));
             }
         };
-        if rejoins {
-            let reason = if is_changed {
+        if needs_rebalance {
+            let reason = if protocols_changed {
                 RebalanceReason::Subscription
             } else {
                 RebalanceReason::LeaderRejoin
@@ -260,7 +255,7 @@ impl GroupDecider<'_> {
         member_id: MemberId,
         ticket: JoinTicket,
     ) -> Result<(), JoinGroupError> {
-        let before = group.clone();
+        let old_group = group.clone();
         let Some(instance) = params.group_instance_id.clone() else { return Ok(()) };
         let can_skip_assignment = params.can_skip_assignment;
         let cause = RebalanceReason::StaticRejoin
@@ -280,13 +275,13 @@ impl GroupDecider<'_> {
             ClassicGroupState::Stable => {
                 let record = GroupRecord::group(group.id.clone(), group.to_metadata());
                 if let Err(error) = self.try_add_records(vec![record]) {
-                    *group = before;
+                    *group = old_group;
                     self.renew_session(group, replaced);
                     return Err(JoinGroupError::new(MemberId::default(), error));
                 }
                 group.take_join_ticket(&member_id);
                 let joined =
-                    Self::static_rejoin_result(group, &member_id, &before, can_skip_assignment);
+                    Self::static_rejoin_result(group, &member_id, &old_group, can_skip_assignment);
                 self.decision.respond(ticket, Ok(joined));
             }
         }
@@ -299,14 +294,14 @@ impl GroupDecider<'_> {
     fn static_rejoin_result(
         group: &ClassicGroup,
         member_id: &MemberId,
-        before: &ClassicGroup,
+        old_group: &ClassicGroup,
         can_skip: bool,
     ) -> JoinResult {
         let joined = Self::join_result(group, member_id);
         if can_skip {
             JoinResult { skip_assignment: group.is_leader(member_id), ..joined }
         } else {
-            let leader = before.leader.clone().unwrap_or_default();
+            let leader = old_group.leader.clone().unwrap_or_default();
             JoinResult { leader, members: Vec::new(), ..joined }
         }
     }

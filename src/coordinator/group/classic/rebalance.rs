@@ -26,7 +26,7 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// Ends the join phase if all members have joined. The first rebalance of an empty group always
+    /// Ends the join phase if all members have joined. The first rebalance of an empty group
     /// waits for its initial delay instead.
     pub fn complete_if_all_joined(&mut self, group: &mut ClassicGroup) {
         let is_preparing = group.state == ClassicGroupState::PreparingRebalance;
@@ -37,7 +37,8 @@ impl GroupDecider<'_> {
 
     /// Moves to `PreparingRebalance`, in which all members must rejoin. Parked syncs are rejected.
     pub fn prepare_rebalance(&mut self, group: &mut ClassicGroup, cause: RebalanceCause) {
-        let (group_id, epoch) = (group.id.clone(), group.generation_id.wrapping_add(1));
+        let group_id = group.id.clone();
+        let epoch = group.generation_id.wrapping_add(1);
         let rebalance = RebalanceStart { group_id, protocol: CLASSIC_TYPE, epoch, cause };
         self.decision.effects.push(GroupEffect::RebalanceStarted(rebalance));
         if group.state == ClassicGroupState::CompletingRebalance {
@@ -45,6 +46,7 @@ impl GroupDecider<'_> {
         }
         group.pending_sync.clear();
         self.timers.cancel(&GroupTimer::Sync(group.id.clone()));
+
         let was_empty = group.state == ClassicGroupState::Empty;
         group.transition_to(ClassicGroupState::PreparingRebalance, self.cx.now_ms);
         if was_empty {
@@ -94,6 +96,7 @@ impl GroupDecider<'_> {
             self.arm_join_timer(group, group.rebalance_timeout_ms());
             return;
         }
+
         group.start_next_generation(self.cx.now_ms);
         if group.state == ClassicGroupState::Empty {
             let record = GroupRecord::group(group.id.clone(), group.to_metadata());
@@ -195,20 +198,15 @@ impl GroupDecider<'_> {
     fn handle_session_timeout(&mut self, group: &mut ClassicGroup, member_id: &MemberId) {
         if group.pending_join.contains(member_id) {
             group.remove_member(member_id);
-        } else if group
-            .members
-            .get(member_id)
-            .is_some_and(|member| !member.is_exempt_from_heartbeats())
-        {
+        } else {
+            if group.members.get(member_id).is_none_or(ClassicMember::is_exempt_from_heartbeats) {
+                return;
+            }
             self.remove_member(group, member_id);
             if group.state != ClassicGroupState::PreparingRebalance {
-                return self.prepare_rebalance(
-                    group,
-                    RebalanceReason::SessionTimeout.caused_by(member_id),
-                );
+                let cause = RebalanceReason::SessionTimeout.caused_by(member_id);
+                return self.prepare_rebalance(group, cause);
             }
-        } else {
-            return;
         }
         if group.state == ClassicGroupState::PreparingRebalance && group.have_all_members_joined() {
             self.complete_join(group);

@@ -20,8 +20,8 @@ pub fn parse_topics(mut metadata: &[u8]) -> Option<Vec<TopicName>> {
         topics.push(TopicName::from(decode_lossy(name)));
         *bytes = rest;
     }
-    let user_data = i32::from_be_bytes(take_bytes(bytes)?);
-    (user_data < 0 || bytes.len() >= user_data as usize).then_some(topics)
+    let user_data_size = i32::from_be_bytes(take_bytes(bytes)?);
+    (user_data_size < 0 || bytes.len() >= user_data_size as usize).then_some(topics)
 }
 
 fn take_bytes<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
@@ -36,17 +36,18 @@ mod tests {
 
     #[test]
     fn topics_are_read_from_the_part_that_all_versions_share() {
-        let (v0, user_data) = (b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff", b"\0\0\0\0\0\0\0\0\0\x02");
+        let v0 = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff";
+        let truncated = b"\0\0\0\0\0\0\0\0\0\x02";
         #[rustfmt::skip]
         let table: [(&[u8], Option<&[&str]>); 8] = [
-            (v0,                                                  Some(&["t"])),
+            (v0,                                                   Some(&["t"])),
             (b"\0\x03\0\0\0\x01\0\x01t\0\0\0\0\0\0\0\0\0\0\0\x01", Some(&["t"])), // later fields follow
-            (b"\0\0\0\0\0\0\0\0\0\x01x",                          Some(&[])),
-            (user_data,                                           None), // shorter than it says
-            (b"",                                                 None),
-            (b"\0\0\xff\xff\xff\xff",                             None), // null topics
-            (b"\0\0\x7f\xff\xff\xff",                             None),
-            (b"\0\0\0\0\0\x01\0\x01\xff\xff\xff\xff\xff",         Some(&["\u{fffd}"])), // not UTF-8
+            (b"\0\0\0\0\0\0\0\0\0\x01x",                           Some(&[])),
+            (truncated,                                            None), // the user data is cut short
+            (b"",                                                  None),
+            (b"\0\0\xff\xff\xff\xff",                              None), // null topics
+            (b"\0\0\x7f\xff\xff\xff",                              None),
+            (b"\0\0\0\0\0\x01\0\x01\xff\xff\xff\xff\xff",          Some(&["\u{fffd}"])), // not UTF-8
         ];
         for (bytes, expected) in table {
             let actual = parse_topics(bytes);

@@ -1,5 +1,5 @@
-//! The three epochs of KIP-848, in the order in which a heartbeat advances them: the group epoch,
-//! the epoch of the target assignment, and the member's own.
+//! The three steps by which a heartbeat advances a consumer group: bumping the group epoch,
+//! computing the target assignment, and reconciling the member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,7 +52,8 @@ impl GroupDecider<'_> {
     /// Computes a new target assignment if the group epoch is ahead of it, but at most once per
     /// assignment interval, so that many joining members share one computation (KIP-1263).
     pub fn update_target_assignment(&mut self, draft: &mut GroupDraft) -> Result<(), GroupError> {
-        let (epoch, last) = (draft.group.epoch.epoch, draft.group.target_epoch);
+        let epoch = draft.group.epoch.epoch;
+        let last = draft.group.target_epoch;
         if last.epoch >= epoch {
             return Ok(());
         }

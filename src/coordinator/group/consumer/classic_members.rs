@@ -45,7 +45,7 @@ impl GroupDecider<'_> {
             false => params.member_id.clone(),
         };
         self.join_classic_member(groups, group, params, &member_id).map_err(|error| {
-            // As in Kafka, other errors carry no member id, not even the one in the request.
+            // As in Kafka, only MEMBER_ID_REQUIRED carries a member id, even if one was sent.
             let needs_id = error == RetriableGroupError::MemberIdRequired.into();
             JoinGroupError { member_id: if needs_id { member_id } else { "".into() }, error }
         })
@@ -76,11 +76,12 @@ impl GroupDecider<'_> {
         let replaced = instance.and_then(|instance| group.static_member(instance));
         let downgrades =
             replaced.is_some_and(|(_, member)| self.can_downgrade_by_replacing(group, member));
+
         let mut draft = GroupDraft::new(&params.group_id, group);
         let cause = draft.rebalance_cause(member_id).with_client_reason(params.reason.as_ref());
         let previous = get_or_create_member(&mut draft, &params, member_id)?;
-        let (session_timeout_ms, rebalance_timeout_ms) =
-            (params.session_timeout_ms, params.rebalance_timeout_ms);
+        let session_timeout_ms = params.session_timeout_ms;
+        let rebalance_timeout_ms = params.rebalance_timeout_ms;
         let owned = resolve_topic_ids(&embedded.owned_partitions, &self.image);
         let subscription = merge_subscription(&previous.subscription, params, embedded);
         let update =
@@ -100,6 +101,7 @@ impl GroupDecider<'_> {
             )?;
             return Ok(join_result(member_id, generation_id, &protocol.name));
         }
+
         self.update_target_assignment(&mut draft)?;
         self.reconcile_member(&mut draft, member_id, update.topics_changed, Some(&owned))?;
         self.write_draft(groups, &mut draft)?;
@@ -116,14 +118,11 @@ impl GroupDecider<'_> {
         group: &ConsumerGroup,
         params: SyncParams,
     ) -> Result<SyncResult, GroupError> {
+        let group_id = &params.group_id;
+        let member_id = &params.member_id;
         let instance = params.group_instance_id.as_ref();
-        let (member, classic) = validate_classic_member(
-            group,
-            &params.group_id,
-            &params.member_id,
-            instance,
-            params.generation_id,
-        )?;
+        let (member, classic) =
+            validate_classic_member(group, group_id, member_id, instance, params.generation_id)?;
         let protocol = classic.protocols.first().ok_or(GroupClientError::InconsistentProtocol)?;
         let type_matches =
             params.protocol_type.as_deref().is_none_or(|sent| sent == CONSUMER_PROTOCOL_TYPE);
@@ -133,17 +132,11 @@ impl GroupDecider<'_> {
         }
         let is_behind = group.target_epoch.epoch > member.current.epoch;
         if is_behind && member.current.state != MemberState::Unrevoked {
-            self.arm_rejoin_timer(&params.group_id, &params.member_id, member);
+            self.arm_rejoin_timer(group_id, member_id, member);
             return Err(RetriableGroupError::RebalanceInProgress.into());
         }
-        self.timers
-            .cancel(&GroupTimer::ClassicSync(params.group_id.clone(), params.member_id.clone()));
-        self.arm_member_timer(
-            GroupTimer::Session,
-            &params.group_id,
-            &params.member_id,
-            classic.session_timeout_ms,
-        );
+        self.timers.cancel(&GroupTimer::ClassicSync(group_id.clone(), member_id.clone()));
+        self.arm_member_timer(GroupTimer::Session, group_id, member_id, classic.session_timeout_ms);
         let assigned = without_epochs(&member.current.assigned);
         Ok(SyncResult {
             assignment: encode_assignment(&assigned, &protocol.metadata, &self.image)?,
@@ -159,27 +152,19 @@ impl GroupDecider<'_> {
         group: &ConsumerGroup,
         params: &HeartbeatParams,
     ) -> Result<(), GroupError> {
+        let group_id = &params.group_id;
+        let member_id = &params.member_id;
         let instance = params.group_instance_id.as_ref();
-        let (member, classic) = validate_classic_member(
-            group,
-            &params.group_id,
-            &params.member_id,
-            instance,
-            params.generation_id,
-        )?;
-        self.arm_member_timer(
-            GroupTimer::Session,
-            &params.group_id,
-            &params.member_id,
-            classic.session_timeout_ms,
-        );
+        let (member, classic) =
+            validate_classic_member(group, group_id, member_id, instance, params.generation_id)?;
+        self.arm_member_timer(GroupTimer::Session, group_id, member_id, classic.session_timeout_ms);
         let can_advance = match member.current.state {
             MemberState::Unrevoked => true,
-            MemberState::Unreleased => !has_unreleased_partitions(group, &params.member_id, member),
+            MemberState::Unreleased => !has_unreleased_partitions(group, member_id, member),
             MemberState::Stable | MemberState::Unknown => false,
         };
         if can_advance || member.current.epoch < group.target_epoch.epoch {
-            self.arm_rejoin_timer(&params.group_id, &params.member_id, member);
+            self.arm_rejoin_timer(group_id, member_id, member);
             return Err(RetriableGroupError::RebalanceInProgress.into());
         }
         Ok(())
@@ -204,7 +189,8 @@ impl GroupDecider<'_> {
         group: &ConsumerGroup,
         params: LeaveParams,
     ) -> Vec<MemberLeaveResult> {
-        let (mut member_ids, mut cause) = (BTreeSet::new(), None);
+        let mut member_ids = BTreeSet::new();
+        let mut cause = None;
         let mut results = Vec::with_capacity(params.members.len());
         for member in params.members {
             let result = match resolve_leaving_member(group, &member, &params.group_id) {
@@ -345,10 +331,10 @@ fn validate_classic_member<'g>(
     let member = match instance {
         None => group.members.get(id).ok_or_else(|| unknown_member_error(id, group_id))?,
         Some(instance) => {
-            let static_member =
+            let (owner, member) =
                 group.static_member(instance).ok_or(GroupClientError::UnknownMember)?;
-            validate_instance_owner(id, instance, static_member.0)?;
-            static_member.1
+            validate_instance_owner(id, instance, owner)?;
+            member
         }
     };
     let classic = member.subscription.classic.as_ref().ok_or(GroupClientError::UnknownMember)?;

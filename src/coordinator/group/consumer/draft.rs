@@ -28,10 +28,9 @@ pub struct GroupDraft {
 
 impl GroupDraft {
     pub fn new(id: &GroupId, group: &ConsumerGroup) -> Self {
-        let (id, group) = (id.clone(), group.clone());
         Self {
-            id,
-            group,
+            id: id.clone(),
+            group: group.clone(),
             records: Vec::new(),
             checked_image_offset: None,
             effects: Vec::new(),
@@ -47,6 +46,7 @@ impl GroupDraft {
         draft
     }
 
+    /// Applies `change` to the copy and queues its record.
     pub fn push(&mut self, change: ConsumerChange) {
         self.group.apply(&change);
         self.records.push(GroupRecord::Consumer { group_id: self.id.clone(), change });
@@ -54,7 +54,8 @@ impl GroupDraft {
 
     /// Increments the group epoch, which starts a rebalance.
     pub fn bump_epoch(&mut self, metadata_hash: i64, cause: RebalanceCause) {
-        let (group_id, epoch) = (self.id.clone(), self.group.epoch.epoch + 1);
+        let group_id = self.id.clone();
+        let epoch = self.group.epoch.epoch + 1;
         self.push(ConsumerChange::Epoch(Some(GroupEpoch { epoch, metadata_hash })));
         let rebalance = RebalanceStart { group_id, protocol: CONSUMER_TYPE, epoch, cause };
         self.effects.push(GroupEffect::RebalanceStarted(rebalance));
@@ -63,12 +64,9 @@ impl GroupDraft {
     /// The cause to report if this member's request starts a rebalance. Call it before the member
     /// is added to the draft.
     pub fn rebalance_cause(&self, id: &MemberId) -> RebalanceCause {
-        if self.group.members.contains_key(id) {
-            RebalanceReason::Subscription
-        } else {
-            RebalanceReason::Join
-        }
-        .caused_by(id)
+        let is_member = self.group.members.contains_key(id);
+        let reason = if is_member { RebalanceReason::Subscription } else { RebalanceReason::Join };
+        reason.caused_by(id)
     }
 
     /// Adds the record of the classic group that replaces this group in a downgrade.

@@ -13,8 +13,8 @@ pub enum ConsumerGroupError {
     InvalidRequest(&'static str),
     #[error("ServerAssignor {sent} is not supported. Supported assignors: {supported}.")]
     UnsupportedAssignor { sent: Arc<str>, supported: String },
-    #[error("SubscribedTopicRegex `{regex}` is not a valid regular expression: {why}.")]
-    InvalidRegex { regex: String, why: PatternError },
+    #[error("SubscribedTopicRegex `{regex}` is not a valid regular expression: {reason}.")]
+    InvalidRegex { regex: String, reason: PatternError },
     #[error("{0}")]
     GroupNotFound(String),
     #[error("Member {member} is not a member of group {group}.")]

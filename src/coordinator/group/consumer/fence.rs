@@ -197,6 +197,8 @@ pub fn validate_instance_owner(
     if owner == member {
         return Ok(());
     }
-    let (member, instance, owner) = (member.clone(), instance.clone(), owner.clone());
+    let member = member.clone();
+    let instance = instance.clone();
+    let owner = owner.clone();
     Err(ConsumerGroupError::InstanceFenced { member, instance, owner })
 }

@@ -28,6 +28,7 @@ use crate::metadata::ConfigResource;
 /// The consequences of updating a member's subscription.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SubscriptionUpdate {
+    /// Whether the topic names or the regular expression changed.
     pub topics_changed: bool,
     /// Whether the group needs a new epoch, and with it a new target assignment.
     pub needs_epoch_bump: bool,
@@ -45,6 +46,8 @@ impl GroupRequest for ConsumerHeartbeatParams {
 }
 
 impl GroupDecider<'_> {
+    /// Handles the heartbeat of a joining or existing member. In a stable group no step produces a
+    /// record, and only the session timer changes.
     fn handle_heartbeat(
         &mut self,
         groups: &mut ClassicGroups,
@@ -59,6 +62,8 @@ impl GroupDecider<'_> {
         };
         let cause = draft.rebalance_cause(&member_id);
         let previous = get_or_create_member(&mut draft, params, &member_id)?;
+
+        // Apply the heartbeat to the draft. An error up to `write_draft` discards its records.
         let subscription = merge_subscription(&previous.subscription, params);
         let update =
             self.update_subscription(&mut draft, &member_id, &previous.subscription, subscription)?;
@@ -71,6 +76,7 @@ impl GroupDecider<'_> {
             params.owned.as_ref(),
         )?;
         self.write_draft(groups, &mut draft)?;
+
         let settings = self.group_settings(&draft.id);
         self.arm_member_timer(
             GroupTimer::Session,
@@ -80,6 +86,9 @@ impl GroupDecider<'_> {
         );
         let member = draft.group.members.get(&member_id).cloned().unwrap_or_default();
         self.update_revocation_timer(&draft.id, &member_id, &previous.current, &member);
+
+        // Clients send all fields after an error or a lost response, so they get the assignment
+        // again. Otherwise it is only sent on a join or a change.
         let is_full_request = params.rebalance_timeout_ms != -1
             && (params.topics.is_some() || params.regex.is_some())
             && params.owned.is_some();
@@ -145,7 +154,8 @@ impl GroupDecider<'_> {
         subscription: MemberSubscription,
     ) -> Result<SubscriptionUpdate, GroupError> {
         let names_changed = previous.topics != subscription.topics;
-        let (old, new) = (previous.regex.clone(), subscription.regex.clone());
+        let old = previous.regex.clone();
+        let new = subscription.regex.clone();
         let mut assignor_changed = false;
         if *previous != subscription {
             let assignor = self.assignor_name(&draft.group);
@@ -267,7 +277,8 @@ fn get_or_create_member(
     };
     if is_joining {
         if member.subscription.classic.is_none() && member.current.epoch != STATIC_LEAVE_EPOCH {
-            let (member, instance) = (id.clone(), instance.clone());
+            let member = id.clone();
+            let instance = instance.clone();
             return Err(ConsumerGroupError::InstanceUnreleased { member, instance, owner });
         }
         return Ok(replace_static_member(draft, &owner, &member, id));

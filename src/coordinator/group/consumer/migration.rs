@@ -52,7 +52,7 @@ impl GroupDecider<'_> {
         if !self.is_migration_allowed(MigrationPolicy::Upgrade) {
             return Err(reject("online upgrade is disabled."));
         }
-        if !group.uses_consumer_protocol() {
+        if !group.has_consumer_protocol_type() {
             return Err(reject("the group does not use the consumer embedded protocol."));
         }
         if group.members.len() > usize::try_from(self.config.consumer_max_size).unwrap_or(0) {
@@ -67,6 +67,7 @@ impl GroupDecider<'_> {
                 .map_err(|reason| reject(reason.message()))?;
             members.push((member.id.clone(), Arc::new(subscription), Arc::new(assigned)));
         }
+
         let mut draft = GroupDraft::replacing_classic(id);
         // A group that is still in its first rebalance has generation 0.
         let epoch = group.generation_id.max(FIRST_EPOCH);
@@ -154,7 +155,8 @@ impl GroupDecider<'_> {
         group: &ConsumerGroup,
         member: &ConsumerMember,
     ) -> bool {
-        let (member_count, classic_count) = (group.members.len(), group.classic_member_count());
+        let member_count = group.members.len();
+        let classic_count = group.classic_member_count();
         member.subscription.classic.is_none()
             && classic_count + 1 == member_count
             && self.is_migration_allowed(MigrationPolicy::Downgrade)
@@ -194,6 +196,7 @@ impl GroupDecider<'_> {
                 })?;
         }
         classic.refresh_subscribed_topics();
+
         for change in tombstones(&draft.group) {
             draft.push(change);
         }

@@ -86,7 +86,8 @@ impl ConsumerMember {
 
     /// TxnOffsetCommit before v6 reports a stale epoch as an illegal generation.
     fn stale_commit_error(&self, params: &OffsetCommitParams) -> GroupError {
-        let (sent, current) = (params.generation_id, self.current.epoch);
+        let sent = params.generation_id;
+        let current = self.current.epoch;
         match params.transaction.is_some() && !params.supports_group_not_found {
             true => GroupClientError::IllegalGeneration { sent, current }.into(),
             false => self.stale_epoch_error(sent),

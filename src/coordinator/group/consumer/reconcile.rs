@@ -70,7 +70,8 @@ impl Reconciler<'_> {
         if member.assigned.keys().all(is_subscribed) {
             return member.clone();
         }
-        let (mut assigned, mut revoking) = (OwnedPartitions::new(), member.revoking.clone());
+        let mut assigned = OwnedPartitions::new();
+        let mut revoking = member.revoking.clone();
         for (topic, partitions) in &member.assigned {
             if is_subscribed(topic) {
                 assigned.insert(*topic, partitions.clone());
@@ -85,9 +86,12 @@ impl Reconciler<'_> {
         CurrentAssignment { state, assigned, revoking, ..empty_at_epoch(member, member.epoch) }
     }
 
+    /// The member stays at `epoch` while it owns partitions outside its target. After that it
+    /// advances to the target epoch and receives the target partitions that are free.
     fn move_towards_target(&self, member: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
         let empty = BTreeSet::new();
-        let (mut assigned, mut revoking) = (OwnedPartitions::new(), OwnedPartitions::new());
+        let mut assigned = OwnedPartitions::new();
+        let mut revoking = OwnedPartitions::new();
         for (topic, current) in &member.assigned {
             let target = self.target.get(topic).filter(|_| self.subscribed.contains(topic));
             let target = target.unwrap_or(&empty);
@@ -104,6 +108,7 @@ impl Reconciler<'_> {
                 ..empty_at_epoch(member, epoch)
             };
         }
+
         let mut has_unreleased = false;
         for (topic, target) in self.target.iter().filter(|(t, _)| self.subscribed.contains(t)) {
             let current = assigned.get(topic).cloned().unwrap_or_default();
@@ -133,7 +138,8 @@ impl Reconciler<'_> {
 
 /// Returns `member` moved to `epoch`, without any partitions.
 fn empty_at_epoch(member: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
-    let (assigned, revoking) = (OwnedPartitions::new(), OwnedPartitions::new());
+    let assigned = OwnedPartitions::new();
+    let revoking = OwnedPartitions::new();
     CurrentAssignment {
         epoch,
         previous_epoch: member.epoch,

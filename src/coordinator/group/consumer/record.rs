@@ -9,7 +9,7 @@ use super::state::{
 };
 use crate::common::TopicId;
 use crate::coordinator::group::types::{GroupId, JoinProtocol, MemberId};
-use crate::protocol::records::consumer_group::{self as stored, ConsumerGroupRecord as Stored};
+use crate::protocol::records::consumer_group::{self as stored, ConsumerGroupRecord};
 
 /// One record of a consumer group. A `None` value is a tombstone; `Epoch(None)` deletes the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl ConsumerChange {
     pub fn size_bytes_max(&self) -> usize {
         const LENGTH_BYTES: usize = 5;
         const UUID_BYTES: usize = 16;
-        let text =
+        let string_bytes =
             |text: &Option<Arc<str>>| LENGTH_BYTES + text.as_ref().map_or(0, |text| text.len());
         match self {
             Self::Epoch(_) | Self::PartitionMetadata { .. } | Self::TargetEpoch(_) => 0,
@@ -56,7 +56,7 @@ impl ConsumerChange {
                         classic.map(|p| 2 * LENGTH_BYTES + p.name.len() + p.metadata.len());
                     let names =
                         [&subscription.instance_id, &subscription.rack_id, &subscription.assignor];
-                    let names: usize = names.into_iter().map(text).sum();
+                    let names: usize = names.into_iter().map(string_bytes).sum();
                     let client = subscription.client_id.len() + subscription.client_host.len();
                     let sum = topics.sum::<usize>() + protocols.sum::<usize>();
                     names + client + subscription.regex.len() + sum
@@ -80,25 +80,25 @@ impl ConsumerChange {
         }
     }
 
-    pub fn to_stored(&self, group_id: &GroupId) -> Stored {
+    pub fn to_stored(&self, group_id: &GroupId) -> ConsumerGroupRecord {
         let group_id = group_id.clone();
         match self {
-            Self::Epoch(epoch) => Stored::Metadata(
+            Self::Epoch(epoch) => ConsumerGroupRecord::Metadata(
                 stored::ConsumerGroupMetadataKey { group_id },
                 epoch.map(|e| stored::ConsumerGroupMetadataValue {
                     epoch: e.epoch,
                     metadata_hash: e.metadata_hash,
                 }),
             ),
-            Self::PartitionMetadata { exists } => Stored::PartitionMetadata(
+            Self::PartitionMetadata { exists } => ConsumerGroupRecord::PartitionMetadata(
                 stored::ConsumerGroupPartitionMetadataKey { group_id },
                 exists.then(stored::ConsumerGroupPartitionMetadataValue::default),
             ),
-            Self::Member(member_id, subscription) => Stored::MemberMetadata(
+            Self::Member(member_id, subscription) => ConsumerGroupRecord::MemberMetadata(
                 stored::ConsumerGroupMemberMetadataKey { group_id, member_id: member_id.clone() },
                 subscription.as_deref().map(Into::into),
             ),
-            Self::TargetEpoch(epoch) => Stored::TargetMetadata(
+            Self::TargetEpoch(epoch) => ConsumerGroupRecord::TargetMetadata(
                 stored::ConsumerGroupTargetAssignmentMetadataKey { group_id },
                 epoch.map(|e| stored::ConsumerGroupTargetAssignmentMetadataValue {
                     assignment_epoch: e.epoch,
@@ -116,12 +116,12 @@ impl ConsumerChange {
                     stored::ConsumerGroupTargetAssignmentMemberValue { topic_partitions }
                 });
                 let key = stored::ConsumerGroupTargetAssignmentMemberKey { group_id, member_id };
-                Stored::TargetMember(key, value)
+                ConsumerGroupRecord::TargetMember(key, value)
             }
             Self::Current(member_id, current) => {
                 let member_id = member_id.clone();
                 let key = stored::ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id };
-                Stored::CurrentMember(key, current.as_deref().map(Into::into))
+                ConsumerGroupRecord::CurrentMember(key, current.as_deref().map(Into::into))
             }
             Self::Regex(regex, resolved) => {
                 let regular_expression = regex.clone();
@@ -129,38 +129,39 @@ impl ConsumerChange {
                     stored::ConsumerGroupRegularExpressionKey { group_id, regular_expression };
                 let value = resolved.as_deref().map(|resolved| {
                     let topics = resolved.topics.iter().cloned().collect();
-                    let (version, timestamp) = (resolved.version, resolved.timestamp_ms);
+                    let version = resolved.version;
+                    let timestamp = resolved.timestamp_ms;
                     stored::ConsumerGroupRegularExpressionValue { topics, version, timestamp }
                 });
-                Stored::RegularExpression(key, value)
+                ConsumerGroupRecord::RegularExpression(key, value)
             }
         }
     }
 
-    pub fn from_stored(record: Stored) -> (GroupId, Self) {
+    pub fn from_stored(record: ConsumerGroupRecord) -> (GroupId, Self) {
         match record {
-            Stored::Metadata(key, value) => {
+            ConsumerGroupRecord::Metadata(key, value) => {
                 let epoch = value.map(|value| GroupEpoch {
                     epoch: value.epoch,
                     metadata_hash: value.metadata_hash,
                 });
                 (key.group_id, Self::Epoch(epoch))
             }
-            Stored::PartitionMetadata(key, value) => {
+            ConsumerGroupRecord::PartitionMetadata(key, value) => {
                 (key.group_id, Self::PartitionMetadata { exists: value.is_some() })
             }
-            Stored::MemberMetadata(key, value) => {
+            ConsumerGroupRecord::MemberMetadata(key, value) => {
                 let subscription = value.map(|value| Arc::new(value.into()));
                 (key.group_id, Self::Member(key.member_id, subscription))
             }
-            Stored::TargetMetadata(key, value) => {
+            ConsumerGroupRecord::TargetMetadata(key, value) => {
                 let epoch = value.map(|value| TargetEpoch {
                     epoch: value.assignment_epoch,
                     timestamp_ms: value.assignment_timestamp,
                 });
                 (key.group_id, Self::TargetEpoch(epoch))
             }
-            Stored::TargetMember(key, value) => {
+            ConsumerGroupRecord::TargetMember(key, value) => {
                 let target = value.map(|value| {
                     let topics = value.topic_partitions.into_iter();
                     let topics =
@@ -169,11 +170,11 @@ impl ConsumerChange {
                 });
                 (key.group_id, Self::Target(key.member_id, target))
             }
-            Stored::CurrentMember(key, value) => {
+            ConsumerGroupRecord::CurrentMember(key, value) => {
                 let current = value.map(|value| Arc::new(value.into()));
                 (key.group_id, Self::Current(key.member_id, current))
             }
-            Stored::RegularExpression(key, value) => {
+            ConsumerGroupRecord::RegularExpression(key, value) => {
                 let resolved = value.map(|value| ResolvedRegex {
                     topics: value.topics.into_iter().collect(),
                     version: value.version,

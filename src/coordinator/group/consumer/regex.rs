@@ -45,7 +45,8 @@ impl GroupDecider<'_> {
         old: &Arc<str>,
         new: &Arc<str>,
     ) -> Result<bool, ConsumerGroupError> {
-        let (mut is_resolved, mut is_due) = (false, false);
+        let mut is_resolved = false;
+        let mut is_due = false;
         if old != new {
             if !old.is_empty() && draft.group.regex_subscriber_count(old) == 0 {
                 draft.push(ConsumerChange::Regex(old.clone(), None));
@@ -59,6 +60,7 @@ impl GroupDecider<'_> {
                 is_resolved = draft.group.regexes.contains_key(new);
             }
         }
+
         let regexes = draft.group.subscribed_regexes();
         if regexes.len() == 0 {
             return Ok(is_resolved);
@@ -81,7 +83,8 @@ impl GroupDecider<'_> {
         });
         if is_due {
             watch.is_resolving = true;
-            let (group_id, regexes) = (draft.id.clone(), regexes.cloned().collect());
+            let group_id = draft.id.clone();
+            let regexes = regexes.cloned().collect();
             self.decision.effects.push(GroupEffect::ResolveRegexes { group_id, regexes });
         }
         Ok(is_resolved)
@@ -118,7 +121,7 @@ impl GroupDecider<'_> {
 /// # Errors
 /// [`ConsumerGroupError::InvalidRegex`] if it does not.
 fn validate_regex(regex: &str) -> Result<(), ConsumerGroupError> {
-    let invalid = |why| ConsumerGroupError::InvalidRegex { regex: regex.to_owned(), why };
+    let invalid = |reason| ConsumerGroupError::InvalidRegex { regex: regex.to_owned(), reason };
     compile(regex, Alphabet::Ascii).map(drop).map_err(invalid)
 }
 

@@ -64,7 +64,8 @@ pub struct CurrentAssignment {
 
 impl Default for CurrentAssignment {
     fn default() -> Self {
-        let (assigned, revoking) = (OwnedPartitions::new(), OwnedPartitions::new());
+        let assigned = OwnedPartitions::new();
+        let revoking = OwnedPartitions::new();
         Self { epoch: 0, previous_epoch: -1, state: MemberState::Stable, assigned, revoking }
     }
 }
@@ -115,7 +116,9 @@ pub struct ConsumerGroup {
     pub epoch: GroupEpoch,
     pub target_epoch: TargetEpoch,
     pub members: OrdMap<MemberId, ConsumerMember>,
+    /// The target assignment of each member, computed for `target_epoch`.
     pub targets: OrdMap<MemberId, Arc<Assignment>>,
+    /// The regular expressions that have been resolved so far.
     pub regexes: OrdMap<Arc<str>, Arc<ResolvedRegex>>,
     /// The member id of each static member. Derived from `members`.
     static_members: OrdMap<InstanceId, MemberId>,
@@ -151,7 +154,7 @@ impl ConsumerGroup {
             ConsumerChange::Epoch(epoch) => self.epoch = epoch.unwrap_or(self.epoch),
             ConsumerChange::PartitionMetadata { exists } => self.has_partition_metadata = *exists,
             ConsumerChange::Member(id, Some(subscription)) => {
-                self.set_subscription(id, subscription)
+                self.set_subscription(id, subscription);
             }
             ConsumerChange::Member(id, None) => self.remove_member(id),
             ConsumerChange::TargetEpoch(epoch) => self.target_epoch = epoch.unwrap_or_default(),

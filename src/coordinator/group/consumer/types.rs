@@ -8,7 +8,9 @@ use crate::coordinator::group::types::{GroupId, InstanceId, MemberId};
 
 /// The member epoch that a member sends to join or rejoin.
 pub const JOIN_EPOCH: i32 = 0;
+/// The member epoch that a member sends to leave the group.
 pub const LEAVE_EPOCH: i32 = -1;
+/// The member epoch that a static member sends to leave temporarily, keeping its assignment.
 pub const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// The parameters of ConsumerGroupHeartbeat (key 68). `None` means unchanged since the last one.

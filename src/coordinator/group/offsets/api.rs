@@ -20,7 +20,9 @@ impl GroupCoordinator {
     /// Handles OffsetCommit. Returns one result per partition, with unknown topics first, as in
     /// Kafka. A group-level error is reported for every partition that exists.
     pub async fn commit_offsets(&self, params: OffsetCommitParams) -> Vec<OffsetTopicResult> {
-        self.report_commits(self.resolve_and_commit(params, ready(Ok(None))).await)
+        let results = self.resolve_and_commit(params, ready(Ok(None))).await;
+        self.report_commits(&results);
+        results
     }
 
     /// Handles TxnOffsetCommit, with results as for [`Self::commit_offsets`]. The offsets become
@@ -36,7 +38,9 @@ impl GroupCoordinator {
             validate_group_id(&group_id)?;
             Ok(Some(admission.await?))
         };
-        self.report_commits(self.resolve_and_commit(params, admission).await)
+        let results = self.resolve_and_commit(params, admission).await;
+        self.report_commits(&results);
+        results
     }
 
     async fn resolve_and_commit(
@@ -60,6 +64,7 @@ impl GroupCoordinator {
         if known.is_empty() {
             return merge_results(rejected, Vec::new());
         }
+
         params.topics = known;
         let requested: Vec<(TopicId, TopicName, Vec<i32>)> =
             params.topics.iter().map(topic_partitions).collect();
@@ -104,7 +109,8 @@ impl GroupCoordinator {
         params: OffsetFetchParams,
     ) -> Result<Vec<FetchedTopicOffsets>, GroupError> {
         let image = self.image();
-        let (mut requested, mut unknown) = (None, Vec::new());
+        let mut requested = None;
+        let mut unknown = Vec::new();
         if let Some(topics) = params.topics {
             let mut known = Vec::with_capacity(topics.len());
             for topic in topics {
@@ -115,6 +121,7 @@ impl GroupCoordinator {
             }
             requested = Some(known);
         }
+
         let shard = self.shard_for_group(&params.group_id)?;
         let fetch = shard.read(|machine| {
             if let Some(group) = machine.consumer_group(&params.group_id) {
@@ -135,6 +142,7 @@ impl GroupCoordinator {
                 error => error,
             })?;
         let mut fetched = fetched?;
+
         if params.by_topic_id && requested.is_none() {
             // The response identifies topics by id, so topics without one are omitted.
             fetched.retain_mut(|topic| {
@@ -153,7 +161,8 @@ impl GroupCoordinator {
     ) -> Result<Vec<OffsetTopicResult>, GroupError> {
         validate_group_id(&params.group_id)?;
         let image = self.image();
-        let (mut rejected, mut known) = (Vec::new(), Vec::new());
+        let mut rejected = Vec::new();
+        let mut known = Vec::new();
         for (name, partitions) in std::mem::take(&mut params.topics) {
             let topic = image.topic(&name);
             let exists = |index: &i32| topic.is_some_and(|t| t.partition(*index).is_some());
@@ -207,12 +216,8 @@ fn split_off_unknown_partitions(
 ) -> Result<(OffsetCommitTopic, Option<OffsetTopicResult>), OffsetTopicResult> {
     let (id, _, indexes) = topic_partitions(&topic);
     let Some(name) = resolve_topic_name(image, id, &topic.name, by_id) else {
-        return Err(reject_partitions(
-            id,
-            topic.name,
-            indexes,
-            &GroupClientError::UnknownTopicId(id).into(),
-        ));
+        let error = GroupClientError::UnknownTopicId(id).into();
+        return Err(reject_partitions(id, topic.name, indexes, &error));
     };
     let error = GroupClientError::UnknownTopicOrPartition.into();
     let Some(image_topic) = image.topic(&name) else {

@@ -54,6 +54,7 @@ impl GroupDecider<'_> {
                 None
             }
         };
+
         let now_ms = self.cx.now_ms;
         let expire_timestamp_ms = params.retention_ms.map(|ms| now_ms.saturating_add(ms));
         let mut records = Vec::new();
@@ -78,13 +79,14 @@ impl GroupDecider<'_> {
             }
             results.push(OffsetTopicResult { id: topic.id, name: topic.name.clone(), partitions });
         }
+
         self.try_add_records(records)?;
         if let Some(transaction) = params.transaction {
-            let OffsetTransaction { producer_id, producer_epoch, guard: proof } = transaction;
+            let OffsetTransaction { producer_id, producer_epoch, guard } = transaction;
             self.decision.mode = AppendMode::Transactional {
                 producer_id,
                 producer_epoch,
-                verification_guard: proof,
+                verification_guard: guard,
             };
         }
         Ok(results)
@@ -120,8 +122,8 @@ impl GroupDecider<'_> {
             Some(_) => Err(GroupClientError::UnknownMember.into()),
             None if params.supports_group_not_found => Err(group_not_found(&params.group_id)),
             None => {
-                let commit = params.generation_id;
-                Err(GroupClientError::IllegalGeneration { sent: commit, current: -1 }.into())
+                let sent = params.generation_id;
+                Err(GroupClientError::IllegalGeneration { sent, current: -1 }.into())
             }
         }
     }
@@ -163,8 +165,9 @@ impl GroupDecider<'_> {
     fn is_metadata_too_large(&self, metadata: &str, has_expiry: bool) -> bool {
         let length_max = usize::try_from(self.config.offset_metadata_max_bytes).unwrap_or(0);
         // A string never has more UTF-16 code units than bytes, so short ones need no count.
-        let is_over = metadata.len() > length_max && metadata.encode_utf16().count() > length_max;
-        is_over || has_expiry && metadata.len() > NAME_BYTES_MAX
+        let exceeds_limit =
+            metadata.len() > length_max && metadata.encode_utf16().count() > length_max;
+        exceeds_limit || has_expiry && metadata.len() > NAME_BYTES_MAX
     }
 }
 

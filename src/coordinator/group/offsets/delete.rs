@@ -31,7 +31,7 @@ impl GroupDecider<'_> {
         params: OffsetDeleteParams,
     ) -> Result<Vec<OffsetTopicResult>, GroupError> {
         let mut records = Vec::new();
-        let mut outcomes = Vec::with_capacity(params.topics.len());
+        let mut topic_results = Vec::with_capacity(params.topics.len());
         let consumer = self.state.consumer_group(&params.group_id);
         for (name, partitions) in params.topics {
             let is_subscribed = group.is_some_and(|group| group.is_subscribed(&name))
@@ -48,21 +48,21 @@ impl GroupDecider<'_> {
                     records.push(GroupRecord::Offset { key, value: None });
                 }
             }
-            outcomes.push(OffsetTopicResult { id: TopicId::NONE, name, partitions: results });
+            topic_results.push(OffsetTopicResult { id: TopicId::NONE, name, partitions: results });
         }
         let count = records.len();
         self.try_add_records(records)?;
         self.decision.effects.push(GroupEffect::OffsetsDeleted { count });
-        Ok(outcomes)
+        Ok(topic_results)
     }
 }
 
-/// A group with members allows OffsetDelete only if it uses the consumer protocol. For other
-/// protocols the coordinator cannot know which topics are in use.
+/// A classic group with members allows OffsetDelete only if its protocol type is `consumer`. For
+/// other types the coordinator cannot know which topics are in use.
 fn validate_offset_delete(group: Option<&ClassicGroup>) -> Result<(), GroupClientError> {
     match group {
         Some(group)
-            if group.state != ClassicGroupState::Empty && !group.uses_consumer_protocol() =>
+            if group.state != ClassicGroupState::Empty && !group.has_consumer_protocol_type() =>
         {
             Err(GroupClientError::GroupNotEmpty)
         }

@@ -61,7 +61,8 @@ impl GroupDecider<'_> {
         };
         let is_empty = classic.is_none_or(|group| group.state == ClassicGroupState::Empty)
             && consumer.is_none_or(|group| group.members.is_empty());
-        let (mut records, mut all_expired) = (Vec::new(), true);
+        let mut records = Vec::new();
+        let mut all_expired = true;
         for (key, committed) in self.state.group_offsets(group_id) {
             let start_ms = match (classic, consumer) {
                 (_, Some(group)) => {
@@ -108,8 +109,8 @@ fn retention_start_in_empty_group(metadata: &GroupMetadata, committed: &Committe
     empty_since_ms.unwrap_or(committed.commit_timestamp_ms)
 }
 
-/// In a group with members, only offsets of unsubscribed topics expire, counting from the commit.
-/// Returns `None` for other offsets, and unless the group is stable with known subscriptions.
+/// In a group with members, only offsets of unsubscribed topics expire, counting from the commit,
+/// and only while the group is stable with known subscriptions. `None` means no expiry.
 fn retention_start_in_active_group(
     group: &ClassicGroup,
     key: &OffsetKey,

@@ -108,16 +108,16 @@ fn describe(fixture: &mut GroupFixture) -> ConsumerGroupDescription {
 fn partitions_are_reassigned_only_after_they_are_revoked() {
     let mut fixture = fixture_with_topics(&[4]);
     assert_eq!(send(&mut fixture, first_heartbeat("a", &["t1"])), "2 [t1:0,1,2,3]");
-    assert_eq!(send(&mut fixture, first_heartbeat("b", &["t1"])), "3 []", "a still has all");
+    assert_eq!(send(&mut fixture, first_heartbeat("b", &["t1"])), "3 []", "a owns all");
     assert_eq!(describe(&mut fixture).state, "Reconciling");
-    assert_eq!(send(&mut fixture, heartbeat("a", 2)), "2 [t1:0,1]", "it is to give 2 and 3 back");
-    assert_eq!(send(&mut fixture, heartbeat("b", 3)), "3", "a has not given them back");
+    assert_eq!(send(&mut fixture, heartbeat("a", 2)), "2 [t1:0,1]", "a must revoke 2 and 3");
+    assert_eq!(send(&mut fixture, heartbeat("b", 3)), "3", "a has not revoked them yet");
     assert_eq!(send(&mut fixture, heartbeat_owning("a", 2, &[(1, &[0, 1])])), "3");
     assert_eq!(send(&mut fixture, heartbeat("b", 3)), "3 [t1:2,3]");
     assert_eq!(describe(&mut fixture).state, "Stable");
     let before = fixture.log.len();
     assert_eq!(send(&mut fixture, heartbeat("a", 3)), "3");
-    assert_eq!(fixture.log.len(), before, "a quiet group writes nothing");
+    assert_eq!(fixture.log.len(), before, "a stable group writes nothing");
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn member_is_fenced_after_revocation_or_session_timeout() {
     assert_eq!(send(&mut fixture, heartbeat("a", 2)), "2 [t1:0]");
     for _ in 0..3 {
         fixture.advance_ms(19_000);
-        assert_eq!(send(&mut fixture, heartbeat("a", 2)), "2", "still alive, still has both");
+        assert_eq!(send(&mut fixture, heartbeat("a", 2)), "2", "a has not been fenced yet");
         send(&mut fixture, heartbeat("b", 3));
     }
     fixture.advance_ms(4_000);
@@ -148,13 +148,13 @@ fn heartbeat_with_a_wrong_member_epoch_is_fenced() {
     assert_eq!(send(&mut fixture, heartbeat_owning("a", 2, &[(1, &[0])])), "3");
     #[rustfmt::skip]
     let table = [
-        (heartbeat("a", 4),                  "fenced epoch"),
-        (heartbeat("a", 2),                  "fenced epoch"),
-        (heartbeat_owning("a", 2, &[(1, &[0, 1])]),  "fenced epoch"),
-        (heartbeat_owning("a", 2, &[(1, &[0])]),     "3"), // the answer was lost
-        (heartbeat("nobody", 3),             "unknown member"),
-        (heartbeat("a", -1),                 "-1"),
-        (heartbeat("a", 3),                  "unknown member"),
+        (heartbeat("a", 4),                         "fenced epoch"),
+        (heartbeat("a", 2),                         "fenced epoch"),
+        (heartbeat_owning("a", 2, &[(1, &[0, 1])]), "fenced epoch"),
+        (heartbeat_owning("a", 2, &[(1, &[0])]),    "3"), // the response was lost
+        (heartbeat("nobody", 3),                    "unknown member"),
+        (heartbeat("a", -1),                        "-1"),
+        (heartbeat("a", 3),                         "unknown member"),
     ];
     for (params, expected) in table {
         let case = format!("{params:?}");
@@ -171,7 +171,7 @@ fn topic_changes_take_effect_at_the_next_heartbeat() {
     fixture.image = image_with_topics(&[2, 1, 1]);
     assert_eq!(send(&mut fixture, heartbeat("a", 2)), "3 [t1:0,1 t2:0 t3:0]");
     fixture.image = image_with_topics(&[2]);
-    assert_eq!(send(&mut fixture, heartbeat("a", 3)), "3 [t1:0,1]", "to be given back first");
+    assert_eq!(send(&mut fixture, heartbeat("a", 3)), "3 [t1:0,1]", "revocation comes first");
     assert_eq!(send(&mut fixture, heartbeat_owning("a", 3, &[(1, &[0, 1])])), "4");
 }
 
@@ -189,11 +189,7 @@ fn target_assignment_is_computed_at_most_once_per_interval() {
     let mut fixture = fixture_with_topics(&[2]);
     fixture.config.consumer_assignment_interval_ms = 1_000;
     assert_eq!(send(&mut fixture, first_heartbeat("a", &["t1"])), "2 [t1:0,1]");
-    assert_eq!(
-        send(&mut fixture, first_heartbeat("b", &["t1"])),
-        "2 []",
-        "too early for another one"
-    );
+    assert_eq!(send(&mut fixture, first_heartbeat("b", &["t1"])), "2 []", "within the interval");
     assert_eq!(describe(&mut fixture).state, "Assigning");
     assert_eq!(send(&mut fixture, heartbeat("a", 2)), "2");
     fixture.advance_ms(1_000);
@@ -235,15 +231,15 @@ fn invalid_heartbeats_are_rejected_with_the_kafka_messages() {
     let join = || first_heartbeat("a", &["t1"]);
     #[rustfmt::skip]
     let table = [
-        (ConsumerHeartbeatParams { member_id: "".into(), ..join() },                 "MemberId can't be empty."),
-        (ConsumerHeartbeatParams { group_id: " ".into(), ..join() },                 "GroupId can't be empty."),
-        (ConsumerHeartbeatParams { instance_id: Some("".into()), ..join() },         "InstanceId can't be empty."),
-        (ConsumerHeartbeatParams { rack_id: Some("".into()), ..join() },             "RackId can't be empty."),
-        (ConsumerHeartbeatParams { rebalance_timeout_ms: -1, ..join() },             "RebalanceTimeoutMs must be provided in first request."),
-        (ConsumerHeartbeatParams { owned: None, ..join() },                          "TopicPartitions must be empty when (re-)joining."),
-        (ConsumerHeartbeatParams { topics: None, ..join() },                         "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."),
-        (ConsumerHeartbeatParams { member_epoch: -2, ..join() },                     "InstanceId can't be null."),
-        (ConsumerHeartbeatParams { member_epoch: -3, ..join() },                     "MemberEpoch is invalid."),
+        (ConsumerHeartbeatParams { member_id: "".into(), ..join() },         "MemberId can't be empty."),
+        (ConsumerHeartbeatParams { group_id: " ".into(), ..join() },         "GroupId can't be empty."),
+        (ConsumerHeartbeatParams { instance_id: Some("".into()), ..join() }, "InstanceId can't be empty."),
+        (ConsumerHeartbeatParams { rack_id: Some("".into()), ..join() },     "RackId can't be empty."),
+        (ConsumerHeartbeatParams { rebalance_timeout_ms: -1, ..join() },     "RebalanceTimeoutMs must be provided in first request."),
+        (ConsumerHeartbeatParams { owned: None, ..join() },                  "TopicPartitions must be empty when (re-)joining."),
+        (ConsumerHeartbeatParams { topics: None, ..join() },                 "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."),
+        (ConsumerHeartbeatParams { member_epoch: -2, ..join() },             "InstanceId can't be null."),
+        (ConsumerHeartbeatParams { member_epoch: -3, ..join() },             "MemberEpoch is invalid."),
     ];
     for (params, expected) in table {
         assert_eq!(
@@ -328,17 +324,14 @@ fn offset_commit_and_fetch_validate_the_member_epoch() {
         ("a", 2, true, "ok"), ("a", 2, false, "ok"), ("", -1, false, "ok"),
         ("a", 1, true, "stale epoch"), ("a", 1, false, "generation"), ("b", 2, true, "unknown member"),
     ];
-    for (member, epoch, knows_group_not_found, expected) in table {
-        let params = OffsetCommitParams {
-            supports_group_not_found: knows_group_not_found,
-            ..commit(member, epoch)
-        };
+    for (member, epoch, supports_group_not_found, expected) in table {
+        let params = OffsetCommitParams { supports_group_not_found, ..commit(member, epoch) };
         assert_eq!(fixture.commit(in_transaction(params)), expected, "{member} {epoch}");
     }
     send(&mut fixture, first_heartbeat("b", &["t1"]));
     send(&mut fixture, heartbeat("a", 2));
     send(&mut fixture, heartbeat_owning("a", 2, &[(1, &[0])]));
-    assert_eq!(fixture.commit(commit("a", 2)), "ok", "an older epoch, but it has had 0 since then");
+    assert_eq!(fixture.commit(commit("a", 2)), "ok", "a has owned partition 0 since epoch 2");
     let group = fixture.machine.consumer_group("g").unwrap();
     let id = "g".into();
     assert!(group.validate_offset_fetch(&id, Some(&"a".into()), 3).is_ok());
@@ -346,7 +339,7 @@ fn offset_commit_and_fetch_validate_the_member_epoch() {
     assert!(group.validate_offset_fetch(&id, None, -1).is_ok(), "an administrator");
     send(&mut fixture, heartbeat("a", -1));
     send(&mut fixture, heartbeat("b", -1));
-    assert_eq!(fixture.commit(commit("", -1)), "ok", "nobody is left");
+    assert_eq!(fixture.commit(commit("", -1)), "ok", "the group is empty");
 }
 
 #[test]
@@ -391,7 +384,7 @@ fn upgrade_during_the_first_rebalance_does_not_return_epoch_zero() {
     let by_regex =
         ConsumerHeartbeatParams { regex: Some("t.*".into()), ..first_heartbeat("new", &[]) };
     assert_eq!(send(&mut fixture, by_regex), "1 []");
-    assert!(fixture.take_response(parked_join).is_some(), "the classic member joins anew");
+    assert!(fixture.take_response(parked_join).is_some(), "the classic member must rejoin");
 }
 
 /// A JoinGroup of a classic consumer of topic `t1`.
@@ -408,14 +401,14 @@ fn a_classic_group_is_converted_when_a_consumer_joins_and_back_when_it_leaves() 
     let (member, ticket) = fixture.join_with_id(classic_join_as(""));
     fixture.advance_ms(10_000);
     let joined = fixture.expect_joined(ticket);
-    let all = b"\0\x01\0\0\0\x01\0\x02t1\0\0\0\x02\0\0\0\0\0\0\0\x01\xff\xff\xff\xff";
-    let ticket = fixture.sync(&joined, &[(&member, all)]);
+    let assigned_both = b"\0\x01\0\0\0\x01\0\x02t1\0\0\0\x02\0\0\0\0\0\0\0\x01\xff\xff\xff\xff";
+    let ticket = fixture.sync(&joined, &[(&member, assigned_both)]);
     fixture.expect_synced(ticket);
     fixture.config.consumer_migration_policy = crate::config::MigrationPolicy::Disabled;
     assert_eq!(
         send(&mut fixture, first_heartbeat("new", &["t1"])),
         "no group",
-        "not with this policy"
+        "upgrade is disabled"
     );
     fixture.config.consumer_migration_policy = crate::config::MigrationPolicy::Bidirectional;
     assert_eq!(send(&mut fixture, first_heartbeat("new", &["t1"])), "2 []");
@@ -428,16 +421,17 @@ fn a_classic_group_is_converted_when_a_consumer_joins_and_back_when_it_leaves() 
         }],
         ..join_as(&member)
     };
-    let both =
+    let owning_both =
         b"\0\x01\0\0\0\x01\0\x02t1\xff\xff\xff\xff\0\0\0\x01\0\x02t1\0\0\0\x02\0\0\0\0\0\0\0\x01";
-    let ticket = fixture.join(rejoin(both));
+    let ticket = fixture.join(rejoin(owning_both));
     let joined = fixture.expect_joined(ticket);
     assert_eq!((joined.generation_id, &*joined.leader), (1, ""));
     let ticket = fixture.sync(&joined, &[]);
-    let one = b"\0\x01\0\0\0\x01\0\x02t1\0\0\0\x01\0\0\0\0\xff\xff\xff\xff";
-    assert_eq!(&fixture.expect_synced(ticket)[..], one);
-    let first = b"\0\x01\0\0\0\x01\0\x02t1\xff\xff\xff\xff\0\0\0\x01\0\x02t1\0\0\0\x01\0\0\0\0";
-    let ticket = fixture.join(rejoin(first));
+    let assigned_first = b"\0\x01\0\0\0\x01\0\x02t1\0\0\0\x01\0\0\0\0\xff\xff\xff\xff";
+    assert_eq!(&fixture.expect_synced(ticket)[..], assigned_first);
+    let owning_first =
+        b"\0\x01\0\0\0\x01\0\x02t1\xff\xff\xff\xff\0\0\0\x01\0\x02t1\0\0\0\x01\0\0\0\0";
+    let ticket = fixture.join(rejoin(owning_first));
     assert_eq!(fixture.expect_joined(ticket).generation_id, 2);
     assert_eq!(send(&mut fixture, heartbeat("new", 2)), "2 [t1:1]");
     assert_eq!(fixture.describe("g").unwrap_err().to_string(), "Group g is not a classic group.");
@@ -475,7 +469,7 @@ fn failover_restores_the_group_and_renews_all_sessions() {
     assert_eq!(describe(&mut fixture).state, "Empty");
     let deleted = fixture.call(DeleteGroup { group_id: "g".into() }).summary();
     assert_eq!(deleted, "ok");
-    assert!(fixture.soft.topic_watches.is_empty(), "nothing is remembered of it");
+    assert!(fixture.soft.topic_watches.is_empty(), "the soft state is dropped");
     assert!(!fixture.machine.has_group("g"));
 }
 

@@ -96,15 +96,16 @@ fn commit_resolves_topics_before_it_validates_the_member() {
     on_virtual_time(async {
         let fixture = CoordinatorFixture::start().await;
         let group_id = fixture.group_id_for_partition(0);
-        let (none, t, other) =
-            (TopicId::NONE, TopicId(uuid::Uuid::from_u128(2)), TopicId(uuid::Uuid::from_u128(9)));
+        let none = TopicId::NONE;
+        let t = TopicId(uuid::Uuid::from_u128(2));
+        let other = TopicId(uuid::Uuid::from_u128(9));
         #[rustfmt::skip]
         let table: [(bool, Vec<OffsetCommitTopic>, &[&str]); 5] = [
-            (false, vec![topic(none, "t", &[0, 9]), topic(none, "ghost", &[0])],  &["t: no topic ok", "ghost: no topic"]),
-            (false, vec![topic(none, "ghost", &[0]), topic(none, "t", &[0])],     &["ghost: no topic", "t: ok"]),
-            (true,  vec![topic(t, "", &[0]), topic(other, "", &[0, 1])],          &[": no topic id no topic id", "t: ok"]),
-            (true,  vec![topic(none, "t", &[0])],                                 &["t: no topic id"]),
-            (false, vec![topic(none, "t", &[9])],                                 &["t: no topic"]),
+            (false, vec![topic(none, "t", &[0, 9]), topic(none, "ghost", &[0])], &["t: no topic ok", "ghost: no topic"]),
+            (false, vec![topic(none, "ghost", &[0]), topic(none, "t", &[0])],    &["ghost: no topic", "t: ok"]),
+            (true,  vec![topic(t, "", &[0]), topic(other, "", &[0, 1])],         &[": no topic id no topic id", "t: ok"]),
+            (true,  vec![topic(none, "t", &[0])],                                &["t: no topic id"]),
+            (false, vec![topic(none, "t", &[9])],                                &["t: no topic"]),
         ];
         for (by_topic_id, topics, expected) in table {
             let params = OffsetCommitParams {
@@ -118,9 +119,9 @@ fn commit_resolves_topics_before_it_validates_the_member() {
         let last = fixture.journal(0).entries().pop().and_then(|entry| entry.record);
         let last = last.map(|record| GroupRecord::decode(&record));
         let Some(Ok(Some(GroupRecord::Offset { value: Some(value), .. }))) = last else {
-            panic!("an offset was written: {last:?}");
+            panic!("expected an offset record: {last:?}");
         };
-        assert_eq!(value.topic_id, t, "kept with the offset, whether it came by name or by id");
+        assert_eq!(value.topic_id, t, "the topic id is stored with the offset");
         // A group-level error applies only to the partitions that exist.
         let params = OffsetCommitParams {
             group_id: group_id.clone(),
@@ -140,7 +141,8 @@ fn offsets_are_fetched_by_name_and_by_id() {
         fixture
             .commit(OffsetCommitParams { group_id: group_id.clone(), ..commit_as("", -1, 5) })
             .await;
-        let (t, other) = (TopicId(uuid::Uuid::from_u128(2)), TopicId(uuid::Uuid::from_u128(9)));
+        let t = TopicId(uuid::Uuid::from_u128(2));
+        let other = TopicId(uuid::Uuid::from_u128(9));
         let requested =
             |id, name: &str| OffsetFetchTopic { id, name: name.into(), partitions: vec![0] };
         let by_id = vec![requested(other, ""), requested(t, "")];
@@ -185,7 +187,8 @@ fn invalid_requests_are_rejected_before_the_group_lookup() {
         assert_eq!(join(no_group).await, rejection(GroupClientError::InvalidGroupId));
         for sent_ms in [5_999, 1_800_001] {
             let params = JoinParams { session_timeout_ms: sent_ms, ..join_as("m") };
-            let (min_ms, max_ms) = (6_000, 1_800_000);
+            let min_ms = 6_000;
+            let max_ms = 1_800_000;
             let error = GroupClientError::InvalidSessionTimeout { sent_ms, min_ms, max_ms };
             assert_eq!(join(params).await, rejection(error));
         }
@@ -223,7 +226,7 @@ fn deleting_a_topic_or_a_group_deletes_its_offsets() {
         assert_eq!(deleted.summary(), "no topic no topic no topic ok");
         let ids = vec![fixture.group_id_for_partition(0), "nobody".into()];
         let deleted = fixture.coordinator.delete_groups([ids.clone(), ids].concat()).await;
-        assert_eq!(deleted.len(), 2, "a group that is named twice is answered once");
+        assert_eq!(deleted.len(), 2, "a duplicate group id gets one result");
         assert_eq!(deleted[0].1, Ok(()));
         assert!(deleted[1].1.is_err());
         assert_eq!(counts(&fixture.coordinator), (1, 0));

@@ -76,14 +76,14 @@ impl CoordinatorFixture {
     }
 
     pub fn journal(&self, partition: i32) -> Arc<MemoryJournal> {
-        self.journals.lock().expect("no panic before")[&partition].clone()
+        self.journals.lock().expect("the lock is not poisoned")[&partition].clone()
     }
 
     /// Finds a group id that hashes to `partition` of `__consumer_offsets`.
     pub fn group_id_for_partition(&self, partition: i32) -> GroupId {
         let mut ids = (0..).map(|n| GroupId::from(format!("g{n}")));
         let id = ids.find(|id| self.coordinator.coordinator_partition(id) == partition);
-        id.expect("some group falls there")
+        id.expect("some group id hashes to every partition")
     }
 }
 
@@ -109,7 +109,7 @@ pub fn topic_records(name: &str, id: u128, brokers: &[i32]) -> Vec<MetadataRecor
 fn new_coordinator(env: &Env, config: &GroupConfig, journals: &MemoryJournals) -> GroupCoordinator {
     let shared_journals = journals.clone();
     let open_journal = move |partition| {
-        let mut shared_journals = shared_journals.lock().expect("no panic before");
+        let mut shared_journals = shared_journals.lock().expect("the lock is not poisoned");
         let journal = shared_journals.entry(partition).or_insert_with(MemoryJournal::new).clone();
         Some(journal as Arc<dyn Journal>)
     };

@@ -136,7 +136,8 @@ fn consumer_group_reports_which_deadline_a_member_missed() {
 
 #[test]
 fn only_existing_offsets_count_as_deleted() {
-    let (mut fixture, metrics) = (GroupFixture::new(), Metrics::new());
+    let mut fixture = GroupFixture::new();
+    let metrics = Metrics::new();
     fixture.commit(commit_as("", -1, 1));
     for _ in 0..2 {
         let topics = vec![("t".into(), vec![0, 7])];

@@ -97,8 +97,8 @@ impl GroupFixture {
 
     /// Replays one log entry, as the runtime does while loading and after an append.
     pub fn replay(&mut self, kind: EntryKind, record: Option<GroupRecord>) {
-        let at = Position(self.log.len() as i64);
-        self.machine.replay(ReplayEntry { kind, record: record.as_ref() }, at);
+        let position = Position(self.log.len() as i64);
+        self.machine.replay(ReplayEntry { kind, record: record.as_ref() }, position);
         self.log.extend(record);
     }
 
@@ -113,9 +113,10 @@ impl GroupFixture {
         self.responses.take(ticket)
     }
 
+    /// Submits a request that must not be parked, and returns its response.
     pub fn call<R: Request<GroupMachine>>(&mut self, request: R) -> R::Response {
         let ticket = self.submit(request);
-        self.take_response(ticket).expect("an answer at once")
+        self.take_response(ticket).expect("the request is not parked")
     }
 
     /// Advances the clock, firing timers in deadline order.
@@ -153,14 +154,14 @@ impl GroupFixture {
     pub fn expect_joined(&mut self, ticket: JoinTicket) -> JoinResult {
         match self.take_response(ticket) {
             Some(Ok(joined)) => joined,
-            other => panic!("not joined: {other:?}"),
+            other => panic!("expected a successful join, got {other:?}"),
         }
     }
 
     pub fn expect_join_error(&mut self, ticket: JoinTicket) -> JoinGroupError {
         match self.take_response(ticket) {
             Some(Err(rejection)) => rejection,
-            other => panic!("not refused: {other:?}"),
+            other => panic!("expected a rejected join, got {other:?}"),
         }
     }
 
@@ -191,7 +192,7 @@ impl GroupFixture {
     pub fn expect_synced(&mut self, ticket: SyncTicket) -> Bytes {
         match self.take_response(ticket) {
             Some(Ok(synced)) => synced.assignment,
-            other => panic!("not synced: {other:?}"),
+            other => panic!("expected a successful sync, got {other:?}"),
         }
     }
 

@@ -8,6 +8,7 @@ mod events;
 mod fixture;
 mod offsets;
 mod rebalance;
+mod rebalance_properties;
 mod sim;
 mod states;
 mod static_members;

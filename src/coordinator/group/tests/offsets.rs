@@ -45,7 +45,8 @@ fn long_metadata_is_rejected_for_its_partition_only() {
     for (text, times, expected) in table {
         let mut params = commit_as("", -1, 1);
         let mut long = params.topics[0].partitions[0].clone();
-        (long.partition, long.metadata) = (1, Some(text.repeat(times).into()));
+        long.partition = 1;
+        long.metadata = Some(text.repeat(times).into());
         params.topics[0].partitions.push(long);
         assert_eq!(fixture.commit(params), format!("ok {expected}"), "{text} {times}");
     }
@@ -69,14 +70,15 @@ fn fetch_returns_every_requested_partition() {
 
 #[test]
 fn fetch_hides_offsets_committed_for_another_topic_id() {
-    let (old, new) = (TopicId(uuid::Uuid::from_u128(1)), TopicId(uuid::Uuid::from_u128(2)));
+    let old = TopicId(uuid::Uuid::from_u128(1));
+    let new = TopicId(uuid::Uuid::from_u128(2));
     #[rustfmt::skip]
     let table = [
         // committed id, requested id, expected offset
-        (old,             old,           1),
-        (old,             new,           -1),
-        (old,             TopicId::NONE, 1),
-        (TopicId::NONE,   new,           1),
+        (old,           old,           1),
+        (old,           new,           -1),
+        (old,           TopicId::NONE, 1),
+        (TopicId::NONE, new,           1),
     ];
     for (committed, requested, offset) in table {
         let mut fixture = GroupFixture::new();
@@ -151,7 +153,7 @@ fn client_retention_overrides_broker_retention() {
     let params = OffsetCommitParams { retention_ms: Some(60_000), ..commit_as("", -1, 1) };
     fixture.commit(params);
     fixture.advance_ms(599_000);
-    assert_eq!(fixture.offsets().len(), 1, "looked for every ten minutes");
+    assert_eq!(fixture.offsets().len(), 1, "the expiry scan runs every ten minutes");
     fixture.advance_ms(1_000);
     assert_eq!((fixture.offsets().len(), fixture.state()), (0, "Dead"));
 }
@@ -221,14 +223,14 @@ fn groups_are_listed_by_state_and_type() {
     fixture.commit(OffsetCommitParams { group_id: "simple".into(), ..commit_as("", -1, 1) });
     #[rustfmt::skip]
     let table: [(&[&str], &[&str], &[&str]); 8] = [
-        (&[],                  &[],                     &["g consumer Stable", "simple  Empty"]),
-        (&["Stable"],          &[],                     &["g consumer Stable"]),
-        (&["sTaBlE", " empty "], &["CLASSIC"],          &["g consumer Stable", "simple  Empty"]),
-        (&["Empty"],           &["classic", "nope"],    &["simple  Empty"]),
-        (&["nope"],            &[],                     &[]),
-        (&["Dead"],            &[],                     &[]),
-        (&[],                  &["consumer"],           &[]),
-        (&[],                  &["nope"],               &[]),
+        (&[],                    &[],                  &["g consumer Stable", "simple  Empty"]),
+        (&["Stable"],            &[],                  &["g consumer Stable"]),
+        (&["sTaBlE", " empty "], &["CLASSIC"],         &["g consumer Stable", "simple  Empty"]),
+        (&["Empty"],             &["classic", "nope"], &["simple  Empty"]),
+        (&["nope"],              &[],                  &[]),
+        (&["Dead"],              &[],                  &[]),
+        (&[],                    &["consumer"],        &[]),
+        (&[],                    &["nope"],            &[]),
     ];
     for (states, types, expected) in table {
         let to_owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
@@ -279,7 +281,7 @@ fn records_are_those_that_kafka_writes() {
         panic!("{:?}", fixture.log);
     };
     let empty = GroupMetadata { state_timestamp_ms: Some(START_MS), ..GroupMetadata::default() };
-    assert_eq!(**first, empty, "a group is known from its first join on");
+    assert_eq!(**first, empty, "the first join writes an empty group");
     assert_eq!((second.generation_id, second.leader.clone()), (1, Some(member.member_id)));
     assert_eq!(second.state_timestamp_ms, Some(START_MS + 3_000), "when the generation began");
     assert_eq!(second.members[0].subscription, protocol("range").metadata);

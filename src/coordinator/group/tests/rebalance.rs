@@ -1,8 +1,6 @@
 //! Classic rebalances: which members the group waits for, for how long, and their responses.
 
 use bytes::Bytes;
-use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::fixture::*;
 use super::*;
@@ -19,15 +17,16 @@ fn the_first_rebalance_waits_for_latecomers_up_to_the_rebalance_timeout() {
     // (join times in ms, expected start of the generation in ms)
     #[rustfmt::skip]
     let table: [(&[u64], u64); 5] = [
-        (&[0],                            3_000),
-        (&[0, 2_999],                     6_000),
-        (&[0, 1_000, 2_000],              6_000),
-        (&[0, 2_000, 5_000, 8_000],       10_000), // the rebalance timeout is 10 s
-        (&[0, 2_000, 7_000],              6_000),  // too late for this generation
+        (&[0],                      3_000),
+        (&[0, 2_999],               6_000),
+        (&[0, 1_000, 2_000],        6_000),
+        (&[0, 2_000, 5_000, 8_000], 10_000), // the rebalance timeout is 10 s
+        (&[0, 2_000, 7_000],        6_000), // too late for this generation
     ];
     for (times, start_ms) in table {
         let mut fixture = GroupFixture::new();
-        let (mut now, mut tickets) = (0, Vec::new());
+        let mut now = 0;
+        let mut tickets = Vec::new();
         for time in times.iter().filter(|time| **time < start_ms) {
             fixture.advance_ms(time - now);
             now = *time;
@@ -71,7 +70,8 @@ fn join_v0_uses_its_session_timeout_for_the_rebalance_too() {
     let second = fixture.join(v0(""));
     fixture.advance_ms(3_000);
     let again = fixture.join(v0(&first.member_id));
-    let (first, second) = (fixture.expect_joined(again), fixture.expect_joined(second));
+    let first = fixture.expect_joined(again);
+    let second = fixture.expect_joined(second);
     assert_eq!((first.generation_id, second.generation_id), (2, 2));
     let ticket = fixture.sync(&first, &[]);
     fixture.expect_synced(ticket);
@@ -129,7 +129,8 @@ fn leader_that_does_not_rejoin_in_time_is_replaced() {
     fixture.advance_ms(29_999);
     assert_eq!(fixture.state(), "PreparingRebalance");
     fixture.advance_ms(1);
-    let (newcomer, follower) = (fixture.expect_joined(newcomer), fixture.expect_joined(follower));
+    let newcomer = fixture.expect_joined(newcomer);
+    let follower = fixture.expect_joined(follower);
     assert_eq!(newcomer.generation_id, 2);
     assert!([&newcomer, &follower].iter().any(|m| m.member_id == m.leader));
     assert_ne!(follower.leader, members[0].member_id);
@@ -198,7 +199,7 @@ fn pending_member_expires_and_unblocks_the_rebalance() {
     let pending = fixture.join(JoinParams { session_timeout_ms: 10_000, ..join_as("") });
     let pending = fixture.expect_join_error(pending).member_id;
     let ticket = fixture.join(join_as(&member.member_id));
-    assert_eq!(fixture.take_response(ticket), None, "the pending one is waited for");
+    assert_eq!(fixture.take_response(ticket), None, "the group waits for the pending member");
     fixture.advance_ms(10_000);
     assert_eq!(fixture.expect_joined(ticket).generation_id, 2);
     let late = fixture.join(join_as(&pending));
@@ -231,9 +232,9 @@ fn rejoin_rebalances_only_for_changed_protocols_or_the_leader() {
     #[rustfmt::skip]
     let table = [
         // member index, request, expected state
-        (0,      join_as(""), "CompletingRebalance"), // alone it is complete at once
-        (1,      join_as(""), "Stable"),
-        (1,      other(),      "PreparingRebalance"),
+        (0, join_as(""), "CompletingRebalance"), // the only member has rejoined
+        (1, join_as(""), "Stable"),
+        (1, other(),     "PreparingRebalance"),
     ];
     for (index, params, state) in table {
         let mut fixture = GroupFixture::new();
@@ -279,9 +280,9 @@ fn second_join_of_a_member_supersedes_the_first() {
 fn members_vote_for_a_protocol_that_all_support() {
     #[rustfmt::skip]
     let table: [(&[&[&str]], &str); 5] = [
-        (&[&["a", "b"], &["b", "a"], &["b", "a"]], "b"),
-        (&[&["a", "b"], &["b"]],                   "b"),
-        (&[&["x", "a", "b"], &["b", "a"], &["a", "b"]], "a"), // x is not common
+        (&[&["a", "b"], &["b", "a"], &["b", "a"]],              "b"),
+        (&[&["a", "b"], &["b"]],                                "b"),
+        (&[&["x", "a", "b"], &["b", "a"], &["a", "b"]],         "a"), // x is not common
         // Ties follow the iteration order of Java's HashMap.
         (&[&["range", "sticky"], &["sticky", "range"]],         "sticky"),
         (&[&["range", "roundrobin"], &["roundrobin", "range"]], "range"),
@@ -314,7 +315,7 @@ fn full_group_rejects_new_members_but_accepts_rejoins() {
     let third = fixture.join(join_as(""));
     assert_eq!(fixture.expect_join_error(third).error, full.clone().into());
     let again = fixture.join(join_as(&second_id));
-    assert!(fixture.take_response(again).is_none(), "who waits may ask again");
+    assert!(fixture.take_response(again).is_none(), "a member with a parked join may retry");
     fixture.expect_join_error(second);
     fixture.advance_ms(10_000);
     fixture.expect_joined(first);
@@ -352,7 +353,7 @@ fn stable_group_survives_failover_with_renewed_sessions() {
     fixture.advance_ms(44_999);
     assert_eq!(fixture.heartbeat(&members[0].member_id, 1), "ok");
     fixture.advance_ms(1);
-    assert_eq!(fixture.state(), "PreparingRebalance", "the silent one expired");
+    assert_eq!(fixture.state(), "PreparingRebalance", "the silent member expired");
 }
 
 #[test]
@@ -362,7 +363,7 @@ fn failover_discards_a_rebalance_in_progress() {
     let (newcomer, ticket) = fixture.join_with_id(join_as(""));
     fixture.fail_over();
     assert_eq!(fixture.state(), "Stable");
-    assert_eq!(fixture.take_response(ticket), None, "the runtime tells who waited");
+    assert_eq!(fixture.take_response(ticket), None, "failing parked joins is up to the runtime");
     assert_eq!(fixture.heartbeat(&members[0].member_id, 1), "ok");
     let again = fixture.join(join_as(&newcomer));
     assert_eq!(fixture.expect_join_error(again).error, GroupClientError::UnknownMember.into());
@@ -382,7 +383,7 @@ fn oversized_assignment_fails_the_sync_and_restarts_the_rebalance() {
     fixture.advance_ms(10_000);
     let member = fixture.expect_joined(ticket);
     let ticket = fixture.sync(&member, &[(&member.member_id, &LARGE)]);
-    assert_eq!(fixture.take_response(ticket).expect("an answer").summary(), "too large");
+    assert_eq!(fixture.take_response(ticket).expect("a response").summary(), "too large");
     assert_eq!(fixture.state(), "PreparingRebalance");
     let ticket = fixture.join(join_as(&member.member_id));
     let member = fixture.expect_joined(ticket);
@@ -407,158 +408,6 @@ fn names_too_long_for_a_record_are_rejected() {
     let commit = OffsetCommitParams { group_id: long, ..commit_as("", -1, 1) };
     assert_eq!(fixture.commit(commit), "name");
     assert!(fixture.log.is_empty());
-}
-
-/// One step of the property tests. A `usize` is the index of the client that acts.
-#[derive(Debug, Clone, Copy)]
-enum RebalanceStep {
-    Join(usize),
-    JoinStatic(usize),
-    Sync(usize),
-    Heartbeat(usize),
-    Leave(usize),
-    AdvanceMs(u64),
-    FailOver,
-}
-
-fn any_step() -> impl Strategy<Value = RebalanceStep> {
-    prop_oneof![
-        4 => (0..4usize).prop_map(RebalanceStep::Join),
-        2 => (0..2usize).prop_map(RebalanceStep::JoinStatic),
-        4 => (0..6usize).prop_map(RebalanceStep::Sync),
-        2 => (0..6usize).prop_map(RebalanceStep::Heartbeat),
-        1 => (0..6usize).prop_map(RebalanceStep::Leave),
-        4 => prop_oneof![Just(0), Just(100), Just(3_000), Just(20_000), Just(60_000)]
-            .prop_map(RebalanceStep::AdvanceMs),
-        1 => Just(RebalanceStep::FailOver),
-    ]
-}
-
-#[derive(Clone, Copy)]
-enum PendingRequest {
-    Join(JoinTicket),
-    Sync(SyncTicket),
-}
-
-/// A client's view of its membership, and its outstanding request.
-#[derive(Default, Clone)]
-struct ModelClient {
-    member_id: MemberId,
-    generation_id: i32,
-    is_leader: bool,
-    pending: Option<PendingRequest>,
-}
-
-impl ModelClient {
-    fn poll_response(&mut self, fixture: &mut GroupFixture) {
-        match self.pending {
-            Some(PendingRequest::Join(ticket)) => {
-                let Some(response) = fixture.take_response(ticket) else { return };
-                self.apply_join_response(response);
-            }
-            Some(PendingRequest::Sync(ticket)) => {
-                let Some(response) = fixture.take_response(ticket) else { return };
-                if response == Err(GroupClientError::UnknownMember.into()) {
-                    *self = Self::default();
-                }
-            }
-            None => {}
-        }
-        self.pending = None;
-    }
-
-    fn apply_join_response(&mut self, response: Result<JoinResult, JoinGroupError>) {
-        match response {
-            Ok(joined) => {
-                self.is_leader = joined.leader == joined.member_id;
-                assert_eq!(joined.members.is_empty(), !self.is_leader, "only a leader sees all");
-                (self.member_id, self.generation_id) = (joined.member_id, joined.generation_id);
-            }
-            Err(rejection) => match rejection.error {
-                GroupError::Retriable(RetriableGroupError::MemberIdRequired) => {
-                    self.member_id = rejection.member_id;
-                }
-                GroupError::Client(_) => *self = Self::default(),
-                _ => {}
-            },
-        }
-    }
-}
-
-fn run_steps(steps: &[RebalanceStep]) -> GroupFixture {
-    let mut fixture = GroupFixture::new();
-    let mut clients = vec![ModelClient::default(); 6];
-    let mut generation_id = 0;
-    for step in steps {
-        match *step {
-            RebalanceStep::Join(index) if clients[index].pending.is_none() => {
-                let params = join_as(&clients[index].member_id.clone());
-                clients[index].pending = Some(PendingRequest::Join(fixture.join(params)));
-            }
-            RebalanceStep::JoinStatic(index) => {
-                let name = ["i", "j"][index];
-                clients[index + 4] = ModelClient {
-                    pending: Some(PendingRequest::Join(fixture.join(static_join_as("", name)))),
-                    ..ModelClient::default()
-                };
-            }
-            RebalanceStep::Sync(index) if clients[index].pending.is_none() => {
-                let client = &clients[index];
-                let params = sync_as(&client.member_id, client.generation_id);
-                clients[index].pending = Some(PendingRequest::Sync(fixture.submit(params)));
-            }
-            RebalanceStep::Heartbeat(index) => {
-                fixture.heartbeat(&clients[index].member_id.clone(), clients[index].generation_id);
-            }
-            RebalanceStep::Leave(index) => {
-                fixture.call(leave_request(vec![leaving_member(
-                    &clients[index].member_id.clone(),
-                    None,
-                )]));
-            }
-            RebalanceStep::AdvanceMs(ms) => fixture.advance_ms(ms),
-            RebalanceStep::FailOver => {
-                fixture.fail_over();
-                generation_id =
-                    fixture.machine.classic_metadata("g").map_or(0, |group| group.generation_id);
-                clients.iter_mut().for_each(|client| client.pending = None);
-            }
-            RebalanceStep::Join(_) | RebalanceStep::Sync(_) => {}
-        }
-        clients.iter_mut().for_each(|client| client.poll_response(&mut fixture));
-        if let Some(classic) = fixture.soft.classic_groups.get("g") {
-            assert!(classic.generation_id >= generation_id, "the generation goes back");
-            generation_id = classic.generation_id;
-            let waiting = classic.members.values().filter(|m| m.awaiting_join.is_some()).count();
-            assert_eq!(classic.awaiting_join_count(), waiting, "the count of those that wait");
-            assert_eq!(
-                classic.members.is_empty(),
-                classic.leader.is_none(),
-                "a group has one leader"
-            );
-            assert!(classic.leader.iter().all(|leader| classic.members.contains_key(leader)));
-        }
-    }
-    fixture
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(256) })]
-    /// After any sequence of steps the group's counters are correct, its generation has not
-    /// decreased and no request got two responses. Left alone, it ends up empty or deleted.
-    #[test]
-    fn group_stays_consistent_and_eventually_empties(steps in prop::collection::vec(any_step(), 0..60)) {
-        let mut fixture = run_steps(&steps);
-        fixture.advance_ms(2 * 1_800_000);
-        prop_assert!(["Empty", "Dead"].contains(&fixture.state()));
-        prop_assert!(fixture.soft.classic_groups.is_empty(), "nothing lingers in memory");
-    }
-
-    /// Decisions are deterministic for given seeds.
-    #[test]
-    fn the_same_steps_write_the_same_log(steps in prop::collection::vec(any_step(), 0..40)) {
-        prop_assert_eq!(run_steps(&steps).log, run_steps(&steps).log);
-    }
 }
 
 #[test]

@@ -38,10 +38,10 @@ fn a_returning_static_member_takes_its_assignment_over_without_a_rebalance() {
     #[rustfmt::skip]
     let table = [
         // is leader, v9, skip_assignment, members in the response
-        (true,    true,  true,  2),
-        (true,    false, false, 0),
-        (false,   true,  false, 0),
-        (false,   false, false, 0),
+        (true,  true,  true,  2),
+        (true,  false, false, 0),
+        (false, true,  false, 0),
+        (false, false, false, 0),
     ];
     for (is_leader, can_skip_assignment, skips, member_count) in table {
         let mut fixture = GroupFixture::new();
@@ -118,13 +118,14 @@ fn a_member_replaced_while_the_leader_assigns_starts_a_rebalance() {
     let members: Vec<JoinResult> =
         tickets.into_iter().map(|ticket| fixture.expect_joined(ticket)).collect();
     let index = usize::from(members[0].member_id == members[0].leader);
-    let (follower, leader) = (&members[index], &members[1 - index]);
+    let follower = &members[index];
+    let leader = &members[1 - index];
     let parked_sync = fixture.submit(SyncParams {
         group_instance_id: Some(["i", "j"][index].into()),
         ..sync_as(&follower.member_id, 1)
     });
     let ticket = fixture.join(static_join_as("", ["i", "j"][index]));
-    assert_eq!(fixture.take_response(parked_sync).expect("an answer").summary(), "fenced");
+    assert_eq!(fixture.take_response(parked_sync).expect("a response").summary(), "fenced");
     assert_eq!((fixture.take_response(ticket), fixture.state()), (None, "PreparingRebalance"));
     assert_eq!(fixture.heartbeat(&leader.member_id, 1), "rebalance");
 }
@@ -147,7 +148,7 @@ fn static_members_are_kept_through_a_rebalance_until_their_session_ends() {
     );
     fixture.advance_ms(30_000);
     let joined = fixture.expect_joined(ticket);
-    assert_eq!((joined.generation_id, joined.members.len()), (2, 2), "the silent one counts");
+    assert_eq!((joined.generation_id, joined.members.len()), (2, 2), "no member was removed");
 }
 
 #[test]
@@ -157,7 +158,8 @@ fn rebalance_waits_for_session_expiry_if_no_static_member_rejoins() {
         fixture.join(JoinParams { session_timeout_ms: 200_000, ..static_join_as("", "i") });
     let dynamic = fixture.join_with_id(join_as("")).1;
     fixture.advance_ms(10_000);
-    let (static_member, dynamic) = (fixture.expect_joined(ticket), fixture.expect_joined(dynamic));
+    let static_member = fixture.expect_joined(ticket);
+    let dynamic = fixture.expect_joined(dynamic);
     let leader =
         if static_member.leader == static_member.member_id { &static_member } else { &dynamic };
     let ticket = fixture.sync(leader, &[]);
@@ -192,7 +194,8 @@ fn every_request_validates_the_instance_id_against_the_member_id() {
     let mut fixture = GroupFixture::new();
     let members = create_stable_static_group(&mut fixture);
     let (first, name) = &members[0];
-    let (wrong, unknown) = (members[1].1, "k");
+    let wrong = members[1].1;
+    let unknown = "k";
     #[rustfmt::skip]
     let table = [(*name, "ok"), (wrong, "fenced"), (unknown, "unknown member")];
     for (name, expected) in table {
@@ -213,7 +216,7 @@ fn every_request_validates_the_instance_id_against_the_member_id() {
         assert_eq!(fixture.commit(commit), expected);
         if expected != "ok" {
             let ticket = fixture.join(static_join_as(&first.member_id, name));
-            assert_eq!(fixture.take_response(ticket).expect("an answer").summary(), expected);
+            assert_eq!(fixture.take_response(ticket).expect("a response").summary(), expected);
         }
     }
 }

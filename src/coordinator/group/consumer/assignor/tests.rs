@@ -34,12 +34,12 @@ fn format_assignments(assigned: &[Assignment]) -> Vec<String> {
 
 #[test]
 fn range_splits_every_topic_the_same_way() {
-    let homogeneous = group(&[("a", &[1, 2]), ("b", &[1, 2]), ("c", &[1])], &[5, 2]);
+    let spec = group(&[("a", &[1, 2]), ("b", &[1, 2]), ("c", &[1])], &[5, 2]);
     assert_eq!(
-        format_assignments(&Assignor::Range.assign(&homogeneous)),
+        format_assignments(&Assignor::Range.assign(&spec)),
         ["1:0,1 2:0", "1:2,3 2:1", "1:4"]
     );
-    let mut with_static = homogeneous;
+    let mut with_static = spec;
     with_static.members[2].instance_id = Some("i".into());
     let assigned = Assignor::Range.assign(&with_static);
     assert_eq!(
@@ -51,8 +51,8 @@ fn range_splits_every_topic_the_same_way() {
 
 #[test]
 fn uniform_balances_across_topics() {
-    let homogeneous = group(&[("a", &[1, 2]), ("b", &[1, 2])], &[3, 2]);
-    assert_eq!(format_assignments(&Assignor::Uniform.assign(&homogeneous)), ["1:0,1,2", "2:0,1"]);
+    let spec = group(&[("a", &[1, 2]), ("b", &[1, 2])], &[3, 2]);
+    assert_eq!(format_assignments(&Assignor::Uniform.assign(&spec)), ["1:0,1,2", "2:0,1"]);
     let mixed = group(&[("a", &[1]), ("b", &[1, 2])], &[4, 2]);
     assert_eq!(format_assignments(&Assignor::Uniform.assign(&mixed)), ["1:0,1,2", "1:3 2:0,1"]);
 }
@@ -77,9 +77,9 @@ fn any_group() -> impl Strategy<Value = GroupSpec> {
     (members, proptest::collection::vec(0i32..8, 4)).prop_map(|(members, partitions)| {
         let partitions: BTreeMap<TopicId, i32> = (1..).map(topic).zip(partitions).collect();
         let mut taken = BTreeSet::new();
-        let members = members.into_iter().enumerate().map(|(n, (topics, wanted))| {
+        let members = members.into_iter().enumerate().map(|(n, (topics, candidates))| {
             let mut target = Assignment::new();
-            for (topic_number, partition) in wanted {
+            for (topic_number, partition) in candidates {
                 if taken.insert((topic_number, partition)) {
                     target.entry(topic(topic_number)).or_default().insert(partition);
                 }
@@ -108,10 +108,10 @@ proptest! {
                     }
                 }
             }
-            let wanted: BTreeSet<TopicId> =
+            let subscribed: BTreeSet<TopicId> =
                 group.members.iter().flat_map(|member| member.topics.clone()).collect();
-            let all = wanted.iter().map(|topic| group.partition_counts[topic] as usize).sum::<usize>();
-            prop_assert_eq!(owned.len(), all);
+            let total = subscribed.iter().map(|topic| group.partition_counts[topic] as usize).sum::<usize>();
+            prop_assert_eq!(owned.len(), total);
         }
     }
 
@@ -127,12 +127,12 @@ proptest! {
 
     #[test]
     fn uniform_sizes_differ_by_at_most_one_for_equal_subscriptions(group in any_group()) {
-        let mut homogeneous = group;
-        let topics = homogeneous.members[0].topics.clone();
-        homogeneous.members.iter_mut().for_each(|member| member.topics = topics.clone());
-        let sizes = Assignor::Uniform.assign(&homogeneous);
+        let mut spec = group;
+        let topics = spec.members[0].topics.clone();
+        spec.members.iter_mut().for_each(|member| member.topics = topics.clone());
+        let sizes = Assignor::Uniform.assign(&spec);
         let sizes = sizes.iter().map(|assignment| assignment.values().map(BTreeSet::len).sum::<usize>());
-        let (least, most) = sizes.fold((usize::MAX, 0), |(l, m), n| (l.min(n), m.max(n)));
-        prop_assert!(most - least <= 1);
+        let (min, max) = sizes.fold((usize::MAX, 0), |(l, m), n| (l.min(n), m.max(n)));
+        prop_assert!(max - min <= 1);
     }
 }

@@ -26,6 +26,7 @@ pub fn assign(group: &GroupSpec) -> Vec<Assignment> {
 /// An assignment under construction. Members are identified by their index in the group.
 struct AssignmentBuilder {
     assigned: Vec<Assignment>,
+    /// The number of partitions assigned to each member.
     sizes: Vec<usize>,
     /// The owner of each partition, by topic and partition index.
     owners: BTreeMap<TopicId, Vec<Option<usize>>>,

@@ -36,7 +36,7 @@ impl SimMember {
                 }
                 Err(JoinGroupError { member_id: issued_id, error }) => match error {
                     GroupError::Retriable(RetriableGroupError::MemberIdRequired) => {
-                        member_id = issued_id
+                        member_id = issued_id;
                     }
                     GroupError::Retriable(_) => self.sleep_up_to_ms(300).await,
                     // An earlier join, whose response was dropped, may have taken the instance id.
@@ -105,7 +105,7 @@ impl SimMember {
         else {
             return;
         };
-        assert!(result.is_err(), "a sync of a generation to come: {result:?}");
+        assert!(result.is_err(), "a sync with a future generation succeeded: {result:?}");
     }
 
     fn sync_params(&self, joined: &JoinResult, generation_id: i32) -> SyncParams {
@@ -159,7 +159,7 @@ impl SimMember {
                     return GenerationEnd::Rejoin;
                 }
                 Some(Err(error)) => {
-                    assert!(!is_in_time, "{} of {} is out: {error}", self.id, self.group_id);
+                    assert!(!is_in_time, "{} of {} was evicted: {error}", self.id, self.group_id);
                     return GenerationEnd::Evicted;
                 }
             }

@@ -35,7 +35,8 @@ impl SimMember {
             match response {
                 Some(Ok(result)) => self.apply_response(&mut state, result),
                 None | Some(Err(GroupError::Retriable(_))) => {
-                    (state.needs_full_heartbeat, state.may_be_fenced) = (true, true);
+                    state.needs_full_heartbeat = true;
+                    state.may_be_fenced = true;
                 }
                 Some(Err(error)) => {
                     if !self.reset_after_error(&mut state, &error) {
@@ -47,8 +48,9 @@ impl SimMember {
             self.sim.sleep_ms(100 + self.random.below(1_200)).await;
             if self.one_in(25) {
                 self.release_partitions();
-                (state.owned, state.needs_full_heartbeat, state.may_be_fenced) =
-                    (Vec::new(), true, true);
+                state.owned = Vec::new();
+                state.needs_full_heartbeat = true;
+                state.may_be_fenced = true;
                 self.sleep_up_to_ms(15_000).await;
             }
         }
@@ -85,10 +87,12 @@ impl SimMember {
     }
 
     fn apply_response(&self, state: &mut SimConsumerState, result: ConsumerHeartbeatResult) {
-        let (previous, epoch) = (state.epoch, result.member_epoch);
-        assert!(epoch >= previous, "{}: its epoch goes from {previous} to {epoch}", self.id);
+        let previous = state.epoch;
+        let epoch = result.member_epoch;
+        assert!(epoch >= previous, "{}: its epoch fell from {previous} to {epoch}", self.id);
         state.epoch = epoch;
-        (state.needs_full_heartbeat, state.may_be_fenced) = (false, false);
+        state.needs_full_heartbeat = false;
+        state.may_be_fenced = false;
         let Some(assignment) = result.assignment else { return };
         let target = assignment.get(&topic_t());
         let target: Vec<i32> = target.into_iter().flatten().copied().collect();
@@ -113,9 +117,15 @@ impl SimMember {
             | UnknownMember { .. }
             | UnknownState
             | UnknownInstance(_) => {
-                assert!(state.may_be_fenced, "{} of {} is out: {error}", self.id, self.group_id);
+                assert!(
+                    state.may_be_fenced,
+                    "{} of {} was evicted: {error}",
+                    self.id, self.group_id
+                );
                 self.release_partitions();
-                (state.epoch, state.owned, state.needs_full_heartbeat) = (0, Vec::new(), true);
+                state.epoch = 0;
+                state.owned = Vec::new();
+                state.needs_full_heartbeat = true;
                 true
             }
             _ => panic!("{} of {}: {error:?}", self.id, self.group_id),

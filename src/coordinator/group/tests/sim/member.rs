@@ -43,7 +43,8 @@ impl SimMember {
     pub fn new(
         sim: Arc<GroupSim>,
         id: u64,
-        (group_id, protocols): (GroupId, ProtocolMix),
+        group_id: GroupId,
+        protocols: ProtocolMix,
         random: Random,
     ) -> Self {
         let is_static = random.below(3) == 0;
@@ -100,7 +101,7 @@ impl SimMember {
         let response = clock
             .timeout_at(clock.deadline_in(Duration::from_millis(RESPONSE_TIMEOUT_MS)), request)
             .await;
-        assert!(response.is_some(), "{label} of {} in {} is not answered", self.id, self.group_id);
+        assert!(response.is_some(), "{label} of {} in {} timed out", self.id, self.group_id);
         response
     }
 
@@ -167,14 +168,15 @@ impl SimMember {
             by_topic_id: false,
         };
         let coordinator = self.sim.coordinator();
-        let fetched = self.await_response("a look", coordinator.fetch_offsets(params)).await;
+        let fetched =
+            self.await_response("an offset fetch", coordinator.fetch_offsets(params)).await;
         let Some(Ok(topics)) = fetched else { return };
         let committed = topics[0].partitions[0].offset;
         self.trace(&format!("committed {committed}"));
         let minimum = acknowledged.unwrap_or(-1);
         assert!(
             committed >= minimum,
-            "{partition}: {committed} is committed, {minimum} was promised"
+            "{partition}: fetched {committed}, but {minimum} was acknowledged"
         );
         if committed >= 0 {
             self.sim.model().acknowledge(&self.group_id, partition, committed);

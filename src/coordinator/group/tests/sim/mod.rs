@@ -38,7 +38,7 @@ const QUIET_PERIOD: Duration = Duration::from_secs(120);
 /// The state shared by all tasks of one run.
 struct GroupSim {
     env: Env,
-    cluster: Mutex<CoordinatorFixture>,
+    fixture: Mutex<CoordinatorFixture>,
     model: Mutex<GroupModel>,
     /// Set when all members have finished; there are no failovers after that.
     is_quiet: AtomicBool,
@@ -49,11 +49,11 @@ struct GroupSim {
 
 impl GroupSim {
     fn coordinator(&self) -> GroupCoordinator {
-        self.cluster().coordinator.clone()
+        self.fixture().coordinator.clone()
     }
 
-    fn cluster(&self) -> MutexGuard<'_, CoordinatorFixture> {
-        self.cluster.lock().expect("no member has panicked")
+    fn fixture(&self) -> MutexGuard<'_, CoordinatorFixture> {
+        self.fixture.lock().expect("no member has panicked")
     }
 
     fn model(&self) -> MutexGuard<'_, GroupModel> {
@@ -95,19 +95,20 @@ fn run_seed(seed: u64) -> GroupSimStats {
             tasks: Tasks::simulated(Random::seeded(random.next_u64())),
             ..simulated_env(random.next_u64())
         };
-        let cluster =
+        let fixture =
             CoordinatorFixture::start_with(env.clone(), random_config(&random), PARTITIONS).await;
-        let groups = [cluster.group_id_for_partition(0), cluster.group_id_for_partition(1)];
+        let groups = [fixture.group_id_for_partition(0), fixture.group_id_for_partition(1)];
         let sim = Arc::new(GroupSim {
             env: env.clone(),
-            cluster: Mutex::new(cluster),
+            fixture: Mutex::new(fixture),
             model: Mutex::default(),
             is_quiet: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
             prints_trace: std::env::var_os("OTTLA_SIM_TRACE").is_some(),
         });
         let drivers = (0..2).map(|partition| {
-            let (sim, random) = (sim.clone(), Random::seeded(random.next_u64()));
+            let sim = sim.clone();
+            let random = Random::seeded(random.next_u64());
             env.tasks.spawn_data(async move {
                 JournalDriver::new(&sim, partition, random).run(&sim).await
             })
@@ -115,18 +116,19 @@ fn run_seed(seed: u64) -> GroupSimStats {
         let drivers: Vec<_> = drivers.collect();
         let mixes = groups.map(|group_id| (group_id, ProtocolMix::choose(&random)));
         let members = (0..2 + random.below(7)).map(|id| {
-            let group = mixes[random.below(2) as usize].clone();
-            let member = SimMember::new(sim.clone(), id, group, Random::seeded(random.next_u64()));
+            let (group_id, protocols) = mixes[random.below(2) as usize].clone();
+            let random = Random::seeded(random.next_u64());
+            let member = SimMember::new(sim.clone(), id, group_id, protocols, random);
             env.tasks.spawn_data(member.run())
         });
         for member in members.collect::<Vec<_>>() {
-            member.await.expect("no promise is broken");
+            member.await.expect("no invariant is violated");
         }
         sim.is_quiet.store(true, Ordering::Relaxed);
         env.clock.sleep(QUIET_PERIOD).await;
         sim.is_over.store(true, Ordering::Relaxed);
         for driver in drivers {
-            driver.await.expect("no promise is broken");
+            driver.await.expect("no invariant is violated");
         }
         assert_groups_are_empty(&sim).await;
         sim.coordinator().stop();
@@ -150,7 +152,7 @@ fn random_config(random: &Random) -> GroupConfig {
 async fn assert_groups_are_empty(sim: &GroupSim) {
     let listed = sim.coordinator().list_groups(&ListGroupsParams::default()).await;
     for group in listed.expect("the groups") {
-        assert_eq!(group.state, "Empty", "{}: its members are long gone", group.group_id);
+        assert_eq!(group.state, "Empty", "{}: all members should have timed out", group.group_id);
     }
 }
 
@@ -166,7 +168,7 @@ struct JournalDriver {
 
 impl JournalDriver {
     fn new(sim: &GroupSim, partition: i32, random: Random) -> Self {
-        let journal = sim.cluster().journal(partition);
+        let journal = sim.fixture().journal(partition);
         journal.hold_commits();
         Self { partition, journal, random, epoch: 1, batch_ends: Vec::new() }
     }
@@ -211,18 +213,18 @@ impl JournalDriver {
         self.epoch += 1;
         self.journal.become_leader(self.epoch);
         if crashes {
-            sim.cluster().restart();
+            sim.fixture().restart();
         }
     }
 
     /// The shard's state must equal a replay of its whole journal, committed or not.
     async fn assert_state_matches_journal(&self, sim: &GroupSim) {
         let coordinator = sim.coordinator();
-        let group_id = sim.cluster().group_id_for_partition(self.partition);
-        let shard = coordinator.shard_for_group(&group_id).expect("a machine");
+        let group_id = sim.fixture().group_id_for_partition(self.partition);
+        let shard = coordinator.shard_for_group(&group_id).expect("the shard is running");
         let check = shard.read(|machine| {
             let replayed = format!("{:?}", replay_journal(&self.journal));
-            assert_eq!(format!("{machine:?}"), replayed, "state and journal have parted");
+            assert_eq!(format!("{machine:?}"), replayed, "the state differs from the journal");
         });
         // The closure runs at the first poll. Do not wait for the commit, which is this task's job.
         tokio::select! { biased; _ = check => {}, () = std::future::ready(()) => {} }
@@ -232,7 +234,7 @@ impl JournalDriver {
 fn replay_journal(journal: &MemoryJournal) -> GroupMachine {
     let mut machine = GroupMachine::default();
     for entry in journal.entries() {
-        let decode = |record| GroupRecord::decode(record).expect("a record").expect("a known one");
+        let decode = |record| GroupRecord::decode(record).expect("a record").expect("a known type");
         let record = entry.record.as_ref().map(decode);
         machine.replay(ReplayEntry { kind: entry.kind, record: record.as_ref() }, entry.position);
     }

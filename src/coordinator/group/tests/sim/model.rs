@@ -28,7 +28,7 @@ impl GroupModel {
         for partition in partitions {
             let key = (group_id.clone(), *partition);
             let other = self.owners.insert(key.clone(), member).filter(|other| *other != member);
-            assert_eq!(other, None, "{key:?} is given to {member} while another reads it");
+            assert_eq!(other, None, "{key:?} was assigned to {member} but still has an owner");
         }
     }
 

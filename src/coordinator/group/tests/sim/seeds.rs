@@ -32,7 +32,8 @@ fn the_same_seed_produces_the_same_run() {
 #[ignore = "for long runs: OTTLA_SIM_SEEDS=FIRST..END"]
 fn simulation_of_many_groups() {
     let seeds = seeds::from_env();
-    let (first, count) = (seeds.start, seeds.end - seeds.start);
+    let first = seeds.start;
+    let count = seeds.end - seeds.start;
     let total = run_seeds(seeds);
     println!(
         "simulation of groups: {count} seeds from {first}, {} assignments, {} commits, {} failovers",
