@@ -197,11 +197,12 @@ impl GroupDecider<'_> {
         }
         classic.refresh_subscribed_topics();
 
+        // Collect the ids first: the tombstones remove the members from the draft.
+        let members: Vec<MemberId> = draft.group.members.keys().cloned().collect();
         for change in tombstones(&draft.group) {
             draft.push(change);
         }
         draft.push_classic_record(GroupRecord::group(draft.id.clone(), classic.to_metadata()));
-        let members: Vec<MemberId> = draft.group.members.keys().cloned().collect();
         // A rebalance started in this draft continues as the classic one, which is reported below.
         draft.effects.retain(|effect| !matches!(effect, GroupEffect::RebalanceStarted(_)));
         self.write_draft(groups, &mut draft)?;

@@ -441,6 +441,23 @@ fn a_classic_group_is_converted_when_a_consumer_joins_and_back_when_it_leaves() 
 }
 
 #[test]
+fn timer_from_before_a_downgrade_does_not_fence_a_member_after_the_next_upgrade() {
+    let mut fixture = fixture_with_topics(&[2]);
+    let join = || JoinParams { rebalance_timeout_ms: 5_000, ..classic_join_as("old") };
+    send(&mut fixture, first_heartbeat("a", &["t1"]));
+    // The join arms the member's sync timer, and the group is downgraded before the member syncs.
+    fixture.call(join()).unwrap();
+    send(&mut fixture, heartbeat("a", LEAVE_EPOCH));
+    let joined = fixture.call(join()).unwrap();
+    fixture.call(sync_as("old", joined.generation_id)).unwrap();
+    assert_eq!(fixture.state(), "Stable");
+
+    send(&mut fixture, first_heartbeat("b", &["t1"]));
+    fixture.advance_ms(6_000);
+    assert_eq!(describe(&mut fixture).members.len(), 2);
+}
+
+#[test]
 fn incompatible_classic_member_is_rejected_without_a_member_id() {
     let mut fixture = fixture_with_topics(&[1]);
     send(&mut fixture, first_heartbeat("a", &["t1"]));
