@@ -348,7 +348,7 @@ fn warn_about_ignored_configs(delta: &MetadataDelta) {
         for ignored in ignored_configs(&delta.after).into_iter().filter(is_new) {
             let IgnoredSetting { name: key, value, reason, fallback } = ignored;
             let group = &*resource.name;
-            tracing::warn!(group, key, value, reason, %fallback, "ignoring an invalid group setting");
+            tracing::warn!(group, key, value, reason, %fallback, "group setting ignored");
         }
     }
 }

@@ -90,7 +90,7 @@ fn leadership_changes_produce_retriable_errors() {
     });
 }
 
-/// C051: unknown partitions are rejected individually, and the others are committed.
+/// Probe C051: unknown partitions are rejected individually, and the others are committed.
 #[test]
 fn commit_resolves_topics_before_it_validates_the_member() {
     on_virtual_time(async {

@@ -24,7 +24,7 @@ fn to_rows(topics: &[FetchedTopicOffsets]) -> Vec<(String, i32, i64, String, boo
     topics.iter().flat_map(topic_rows).collect()
 }
 
-/// C051: offsets may decrease, be negative, and be committed without group membership.
+/// Probe C051: offsets may decrease, be negative, and be committed without group membership.
 #[test]
 fn commit_stores_any_offset() {
     let mut fixture = GroupFixture::new();
@@ -52,7 +52,7 @@ fn long_metadata_is_rejected_for_its_partition_only() {
     }
 }
 
-/// C048: partitions without a committed offset get an entry too.
+/// Probe C048: partitions without a committed offset get an entry too.
 #[test]
 fn fetch_returns_every_requested_partition() {
     let mut fixture = GroupFixture::new();
@@ -215,7 +215,7 @@ fn topic_deletion_removes_only_the_offsets_of_that_topic() {
     assert_eq!(fixture.machine.offset_count(), 1);
 }
 
-/// C045: the filters that admin tools use.
+/// Probe C045: the filters that admin tools use.
 #[test]
 fn groups_are_listed_by_state_and_type() {
     let mut fixture = GroupFixture::new();
@@ -266,7 +266,7 @@ fn describe_shows_member_metadata_only_while_the_group_is_stable() {
     assert_eq!(fixture.describe("h"), Err(GroupClientError::GroupNotFound("h".to_owned()).into()));
 }
 
-/// C054: other programs read these records.
+/// Probe C054: other programs read these records.
 #[test]
 fn records_are_those_that_kafka_writes() {
     let mut fixture = GroupFixture::new();

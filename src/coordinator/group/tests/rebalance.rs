@@ -51,7 +51,7 @@ fn without_an_initial_delay_the_first_member_starts_at_once() {
     assert_eq!(fixture.expect_joined(ticket).generation_id, 1);
 }
 
-/// C039: v0 has a single timeout and no MEMBER_ID_REQUIRED round trip.
+/// Probe C039: v0 has a single timeout and no MEMBER_ID_REQUIRED round trip.
 #[test]
 fn join_v0_uses_its_session_timeout_for_the_rebalance_too() {
     let mut fixture = GroupFixture::new();
@@ -86,7 +86,7 @@ fn join_v0_uses_its_session_timeout_for_the_rebalance_too() {
     assert_eq!(fixture.last_group_record().members[0].rebalance_timeout_ms, 6_000);
 }
 
-/// C040: assignments are opaque bytes, and a missing one is empty rather than null.
+/// Probe C040: assignments are opaque bytes, and a missing one is empty rather than null.
 #[test]
 fn assignments_reach_their_members_byte_for_byte() {
     static LARGE: [u8; 70_000] = [7; 70_000];
@@ -342,7 +342,7 @@ fn a_group_above_a_lowered_limit_rebalances_when_it_is_loaded() {
     fixture.expect_joined(tickets[1]);
 }
 
-/// C099: a new coordinator restores the group from its record.
+/// Probe C099: a new coordinator restores the group from its record.
 #[test]
 fn stable_group_survives_failover_with_renewed_sessions() {
     let mut fixture = GroupFixture::new();

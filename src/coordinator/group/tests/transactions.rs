@@ -18,7 +18,7 @@ fn end_transaction(commit: bool) -> TxnEnd {
     TxnEnd { producer_id, producer_epoch, commit, coordinator_epoch: 0, transaction_version: 0 }
 }
 
-/// C053: only a fetch that requires stable offsets notices an open transaction.
+/// Probe C053: only a fetch that requires stable offsets notices an open transaction.
 #[test]
 fn transactional_offsets_become_visible_when_the_transaction_commits() {
     for commits in [true, false] {
