@@ -165,3 +165,34 @@ fn run_node(
         node.shut_down(SHUTDOWN_GRACE).await.map_err(Error::new)
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn default_brokers_run_side_by_side_inside_an_async_runtime() {
+        let net = crate::env::Net::default();
+        let brokers = [(); 2].map(|()| EmbeddedBroker::builder().start().unwrap());
+        assert_ne!(brokers[0].address(), brokers[1].address());
+        for broker in brokers {
+            net.connect(&broker.address().to_string()).await.unwrap();
+            broker.stop().unwrap();
+        }
+    }
+
+    #[test]
+    fn a_failed_startup_names_its_cause() {
+        let running = EmbeddedBroker::builder().start().unwrap();
+        let occupied = format!("PLAINTEXT://{}", running.address());
+        for (builder, cause) in [
+            (Builder::default().set("num.partition", "3"), "num.partition"),
+            (Builder::default().set("num.partitions", "many"), "many"),
+            (Builder::default().set("listeners", occupied), "cannot listen"),
+            (Builder::default().topic("a b", 1), "cannot create topic `a b`"),
+        ] {
+            let error = builder.start().unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
+        }
+    }
+}
