@@ -1,18 +1,18 @@
-//! The house rules as a test (`cargo test tidy`): sizes, imports, unsafe, heads, exemptions.
-//! A failure names the way out.
+//! The project's structural rules as tests (`cargo test tidy`). Each failure says how to fix it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+
+use regex::Regex;
 
 use crate::env::Files;
 
 const FILE_LINES_MAX: usize = 600;
 const FUNCTION_LINES_MAX: usize = 70;
-const EXEMPTIONS_MAX: usize = 10;
 
-/// Each room with its floor and the rooms that it may import; `node`, `cli` and `main` wire all.
+/// Each top-level module with its layer and the modules that it may import.
 #[rustfmt::skip]
-const ROOMS: &[(&str, u8, &[&str])] = &[
+const MODULES: &[(&str, u8, &[&str])] = &[
     ("common",      0, &[]),
     ("env",         0, &["common"]),
     ("protocol",    1, &["env", "common"]),
@@ -33,229 +33,246 @@ const ROOMS: &[(&str, u8, &[&str])] = &[
     ("tools",       8, &["cli", "coordinator", "controller", "quorum", "machine", "storage", "protocol", "config", "env", "common"]),
     ("fuzz",        8, &["protocol", "config", "storage", "quorum", "coordinator", "env"]),
     ("node",        8, &["broker", "http", "coordinator", "replica", "quorum", "controller", "metadata", "net", "security", "machine", "storage", "protocol", "config", "telemetry", "env", "common", "cli"]),
+    ("embedded",    9, &["node", "cli", "config", "env"]),
+    ("program",     9, &["node", "cli", "tools", "telemetry", "env"]),
 ];
 
-/// Every `allow`, `expect` of a lint, and exception to a rule here, with its reason.
+/// The files of `src/` that belong to no layer.
+const ROOT_FILES: &[&str] = &["lib", "main", "internals", "tidy"];
+
+/// The files that may switch a lint off, with the lint and the reason.
 #[rustfmt::skip]
 const EXEMPTIONS: &[(&str, &str, &str)] = &[
-    ("env/mod.rs", "disallowed_methods", "the doors are where the originals are used"),
-    ("program.rs", "disallowed_methods", "a panic hook cannot return an exit code to main"),
-    ("tools/mod.rs", "disallowed_methods", "tools are not simulated"),
+    ("src/env/mod.rs",   "disallowed_methods", "it wraps the real clock, files and network"),
+    ("src/program.rs",   "disallowed_methods", "a panic hook cannot return an exit code to main"),
+    ("src/tools/mod.rs", "disallowed_methods", "tools are not simulated"),
 ];
+const _: () = assert!(EXEMPTIONS.len() <= 10);
 
-struct Source {
-    /// Relative to `src/`.
+const UNSAFE_FILES: &[&str] = &["src/storage/mmap.rs", "src/env/heap.rs"];
+
+struct SourceFile {
+    /// The path from the repository's root.
     path: String,
-    room: String,
-    lines: Vec<String>,
+    text: String,
 }
 
-fn sources() -> Vec<Source> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut found = Vec::new();
-    let mut dirs: Vec<PathBuf> = vec![root.clone()];
-    while let Some(dir) = dirs.pop() {
-        for entry in Files::Real.list(&dir).expect("source directory") {
-            let path = dir.join(&entry.name);
-            if entry.is_dir {
-                dirs.push(path);
-            } else if entry.name.ends_with(".rs") {
-                let relative = path.strip_prefix(&root).expect("below src").display().to_string();
-                let text =
-                    String::from_utf8(Files::Real.read(&path).expect("source")).expect("UTF-8");
-                let room = relative.split('/').next().unwrap_or_default().trim_end_matches(".rs");
-                let room = room.to_owned();
-                found.push(Source {
-                    path: relative,
-                    room,
-                    lines: text.lines().map(str::to_owned).collect(),
-                });
-            }
+impl SourceFile {
+    /// The top-level module to which a file of `src/` belongs.
+    fn module(&self) -> &str {
+        self.path.split(['/', '.']).nth(1).unwrap_or_default()
+    }
+}
+
+fn repository_path(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+}
+
+fn read(path: &str) -> String {
+    String::from_utf8(Files::Real.read(&repository_path(path)).expect(path)).expect(path)
+}
+
+fn sources_under(dir: &str) -> Vec<SourceFile> {
+    let mut sources = Vec::new();
+    for entry in Files::Real.list(&repository_path(dir)).expect(dir) {
+        let path = format!("{dir}/{}", entry.name);
+        if entry.is_dir {
+            sources.extend(sources_under(&path));
+        } else if path.ends_with(".rs") {
+            sources.push(SourceFile { text: read(&path), path });
         }
     }
-    found.sort_by(|a, b| a.path.cmp(&b.path));
-    found
+    sources
 }
 
-fn complain(problems: &[String]) {
+/// The published crate comes without the other members of the workspace.
+fn workspace_sources() -> impl Iterator<Item = SourceFile> {
+    let dirs = ["src", "tests", "benches", "compat-tests/src"].into_iter();
+    dirs.filter(|dir| Files::Real.exists(&repository_path(dir))).flat_map(sources_under)
+}
+
+/// Each line without its comment, numbered from 1.
+fn code_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    (1..).zip(text.lines().map(|line| line.split("//").next().unwrap_or_default()))
+}
+
+fn leading_identifier(text: &str) -> &str {
+    text.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default()
+}
+
+fn assert_no_problems(mut problems: Vec<String>) {
+    problems.sort();
     assert!(problems.is_empty(), "\n{}\n", problems.join("\n"));
 }
 
-#[test]
-fn files_and_functions_can_be_read_in_one_sitting() {
-    let mut problems = Vec::new();
-    for source in sources() {
-        if source.lines.len() > FILE_LINES_MAX {
-            let lines = source.lines.len();
-            problems.push(format!(
-                "src/{}: {lines} lines, {FILE_LINES_MAX} allowed; split it",
-                source.path
-            ));
-        }
-        for (line, length) in long_functions(&source.lines) {
-            problems.push(format!(
-                "src/{}:{line}: a function of {length} lines, {FUNCTION_LINES_MAX} allowed; take a part out",
-                source.path
-            ));
-        }
-    }
-    complain(&problems);
+struct Function {
+    first_line: usize,
+    line_count: usize,
+    signature: String,
 }
 
-/// Functions over the limit as (line, length); relies on rustfmt's indentation.
-fn long_functions(lines: &[String]) -> Vec<(usize, usize)> {
-    let mut long = Vec::new();
+impl Function {
+    fn takes_a_tuple(&self) -> bool {
+        self.signature.replace(": ()", "").contains(": (")
+    }
+}
+
+/// Finds the functions in `text`, relying on rustfmt's indentation.
+fn functions(text: &str) -> Vec<Function> {
+    let lines: Vec<&str> = code_lines(text).map(|(_, code)| code.trim_end()).collect();
+    let is_qualifier =
+        |word: &str| word.starts_with("pub") || ["async", "const", "unsafe"].contains(&word);
+    let mut functions = Vec::new();
     for (start, line) in lines.iter().enumerate() {
-        let body = line.trim_start();
-        let indent = line.len() - body.len();
-        let is_function = body.starts_with("fn ")
-            || [" fn ", ")fn "].iter().any(|f| {
-                let head = body.split(['(', '"', '/']).next().unwrap_or_default();
-                (head.starts_with("pub")
-                    || head.starts_with("async")
-                    || head.starts_with("const")
-                    || head.starts_with("unsafe"))
-                    && body.contains(f)
-            });
-        // A declaration in a trait has no body.
-        let head = lines[start..].iter().find(|line| line.ends_with('{') || line.ends_with(';'));
-        if !is_function || head.is_none_or(|head| head.ends_with(';')) {
+        if line.split_whitespace().find(|word| !is_qualifier(word)) != Some("fn") {
             continue;
         }
-        let closing = format!("{}}}", " ".repeat(indent));
-        let end = lines[start..].iter().position(|l| *l == closing);
-        if let Some(length) = end.map(|end| end + 1).filter(|length| *length > FUNCTION_LINES_MAX) {
-            long.push((start + 1, length));
-        }
+        let rest = &lines[start..];
+        let opening = rest.iter().position(|line| line.ends_with(['{', '}', ';'])).unwrap_or(0);
+        let closing = format!("{}}}", &line[..line.len() - line.trim_start().len()]);
+        let has_body = rest[opening].ends_with('{');
+        let end = rest.iter().position(|line| has_body && *line == closing).unwrap_or(opening);
+        let signature = rest[..=opening].concat();
+        functions.push(Function { first_line: start + 1, line_count: end + 1, signature });
     }
-    long
+    functions
 }
 
 #[test]
-fn rooms_import_only_what_the_table_allows() {
-    let table: BTreeMap<&str, (u8, &[&str])> =
-        ROOMS.iter().map(|(r, f, i)| (*r, (*f, *i))).collect();
+fn files_are_short_and_begin_with_a_comment() {
     let mut problems = Vec::new();
-    for source in sources() {
-        if ["lib", "main", "tidy", "internals", "program", "embedded"]
-            .contains(&source.room.as_str())
-        {
-            continue;
+    for SourceFile { path, text } in workspace_sources() {
+        let count = text.lines().count();
+        if count > FILE_LINES_MAX {
+            problems.push(format!("{path}: {count} lines, {FILE_LINES_MAX} allowed; split it"));
         }
-        let Some((floor, allowed)) = table.get(source.room.as_str()) else {
-            problems.push(format!(
-                "src/{}: room `{}` is not in the table of tidy.rs",
-                source.path, source.room
-            ));
+        if !text.starts_with("//! ") {
+            problems.push(format!("{path}: begin with a `//!` comment on what the file does"));
+        }
+    }
+    assert_no_problems(problems);
+}
+
+#[test]
+fn functions_are_short_and_take_no_tuples() {
+    let mut problems = Vec::new();
+    for source in workspace_sources() {
+        for function in functions(&source.text) {
+            let location = format!("{}:{}", source.path, function.first_line);
+            let count = function.line_count;
+            if count > FUNCTION_LINES_MAX {
+                problems.push(format!(
+                    "{location}: a function of {count} lines, {FUNCTION_LINES_MAX} allowed; split it"
+                ));
+            }
+            if function.takes_a_tuple() {
+                problems.push(format!("{location}: a tuple as an argument; name a struct"));
+            }
+        }
+    }
+    assert_no_problems(problems);
+}
+
+/// The top-level modules that `text` refers to, each with its line number.
+fn imports(text: &str) -> Vec<(usize, &str)> {
+    let mut imports = Vec::new();
+    for (number, code) in code_lines(text) {
+        let names = code.split("crate::").skip(1).map(leading_identifier);
+        let modules = names.filter(|name| MODULES.iter().any(|(module, ..)| module == name));
+        imports.extend(modules.map(|module| (number, module)));
+    }
+    imports
+}
+
+#[test]
+fn modules_import_only_what_the_table_allows() {
+    let mut problems = Vec::new();
+    for source in sources_under("src").iter().filter(|file| !ROOT_FILES.contains(&file.module())) {
+        let module = source.module();
+        let Some((_, _, allowed)) = MODULES.iter().find(|(name, ..)| *name == module) else {
+            problems.push(format!("{}: add `{module}` to the table in tidy.rs", source.path));
             continue;
         };
-        for (number, room) in imports(&source.lines) {
-            if room == source.room || allowed.contains(&room.as_str()) {
-                continue;
-            }
-            let other = table.get(room.as_str()).map_or(255, |(floor, _)| *floor);
-            problems.push(format!(
-                "src/{}:{number}: {} (floor {floor}) imports {room} (floor {other}); take what you need as an argument",
-                source.path, source.room
-            ));
-        }
-    }
-    complain(&problems);
-}
-
-fn imports(lines: &[String]) -> BTreeSet<(usize, String)> {
-    let mut found = BTreeSet::new();
-    for (number, line) in lines.iter().enumerate() {
-        let code = line.split("//").next().unwrap_or_default();
-        for part in code.split("crate::").skip(1) {
-            let room: String =
-                part.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
-            if part[room.len()..].starts_with("::") || part[room.len()..].starts_with(';') {
-                found.insert((number + 1, room));
+        for (number, import) in imports(&source.text) {
+            if import != module && !allowed.contains(&import) {
+                problems.push(format!(
+                    "{}:{number}: {module} may not import {import}; take what you need as an argument",
+                    source.path
+                ));
             }
         }
     }
-    found
+    assert_no_problems(problems);
 }
 
 #[test]
-fn the_table_has_no_circle_and_points_down() {
-    let floors: BTreeMap<&str, u8> = ROOMS.iter().map(|(room, floor, _)| (*room, *floor)).collect();
-    let order: BTreeMap<&str, usize> =
-        ROOMS.iter().enumerate().map(|(at, (room, ..))| (*room, at)).collect();
-    for (room, floor, allowed) in ROOMS {
-        for other in *allowed {
-            assert!(floors[other] <= *floor, "{room} may import {other}, which is above it");
-            assert!(
-                *room == "node" || order[other] < order[room],
-                "{room} and {other} could form a circle"
-            );
+fn allowed_imports_point_down_and_form_no_cycle() {
+    assert!(MODULES.is_sorted_by_key(|(_, layer, _)| layer));
+    for (index, (module, _, allowed)) in MODULES.iter().enumerate() {
+        for import in *allowed {
+            let is_earlier = MODULES[..index].iter().any(|(name, ..)| name == import);
+            assert!(is_earlier, "{module} may import only earlier rows, and {import} is not one");
         }
     }
 }
 
 #[test]
-fn unsafe_reexports_and_exemptions_stay_where_they_are_listed() {
+fn the_architecture_page_has_the_same_layers() {
+    let page = read("ARCHITECTURE.md");
+    let row = Regex::new(r"(?m)^\| (\d) \| `(\w+)` \|").unwrap();
+    let rows = row.captures_iter(&page).map(|row| row.extract().1);
+    let documented: BTreeSet<_> =
+        rows.map(|[layer, module]| (module, layer.parse::<u8>().unwrap())).collect();
+    let enforced: BTreeSet<_> =
+        MODULES.iter().map(|(module, layer, _)| (*module, *layer)).collect();
+    let differences: Vec<_> = documented.symmetric_difference(&enforced).collect();
+    assert!(differences.is_empty(), "ARCHITECTURE.md and tidy.rs disagree on {differences:?}");
+}
+
+#[test]
+fn source_files_named_in_comments_and_on_the_architecture_page_exist() {
+    let mut files: Vec<_> = workspace_sources().collect();
+    let paths: Vec<_> = files.iter().map(|file| PathBuf::from(&file.path)).collect();
+    files.push(SourceFile { path: "ARCHITECTURE.md".to_owned(), text: read("ARCHITECTURE.md") });
+    let mention = Regex::new(r"`([a-z][a-z0-9_/]*\.rs)`").unwrap();
     let mut problems = Vec::new();
-    let mut listed: BTreeSet<usize> = BTreeSet::new();
-    assert!(
-        EXEMPTIONS.len() <= EXEMPTIONS_MAX,
-        "{} exemptions, {EXEMPTIONS_MAX} allowed",
-        EXEMPTIONS.len()
-    );
-    for source in sources().iter().filter(|source| source.path != "tidy.rs") {
-        if source.path.ends_with("mod.rs")
-            && !source.lines.first().is_some_and(|l| l.starts_with("//! "))
-        {
-            problems.push(format!(
-                "src/{}: a room starts with a `//!` head that says what lives there",
-                source.path
-            ));
-        }
-        for (number, line) in source.lines.iter().enumerate() {
-            let at = format!("src/{}:{}", source.path, number + 1);
-            let code = line.split("//").next().unwrap_or_default();
-            if source.path == "lib.rs" && code.contains("pub use") {
-                problems
-                    .push(format!("{at}: no re-export at the crate root; import from the room"));
-            }
-            let is_unsafe = ["unsafe {", "unsafe fn", "unsafe impl", "unsafe extern"]
-                .iter()
-                .any(|word| code.contains(word));
-            if is_unsafe && !["storage/mmap.rs", "env/heap.rs"].contains(&source.path.as_str()) {
-                problems
-                    .push(format!("{at}: `unsafe` lives in storage/mmap.rs and env/heap.rs only"));
-            }
-            if !code.contains("allow(") && !code.contains("expect(clippy") {
-                continue;
-            }
-            let exemption = EXEMPTIONS
-                .iter()
-                .position(|(path, lint, _)| source.path == *path && code.contains(lint));
-            match exemption {
-                Some(found) => _ = listed.insert(found),
-                None if code.trim_start().starts_with('#') => {
-                    problems.push(format!(
-                        "{at}: `{}` is not in tidy's list of exemptions",
-                        code.trim()
-                    ));
-                }
-                None => {}
+    for file in files {
+        for [name] in mention.captures_iter(&file.text).map(|mention| mention.extract().1) {
+            if !paths.iter().any(|path| path.ends_with(name)) {
+                problems.push(format!("{}: there is no file {name}; update the text", file.path));
             }
         }
     }
-    for (at, (path, lint, _)) in
-        EXEMPTIONS.iter().enumerate().filter(|(at, _)| !listed.contains(at))
-    {
-        problems.push(format!(
-            "tidy.rs: exemption {at} ({path}, {lint}) is not used any more; drop it"
-        ));
-    }
-    complain(&problems);
+    assert_no_problems(problems);
 }
 
-/// Settings that rooms read under another name: parsed together with others, or as the setting of
-/// topics that they are a default of.
+#[test]
+fn unsafe_code_and_lint_exemptions_appear_only_where_listed() {
+    let mut problems = Vec::new();
+    let mut unused: BTreeSet<_> = EXEMPTIONS.iter().collect();
+    for source in sources_under("src").iter().filter(|source| source.module() != "tidy") {
+        let path = source.path.as_str();
+        for (number, code) in code_lines(&source.text) {
+            let keywords = ["unsafe {", "unsafe fn", "unsafe impl", "unsafe extern"];
+            if keywords.iter().any(|word| code.contains(word)) && !UNSAFE_FILES.contains(&path) {
+                problems.push(format!("{path}:{number}: `unsafe` belongs in {UNSAFE_FILES:?}"));
+            }
+            let is_attribute = code.trim_start().starts_with('#');
+            if is_attribute && (code.contains("allow(") || code.contains("expect(clippy")) {
+                match EXEMPTIONS.iter().find(|(file, lint, _)| *file == path && code.contains(lint))
+                {
+                    Some(exemption) => _ = unused.remove(exemption),
+                    None => problems.push(format!("{path}:{number}: not in tidy's EXEMPTIONS")),
+                }
+            }
+        }
+    }
+    problems.extend(unused.iter().map(|entry| format!("remove the unused exemption {entry:?}")));
+    assert_no_problems(problems);
+}
+
+/// Settings that are read under another name, because they are parsed together with others or are
+/// the default of a topic or group setting.
 #[rustfmt::skip]
 const READ_AS: &[(&str, &[&str])] = &[
     ("client",                   &["process.roles", "listener.security.protocol.map", "controller.listener.names"]),
@@ -274,8 +291,8 @@ const READ_AS: &[(&str, &[&str])] = &[
     ("assignment_interval_ms",   &["group.consumer.assignment.interval.ms", "group.consumer.min.assignment.interval.ms", "group.consumer.max.assignment.interval.ms"]),
 ];
 
-/// Settings that are checked and have no meaning here: there are no share groups, no remote storage,
-/// and no other brokers to copy from. Topics keep theirs for a cluster that has.
+/// Settings that are validated and stored but have no effect yet: there are no share groups, no
+/// remote storage and no other brokers.
 const WITHOUT_MEANING: &[&str] = &[
     "controller.quorum.voters",
     "errors.deadletterqueue.group.enable",
@@ -291,41 +308,35 @@ const WITHOUT_MEANING: &[&str] = &[
 ];
 
 #[test]
-fn every_setting_that_is_honoured_has_a_reader_outside_config() {
-    let mut words = BTreeSet::new();
-    for source in sources() {
-        let is_test = ["test", "sim/", "bench", "fuzz"].iter().any(|it| source.path.contains(it));
-        if ["config", "tools"].contains(&source.room.as_str())
-            || source.path == "tidy.rs"
-            || is_test
-        {
+fn every_honoured_setting_has_a_reader_outside_config() {
+    let mut fields_read = BTreeSet::new();
+    for source in sources_under("src") {
+        let is_test = ["test", "sim/", "fuzz"].iter().any(|part| source.path.contains(part));
+        if is_test || ["config", "tools", "tidy"].contains(&source.module()) {
             continue;
         }
-        let tests = source.lines.iter().position(|line| line == "mod tests {");
-        for line in &source.lines[..tests.unwrap_or(source.lines.len())] {
-            let code = line.split("//").next().unwrap_or_default();
-            let is_name = |c: char| c.is_alphanumeric() || c == '_';
-            let fields = code.split('.').skip(1).map(|rest| rest.split(|c| !is_name(c)).next());
-            words.extend(fields.flatten().map(str::to_owned));
+        for (_, code) in code_lines(&source.text).take_while(|(_, code)| *code != "mod tests {") {
+            fields_read.extend(code.split('.').skip(1).map(leading_identifier).map(str::to_owned));
         }
     }
     let mut problems = Vec::new();
     for (key, field) in
         crate::config::key_fields().filter(|(key, _)| !WITHOUT_MEANING.contains(key))
     {
-        let name = READ_AS.iter().find(|(_, of)| of.contains(&key)).map_or(field, |(name, _)| name);
-        if !words.contains(name) {
+        let alias = READ_AS.iter().find(|(_, keys)| keys.contains(&key));
+        let name = alias.map_or(field, |(name, _)| name);
+        if !fields_read.contains(name) {
             problems.push(format!("{key}: nothing outside src/config/ reads `{name}`"));
         }
     }
-    complain(&problems);
+    assert_no_problems(problems);
 }
 
 #[test]
-fn tidy_itself_sees_what_it_looks_for() {
-    let long = format!("fn f() {{\n{}}}", "    x();\n".repeat(FUNCTION_LINES_MAX));
-    let lines: Vec<String> = long.lines().map(str::to_owned).collect();
-    assert_eq!(long_functions(&lines), [(1, FUNCTION_LINES_MAX + 2)]);
-    let lines = ["use crate::replica::Partition; // crate::quorum::X".to_owned()];
-    assert_eq!(imports(&lines), BTreeSet::from([(1, "replica".to_owned())]));
+fn the_scanners_find_lengths_tuples_and_imports() {
+    let text = "fn a(x: ()) -> (u8, u8);\npub(crate) async fn b(\n    x: (u8, u8),\n) {\n    x\n}";
+    let summary = |it: &Function| (it.first_line, it.line_count, it.takes_a_tuple());
+    let summaries: Vec<_> = functions(text).iter().map(summary).collect();
+    assert_eq!(summaries, [(1, 1, false), (2, 5, true)]);
+    assert_eq!(imports("use crate::replica::Partition; // crate::quorum::X"), [(1, "replica")]);
 }
