@@ -28,7 +28,8 @@ struct StandardStreams {
 
 impl StandardStreams {
     fn open() -> io::Result<Self> {
-        let on_loss = |lines| tracing::error!(lines, "log lines were lost, nobody took them");
+        let on_loss =
+            |lines| tracing::error!(lines, "log lines were lost: stderr was not being read");
         let stdout = BackgroundWriter::new("ottla-stdout", io::stdout(), |_| {})?;
         Ok(Self { stdout, stderr: BackgroundWriter::new("ottla-stderr", io::stderr(), on_loss)? })
     }
@@ -104,11 +105,11 @@ fn run_until_signal(options: NodeOptions, streams: &StandardStreams) -> Result<E
         ExitReason::Finished(Ok(Err(error))) => Err(error.into_failure()),
         ExitReason::Finished(Err(_)) => Err(Failure::runtime("the node has panicked, see the log")),
         ExitReason::StartupInterrupted(signal) => {
-            tracing::info!("{signal} during the start: ended, the next start goes on from there");
+            tracing::info!("{signal} interrupted startup; the next startup resumes it");
             Ok(ExitCode::SUCCESS)
         }
         ExitReason::ShutdownInterrupted(signal) => {
-            tracing::warn!("{signal} during the stop: ended at once, the next start recovers");
+            tracing::warn!("{signal} interrupted shutdown; the next startup recovers the logs");
             Ok(ExitCode::from(signal.exit_code()))
         }
     }

@@ -14,7 +14,7 @@ use super::topics::TopicList;
 #[derive(Debug, Parser)]
 #[command(name = "ottla", version, subcommand_negates_reqs = true, max_term_width = 100)]
 #[command(after_help = "\
-Settings are Kafka's keys. Each source stands over the ones before it: the file of --config, the
+Settings are Kafka's keys. Each source overrides the ones before it: the file of --config, the
 environment (KAFKA_NUM_PARTITIONS=3 sets num.partitions), the arguments.")]
 pub(super) struct Arguments {
     /// Read settings from a file in the syntax of Kafka's server.properties
@@ -38,10 +38,10 @@ pub(super) struct Arguments {
     /// Create a topic before the broker is ready; may be given several times (OTTLA_TOPICS)
     #[arg(long, value_name = "NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]...")]
     pub topic: Vec<TopicList>,
-    /// Keep data in a new directory that is removed at the end
+    /// Keep data in a new directory that is removed on exit
     #[arg(long, conflicts_with = "data_dir")]
     pub ephemeral: bool,
-    /// Check the settings, print them as a file of properties, passwords included, and end
+    /// Check the settings, print them as a file of properties, passwords included, and exit
     #[arg(long)]
     pub print_config: bool,
     #[command(subcommand)]

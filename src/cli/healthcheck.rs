@@ -39,12 +39,11 @@ async fn probe(stream: &mut Stream) -> io::Result<String> {
     match (&versions[..]).try_get_i16() {
         Ok(0) => {}
         Ok(code) => return Err(invalid_response(&format!("ApiVersions answered error {code}"))),
-        Err(_) => return Err(invalid_response("the answer to ApiVersions is cut")),
+        Err(_) => return Err(invalid_response("the ApiVersions response is truncated")),
     }
     // The body has an empty topic list and disallows auto-creation.
     let metadata = call(stream, METADATA, 4, &[0, 0, 0, 0, 0]).await?;
-    read_metadata(&metadata)
-        .ok_or_else(|| invalid_response("the answer to Metadata makes no sense"))
+    read_metadata(&metadata).ok_or_else(|| invalid_response("the Metadata response is malformed"))
 }
 
 /// Sends one request with header version 1 and an empty client id, and returns the response body.
@@ -59,12 +58,12 @@ async fn call(stream: &mut Stream, key: i16, version: i16, body: &[u8]) -> io::R
     stream.write_all(&frame).await?;
     let size = usize::try_from(stream.read_i32().await?).unwrap_or(usize::MAX);
     if !(4..=RESPONSE_BYTES_MAX).contains(&size) {
-        return Err(invalid_response("what answers there is no Kafka broker"));
+        return Err(invalid_response("the server is not a Kafka broker"));
     }
     let mut response = vec![0; size];
     stream.read_exact(&mut response).await?;
     if (&response[..]).get_i32() != i32::from(key) {
-        return Err(invalid_response("the answer belongs to another request"));
+        return Err(invalid_response("the response has the wrong correlation id"));
     }
     response.drain(..4);
     Ok(response)
@@ -136,10 +135,10 @@ mod tests {
         let table = [
             (vec![0, 0],  metadata(1), "healthy: cluster Xy, brokers 1"),
             (vec![0, 0],  metadata(3), "healthy: cluster Xy, brokers 3"),
-            (vec![0, 0],  metadata(0), "the answer to Metadata makes no sense"),
-            (vec![0, 0],  vec![0; 5],  "the answer to Metadata makes no sense"),
+            (vec![0, 0],  metadata(0), "the Metadata response is malformed"),
+            (vec![0, 0],  vec![0; 5],  "the Metadata response is malformed"),
             (vec![0, 35], metadata(1), "ApiVersions answered error 35"),
-            (vec![0],     metadata(1), "the answer to ApiVersions is cut"),
+            (vec![0],     metadata(1), "the ApiVersions response is truncated"),
         ];
         for (versions, metadata, line) in table {
             let (mut client, server) = Stream::pair(4096);

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use crate::config::{ConfigMap, strip_quotes, topic};
 
 const SYNTAX_HINT: &str = "write NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]..., such as orders:3 or \
-                    users:1:cleanup.policy=compact, with numbers from 1 on";
+                    users:1:cleanup.policy=compact, with positive numbers";
 
 /// A topic that is created at the start unless it exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl FromStr for TopicSpec {
         let fields: Vec<_> = text.split(':').map(str::trim).collect();
         let first_setting = fields.iter().position(|field| field.contains('='));
         let (head, settings) = fields.split_at(first_setting.unwrap_or(fields.len()));
-        let malformed = || format!("`{text}` is no topic: {SYNTAX_HINT}");
+        let malformed = || format!("`{text}` is not a valid topic: {SYNTAX_HINT}");
         let name = head.first().filter(|name| !name.is_empty() && head.len() <= 3);
         let name = (*name.ok_or_else(malformed)?).to_owned();
         let partitions = parse_positive(head.get(1).copied()).ok_or_else(malformed)?;
@@ -114,10 +114,10 @@ mod tests {
     fn a_mistake_is_named_with_its_topic() {
         #[rustfmt::skip]
         let table = [
-            ("a;b:0",                "`b:0` is no topic"),
-            ("a:1:1:compact",        "`a:1:1:compact` is no topic"),
-            ("retention.ms=5",       "`retention.ms=5` is no topic"),
-            (":3",                   "`:3` is no topic"),
+            ("a;b:0",                "`b:0` is not a valid topic"),
+            ("a:1:1:compact",        "`a:1:1:compact` is not a valid topic"),
+            ("retention.ms=5",       "`retention.ms=5` is not a valid topic"),
+            (":3",                   "`:3` is not a valid topic"),
             ("a:retention=5",        "topic `a`: Unknown topic config name: retention"),
             ("a:retention.ms=5,b:3", "`;` before another topic"),
         ];
