@@ -147,7 +147,7 @@ impl Drop for ControlThread {
     }
 }
 
-/// Runs a node from startup to shutdown. Its background tasks end when the runtimes are dropped.
+/// Runs a node from startup to shutdown.
 fn run_node(
     options: NodeOptions,
     ready: mpsc::Sender<SocketAddr>,
@@ -157,13 +157,20 @@ fn run_node(
     let runtimes = Runtimes::new(&options.config, budget)
         .map_err(|error| Error(format!("cannot start the runtime: {error}")))?;
     options.notices.log();
-    runtimes.control.block_on(async {
+    let ephemeral_dir = options.is_ephemeral.then(|| options.config.log.directories()[0].clone());
+    let result = runtimes.control.block_on(async {
         let node = Node::start(options, runtimes.env.clone()).await.map_err(Error::new)?;
         // `Builder::start` holds the receiver until it gets this.
         let _ = ready.send(node.address());
         let _ = stop_signal.await;
         node.shut_down(SHUTDOWN_GRACE).await.map_err(Error::new)
-    })
+    });
+    runtimes.shut_down(SHUTDOWN_GRACE);
+    if let Some(dir) = ephemeral_dir.filter(|_| result.is_err()) {
+        // The node removes it only in a clean shutdown, and may have failed before creating it.
+        let _ = Files::Real.remove_dir_all(dir.as_ref());
+    }
+    result
 }
 
 #[cfg(test)]

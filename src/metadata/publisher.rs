@@ -72,6 +72,10 @@ impl Publisher {
         subscribers.push(Box::new(subscriber));
     }
 
+    pub fn unsubscribe_all(&self) {
+        self.subscribers.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
     /// Applies committed entries, which must be in order and without gaps. Entries that are already
     /// applied are skipped, so the log may be reread after a snapshot.
     ///

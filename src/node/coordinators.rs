@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
-use super::quorum::ControllerServer;
+use super::NodeContext;
+use super::controller_server::ControllerServer;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use crate::broker::LocalMarkerWriter;
 use crate::common::BrokerId;
@@ -13,7 +14,6 @@ use crate::controller::ProducerIdAllocator;
 use crate::coordinator::JournalProvider;
 use crate::coordinator::group::{GroupCoordinator, GroupEffectHandler};
 use crate::coordinator::txn::{ProducerIdSource, TxnCoordinator};
-use crate::env::{Env, Headroom};
 use crate::machine::Journal;
 use crate::metadata::{GROUP_TOPIC, TXN_TOPIC};
 use crate::protocol::batch::Compression;
@@ -36,12 +36,12 @@ pub struct DynamicSettings {
 }
 
 impl DynamicSettings {
-    pub fn subscribe(&self, reconfiguration: &mut DynamicConfigPublisher) {
+    pub fn subscribe(&self, dynamic_config: &mut DynamicConfigPublisher) {
         let Self { group, txn } = self.clone();
-        reconfiguration.subscribe(Reconfigurable::Groups, move |update| {
+        dynamic_config.subscribe(Reconfigurable::Groups, move |update| {
             group.store(Arc::new(update.config.group.clone()));
         });
-        reconfiguration.subscribe(Reconfigurable::Transactions, move |update| {
+        dynamic_config.subscribe(Reconfigurable::Transactions, move |update| {
             txn.store(Arc::new(update.config.txn.clone()));
         });
     }
@@ -49,12 +49,12 @@ impl DynamicSettings {
 
 impl Coordinators {
     pub fn new(
-        env: &Env,
+        context: &NodeContext,
         config: &Arc<ArcSwap<BrokerConfig>>,
-        headroom: &Headroom,
-        metadata: &ControllerServer,
-        (metrics, replicas): (&Arc<Metrics>, &Arc<Replicas>),
+        controller: &ControllerServer,
+        replicas: &Arc<Replicas>,
     ) -> Self {
+        let NodeContext { env, metrics, headroom, .. } = context;
         let current = config.load();
         let id = BrokerId(current.node.node_id);
         let group = Arc::new(ArcSwap::from_pointee(current.group.clone()));
@@ -72,11 +72,11 @@ impl Coordinators {
         let markers = LocalMarkerWriter {
             env: env.clone(),
             config: config.clone(),
-            publisher: metadata.publisher.clone(),
+            publisher: controller.publisher.clone(),
             replicas: replicas.clone(),
             groups: groups.clone(),
         };
-        let producer_ids = Arc::new(ProducerIdAllocator::new(metadata.handle.clone(), id));
+        let producer_ids = Arc::new(ProducerIdAllocator::new(controller.handle.clone(), id));
         let txns = Arc::new(TxnCoordinator::new(
             env.clone(),
             id,

@@ -25,7 +25,7 @@ const SHARED_MIN: usize = 24;
 /// Segments that may be open at once in each of `dirs` log directories.
 pub fn segments_max(dirs: usize) -> usize {
     if let Some(reason) = shortage_reason(dirs) {
-        tracing::error!(reason, "the node may fail at any time");
+        tracing::error!(reason, "too few file descriptors, the node may fail; raise the limit");
     }
     (shared_count(limit(), dirs) / 4 / dirs.max(1)).max(1)
 }

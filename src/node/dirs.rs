@@ -6,27 +6,29 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::controller_server::MetadataDir;
 use super::error::NodeError;
-use super::{MemoryBudget, descriptors, import, lost_replicas, quorum};
+use super::{NodeContext, descriptors, import, settings};
 use crate::common::BrokerId;
-use crate::config::BrokerConfig;
-use crate::controller::{AssignDirectoriesParams, ControllerHandle, FailDirectoriesParams};
+use crate::config::{BrokerConfig, METADATA_DIR_NAME};
 use crate::env::{Env, Files, Tasks};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
-use crate::replica::{
-    AssignDirsCallback, Replicas, ReplicasConfig, ReportFailedDirsCallback, is_assigned_directory,
-};
+use crate::replica::{Replicas, ReplicasConfig, is_assigned_directory};
 use crate::storage::{LockedDir, LogDir, LogDirOptions, LogDirOwner, StorageError};
-use crate::telemetry::Metrics;
+
+/// The directories of `log.dirs`.
+pub struct LogDirs {
+    /// There is at least one.
+    pub online: Vec<LogDir>,
+    /// The absolute paths of the directories that failed with an I/O error.
+    pub offline: Vec<String>,
+}
 
 /// The directories of a node, validated and opened.
 pub struct OpenedDirs {
-    /// The online log directories; there is at least one.
-    pub dirs: Vec<LogDir>,
-    /// The absolute paths of the directories that failed with an I/O error.
-    pub offline: Vec<String>,
-    pub metadata: quorum::MetadataDir,
+    pub log_dirs: LogDirs,
+    pub metadata: MetadataDir,
     /// Kafka's metadata, if this is the first startup on directories that Kafka wrote or formatted.
     pub imported: Option<import::ImportedMetadata>,
 }
@@ -91,7 +93,7 @@ impl LockedDirs {
 
     /// Called when `parent` has no metadata log. Fails if a log directory has been used before,
     /// because its metadata must then be somewhere else. For `is_prepared`, see
-    /// [`quorum::MetadataDir::is_prepared`].
+    /// [`MetadataDir::is_prepared`].
     fn check_unused(
         &self,
         files: &Files,
@@ -99,7 +101,7 @@ impl LockedDirs {
         is_prepared: bool,
     ) -> Result<(), NodeError> {
         let has_metadata = |dir: &&LockedDir| {
-            let names = files.list(&dir.path().join(quorum::DIR_NAME)).unwrap_or_default();
+            let names = files.list(&dir.path().join(METADATA_DIR_NAME)).unwrap_or_default();
             // A killed startup may have left a half-written `.tmp` file.
             let is_log = |name: &str| !name.starts_with('.') && !name.ends_with(".tmp");
             dir.path() != parent && names.iter().any(|entry| is_log(&entry.name))
@@ -132,7 +134,7 @@ impl LockedDirs {
             import::read_kafka_metadata(self.identity.node_id, files, parent, &inspections)?;
         if let Some(import::ImportedMetadata::Cluster(records)) = &mut imported {
             self.dirs.iter().try_for_each(check_message_format)?;
-            lost_replicas::mark_lost_replicas(records, self.identity.node_id, &inspections);
+            import::mark_lost_replicas(records, self.identity.node_id, &inspections);
         }
         Ok(imported)
     }
@@ -182,14 +184,9 @@ impl LockedDirs {
         }
     }
 
-    /// Returns the opened directories and the paths of the offline ones. The metadata's directory
-    /// is formatted first, so that the next startup recognises an interrupted one.
-    fn open(
-        self,
-        env: &Env,
-        options: &LogDirOptions,
-        parent: &Path,
-    ) -> Result<(Vec<LogDir>, Vec<String>), NodeError> {
+    /// Opens the directories, formatting new ones. The metadata's directory comes first, so that the
+    /// next startup recognises an interrupted one.
+    fn open(self, env: &Env, options: &LogDirOptions, parent: &Path) -> Result<LogDirs, NodeError> {
         let Self { dirs, mut offline, mut identity } = self;
         let mut opened = Vec::with_capacity(dirs.len());
         let mut in_order: Vec<_> = dirs.into_iter().enumerate().collect();
@@ -216,7 +213,10 @@ impl LockedDirs {
         }
         match offline.pop() {
             Some((_, error)) if opened.is_empty() => Err(error.into()),
-            _ => Ok((opened.into_iter().map(|(_, dir)| dir).collect(), offline_paths)),
+            _ => Ok(LogDirs {
+                online: opened.into_iter().map(|(_, dir)| dir).collect(),
+                offline: offline_paths,
+            }),
         }
     }
 }
@@ -258,7 +258,7 @@ pub fn open(
     let metadata_home = locked.dirs.iter().find(|dir| dir.path() == parent);
     let (is_dedicated, is_formatted) =
         (metadata_home.is_none(), metadata_home.is_some_and(LockedDir::is_formatted));
-    let mut metadata = quorum::MetadataDir::inspect(env, &parent, &locked.identity, is_dedicated)?;
+    let mut metadata = MetadataDir::inspect(env, &parent, &locked.identity, is_dedicated)?;
     if metadata.is_fresh() {
         locked.check_unused(&env.files, &parent, is_formatted || metadata.is_prepared())?;
     } else if is_dedicated && !metadata.has_cluster_id() {
@@ -294,23 +294,24 @@ pub fn open(
         reserve_bytes: config.ottla.disk_reserve_bytes.map(i64::unsigned_abs),
         written_by_kafka: matches!(imported, Some(import::ImportedMetadata::Cluster(_))),
     };
-    let (dirs, offline) = locked.open(env, &options, &parent)?;
-    if let Some(metadata_home) = dirs.iter().find(|dir| dir.path() == parent) {
+    let log_dirs = locked.open(env, &options, &parent)?;
+    if let Some(metadata_home) = log_dirs.online.iter().find(|dir| dir.path() == parent) {
         metadata.set_directory_id(metadata_home.directory_id());
     }
-    Ok(OpenedDirs { dirs, offline, metadata, imported })
+    Ok(OpenedDirs { log_dirs, metadata, imported })
 }
 
 /// Opens the logs in all directories.
 pub fn open_replicas(
-    (config, image): (&BrokerConfig, &Image),
-    env: &Env,
-    metrics: &Arc<Metrics>,
-    (dirs, offline_dirs): (Vec<LogDir>, Vec<String>),
-    last_epoch: Option<i64>,
-    budget: MemoryBudget,
+    context: &NodeContext,
+    config: &BrokerConfig,
+    image: &Image,
+    log_dirs: LogDirs,
+    previous_epoch: Option<i64>,
 ) -> Result<Arc<Replicas>, NodeError> {
-    let (parent, tasks) = (metadata_parent(config), env.tasks.clone());
+    let NodeContext { env, metrics, budget, .. } = context;
+    let parent = metadata_parent(config);
+    let tasks = env.tasks.clone();
     let settings = ReplicasConfig {
         broker_id: BrokerId(config.node.node_id),
         topic_defaults: config.topic_defaults.clone(),
@@ -321,14 +322,21 @@ pub fn open_replicas(
         },
         fetch_bytes_max: config.network.fetch_max_bytes,
         memory: budget.replica_limits(),
-        session_slots: super::session_slots(config),
-        directories: super::settings::directory_settings(config),
-        unopened_dirs: offline_dirs,
+        session_slots: settings::session_slots(config),
+        directories: settings::directory_settings(config),
+        unopened_dirs: log_dirs.offline,
         on_dir_failed: Box::new(move |dir, was_last| {
             abort_if_essential(&tasks, dir, was_last, &parent)
         }),
     };
-    Ok(Replicas::open(settings, env.clone(), metrics.clone(), dirs, last_epoch, image)?)
+    Ok(Replicas::open(
+        settings,
+        env.clone(),
+        metrics.clone(),
+        log_dirs.online,
+        previous_epoch,
+        image,
+    )?)
 }
 
 /// Aborts the process if the failed directory was the last one or held the metadata.
@@ -340,66 +348,6 @@ fn abort_if_essential(tasks: &Tasks, dir: &Path, was_last: bool, metadata: &Path
     };
     tracing::error!(dir = %dir.display(), "the {which} log directory failed, stopping");
     tasks.abort_process();
-}
-
-/// Moves replicas between directories, and reports assignments and failures to the controller.
-pub fn run_directory_tasks(
-    replicas: Arc<Replicas>,
-    controller: &ControllerHandle,
-    broker: BrokerId,
-) -> impl Future<Output = ()> + use<> {
-    let report_failures = failure_reporter(controller.clone(), broker);
-    replicas.mover.clone().run(assignment_reporter(controller.clone(), broker), report_failures)
-}
-
-/// Reports to the controller which directories hold this broker's replicas.
-fn assignment_reporter(controller: ControllerHandle, broker: BrokerId) -> AssignDirsCallback {
-    Box::new(move |replicas| {
-        let controller = controller.clone();
-        Box::pin(async move {
-            let Some(node) = controller.image().broker(broker).cloned() else { return false };
-            let replica_count = replicas.len();
-            let request = AssignDirectoriesParams { broker, broker_epoch: node.epoch, replicas };
-            match controller.submit(request).await {
-                Ok(Ok(assigned_count)) => assigned_count == replica_count,
-                Ok(Err(error)) => {
-                    tracing::warn!(%error, "replica directories were not taken by the controller");
-                    false
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "the controller was not told of replica directories");
-                    false
-                }
-            }
-        })
-    })
-}
-
-/// Reports this broker's failed directories to the controller.
-fn failure_reporter(controller: ControllerHandle, broker: BrokerId) -> ReportFailedDirsCallback {
-    Box::new(move |failed| {
-        let controller = controller.clone();
-        Box::pin(async move {
-            loop {
-                let Some(node) = controller.image().broker(broker).cloned() else { return false };
-                let failed = failed.clone();
-                let request =
-                    FailDirectoriesParams { broker, broker_epoch: node.epoch, failed_dirs: failed };
-                match controller.submit(request).await {
-                    Ok(Ok(true)) => return true,
-                    Ok(Ok(false)) => {}
-                    Ok(Err(error)) => {
-                        tracing::warn!(%error, "failed directories were not taken by the controller");
-                        return false;
-                    }
-                    Err(error) => {
-                        tracing::debug!(%error, "the controller was not told of failed directories");
-                        return false;
-                    }
-                }
-            }
-        })
-    })
 }
 
 #[cfg(test)]

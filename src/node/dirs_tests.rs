@@ -320,8 +320,8 @@ fn legacy_message_formats_are_rejected_and_not_truncated() {
             let mut host = kafka_host.copy();
             host.files.write(segment.as_ref(), &content).unwrap();
             let before = host.file_tree();
-            let said = host.startup_error(&[("log.dirs", "/a,/b")]);
-            assert!(said.contains(segment) && said.contains("before Kafka 0.11"), "{said}");
+            let error = host.startup_error(&[("log.dirs", "/a,/b")]);
+            assert!(error.contains(segment) && error.contains("before Kafka 0.11"), "{error}");
             assert!(host.file_tree() == before, "{segment}");
         }
     }

@@ -25,17 +25,15 @@ pub enum NodeError {
     DuplicateDirectoryId { first: String, second: String },
     /// The usual cause is a disk that is not mounted.
     #[error(
-        "log directory `{dir}` is empty or missing, and one that this node had is not there: it may \
-         be that one"
+        "log directory `{dir}` is empty or missing, and a directory that this node used before is \
+         absent"
     )]
     EmptyDirectory { dir: String },
     #[error(
         "log directory `{log_dir}` is in use, but the metadata that belongs to it is not in `{dir}`"
     )]
     NoMetadata { dir: String, log_dir: String },
-    #[error(
-        "the metadata in `{dir}` is of another cluster: it does not know log directory `{log_dir}`"
-    )]
+    #[error("the metadata in `{dir}` belongs to another cluster than log directory `{log_dir}`")]
     ForeignMetadata { dir: String, log_dir: String },
     #[error("`{dir}`: {source}")]
     Directory { dir: String, source: io::Error },
@@ -70,8 +68,9 @@ impl NodeError {
                 "give another `--http-port` (`ottla.http.port`), 0 for a free one or -1 for none; \
                  the address is `ottla.http.host`",
             ),
-            Self::Bind { source, .. } if source.kind() == io::ErrorKind::AddrInUse => failure
-                .hint("another program listens there; change `listeners` or `--port` (0: a free one)"),
+            Self::Bind { source, .. } if source.kind() == io::ErrorKind::AddrInUse => failure.hint(
+                "another program listens there; change `listeners` or `--port` (0: a free one)",
+            ),
             Self::Bind { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
                 failure.hint("ports below 1024 need privileges; give another `--port`")
             }
@@ -83,8 +82,8 @@ impl NodeError {
             Self::Storage(StorageError::LogDir(error)) => failure.hint(storage_hint(error)),
             Self::DuplicateDirectoryId { .. } => failure.hint("leave the copy out of `log.dirs`"),
             Self::EmptyDirectory { .. } => failure.hint(
-                "mount its disk; if it is a new one, leave it out of `log.dirs` for one start: what \
-                 the missing one held is offline until that is back",
+                "mount its disk; if it is a new disk, start once without it in `log.dirs`; the \
+                 partitions of the absent directory stay offline until that returns",
             ),
             Self::NoMetadata { .. } | Self::ForeignMetadata { .. } => {
                 failure.hint("mount its disk, or correct `metadata.log.dir` or `log.dirs`")

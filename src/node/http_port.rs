@@ -30,7 +30,8 @@ impl HttpPort {
 
     pub fn open(
         self,
-        (config, env): (&BrokerConfig, &Env),
+        config: &BrokerConfig,
+        env: &Env,
         metrics: &Arc<Metrics>,
         draining: &Arc<AtomicBool>,
     ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
@@ -67,7 +68,7 @@ impl HttpPort {
         }
         let free = Self::bind(0, config, env)?;
         let (default, address) = (config.ottla.http_port, free.address);
-        tracing::warn!(default, %address, "the default HTTP port is in use, a free one is taken");
+        tracing::warn!(default, %address, "the default HTTP port is in use, using a free one");
         Ok(free)
     }
 }

@@ -126,7 +126,8 @@ pub fn advertised_endpoints(
         })
     };
     let endpoints = |is_controller: bool| {
-        let listeners = bound.iter().filter(|one| one.info.is_controller == is_controller);
+        let listeners =
+            bound.iter().filter(|listener| listener.info.is_controller == is_controller);
         listeners.filter_map(endpoint).collect()
     };
     AdvertisedEndpoints { broker: endpoints(false), controller: endpoints(true) }

@@ -174,7 +174,7 @@ mod tests {
             let (after, ignored) = before.with_dynamic(&ConfigMap::new(), &overrides);
             problems.extend(ignored.iter().map(ToString::to_string));
             if !Reconfigurable::ALL.iter().any(|component| component.is_affected(&before, &after)) {
-                problems.push(format!("{}: nobody is told of it", key.name));
+                problems.push(format!("{}: no `Reconfigurable` is affected by it", key.name));
             }
         }
         assert!(problems.is_empty(), "{problems:#?}");

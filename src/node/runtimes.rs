@@ -1,5 +1,6 @@
 //! The two tokio runtimes on which a node runs outside the simulation.
 
+use std::time::Duration;
 use std::{io, thread};
 
 use tokio::runtime::{Builder, Runtime};
@@ -36,6 +37,14 @@ impl Runtimes {
         let tasks = Tasks::new(data.handle().clone(), control.handle().clone());
         let backlog = config.network.socket_listen_backlog_size.max(1) as u32;
         Ok(Self { data, control, env: Env::real(Net::Real { backlog }, tasks) })
+    }
+
+    /// Cancels all tasks and waits up to `timeout` for blocking work to finish.
+    pub fn shut_down(self, timeout: Duration) {
+        // The data runtime goes last, because its standby thread runs until no `Env` is left.
+        drop(self.env);
+        drop(self.control);
+        self.data.shutdown_timeout(timeout);
     }
 
     pub fn control_thread() -> thread::Builder {

@@ -10,7 +10,7 @@ use crate::config::{BrokerConfig, ConfigMap};
 use crate::env::Net;
 use crate::metadata::{ConfigResource, Image, MetadataDelta};
 use crate::net::{ConnectionLimit, ConnectionLimits, ConnectionSettings};
-use crate::replica::DirectorySettings;
+use crate::replica::{DirectorySettings, HousekeepingIntervals};
 
 /// A timeout that no connection will reach.
 const NO_IDLE_TIMEOUT: Duration = Duration::from_secs(i32::MAX as u64);
@@ -93,7 +93,7 @@ pub fn with_dynamic(config: &BrokerConfig, image: &Image) -> BrokerConfig {
     let (updated, ignored) =
         config.with_dynamic(&values(ConfigResource::all_brokers()), &overrides);
     for error in ignored {
-        tracing::warn!(%error, "dynamic config value left out");
+        tracing::warn!(%error, "ignoring an invalid dynamic setting");
     }
     updated.warnings_since(config).log();
     updated
@@ -103,4 +103,30 @@ pub fn has_broker_config_change(delta: &MetadataDelta) -> bool {
     delta
         .changed_configs()
         .any(|resource| resource.kind == crate::metadata::ConfigResourceType::Broker)
+}
+
+/// Kafka splits the slots evenly over eight cache shards and leaves the remainder unused.
+pub fn session_slots(config: &BrokerConfig) -> usize {
+    let slots = config.network.max_incremental_fetch_session_cache_slots;
+    usize::try_from(slots).unwrap_or(0) / 8 * 8
+}
+
+pub fn housekeeping_intervals(config: &BrokerConfig) -> HousekeepingIntervals {
+    let millis = |ms: i64| Duration::from_millis(ms.max(1) as u64);
+    let flush = config.log.flush_scheduler_interval_ms;
+    // Kafka does not repeat a task whose interval is not positive. Here one task writes all three
+    // checkpoints and also creates missing logs, so it always runs.
+    let checkpoints = [
+        config.topics.replica_high_watermark_checkpoint_interval_ms,
+        config.log.flush_offset_checkpoint_interval_ms.into(),
+        config.log.flush_start_offset_checkpoint_interval_ms.into(),
+    ];
+    let checkpoints = checkpoints.into_iter().filter(|ms| *ms > 0).min().unwrap_or(60_000);
+    HousekeepingIntervals {
+        initial_delay: millis(config.log.initial_task_delay_ms),
+        retention: millis(config.log.retention_check_interval_ms),
+        checkpoints: millis(checkpoints),
+        producer_expiration: millis(i64::from(config.log.producer_id_expiration_check_interval_ms)),
+        flush: (1..i64::MAX).contains(&flush).then(|| millis(flush)),
+    }
 }

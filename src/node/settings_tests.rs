@@ -280,7 +280,7 @@ fn a_non_positive_interval_does_not_run_its_task_continuously() {
         ("log.flush.scheduler.interval.ms", "0", 5),
     ] {
         with_node(&[(key, value)], async |node| {
-            let intervals = super::housekeeping_intervals(&node.broker.config.load());
+            let intervals = super::settings::housekeeping_intervals(&node.broker.config.load());
             assert_eq!(
                 (intervals.checkpoints.as_secs(), intervals.flush),
                 (checkpoint_seconds, None)

@@ -130,7 +130,7 @@ impl SocketServer {
         if is_advertised {
             tracing::warn!(
                 listener = %endpoint,
-                "an advertised listener stays as it is; change it in the static settings and restart"
+                "an advertised listener cannot change dynamically; edit the settings and restart"
             );
         }
         is_advertised

@@ -73,7 +73,7 @@ impl TestHost {
 
     pub fn startup_error(&mut self, settings: Settings<'_>) -> String {
         let result = self.start(settings, async |_| (), false).err();
-        result.unwrap_or_else(|| panic!("it starts: {settings:?}"))
+        result.unwrap_or_else(|| panic!("startup should have failed: {settings:?}"))
     }
 }
 

@@ -11,6 +11,7 @@
 //! This module never writes: Kafka's log stays unchanged, and a directory that cannot be imported
 //! is rejected before anything is modified.
 
+mod lost_replicas;
 mod replay;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,8 @@ use crate::controller::FeatureLevels;
 use crate::env::Files;
 use crate::protocol::records::metadata::MetadataRecord;
 use crate::storage::LogDirSummary;
+
+pub use lost_replicas::mark_lost_replicas;
 
 use replay::KafkaLogReplay;
 

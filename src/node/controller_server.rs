@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::error::NodeError;
 use super::import::ImportedMetadata;
 use crate::common::{BrokerId, Offset};
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, METADATA_DIR_NAME};
 use crate::controller::{
     self, BrokerRequestError, Controller, ControllerConfig, ControllerHandle, FEATURES,
     RegisterBrokerParams, SupportedFeature, bootstrap, default_feature_levels,
@@ -22,15 +22,13 @@ use crate::metadata::{BrokerRegistration, Endpoint, Image, Publisher};
 use crate::quorum::{Quorum, QuorumConfig, QuorumError, WalWriteMode, exit_on_fatal_error};
 use crate::storage::{LockedDir, LogDirError, LogDirOwner, StorageError};
 
-pub use crate::config::METADATA_DIR_NAME as DIR_NAME;
-
 /// The initial records of a new metadata log are split into batches of this size.
 const BOOTSTRAP_BATCH_RECORDS_MAX: usize = 500;
 
 /// The running quorum member and controller, and the publisher of the metadata that they commit.
 pub struct ControllerServer {
     pub quorum: Arc<Quorum>,
-    pub controller: Arc<Runtime<Controller>>,
+    pub runtime: Arc<Runtime<Controller>>,
     pub handle: ControllerHandle,
     pub publisher: Arc<Publisher>,
     /// Whether this startup created the cluster, whose first records register this broker.
@@ -45,6 +43,14 @@ impl ControllerServer {
         let image = self.publisher.image();
         let node = image.broker(id).filter(|_| !self.is_fresh);
         node.map(|node| node.epoch)
+    }
+}
+
+impl Drop for ControllerServer {
+    /// Subscribers hold the publisher in turn. Without breaking that cycle, a node that has stopped
+    /// or failed to start would keep its files and threads until the process exits.
+    fn drop(&mut self) {
+        self.publisher.unsubscribe_all();
     }
 }
 
@@ -102,7 +108,7 @@ impl MetadataDir {
         identity: &LogDirOwner,
         is_dedicated: bool,
     ) -> Result<Self, NodeError> {
-        let (dir, publisher) = (parent.join(DIR_NAME), Arc::new(Publisher::new()));
+        let (dir, publisher) = (parent.join(METADATA_DIR_NAME), Arc::new(Publisher::new()));
         let is_formatted = is_dedicated && env.files.exists(&parent.join("meta.properties"));
         let lock = || LockedDir::acquire(&env.files, parent, identity);
         let dedicated_parent = is_formatted.then(lock).transpose()?;
@@ -116,8 +122,8 @@ impl MetadataDir {
             (log.owner().map_or(identity.node_id, |(node, _)| node), identity.node_id);
         if stored != configured {
             let (stored, configured) = (stored.0, configured.0);
-            let fault = LogDirError::NodeIdMismatch { dir, stored, expected: configured };
-            return Err(StorageError::from(fault).into());
+            let mismatch = LogDirError::NodeIdMismatch { dir, stored, expected: configured };
+            return Err(StorageError::from(mismatch).into());
         }
         check_features(&publisher.image())?;
         let directory_id = dedicated_parent.as_ref().and_then(|dir| dir.summary().directory_id);
@@ -272,7 +278,7 @@ pub async fn start(
     let _parent_lock = dedicated_parent.and_then(LockedDir::into_lock);
     Ok(ControllerServer {
         quorum,
-        controller,
+        runtime: controller,
         handle,
         publisher,
         is_fresh,
