@@ -36,7 +36,8 @@ pub fn run_long(context: &RunContext) -> Result<Vec<TestResult>, String> {
         && !tests.iter().any(|test: &TestResult| test.verdict == Verdict::Fail)
     {
         let (round, count) = fuzz_all_targets(context, &binary, LONG_RUN_SECONDS_PER_TARGET);
-        (tests, executions) = (round, executions + count);
+        tests = round;
+        executions += count;
         println!("fuzz: {executions} of {LONG_RUN_EXECUTIONS} executions");
     }
     Ok(tests)

@@ -96,9 +96,9 @@ fn run(options: &Options) -> Result<u8, String> {
     let selected = options.select_suites(&suites)?;
     let rows = match options.mode {
         Mode::Ottla => {
-            let serves = self_check::fetch_capabilities(&context)?;
+            let capabilities = self_check::fetch_capabilities(&context)?;
             run_concurrently(SUITE_CONCURRENCY, &selected, |suite| {
-                run_on_ottla(&context, suite, &serves)
+                run_on_ottla(&context, suite, &capabilities)
             })
         }
         // Record one suite at a time, so that results do not depend on concurrent load.
@@ -163,13 +163,7 @@ fn run_timed(suite: &Suite, run: impl Fn(&Suite) -> SuiteResult) -> ReportRow {
     println!("--- {}", suite.dir.name);
     let failed = |reason: String| {
         let comparison = Comparison { problems: vec![reason], ..Comparison::default() };
-        ReportRow {
-            suite: String::new(),
-            kafka: None,
-            ottla: None,
-            comparison,
-            elapsed: start.elapsed(),
-        }
+        ReportRow { comparison, ..ReportRow::default() }
     };
     let row = run(suite).unwrap_or_else(failed);
     ReportRow { suite: suite.dir.name.clone(), elapsed: start.elapsed(), ..row }
@@ -178,7 +172,7 @@ fn run_timed(suite: &Suite, run: impl Fn(&Suite) -> SuiteResult) -> ReportRow {
 fn run_on_ottla(
     context: &RunContext,
     suite: &Suite,
-    serves: &[String],
+    capabilities: &[String],
 ) -> Result<ReportRow, String> {
     // Report a stale recording before spending minutes on the suite.
     let oracle = match suite.kind {
@@ -209,11 +203,11 @@ fn run_on_ottla(
         }
     };
     let allowed = expect::load(&suite.dir.path)?;
-    let serves = |name: &str| serves.iter().any(|served| served == name);
+    let serves = |name: &str| capabilities.iter().any(|served| served == name);
     let comparison = compare::compare_results(&kafka, &tests, &allowed, serves);
     let ottla = Some(report::count_tests(&tests));
     let kafka = Some(report::count_verdicts(kafka.values()));
-    Ok(ReportRow { suite: String::new(), kafka, ottla, comparison, elapsed: Default::default() })
+    Ok(ReportRow { kafka, ottla, comparison, ..ReportRow::default() })
 }
 
 fn name_and_verdict(test: &TestResult) -> (String, Verdict) {
@@ -243,11 +237,5 @@ fn run_on_kafka(context: &RunContext, suite: &Suite) -> Result<ReportRow, String
     let passed = tests.len() - problems.len().min(tests.len());
     let comparison = Comparison { passed, problems, allowed: 0 };
     let kafka = Some(report::count_tests(&tests));
-    Ok(ReportRow {
-        suite: String::new(),
-        kafka,
-        ottla: None,
-        comparison,
-        elapsed: Default::default(),
-    })
+    Ok(ReportRow { kafka, comparison, ..ReportRow::default() })
 }

@@ -4,9 +4,12 @@ use crate::suite_dir::compare::Comparison;
 use crate::verdict::{TestResult, Verdict};
 use std::time::Duration;
 
+#[derive(Default)]
 pub struct ReportRow {
     pub suite: String,
+    /// The numbers of passed and failed tests on Kafka.
     pub kafka: Option<(usize, usize)>,
+    /// The numbers of passed and failed tests on Ottla.
     pub ottla: Option<(usize, usize)>,
     pub comparison: Comparison,
     pub elapsed: Duration,

@@ -45,7 +45,7 @@ pub fn fetch_capabilities(context: &RunContext) -> Result<Vec<String>, String> {
 pub fn run(context: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<ReportRow, String> {
     let tests = match suite.kind {
         SuiteKind::Client => check_client_suite(context, suite, kind)?,
-        // The probes corrupt their own responses, each in the way that it has to detect.
+        // The probes corrupt their own responses.
         SuiteKind::Probes => suite.run_script(context, kind, vec!["--self-check".into()])?,
         // Injecting differences requires both sets of tools and both brokers.
         SuiteKind::Tools if kind == BrokerKind::Kafka => Vec::new(),
@@ -81,13 +81,7 @@ pub fn run(context: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<Repo
     let failed = tests.iter().filter(|t| t.verdict == Verdict::Fail);
     let problems: Vec<String> = failed.map(|t| format!("{}: {}", t.name, t.detail)).collect();
     let comparison = Comparison { passed: tests.len() - problems.len(), problems, allowed: 0 };
-    Ok(ReportRow {
-        suite: String::new(),
-        kafka: None,
-        ottla: None,
-        comparison,
-        elapsed: Default::default(),
-    })
+    Ok(ReportRow { comparison, ..ReportRow::default() })
 }
 
 fn check_client_suite(
@@ -111,9 +105,9 @@ fn check_client_suite(
         let schemas = Arc::new(Schemas::load(&context.schemas_dir())?);
         let settings = suite.dir.settings()?;
         let broker =
-            Broker::start(kind, context, &format!("{}-spoiled", suite.dir.name), &settings)?;
+            Broker::start(kind, context, &format!("{}-corrupted", suite.dir.name), &settings)?;
         let proxy = Proxy::serve_corrupting(schemas, broker.port)?;
-        script(format!("127.0.0.1:{}", proxy.port), "spoiled", CORRUPTED_RUN_TIMEOUT)
+        script(format!("127.0.0.1:{}", proxy.port), "corrupted", CORRUPTED_RUN_TIMEOUT)
             .run(is_fail)?
     };
     let to_result =

@@ -27,9 +27,9 @@ use std::time::{Duration, Instant};
 
 /// Returns the suite's settings, with the features that Ottla lacks disabled on Kafka.
 pub fn settings(dir: &std::path::Path) -> Result<Settings, String> {
-    let off = ["share.version", "streams.version"];
+    let disabled = ["share.version", "streams.version"];
     let settings = Settings::from_dir(dir)?;
-    Ok(off.iter().fold(settings, |settings, name| settings.with_feature(name, 0)))
+    Ok(disabled.iter().fold(settings, |settings, name| settings.with_feature(name, 0)))
 }
 
 /// Runs the suite against two running brokers. Each version of each case counts as a test.

@@ -107,9 +107,9 @@ fn add_generated_requests(
 }
 
 /// Whether Kafka tolerates this malformed body while Ottla closes the connection. No client sends
-/// these, and the `hostile` suite covers them. Kafka reads any negative length as null, Ottla only
-/// -1. Kafka also lets a tagged field be longer than its value, which happens when the length of
-/// Fetch's `clusterId` is overwritten.
+/// these, and the `hostile` suite covers them. Kafka reads any negative length as null, while
+/// some of Ottla's decoders accept only -1. Kafka also lets a tagged field be longer than its
+/// value, which happens when the length of Fetch's `clusterId` is overwritten.
 fn is_accepted_only_by_kafka(name: &str) -> bool {
     let suffixes = [" -2 long", " -2^31 long", " 2^32-1 long"];
     suffixes.iter().any(|suffix| name.ends_with(suffix)) || name == "clusterId null"

@@ -135,8 +135,8 @@ fn send_invalid_identities(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
     let mut member = Member::new_joined(endpoint)?;
     let id = member.id.clone();
     let generation = member.generation;
-    type Ask = fn(&mut Member<'_>) -> Result<i64, String>;
-    let calls: [(&str, Ask); 3] = [
+    type MemberCall = fn(&mut Member<'_>) -> Result<i64, String>;
+    let calls: [(&str, MemberCall); 3] = [
         ("sync", |member| member.sync(&[])),
         ("heartbeat", |member| member.heartbeat()),
         ("commit", |member| member.commit("")),
@@ -146,8 +146,8 @@ fn send_invalid_identities(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
             let actual = member.with_identity(&id, wrong, call)?;
             expect_eq(&format!("{label} of generation {wrong}"), actual, ILLEGAL_GENERATION)?;
         }
-        for stranger in ["nobody", &"x".repeat(i16::MAX as usize)] {
-            let actual = member.with_identity(stranger, generation, call)?;
+        for unknown_id in ["nobody", &"x".repeat(i16::MAX as usize)] {
+            let actual = member.with_identity(unknown_id, generation, call)?;
             expect_eq(&format!("{label} of an unknown member"), actual, UNKNOWN_MEMBER_ID)?;
         }
     }
@@ -227,14 +227,14 @@ fn stall_rebalance(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
 /// Each of 3,000 joins on one connection must get a unique id, and a well-behaved member must still
 /// be able to join.
 fn join_without_id(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
-    let mut stranger = Member::new(endpoint)?;
+    let mut anonymous = Member::new(endpoint)?;
     let mut ids = HashSet::new();
     for _ in 0..30 {
         for _ in 0..100 {
-            stranger.send_join()?;
+            anonymous.send_join()?;
         }
         for _ in 0..100 {
-            let response = stranger.receive()?;
+            let response = anonymous.receive()?;
             expect_eq("a join without an id", error_code(&response), MEMBER_ID_REQUIRED)?;
             ids.insert(response["memberId"].to_string());
         }

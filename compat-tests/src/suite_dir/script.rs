@@ -1,6 +1,6 @@
-//! Runs a suite's `run.sh BOOTSTRAP` and parses its result lines: `PASS name`, `FAIL name --
-//! reason` and `SKIP name -- reason`. The script's environment provides the pinned versions, the
-//! cache, a scratch directory and `$BROKER_CTL` (see `broker::control`).
+//! Runs a suite's `run.sh BOOTSTRAP` and parses its result lines: `PASS name`,
+//! `FAIL name -- reason` and `SKIP name -- reason`. The script's environment provides the pinned
+//! versions, the cache, a scratch directory and `$BROKER_CTL` (see `broker::control`).
 
 use super::SuiteDir;
 use crate::context::RunContext;
