@@ -49,6 +49,8 @@ mod listeners;
 mod load;
 mod properties;
 mod providers;
+#[cfg(test)]
+mod reference;
 mod rules;
 mod static_config;
 mod stored;
@@ -78,6 +80,8 @@ pub use known::broker_key;
 pub use legacy::METADATA_DIR_NAME;
 pub use listeners::EndPoint;
 pub use load::{StartupSources, load};
+#[cfg(test)]
+pub(crate) use reference::UNUSED_TOPIC_KEYS;
 pub use rules::MEMORY_BYTES_MIN;
 pub use static_config::ConfigOrigin;
 #[cfg(test)]

@@ -187,7 +187,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::super::ScrapedMetric;
+    use super::super::page::MetricFamily;
     use super::*;
+    use crate::env::generated_docs::assert_current;
 
     fn lines_containing(metrics: &Metrics, word: &str) -> Vec<String> {
         let is_match = |line: &&str| line.contains(word) && !line.starts_with("# HELP");
@@ -241,22 +243,21 @@ mod tests {
     }
 
     #[test]
-    fn the_docs_list_every_name_and_no_other() {
-        let mut rows = Vec::new();
-        for family in Metrics::FAMILIES.iter().chain(ScrapedMetric::FAMILIES) {
-            let name = family.name;
-            let kind = family.kind;
-            let labels = family.labels.join(", ");
-            let own = if name.contains('{') { "" } else { &labels };
-            rows.push(format!("| `{name}` | {kind} | {own} | {} |", family.help.trim()));
-            let row = |(alias, kind)| format!("| `{alias}` | {kind} | {labels} | `{name}` |");
-            rows.extend(family.alias.map(row));
+    fn metrics_docs_are_current() {
+        let mut families = Vec::from_iter(Metrics::FAMILIES.iter().chain(ScrapedMetric::FAMILIES));
+        families.sort_unstable_by_key(|family| family.name);
+        let mut metrics = "| name | type | labels | meaning |\n|---|---|---|---|\n".to_owned();
+        let mut aliases =
+            "| alias | type | labels | same value as |\n|---|---|---|---|\n".to_owned();
+        for MetricFamily { name, kind, labels, help, alias } in families {
+            let labels = labels.join(", ");
+            let exposed_labels = if name.contains('{') { "" } else { &labels };
+            metrics += &format!("| `{name}` | {kind} | {exposed_labels} | {} |\n", help.trim());
+            if let Some((alias, kind)) = alias {
+                aliases += &format!("| `{alias}` | {kind} | {labels} | `{name}` |\n");
+            }
         }
-        let docs = include_str!("../../docs/metrics.md").lines();
-        let listed: Vec<&str> = docs.filter(|line| line.starts_with("| `")).collect();
-        for row in &rows {
-            assert!(listed.contains(&row.as_str()), "docs/metrics.md lacks the line\n{row}");
-        }
-        assert_eq!(listed.len(), rows.len(), "docs/metrics.md has a metric that the table has not");
+        assert_current("docs/metrics.md", "metrics", &metrics);
+        assert_current("docs/metrics.md", "aliases", &aliases);
     }
 }
