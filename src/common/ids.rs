@@ -65,9 +65,9 @@ impl TopicId {
     /// Whether the text forms of two ids differ in at most one character. Ids are random, so a near
     /// match is a corrupt copy of the same id, not another topic.
     pub fn is_near_match(self, other: Self) -> bool {
-        let own = self.to_string();
+        let text = self.to_string();
         let other = other.to_string();
-        own.bytes().zip(other.bytes()).filter(|(a, b)| a != b).count() <= 1
+        text.bytes().zip(other.bytes()).filter(|(a, b)| a != b).count() <= 1
     }
 }
 

@@ -1,4 +1,7 @@
-/// Shows an append that the batch's partition is part of the producer's transaction (KIP-890).
+//! The guard that ties a transactional append to its verification (KIP-890).
+
+/// Evidence, checked at append time, that the partition is part of the producer's transaction. A
+/// marker written between verification and append invalidates it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VerificationGuard {
     /// The batch is not transactional, or verification is disabled.

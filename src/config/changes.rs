@@ -46,7 +46,8 @@ fn check_each_listener(before: &BrokerConfig, after: &BrokerConfig) -> Result<()
                 return Err(format!("Invalid {name} 0"));
             }
         }
-        check_thread_count("num.network.threads", values("num.network.threads"))?;
+        let [current, requested] = values("num.network.threads");
+        check_thread_count("num.network.threads", current, requested)?;
     }
     Ok(())
 }
@@ -54,8 +55,8 @@ fn check_each_listener(before: &BrokerConfig, after: &BrokerConfig) -> Result<()
 fn check_threads(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), String> {
     let current = i64::from(before.cleaner.threads);
     let violation = match i64::from(after.cleaner.threads) {
-        few if few < current / 2 => Some("reduced to less than half"),
-        many if many > current * 2 => Some("increased to more than double"),
+        count if count < current / 2 => Some("reduced to less than half"),
+        count if count > current * 2 => Some("increased to more than double"),
         _ => None,
     };
     if let Some(violation) = violation {
@@ -64,20 +65,24 @@ fn check_threads(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), Stri
         ));
     }
     let check =
-        |name: &&str| check_thread_count(name, [before.int_value(name), after.int_value(name)]);
+        |name: &&str| check_thread_count(name, before.int_value(name), after.int_value(name));
     THREAD_COUNT_KEYS.iter().try_for_each(check)
 }
 
-fn check_thread_count(name: &str, counts: [Option<i64>; 2]) -> Result<(), String> {
-    let [Some(current), Some(requested)] = counts else { return Ok(()) };
+fn check_thread_count(
+    name: &str,
+    current: Option<i64>,
+    requested: Option<i64>,
+) -> Result<(), String> {
+    let (Some(current), Some(requested)) = (current, requested) else { return Ok(()) };
     let bound = match requested {
-        few if few < current / 2 => "be at least half",
-        many if many > current * 2 => "not be greater than double",
+        count if count < current / 2 => "be at least half",
+        count if count > current * 2 => "not be greater than double",
         _ => return Ok(()),
     };
     Err(format!(
-        "Dynamic thread count update validation failed for {name}={requested}, value should {bound} \
-         the current value {current}"
+        "Dynamic thread count update validation failed for {name}={requested}, value should \
+         {bound} the current value {current}"
     ))
 }
 

@@ -136,14 +136,15 @@ impl BrokerConfig {
         // Kafka has no parsed values for internal keys, so it returns them verbatim.
         let normalize =
             |text: &String| if key.is_internal { text.clone() } else { canonical_value(key, text) };
-        let overrides = overrides.get(key.name).map(normalize);
+        let override_value = overrides.get(key.name).map(normalize);
         let synonym = |value: String, source| ConfigSynonym {
             name: key.name.to_owned(),
             value: Some(value),
             source,
         };
         let mut synonyms = Vec::new();
-        synonyms.extend(overrides.clone().map(|value| synonym(value, ConfigSource::DynamicGroup)));
+        synonyms
+            .extend(override_value.clone().map(|value| synonym(value, ConfigSource::DynamicGroup)));
         let default = key.default_text().map(str::to_owned);
         match key.broker_synonym {
             Some(name) => synonyms.extend(self.synonyms(name)),
@@ -158,7 +159,7 @@ impl BrokerConfig {
             }
             value => Some(value.render()),
         };
-        alterable_entry(key, overrides.or_else(inherited).or(default), synonyms)
+        alterable_entry(key, override_value.or_else(inherited).or(default), synonyms)
     }
 
     /// Describes this broker's keys in `names`. If that is empty, describes all of Kafka's public

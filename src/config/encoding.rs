@@ -49,7 +49,7 @@ fn decode_utf8_or_latin1(bytes: &[u8]) -> String {
 
 fn decode_utf16(bytes: &[u8], to_code_unit: fn([u8; 2]) -> u16) -> Result<String, &'static str> {
     const MIXED_ENCODING: &str =
-        "the file begins in UTF-16, but is cut off or goes on in another encoding";
+        "the file begins in UTF-16, but is truncated or continues in another encoding";
     let (pairs, rest) = bytes.as_chunks::<2>();
     // An ASCII line appended with `echo >>` is also valid UTF-16, and would decode as CJK
     // characters.

@@ -6,7 +6,6 @@ use super::ConfigMap;
 use super::broker::{BrokerConfig, GroupKeys};
 use super::error::ConfigError;
 use super::key::{ConfigKey, ConfigValue};
-use super::known;
 use super::stored::{IgnoredSetting, SettingFallback};
 use super::table::row;
 
@@ -154,15 +153,15 @@ pub(super) fn key(name: &str) -> Option<&'static ConfigKey> {
 }
 
 /// Validates a single value, regardless of other keys. Errors have Kafka's messages.
-pub fn validate(name: &str, value: &str) -> Result<(), ConfigError> {
+pub fn validate_group_setting(name: &str, value: &str) -> Result<(), ConfigError> {
     let unknown = || ConfigError::UnknownName { resource: "group", name: name.to_owned() };
     key(name).ok_or_else(unknown)?.parse(value).map(drop)
 }
 
 /// Returns the stored settings of a group that are unknown or invalid.
-pub fn ignored_settings(overrides: &ConfigMap) -> Vec<IgnoredSetting> {
+pub fn ignored_group_settings(overrides: &ConfigMap) -> Vec<IgnoredSetting> {
     let to_ignored = |(name, value): (&String, &String)| {
-        let reason = validate(name, value).err()?.to_string();
+        let reason = validate_group_setting(name, value).err()?.to_string();
         let fallback = match key(name) {
             Some(_) => SettingFallback::Value("the broker's default".to_owned()),
             None => SettingFallback::NoEffect,
@@ -232,7 +231,8 @@ impl BrokerConfig {
             return Ok(());
         }
         Err(ConfigError::rule(format!(
-            "{STREAMS_ASSIGNOR_KEY} '{name}' is not a registered task assignor. Registered assignors are: [{}].",
+            "{STREAMS_ASSIGNOR_KEY} '{name}' is not a registered task assignor. Registered \
+             assignors are: [{}].",
             registered.join(", ")
         )))
     }
@@ -260,19 +260,6 @@ impl BrokerConfig {
         match session_ms > heartbeat_ms {
             true => Ok(()),
             false => Err(ConfigError::rule(format!("{session} must be greater than {heartbeat}"))),
-        }
-    }
-
-    /// The effective value of any broker key, including those without a typed field.
-    pub(super) fn broker_value(&self, name: &str) -> Option<ConfigValue> {
-        let key = known::broker_key(name)?;
-        key.parse(self.raw_value(name).or(key.default_text())?).ok()
-    }
-
-    pub(super) fn int_value(&self, name: &str) -> Option<i64> {
-        match self.broker_value(name) {
-            Some(ConfigValue::Int(value)) => Some(value),
-            _ => None,
         }
     }
 }
@@ -310,11 +297,9 @@ impl GroupSettings {
     /// Overrides are clamped to the broker's bounds, which may have changed since they were set.
     pub fn resolve(overrides: Option<&ConfigMap>, keys: &GroupKeys) -> Self {
         let value = |name: &str, broker: i32, min: i32, max: i32| {
-            let overrides =
-                overrides.and_then(|overrides| overrides.get(name)?.trim().parse::<i32>().ok());
+            let stored = overrides.and_then(|values| values.get(name)?.trim().parse::<i32>().ok());
             // Kafka checks the lower bound first, so it wins if the bounds cross.
-            overrides
-                .map_or(broker, |overrides| if overrides < min { min } else { overrides.min(max) })
+            stored.map_or(broker, |value| if value < min { min } else { value.min(max) })
         };
         Self {
             session_timeout_ms: value(
@@ -389,7 +374,7 @@ mod tests {
         ];
         let overrides = overrides.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let messages: Vec<_> =
-            ignored_settings(&overrides.into()).iter().map(ToString::to_string).collect();
+            ignored_group_settings(&overrides.into()).iter().map(ToString::to_string).collect();
         let expected = [
             "consumer.colour=red: Unknown group config name: consumer.colour; it has no effect",
             "consumer.session.timeout.ms=soon: Invalid value soon for configuration \

@@ -95,7 +95,7 @@ impl Listeners {
         let (controller_overrides, advertised): (Vec<_>, Vec<_>) =
             advertised.into_iter().partition(|listener| is_controller(&listener.name, node));
         let advertised_address = |listener: &EndPoint| {
-            let explicit = controller_overrides.iter().find(|it| it.name == listener.name);
+            let explicit = controller_overrides.iter().find(|other| other.name == listener.name);
             explicit.unwrap_or(listener).clone()
         };
         let controller_advertised = controller.iter().map(advertised_address).collect();
@@ -195,7 +195,7 @@ impl Listeners {
     }
 }
 
-fn is_controller(name: &str, node: &NodeKeys) -> bool {
+pub(super) fn is_controller(name: &str, node: &NodeKeys) -> bool {
     node.controller_listener_names
         .iter()
         .any(|controller_name| controller_name.eq_ignore_ascii_case(name))

@@ -4,6 +4,7 @@
 use super::broker::{BrokerConfig, NodeKeys};
 use super::error::ConfigError;
 use super::key::KeySupport;
+use super::listeners::is_controller;
 use super::providers::PROVIDERS_KEY;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::warnings::ConfigWarnings;
@@ -156,7 +157,7 @@ fn set_port(statics: &mut StaticConfig, port: u16) -> Result<(), ConfigError> {
     let node = NodeKeys::read(&with_defaults)?;
     let is_client = |text: &str| {
         let name = text.split("://").next().unwrap_or(text);
-        !node.controller_listener_names.iter().any(|it| it.eq_ignore_ascii_case(name))
+        !is_controller(name, &node)
     };
     let clients: Vec<_> = node.listeners.iter().filter(|text| is_client(text)).collect();
     let [client] = clients.as_slice() else {
@@ -211,9 +212,8 @@ fn unknown_key_error(name: &str) -> ConfigError {
     ConfigError::rule_with_hint(format!("unknown key `{name}`"), hint)
 }
 
+/// Collects warnings about unknown and ineffective keys. Rejects keys that are unsafe to ignore.
 fn check_key_support(
-    // Collects warnings about unknown and ineffective keys, and rejects keys that are unsafe to
-    // ignore.
     statics: &StaticConfig,
     sources: &StartupSources,
 ) -> Result<ConfigWarnings, ConfigError> {
@@ -243,7 +243,7 @@ fn check_key_support(
             KeySupport::Rejected(_) if is_default => {}
             KeySupport::Rejected(reason) => {
                 let reason = format!("`{name}` cannot be honoured: {reason}");
-                let hint = format!("take `{name}` out");
+                let hint = format!("remove `{name}`");
                 return Err(ConfigError::rule_with_hint(reason, hint).with_origin(origin));
             }
             KeySupport::Honoured | KeySupport::NotImplemented | KeySupport::NoEffect => {

@@ -25,8 +25,9 @@
 //! - Every honoured key has a reader outside this module, and every dynamic one has a subscriber.
 //!   Tests enforce both.
 //!
-//! To add a key, add its row, its reader and, if it is dynamic, its subscriber. Then run the tests
-//! with `UPDATE_DOCS=1` to regenerate the reference.
+//! To add a key, add its row, its reader and, if it is dynamic, its subscriber. To honour one of
+//! Kafka's keys, move its row from `known/` to `broker/`. Then run the tests with `UPDATE_DOCS=1`
+//! to regenerate the reference.
 //!
 //! This module does not act on values, and does no I/O except reading the files that startup
 //! settings refer to.
@@ -70,9 +71,7 @@ pub use duration::parse as parse_iso_duration;
 pub use dynamic::DynamicScope;
 pub use encoding::decode as decode_text;
 pub use error::ConfigError;
-pub use group::{
-    GroupSettings, ignored_settings as ignored_group_settings, validate as validate_group_setting,
-};
+pub use group::{GroupSettings, ignored_group_settings, validate_group_setting};
 #[cfg(test)]
 pub use key::Validator;
 pub use key::{ConfigKey, ConfigType, KeySupport, UpdateMode};

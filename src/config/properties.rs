@@ -136,7 +136,7 @@ mod tests {
         for (text, settings) in table {
             let actual = parse(text);
             let actual: Vec<_> =
-                actual.iter().map(|(index, k, v)| (*index, k.as_str(), v.as_str())).collect();
+                actual.iter().map(|(line, k, v)| (*line, k.as_str(), v.as_str())).collect();
             assert_eq!(actual, settings, "{text:?}");
         }
     }

@@ -27,7 +27,7 @@ pub(crate) const UNUSED_TOPIC_KEYS: &[&str] = &[
     "remote.storage.enable",
 ];
 
-/// The number of keys from which a common prefix is written as `prefix.*`.
+/// At least this many keys must share a prefix for them to be abbreviated as `prefix.*`.
 const WILDCARD_KEYS_MIN: usize = 4;
 
 /// Formats a Markdown table with its rows sorted.

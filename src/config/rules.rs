@@ -8,13 +8,9 @@ use super::error::ConfigError;
 /// request of a producer with default settings.
 pub const MEMORY_BYTES_MIN: i64 = 32 << 20;
 
-/// Returns an error for the first rule that is violated. `is_explicit` says whether the operator
-/// has set a key.
-pub(super) fn check(
-    config: &BrokerConfig,
-    is_explicit: &dyn Fn(&str) -> bool,
-) -> Result<(), ConfigError> {
-    check_identity(config, is_explicit)?;
+/// Returns an error for the first rule that is violated.
+pub(super) fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
+    check_identity(config)?;
     check_logs(config)?;
     check_network(config)?;
     check_timeouts(config)?;
@@ -94,10 +90,7 @@ fn check_timeouts(config: &BrokerConfig) -> Result<(), ConfigError> {
     }
 }
 
-fn check_identity(
-    config: &BrokerConfig,
-    is_explicit: &dyn Fn(&str) -> bool,
-) -> Result<(), ConfigError> {
+fn check_identity(config: &BrokerConfig) -> Result<(), ConfigError> {
     let node = &config.node;
     if node.broker_id != -1 && node.broker_id != node.node_id {
         return reject(
@@ -105,7 +98,9 @@ fn check_identity(
              please use `node.id` instead.",
         );
     }
-    if is_explicit("inter.broker.listener.name") && is_explicit("security.inter.broker.protocol") {
+    if config.is_explicit("inter.broker.listener.name")
+        && config.is_explicit("security.inter.broker.protocol")
+    {
         return reject(
             "Only one of inter.broker.listener.name and security.inter.broker.protocol should be \
              set.",

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use super::key::{ConfigKey, ConfigValue, Validator};
-use super::topic::{self, SingleValue, TopicConfig};
+use super::topic::{self, TopicConfig};
 
 /// A key controls deletion if one of its dot-separated parts is in this list.
 const DELETION_KEY_PARTS: &[&str] = &["retention", "cleanup", "compaction"];
@@ -76,10 +76,10 @@ impl TopicConfig {
     pub fn with_stored<'a>(&self, stored: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let mut config = self.clone();
         for (name, text) in stored {
-            let Err(error) = config.set(name, &SingleValue(text)) else { continue };
+            let Err(error) = config.set(name, text) else { continue };
             let nearest = topic::key(name).and_then(|key| key.clamp_to_range(text));
             let fallback = match nearest {
-                Some(nearest) if config.set(name, &SingleValue(&nearest)).is_ok() => {
+                Some(nearest) if config.set(name, &nearest).is_ok() => {
                     SettingFallback::Value(nearest)
                 }
                 _ if controls_deletion(name) => SettingFallback::RetainAllRecords,

@@ -93,7 +93,7 @@ macro_rules! row {
     ) => {
         $crate::config::ConfigKey {
             name: $name,
-            config_type: <$type as $crate::config::value::FromConfigValue>::KIND,
+            config_type: <$type as $crate::config::value::FromConfigValue>::TYPE,
             default: $crate::config::table::default_value!($default),
             validator: { use $crate::config::key::Validator::*; $validator },
             update_mode: $crate::config::key::UpdateMode::$dynamic,

@@ -53,7 +53,10 @@ macro_rules! topic_keys {
             ];
 
             /// Reads the defaults for topics from the broker's configuration.
-            pub(super) fn from_broker(raw: &dyn RawConfig, log: &LogKeys) -> Result<Self, ConfigError> {
+            pub(super) fn from_broker(
+                raw: &dyn RawConfig,
+                log: &LogKeys,
+            ) -> Result<Self, ConfigError> {
                 Ok(Self {
                     $($field: topic_keys!(
                         @default raw, log,
@@ -84,13 +87,13 @@ macro_rules! topic_keys {
             }
 
             /// Parses and sets one value. Fails if the key is unknown or the value is invalid.
-            pub(super) fn set(&mut self, name: &str, raw: &dyn RawConfig) -> Result<(), ConfigError> {
+            pub(super) fn set(&mut self, name: &str, text: &str) -> Result<(), ConfigError> {
                 match name {
                     $($name => {
                         const KEY: ConfigKey = row!(
                             $type, $name, $default, $validator, ReadOnly, None, [], $($doc),+
                         );
-                        self.$field = read_typed(&KEY, raw)?;
+                        self.$field = read_typed(&KEY, &SingleValue(text))?;
                     })+
                     _ => return Err(unknown_key_error(name)),
                 }
@@ -264,7 +267,7 @@ impl Default for TopicConfig {
 }
 
 /// A source that returns the same text for any key.
-pub(super) struct SingleValue<'a>(pub &'a str);
+struct SingleValue<'a>(&'a str);
 
 impl RawConfig for SingleValue<'_> {
     fn raw_value(&self, _: &str) -> Option<&str> {
@@ -284,7 +287,7 @@ impl TopicConfig {
     ) -> Result<Self, ConfigError> {
         let mut config = self.clone();
         for (name, text) in overrides {
-            config.set(name, &SingleValue(text))?;
+            config.set(name, text)?;
         }
         config.check()?;
         Ok(config)

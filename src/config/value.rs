@@ -4,7 +4,7 @@ use super::key::{ConfigType, ConfigValue};
 
 /// A Rust type that a config field may have.
 pub trait FromConfigValue: Sized {
-    const KIND: ConfigType;
+    const TYPE: ConfigType;
     /// Returns `None` only if the key's row allows a value that the type cannot represent. That is
     /// a bug in the table, which the test that reads every default detects.
     fn from_parsed(parsed: ConfigValue) -> Option<Self>;
@@ -13,7 +13,7 @@ pub trait FromConfigValue: Sized {
 macro_rules! integer_fields {
     ($($type:ty = $kind:ident)+) => {$(
         impl FromConfigValue for $type {
-            const KIND: ConfigType = ConfigType::$kind;
+            const TYPE: ConfigType = ConfigType::$kind;
             fn from_parsed(parsed: ConfigValue) -> Option<Self> {
                 match parsed {
                     ConfigValue::Int(value) => value.try_into().ok(),
@@ -27,7 +27,7 @@ macro_rules! integer_fields {
 integer_fields! { i16 = Short i32 = Int i64 = Long }
 
 impl FromConfigValue for f64 {
-    const KIND: ConfigType = ConfigType::Double;
+    const TYPE: ConfigType = ConfigType::Double;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
             ConfigValue::Double(value) => Some(value),
@@ -37,7 +37,7 @@ impl FromConfigValue for f64 {
 }
 
 impl FromConfigValue for bool {
-    const KIND: ConfigType = ConfigType::Boolean;
+    const TYPE: ConfigType = ConfigType::Boolean;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
             ConfigValue::Boolean(value) => Some(value),
@@ -47,7 +47,7 @@ impl FromConfigValue for bool {
 }
 
 impl FromConfigValue for String {
-    const KIND: ConfigType = ConfigType::String;
+    const TYPE: ConfigType = ConfigType::String;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
             ConfigValue::Text(text) => Some(text),
@@ -57,7 +57,7 @@ impl FromConfigValue for String {
 }
 
 impl FromConfigValue for Vec<String> {
-    const KIND: ConfigType = ConfigType::List;
+    const TYPE: ConfigType = ConfigType::List;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
             ConfigValue::List(items) => Some(items),
@@ -67,7 +67,7 @@ impl FromConfigValue for Vec<String> {
 }
 
 impl<T: FromConfigValue> FromConfigValue for Option<T> {
-    const KIND: ConfigType = T::KIND;
+    const TYPE: ConfigType = T::TYPE;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
             ConfigValue::Null => Some(None),
@@ -87,7 +87,7 @@ macro_rules! string_enums {
         }
 
         impl FromConfigValue for $name {
-            const KIND: ConfigType = ConfigType::String;
+            const TYPE: ConfigType = ConfigType::String;
             fn from_parsed(parsed: ConfigValue) -> Option<Self> {
                 match parsed {
                     ConfigValue::Text(text) => match text.as_str() {
@@ -131,7 +131,7 @@ impl CleanupPolicy {
 }
 
 impl FromConfigValue for CleanupPolicy {
-    const KIND: ConfigType = ConfigType::List;
+    const TYPE: ConfigType = ConfigType::List;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         let items = Vec::from_parsed(parsed)?;
         let has = |word: &str| items.iter().any(|item| item == word);
@@ -157,7 +157,7 @@ impl MigrationPolicy {
 }
 
 impl FromConfigValue for MigrationPolicy {
-    const KIND: ConfigType = ConfigType::String;
+    const TYPE: ConfigType = ConfigType::String;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         let text = String::from_parsed(parsed)?;
         let index = Self::NAMES.iter().position(|word| word.eq_ignore_ascii_case(&text))?;

@@ -15,10 +15,10 @@ fn piped_writer() -> (BackgroundWriter, PipeReader) {
 
 /// Creates a writer that reports dropped lines to its own stream, as the broker's logger does.
 fn writer_to(stream: impl AsFd + Send + 'static) -> BackgroundWriter {
-    let (sender, own_writer) = mpsc::channel::<BackgroundWriter>();
+    let (sender, receiver) = mpsc::channel::<BackgroundWriter>();
     let writer = BackgroundWriter::new("writer", stream, move |dropped| {
-        let own_writer = own_writer.recv().unwrap();
-        own_writer.write_through(format!("lost {dropped}\n").as_bytes());
+        let writer = receiver.recv().unwrap();
+        writer.write_through(format!("lost {dropped}\n").as_bytes());
     });
     let writer = writer.unwrap();
     // Each report consumes one clone; nine are enough for every test here.

@@ -17,8 +17,8 @@ use super::{File, Tasks};
 
 /// The distance between two probes of [`File::is_cached`]; smaller than the kernel's readahead.
 const PROBE_INTERVAL_BYTES: usize = 64 << 10;
-/// The size of the stack buffer for prefetching. Plain reads make the kernel read ahead in larger
-/// pages than `fadvise` does, which costs three times the CPU.
+/// The size of the stack buffer for prefetching. Plain reads trigger readahead in large pages;
+/// prefetching with `fadvise` uses smaller pages and costs three times the CPU.
 const PREFETCH_CHUNK_BYTES: usize = 64 << 10;
 /// The number of threads that may read from disk for clients at once. This bounds their memory use.
 const CONCURRENT_READS_MAX: usize = 16;

@@ -12,6 +12,7 @@
 //! - The process: `process`, `signals`, `descriptors`, `container`, and `background_writer` for
 //!   stdout and stderr.
 //! - Simulation: `files_sim`, `faults`, `net_sim`, `seeds`, `trace_hash`.
+//! - Documentation tests: `generated_docs`.
 //!
 //! Code that interprets the contents of a file or a connection does not belong here.
 

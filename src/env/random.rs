@@ -1,4 +1,4 @@
-//! Randomness from the kernel, or from a seeded generator for reproducible tests.
+//! Randomness from the kernel, or from a seeded generator where results must be reproducible.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -93,7 +93,9 @@ macro_rules! handles {
             }
 
             fn render_into(&self, section: &mut FamilySection) {
-                values_by_label(self).iter().for_each(|(label, value)| section.put(&[label], value));
+                for (label, value) in &values_by_label(self) {
+                    section.put(&[label], value);
+                }
             }
         }
     )+};

@@ -12,7 +12,9 @@ use super::page::{FamilySection, MetricFamily};
 
 macro_rules! family {
     ($help:literal $kind:ident [$($label:literal)*] $name:literal) => {
-        MetricFamily { name: $name, kind: stringify!($kind), labels: &[$($label),*], help: $help, alias: None }
+        MetricFamily {
+            name: $name, kind: stringify!($kind), labels: &[$($label),*], help: $help, alias: None,
+        }
     };
     ($help:literal $kind:ident $labels:tt $name:literal $alias_kind:ident $alias:literal) => {
         MetricFamily {
@@ -41,7 +43,8 @@ macro_rules! counted {
                 &[$(family!($help $kind [$($label)?] $name $($alias_kind $alias)?)),+];
 
             pub(super) fn zeroed() -> prometheus::Result<Self> {
-                Ok(Self { scrape_callbacks: ScrapeCallbacks::default(), $($field: MetricHandle::zeroed()?),+ })
+                let scrape_callbacks = ScrapeCallbacks::default();
+                Ok(Self { scrape_callbacks, $($field: MetricHandle::zeroed()?),+ })
             }
 
             pub(super) fn sections(&self) -> impl Iterator<Item = FamilySection> {

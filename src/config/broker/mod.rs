@@ -27,7 +27,7 @@ use super::ConfigMap;
 use super::changes;
 use super::dynamic::{self, DynamicScope};
 use super::error::ConfigError;
-use super::key::ConfigKey;
+use super::key::{ConfigKey, ConfigValue};
 use super::known;
 use super::listeners::Listeners;
 use super::rules;
@@ -173,7 +173,7 @@ impl BrokerConfig {
             log,
             layers,
         };
-        rules::check(&config, &|name| config.layers.is_explicit(name))?;
+        rules::check(&config)?;
         Ok(config)
     }
 
@@ -274,6 +274,19 @@ impl BrokerConfig {
     /// The configured text of a broker key, without falling back to the table's default.
     pub(in crate::config) fn raw_value(&self, name: &str) -> Option<&str> {
         self.layers.raw_value(name)
+    }
+
+    /// The effective value of any broker key, including those without a typed field.
+    pub(in crate::config) fn broker_value(&self, name: &str) -> Option<ConfigValue> {
+        let key = known::broker_key(name)?;
+        key.parse(self.raw_value(name).or(key.default_text())?).ok()
+    }
+
+    pub(in crate::config) fn int_value(&self, name: &str) -> Option<i64> {
+        match self.broker_value(name) {
+            Some(ConfigValue::Int(value)) => Some(value),
+            _ => None,
+        }
     }
 
     /// The listener's override of an integer key, or else the broker's value.

@@ -29,8 +29,8 @@ static BY_LENGTH: LazyLock<Vec<(&'static str, LetterCounts)>> = LazyLock::new(||
 /// length and letter counts. A single edit changes each by at most one.
 pub fn nearest_broker_key(name: &str) -> Option<&'static str> {
     let limit = max_edit_distance(name);
-    let closest = candidates(name, limit).map(|known| (edit_distance(name, known), known));
-    closest.filter(|(distance, _)| *distance <= limit).min().map(|(_, name)| name)
+    let scored = candidates(name, limit).map(|known| (edit_distance(name, known), known));
+    scored.filter(|(distance, _)| *distance <= limit).min().map(|(_, name)| name)
 }
 
 /// The largest number of edits that still counts as a typo.
@@ -98,8 +98,8 @@ mod tests {
     fn prefilter_agrees_with_exhaustive_search() {
         let exhaustive_search = |name: &str| {
             let limit = max_edit_distance(name);
-            let closest = broker_keys().map(|key| (edit_distance(name, key.name), key.name));
-            closest.filter(|(distance, _)| *distance <= limit).min().map(|(_, name)| name)
+            let scored = broker_keys().map(|key| (edit_distance(name, key.name), key.name));
+            scored.filter(|(distance, _)| *distance <= limit).min().map(|(_, name)| name)
         };
         let mut suggestions = 0;
         for (index, key) in broker_keys().enumerate().step_by(7) {

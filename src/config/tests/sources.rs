@@ -61,8 +61,8 @@ fn mixed_or_unsupported_encodings_are_rejected() {
     let wide = encode_utf16("\u{feff}node.id=7\n", u16::to_le_bytes);
     let table = [
         ([b"log.dirs=/a\n", &wide[2..]].concat(), "only a part of it is in UTF-16"),
-        ([&wide[..], b"log.dirs=/a\n"].concat(), "goes on in another encoding"),
-        (wide[..7].to_vec(), "cut off"),
+        ([&wide[..], b"log.dirs=/a\n"].concat(), "continues in another encoding"),
+        (wide[..7].to_vec(), "truncated"),
         (b"\xff\xfe\0\0n\0\0\0".to_vec(), "UTF-32"),
         (b"{\\rtf1\\ansi node.id=7}".to_vec(), "Rich Text"),
         (b"PK\x03\x04\0\0".to_vec(), "not text"),

@@ -2,6 +2,7 @@
 
 use crate::config::*;
 
+/// Sources with a properties file, in which `;` stands for a line break.
 pub(super) fn file(text: &str) -> StartupSources {
     let file = Some(("server.properties".to_owned(), text.replace(';', "\n").into()));
     StartupSources { file, ..StartupSources::default() }
@@ -130,8 +131,7 @@ fn node_id_and_broker_id_are_aliases() {
 fn port_flag_changes_listener_and_advertised_address_together() {
     #[rustfmt::skip]
     let table = [
-        // listeners                              advertised                bound
-        // resolved
+        // listeners                              advertised                bound                      resolved
         ("",                                      "",                       "PLAINTEXT://localhost:7", "localhost:7"),
         ("PLAINTEXT://:9092,CONTROLLER://:9093",  "PLAINTEXT://h:9092",     "PLAINTEXT://:7",          "h:7"),
         ("PLAINTEXT://0.0.0.0:9092",              "PLAINTEXT://h:32000",    "PLAINTEXT://0.0.0.0:7",   "h:32000"),

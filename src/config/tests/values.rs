@@ -269,8 +269,7 @@ fn invalid_stored_broker_value_does_not_affect_the_others() {
     ];
     #[rustfmt::skip]
     let table: &[(Pairs, Pairs, &[&str], bool)] = &[
-        // cluster               per broker                         ignored
-        // retains all
+        // cluster               per broker                         ignored                            retains all
         (&[max_bytes, retention],      &[],                               &[],                               false),
         (&[max_bytes, retention],      &cleaner[..2],                     &[],                               false),
         (&[max_bytes, retention],      &cleaner[..1],                     &["log.cleaner.dedupe.buffer.size"], false),

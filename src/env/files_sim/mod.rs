@@ -4,6 +4,8 @@
 //! preserves the durable state. A seed decides whether each unsynced write survives, is torn or is
 //! lost, and which prefix of each directory's unsynced changes survives. Power can fail at any
 //! mutating call. The code under test sees an ordinary file system.
+//!
+//! This file implements the file operations. `controls` has the methods that tests call.
 
 #[cfg(test)]
 mod controls;
