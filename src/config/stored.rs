@@ -107,7 +107,7 @@ impl TopicConfig {
     ) {
         let name = name.to_owned();
         let value = text.to_owned();
-        self.left_out.push(IgnoredSetting { name, value, reason, fallback });
+        self.ignored_settings.push(IgnoredSetting { name, value, reason, fallback });
     }
 
     /// Whether the cleaner may compact the topic's logs.
@@ -118,7 +118,9 @@ impl TopicConfig {
     /// Whether deletion and compaction are suspended because a setting that controls them is
     /// unusable.
     pub fn retains_all_records(&self) -> bool {
-        self.left_out.iter().any(|ignored| ignored.fallback == SettingFallback::RetainAllRecords)
+        self.ignored_settings
+            .iter()
+            .any(|ignored| ignored.fallback == SettingFallback::RetainAllRecords)
     }
 }
 
@@ -163,7 +165,9 @@ mod tests {
             let overrides = [("preallocate", "true"), (name, text), ("segment.ms", "77")];
             let config = TopicConfig::default().with_stored(overrides);
             assert_eq!((config.preallocate, config.segment_ms), (true, 77), "{name}");
-            let [ignored] = &config.left_out[..] else { panic!("{name}: {:?}", config.left_out) };
+            let [ignored] = &config.ignored_settings[..] else {
+                panic!("{name}: {:?}", config.ignored_settings)
+            };
             assert_eq!(
                 (&*ignored.name, &*ignored.value, &ignored.fallback),
                 (name, text, &fallback)

@@ -30,7 +30,7 @@ macro_rules! topic_keys {
         pub struct TopicConfig {
             $($(#[doc = $doc])+ pub $field: $type,)+
             /// The stored settings that could not be applied.
-            pub left_out: Vec<IgnoredSetting>,
+            pub ignored_settings: Vec<IgnoredSetting>,
         }
 
         impl TopicConfig {
@@ -63,7 +63,7 @@ macro_rules! topic_keys {
                         [$type, topic_keys!(@name $name $($same)?), $default, $validator]
                         $($by)?
                     ),)+
-                    left_out: Vec::new(),
+                    ignored_settings: Vec::new(),
                 })
             }
 
@@ -97,7 +97,7 @@ macro_rules! topic_keys {
                     })+
                     _ => return Err(unknown_key_error(name)),
                 }
-                self.left_out.retain(|ignored| ignored.name != name);
+                self.ignored_settings.retain(|ignored| ignored.name != name);
                 Ok(())
             }
         }

@@ -61,13 +61,13 @@ pub struct FileSlice {
     /// The pool that prefetches a cold range. With `None`, the sender itself blocks on the disk.
     pub readers: Option<Arc<DiskReaders>>,
     /// Keeps alive the object that accounts for the file's open descriptor.
-    pub owner: Option<Arc<dyn Any + Send + Sync>>,
+    pub _owner: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 impl FileSlice {
     /// Creates a slice that is assumed to be in the page cache.
     pub fn new(file: Arc<File>, position: u64, size_bytes: usize) -> Self {
-        Self { file, position, size_bytes, is_cold: false, readers: None, owner: None }
+        Self { file, position, size_bytes, is_cold: false, readers: None, _owner: None }
     }
 
     /// Skips the first `count` bytes.

@@ -230,7 +230,7 @@ impl LogSlices {
         let LogSlice { file, pinned, position, size_bytes, .. } = self.slice.as_ref()?;
         let slice = FileSlice::new(pinned.clone()?, *position, *size_bytes);
         // The owner keeps the segment counted as open until it is sent, even if it is deleted.
-        Some(FileSlice { owner: Some(file.clone()), ..slice })
+        Some(FileSlice { _owner: Some(file.clone()), ..slice })
     }
 
     /// Copies the bytes into memory, after verifying them as [`LogSlices::verify`] does.

@@ -177,7 +177,7 @@ impl ReplicaLifecycle {
     }
 
     fn reconfigure_topic(&self, topic: &Topic, image: &Image) {
-        let config = self.resolve_config(&topic.name, image, &topic.config().left_out);
+        let config = self.resolve_config(&topic.name, image, &topic.config().ignored_settings);
         let log_config = Arc::new(to_log_config(&config));
         topic.set_config(config);
         for partition in topic.local_partitions() {
@@ -199,8 +199,8 @@ impl ReplicaLifecycle {
             return TopicConfig::clone(&defaults);
         };
         let config = defaults.with_stored(overrides.iter().map(|(key, value)| (&**key, &**value)));
-        for ignored in &config.left_out {
-            if !reported.contains(ignored) && !defaults.left_out.contains(ignored) {
+        for ignored in &config.ignored_settings {
+            if !reported.contains(ignored) && !defaults.ignored_settings.contains(ignored) {
                 let IgnoredSetting { name: key, value, reason, fallback } = ignored;
                 tracing::warn!(topic, key, value, reason, %fallback, "topic setting ignored");
             }
