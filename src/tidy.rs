@@ -17,7 +17,7 @@ const MODULES: &[(&str, u8, &[&str])] = &[
     ("env",         0, &["common"]),
     ("protocol",    1, &["env", "common"]),
     ("config",      1, &["env", "common"]),
-    ("telemetry",   1, &["common"]),
+    ("telemetry",   1, &["env", "common"]),
     ("storage",     2, &["protocol", "config", "telemetry", "env", "common"]),
     ("machine",     2, &["env", "common"]),
     ("security",    2, &["protocol", "config", "common"]),
@@ -291,21 +291,10 @@ const READ_AS: &[(&str, &[&str])] = &[
     ("assignment_interval_ms",   &["group.consumer.assignment.interval.ms", "group.consumer.min.assignment.interval.ms", "group.consumer.max.assignment.interval.ms"]),
 ];
 
-/// Settings that are validated and stored but have no effect yet: there are no share groups, no
-/// remote storage and no other brokers.
-const WITHOUT_MEANING: &[&str] = &[
-    "controller.quorum.voters",
-    "errors.deadletterqueue.group.enable",
-    "follower.replication.throttled.replicas",
-    "leader.replication.throttled.replicas",
-    "local.retention.bytes",
-    "local.retention.ms",
-    "remote.copy.lag.bytes",
-    "remote.copy.lag.ms",
-    "remote.log.copy.disable",
-    "remote.log.delete.on.disable",
-    "remote.storage.enable",
-];
+/// Whether a setting is validated and stored, but has no effect on a single node.
+fn is_unused_setting(key: &str) -> bool {
+    key == "controller.quorum.voters" || crate::config::UNUSED_TOPIC_KEYS.contains(&key)
+}
 
 #[test]
 fn every_honoured_setting_has_a_reader_outside_config() {
@@ -320,9 +309,7 @@ fn every_honoured_setting_has_a_reader_outside_config() {
         }
     }
     let mut problems = Vec::new();
-    for (key, field) in
-        crate::config::key_fields().filter(|(key, _)| !WITHOUT_MEANING.contains(key))
-    {
+    for (key, field) in crate::config::key_fields().filter(|(key, _)| !is_unused_setting(key)) {
         let alias = READ_AS.iter().find(|(_, keys)| keys.contains(&key));
         let name = alias.map_or(field, |(name, _)| name);
         if !fields_read.contains(name) {
