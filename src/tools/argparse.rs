@@ -1,5 +1,5 @@
-//! The command lines of those of Kafka's tools that have subcommands. They use argparse4j, which
-//! clap can be set up to resemble.
+//! Command-line parsing for tools with subcommands. Kafka uses argparse4j for these, and clap is
+//! configured to match it.
 
 use clap::error::ErrorKind;
 use clap::{Args, Command, Parser};
@@ -9,7 +9,7 @@ use super::{KAFKA_VERSION, Output, ToolError, ToolResult};
 
 /// The options of a tool that talks to brokers or to controllers.
 #[derive(Args)]
-pub struct Connection {
+pub struct ConnectionArgs {
     /// The brokers to connect to.
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
@@ -21,15 +21,15 @@ pub struct Connection {
     pub command_config: Option<String>,
 }
 
-impl Connection {
+impl ConnectionArgs {
     pub fn admin(&self) -> ToolResult<Admin> {
         let controllers = self.bootstrap_controller.as_deref();
-        let bootstrap = Bootstrap::either(self.bootstrap_server.as_deref(), controllers)?;
-        Admin::with_file(bootstrap, self.command_config.as_deref())
+        let bootstrap = Bootstrap::from_either(self.bootstrap_server.as_deref(), controllers)?;
+        Admin::from_config_file(bootstrap, self.command_config.as_deref())
     }
 }
 
-/// Help goes to stdout and ends the tool with 0; a mistake goes to stderr and ends it with 1.
+/// Help goes to stdout with exit code 0, and a usage error to stderr with exit code 1.
 pub fn parse<T: Parser>(arguments: &[String], out: &mut Output) -> ToolResult<T> {
     let command = like_argparse4j(T::command());
     let name = command.get_name().to_owned();

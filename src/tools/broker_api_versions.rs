@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 
-use super::admin::{Admin, Bootstrap, Node, Target};
+use super::admin::{Admin, Bootstrap, Node, RequestTarget};
 use super::client::properties::ClientProperties;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Options};
 use super::{Output, ToolError, ToolResult, java};
@@ -31,7 +31,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         ),
         _ => error.into(),
     })?;
-    java::hash_order(&mut cluster.nodes, node_hash);
+    java::sort_in_hash_order(&mut cluster.nodes, node_hash);
     print(&mut admin, cluster.nodes, out)
 }
 
@@ -39,8 +39,8 @@ pub(super) fn print(admin: &mut Admin, nodes: Vec<Node>, out: &mut Output) -> To
     for Node { id, host, port, rack } in nodes {
         let rack = rack.as_deref().unwrap_or("null");
         write!(out, "{host}:{port} (id: {id} rack: {rack} isFenced: false) -> ")?;
-        match admin.api_versions(Target::Node(id)) {
-            Ok(response) => writeln!(out, "(\n\t{}\n)", listing(&response.api_keys))?,
+        match admin.api_versions(RequestTarget::Node(id)) {
+            Ok(response) => writeln!(out, "(\n\t{}\n)", format_apis(&response.api_keys))?,
             Err(error) => writeln!(out, "ERROR: {error}")?,
         }
     }
@@ -55,29 +55,33 @@ fn node_hash(node: &Node) -> i32 {
     fields.into_iter().fold(1, |hash, field| hash.wrapping_mul(31).wrapping_add(field))
 }
 
-fn listing(apis: &[ApiVersion]) -> String {
-    let of_clients = ApiKey::ALL.iter().filter(|key| client_versions(**key).is_some());
-    let mut lines: BTreeMap<i16, String> = of_clients
+fn format_apis(apis: &[ApiVersion]) -> String {
+    let client_apis = ApiKey::ALL.iter().filter(|key| client_versions(**key).is_some());
+    let mut lines: BTreeMap<i16, String> = client_apis
         .map(|&key| (key as i16, format!("{}({}): UNSUPPORTED", key.name(), key as i16)))
         .collect();
-    lines.extend(apis.iter().map(|api| (api.api_key, line(api))));
+    lines.extend(apis.iter().map(|api| (api.api_key, format_api(api))));
     java::join(lines.values(), ",\n\t")
 }
 
-fn line(api: &ApiVersion) -> String {
-    let (number, min, max) = (api.api_key, api.min_version, api.max_version);
+fn format_api(api: &ApiVersion) -> String {
+    let number = api.api_key;
+    let min = api.min_version;
+    let max = api.max_version;
     let range = if min == max { min.to_string() } else { format!("{min} to {max}") };
     let Ok(key) = ApiKey::try_from(number) else { return format!("UNKNOWN({number}): {range}") };
-    let verdict = match client_versions(key).or_else(|| controller_versions(key)) {
-        Some(ours) if max < *ours.start() => "unusable: node too old".to_owned(),
-        Some(ours) if min <= *ours.end() => format!("usable: {}", max.min(*ours.end())),
+    let usability = match client_versions(key).or_else(|| controller_versions(key)) {
+        Some(supported) if max < *supported.start() => "unusable: node too old".to_owned(),
+        Some(supported) if min <= *supported.end() => {
+            format!("usable: {}", max.min(*supported.end()))
+        }
         _ => "unusable: node too new".to_owned(),
     };
-    format!("{}({number}): {range} [{verdict}]", key.name())
+    format!("{}({number}): {range} [{usability}]", key.name())
 }
 
-/// The versions that Kafka 4.4's Java client speaks; `None` for an API that is not for clients.
-/// Those of the APIs that Ottla serves in full come from the table of the protocol.
+/// The versions that Kafka 4.4's Java client supports, or `None` for a non-client API. For APIs
+/// that Ottla serves in full, they come from [`ApiKey::spec`].
 fn client_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
     match key {
         ApiKey::ListPartitionReassignments
@@ -120,7 +124,7 @@ fn client_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
     }
 }
 
-/// The same for the APIs that only controllers serve, which `kafka-cluster api-versions` shows.
+/// The versions of controller-only APIs, which `kafka-cluster api-versions` shows.
 fn controller_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
     match key {
         ApiKey::AllocateProducerIds
@@ -141,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn brokers_of_other_releases_are_judged_by_what_the_client_speaks() {
+    fn usability_depends_on_the_versions_that_the_client_supports() {
         for (key, min, max, expected) in [
             (1, 0, 3, "Fetch(1): 0 to 3 [unusable: node too old]"),
             (1, 4, 99, "Fetch(1): 4 to 99 [usable: 18]"),
@@ -150,7 +154,7 @@ mod tests {
             (10_000, 0, 1, "UNKNOWN(10000): 0 to 1"),
         ] {
             let api = ApiVersion::default().with_api_key(key);
-            assert_eq!(line(&api.with_min_version(min).with_max_version(max)), expected);
+            assert_eq!(format_api(&api.with_min_version(min).with_max_version(max)), expected);
         }
     }
 }

@@ -3,7 +3,7 @@
 use clap::{Args, Parser};
 use kafka_protocol::messages::DescribeClusterRequest;
 
-use super::admin::{Admin, Bootstrap, Target};
+use super::admin::{Admin, Bootstrap, RequestTarget};
 use super::columns::{Columns, width};
 use super::{Exception, Output, ToolError, ToolResult, argparse, broker_api_versions};
 use crate::protocol::error::ErrorCode;
@@ -13,34 +13,34 @@ use crate::protocol::error::ErrorCode;
 #[command(name = "kafka-cluster")]
 enum Command {
     /// Print the id of the cluster.
-    ClusterId(Connection),
+    ClusterId(ClusterConnectionArgs),
     /// List the brokers, or with --bootstrap-controller the controllers.
     ListEndpoints {
         #[command(flatten)]
-        connection: Connection,
+        connection: ClusterConnectionArgs,
         /// List the brokers that are fenced too.
         #[arg(long)]
         include_fenced_brokers: bool,
     },
     /// Print the versions of every API that each node serves.
-    ApiVersions(Connection),
+    ApiVersions(ClusterConnectionArgs),
     /// Remove the registration of a broker.
-    Unregister(Removal),
+    Unregister(UnregisterArgs),
     /// Remove the registration of a controller.
-    UnregisterController(Removal),
+    UnregisterController(UnregisterArgs),
 }
 
 #[derive(Args)]
-struct Removal {
+struct UnregisterArgs {
     #[command(flatten)]
-    connection: Connection,
+    connection: ClusterConnectionArgs,
     /// The id of the node.
     #[arg(long, short)]
     id: i32,
 }
 
 #[derive(Args)]
-struct Connection {
+struct ClusterConnectionArgs {
     /// The brokers to connect to.
     #[arg(long, short, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
@@ -55,10 +55,10 @@ struct Connection {
     config: Option<String>,
 }
 
-impl Connection {
+impl ClusterConnectionArgs {
     fn admin(&self, out: &mut Output) -> ToolResult<Admin> {
         let controllers = self.bootstrap_controller.as_deref();
-        let bootstrap = Bootstrap::either(self.bootstrap_server.as_deref(), controllers)?;
+        let bootstrap = Bootstrap::from_either(self.bootstrap_server.as_deref(), controllers)?;
         if self.config.is_some() {
             writeln!(
                 out,
@@ -66,7 +66,10 @@ impl Connection {
                  Use --command-config instead."
             )?;
         }
-        Admin::with_file(bootstrap, self.command_config.as_deref().or(self.config.as_deref()))
+        Admin::from_config_file(
+            bootstrap,
+            self.command_config.as_deref().or(self.config.as_deref()),
+        )
     }
 }
 
@@ -85,10 +88,10 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
             nodes.sort_by_key(|node| node.id);
             broker_api_versions::print(admin, nodes, out)
         }
-        Command::Unregister(Removal { connection, id }) => {
+        Command::Unregister(UnregisterArgs { connection, id }) => {
             report_removal("Broker", id, connection.admin(out)?.unregister_broker(id), out)
         }
-        Command::UnregisterController(Removal { connection, id }) => {
+        Command::UnregisterController(UnregisterArgs { connection, id }) => {
             report_removal("Controller", id, connection.admin(out)?.unregister_controller(id), out)
         }
     }
@@ -97,41 +100,46 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
 fn report_removal(
     role: &str,
     id: i32,
-    outcome: Result<(), Exception>,
+    result: Result<(), Exception>,
     out: &mut Output,
 ) -> ToolResult {
-    if outcome.as_ref().is_err_and(|exception| exception.is(ErrorCode::UnsupportedVersion)) {
+    if result.as_ref().is_err_and(|exception| exception.is(ErrorCode::UnsupportedVersion)) {
         let role = role.to_lowercase();
         writeln!(out, "The target cluster does not support the {role} unregistration API.")?;
     }
-    outcome?;
+    result?;
     writeln!(out, "{role} {id} is no longer registered.")
 }
 
-fn list_endpoints(connection: &Connection, with_fenced: bool, out: &mut Output) -> ToolResult {
-    let of_controllers = connection.bootstrap_controller.is_some();
-    if with_fenced && of_controllers {
+fn list_endpoints(
+    connection: &ClusterConnectionArgs,
+    with_fenced: bool,
+    out: &mut Output,
+) -> ToolResult {
+    let lists_controllers = connection.bootstrap_controller.is_some();
+    if with_fenced && lists_controllers {
         return Err(ToolError::illegal_argument(
             "The option --include-fenced-brokers is only supported with --bootstrap-server option",
         ));
     }
-    let (endpoint_type, role) = if of_controllers { (2, "controller") } else { (1, "broker") };
+    let (endpoint_type, role) = if lists_controllers { (2, "controller") } else { (1, "broker") };
     let request = DescribeClusterRequest::default()
         .with_endpoint_type(endpoint_type)
         .with_include_fenced_brokers(with_fenced);
-    let response = connection.admin(out)?.call(Target::Any, &request)?;
+    let response = connection.admin(out)?.call(RequestTarget::Any, &request)?;
     Exception::check(response.error_code, response.error_message.as_deref())?;
     let mut nodes = response.brokers;
-    super::java::hash_order(&mut nodes, |node| node.broker_id.0);
+    super::java::sort_in_hash_order(&mut nodes, |node| node.broker_id.0);
     let rack_width = nodes.iter().filter_map(|node| node.rack.as_deref()).map(width).max();
     let mut columns = Columns::new(&nodes);
-    columns.fixed("ID", 10, |node| node.broker_id.0);
-    columns.growing("HOST", 0, |node| &node.host);
-    columns.fixed("PORT", 10, |node| node.port);
-    columns.fixed("RACK", rack_width.unwrap_or(10), |node| node.rack.as_deref().unwrap_or("null"));
-    if !of_controllers {
-        columns.fixed("STATE", 10, |node| if node.is_fenced { "fenced" } else { "unfenced" });
+    columns.add_fixed("ID", 10, |node| node.broker_id.0);
+    columns.add_growing("HOST", 0, |node| &node.host);
+    columns.add_fixed("PORT", 10, |node| node.port);
+    columns
+        .add_fixed("RACK", rack_width.unwrap_or(10), |node| node.rack.as_deref().unwrap_or("null"));
+    if !lists_controllers {
+        columns.add_fixed("STATE", 10, |node| if node.is_fenced { "fenced" } else { "unfenced" });
     }
-    columns.fixed("ENDPOINT_TYPE", 15, |_| role);
+    columns.add_fixed("ENDPOINT_TYPE", 15, |_| role);
     columns.print(out)
 }

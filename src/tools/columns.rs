@@ -4,14 +4,14 @@ use std::fmt::Display;
 
 use super::{Output, ToolResult};
 
-/// The length by which Java pads: in UTF-16 units.
+/// Returns the length in UTF-16 code units, which is what Java pads by.
 pub fn width(text: &str) -> usize {
     text.encode_utf16().count()
 }
 
 /// Java's `%-Ns`.
-pub fn pad(text: &str, least: usize) -> String {
-    text.to_owned() + &" ".repeat(least.saturating_sub(width(text)))
+pub fn pad(text: &str, min_width: usize) -> String {
+    text.to_owned() + &" ".repeat(min_width.saturating_sub(width(text)))
 }
 
 /// A table with a line for the titles and one per row, built column by column.
@@ -26,22 +26,32 @@ impl<'a, Row> Columns<'a, Row> {
     }
 
     /// Adds a column of this width. A longer cell pushes the rest of its line to the right.
-    pub fn fixed<T: Display>(&mut self, title: &str, width: usize, cell: impl Fn(&'a Row) -> T) {
+    pub fn add_fixed<T: Display>(
+        &mut self,
+        title: &str,
+        width: usize,
+        cell: impl Fn(&'a Row) -> T,
+    ) {
         self.lines[0].push(pad(title, width));
         for (line, row) in self.lines[1..].iter_mut().zip(self.rows) {
             line.push(pad(&cell(row).to_string(), width));
         }
     }
 
-    /// Adds a column that is as wide as its longest cell, and at least `least`.
-    pub fn growing<T: Display>(&mut self, title: &str, least: usize, cell: impl Fn(&'a Row) -> T) {
+    /// Adds a column that is as wide as its longest cell, and at least `min_width`.
+    pub fn add_growing<T: Display>(
+        &mut self,
+        title: &str,
+        min_width: usize,
+        cell: impl Fn(&'a Row) -> T,
+    ) {
         let widths = self.rows.iter().map(|row| width(&cell(row).to_string()));
-        self.fixed(title, widths.fold(least, usize::max), cell);
+        self.add_fixed(title, widths.fold(min_width, usize::max), cell);
     }
 
     /// Adds a column that is as wide as its title or its longest cell.
-    pub fn fitting<T: Display>(&mut self, title: &str, cell: impl Fn(&'a Row) -> T) {
-        self.growing(title, width(title), cell);
+    pub fn add_fitted<T: Display>(&mut self, title: &str, cell: impl Fn(&'a Row) -> T) {
+        self.add_growing(title, width(title), cell);
     }
 
     /// Prints a space between the cells.

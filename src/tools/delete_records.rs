@@ -1,4 +1,4 @@
-//! `kafka-delete-records`: moves the start of partitions up to the offsets in a JSON file.
+//! `kafka-delete-records`: advances log start offsets to those in a JSON file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use kafka_protocol::messages::delete_records_request::{
 };
 use serde::Deserialize;
 
-use super::admin::{Admin, Target, only_result, topic_name};
+use super::admin::{Admin, RequestTarget, single_result, topic_name};
 use super::client::properties::read_text;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, value};
 use super::{Exception, Output, ToolError, ToolResult, java};
@@ -29,12 +29,12 @@ const OPTIONS: &[OptionSpec] = &[
 #[serde(expecting = "a JSON object")]
 struct OffsetFile {
     version: Option<i32>,
-    partitions: Option<Vec<Entry>>,
+    partitions: Option<Vec<OffsetFileEntry>>,
 }
 
 #[derive(Deserialize)]
 #[serde(expecting = "a JSON object")]
-struct Entry {
+struct OffsetFileEntry {
     topic: String,
     partition: i32,
     offset: Offset,
@@ -56,20 +56,21 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
 }
 
 fn parse(json: &str) -> ToolResult<BTreeMap<TopicPartition, Offset>> {
-    let refusal =
+    let invalid =
         |message| ToolError::exception("org.apache.kafka.tools.AdminOperationException", message);
     let file: OffsetFile = serde_json::from_str(json).map_err(|error| {
         if error.is_data() {
             ToolError::exception("com.fasterxml.jackson.databind.JsonMappingException", error)
         } else {
-            refusal(format!("The input string is not a valid JSON: {error}"))
+            invalid(format!("The input string is not a valid JSON: {error}"))
         }
     })?;
     if let Some(version) = file.version.filter(|version| *version != 1) {
-        return Err(refusal(format!("Not supported version field value {version}")));
+        return Err(invalid(format!("Not supported version field value {version}")));
     }
-    let (mut offsets, mut duplicates) = (BTreeMap::new(), BTreeSet::new());
-    for entry in file.partitions.ok_or_else(|| refusal("Missing partitions field".into()))? {
+    let mut offsets = BTreeMap::new();
+    let mut duplicates = BTreeSet::new();
+    for entry in file.partitions.ok_or_else(|| invalid("Missing partitions field".into()))? {
         let partition = TopicPartition::new(entry.topic, entry.partition);
         if offsets.insert(partition.clone(), entry.offset).is_some() {
             duplicates.insert(partition);
@@ -85,7 +86,7 @@ fn parse(json: &str) -> ToolResult<BTreeMap<TopicPartition, Offset>> {
     Ok(offsets)
 }
 
-/// Returns the new start of the partition.
+/// Returns the partition's new log start offset.
 fn delete(
     admin: &mut Admin,
     partition: &TopicPartition,
@@ -98,9 +99,9 @@ fn delete(
     let request = DeleteRecordsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(admin.timeout_ms());
-    let response = admin.call_until_settled(Target::Leader(partition), &request, |it| {
+    let response = admin.call_with_retries(RequestTarget::Leader(partition), &request, |it| {
         Some(it.topics.first()?.partitions.first()?.error_code)
     })?;
-    let result = only_result(only_result(response.topics)?.partitions)?;
+    let result = single_result(single_result(response.topics)?.partitions)?;
     Exception::check(result.error_code, None).map(|()| result.low_watermark)
 }

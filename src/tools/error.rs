@@ -1,4 +1,4 @@
-//! How a tool ends other than by doing its work.
+//! Errors and early exits of the tools.
 
 use std::fmt::Display;
 use std::io;
@@ -12,13 +12,13 @@ pub type ToolResult<T = ()> = Result<T, ToolError>;
 /// The dispatcher prints an error on stderr and exits with 1, unless it is an `Exit`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ToolError {
-    /// What Kafka's tool would have thrown.
+    /// The exception that Kafka's tool would have thrown.
     #[error(transparent)]
     Exception(#[from] Exception),
-    /// A text that is printed as it is.
+    /// A message that is printed verbatim.
     #[error("{0}")]
     Message(String),
-    /// Nothing is left to say: the tool has said it, or nobody reads its output any more.
+    /// A silent exit: the tool has already printed its message, or its output was closed.
     #[error("exit code {0}")]
     Exit(u8),
 }
@@ -49,8 +49,8 @@ impl ToolError {
         Self::exception("java.lang.RuntimeException", message)
     }
 
-    /// A file could not be opened or read.
-    pub fn of_file(path: &Path, error: &io::Error) -> Self {
+    /// Converts a failure to open or read a file into Java's exception for it.
+    pub fn from_file_error(path: &Path, error: &io::Error) -> Self {
         let path = path.display();
         match error.kind() {
             io::ErrorKind::NotFound => Self::exception("java.nio.file.NoSuchFileException", path),

@@ -10,7 +10,7 @@ use crate::protocol::error::ErrorCode;
 pub struct Exception {
     pub class: String,
     pub message: String,
-    /// The error code of the protocol that has this exception, if one has.
+    /// The corresponding protocol error code, if any.
     pub code: Option<ErrorCode>,
 }
 
@@ -20,14 +20,14 @@ impl Exception {
         Self { class: class.to_owned(), message: message.to_string(), code: None }
     }
 
-    /// The exception of an error code, with the code's usual message unless one is given.
-    pub fn of(code: ErrorCode, message: Option<&str>) -> Self {
+    /// Creates the exception for an error code, with the default message unless one is given.
+    pub fn from_code(code: ErrorCode, message: Option<&str>) -> Self {
         let row = EXCEPTIONS.iter().find(|row| row.0 == code as i16);
-        let (_, class, usual_message) = row.unwrap_or(&EXCEPTIONS[0]);
+        let (_, class, default_message) = row.unwrap_or(&EXCEPTIONS[0]);
         let package = if code == ErrorCode::InvalidRecord { "common" } else { "common.errors" };
         Self {
             class: format!("org.apache.kafka.{package}.{class}"),
-            message: message.unwrap_or(usual_message).to_owned(),
+            message: message.unwrap_or(default_message).to_owned(),
             code: Some(code),
         }
     }
@@ -38,7 +38,7 @@ impl Exception {
         let message = message.filter(|message| !message.is_empty());
         match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
             ErrorCode::None => Ok(()),
-            code => Err(Self::of(code, message)),
+            code => Err(Self::from_code(code, message)),
         }
     }
 
@@ -46,18 +46,19 @@ impl Exception {
         self.code == Some(code)
     }
 
-    /// Whether the broker lacks an API or keeps it from this user.
+    /// Whether the broker lacks the API or the user is not authorized to call it.
     pub fn is_api_unavailable(&self) -> bool {
         self.is(ErrorCode::UnsupportedVersion) || self.is(ErrorCode::ClusterAuthorizationFailed)
     }
 
-    /// As it comes out of `Future.get()`, which many of Kafka's tools print without unwrapping it.
-    pub fn in_execution(self) -> Self {
+    /// Wraps the exception as `Future.get()` does. Many of Kafka's tools print it without
+    /// unwrapping.
+    pub fn into_execution_exception(self) -> Self {
         Self { code: self.code, ..Self::new("java.util.concurrent.ExecutionException", &self) }
     }
 }
 
-/// Error code, class and usual message in Kafka 4.4.
+/// Error code, class and default message in Kafka 4.4.
 #[rustfmt::skip]
 const EXCEPTIONS: &[(i16, &str, &str)] = &[
     (-1, "UnknownServerException", "The server experienced an unexpected error when processing the request."),

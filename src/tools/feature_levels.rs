@@ -1,5 +1,5 @@
-//! The releases and features that Kafka 4.4 knows, served by Ottla or not. `kafka-storage` and
-//! `kafka-features` both answer `version-mapping` and `feature-dependencies` from here.
+//! The releases and features of Kafka 4.4, whether or not Ottla supports them. This implements
+//! `version-mapping` and `feature-dependencies` for both `kafka-storage` and `kafka-features`.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ const RELEASES: &[&str] = &[
     "4.4-IV0", "4.4-IV1", "4.4-IV2", "4.5-IV0",
 ];
 
-/// A level of `metadata.version` that has a name, which is how it is displayed.
+/// A known level of `metadata.version`, displayed as its release name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MetadataVersion(i16);
 
@@ -25,20 +25,20 @@ impl MetadataVersion {
     pub const LATEST_PRODUCTION: Self = Self(33);
     pub const LATEST_TESTING: Self = Self(34);
 
-    pub fn of_level(level: i16) -> Option<Self> {
+    pub fn from_level(level: i16) -> Option<Self> {
         (Self::OLDEST.0..=Self::LATEST_TESTING.0).contains(&level).then_some(Self(level))
     }
 
     /// Reads `3.7-IV2`, or `3.7` and `3.7.1`, which stand for the last level of a stable release.
     pub fn parse(text: &str, newest: Self) -> ToolResult<Self> {
         let name = java::join(text.split('.').take(2), ".");
-        let is_meant = |version: &Self| match version.name().strip_prefix(&name) {
+        let is_match = |version: &Self| match version.name().strip_prefix(&name) {
             Some("") => true,
             Some(rest) => rest.starts_with('-') && *version <= Self::LATEST_PRODUCTION,
             None => false,
         };
         let versions = (Self::OLDEST.0..=newest.0).map(Self);
-        versions.clone().rfind(is_meant).ok_or_else(|| {
+        versions.clone().rfind(is_match).ok_or_else(|| {
             ToolError::message(format!(
                 "Unknown metadata.version '{text}'. Supported metadata.version are: {}",
                 java::join(versions, ", ")
@@ -70,7 +70,7 @@ pub struct Feature {
     dependency: Option<i16>,
 }
 
-/// In the order in which Kafka prints them.
+/// All features, in the order in which Kafka prints them.
 #[rustfmt::skip]
 pub const FEATURES: &[Feature] = &[
     Feature { name: KRAFT_VERSION,                      default_since: &[21],     dependency: None },
@@ -82,7 +82,7 @@ pub const FEATURES: &[Feature] = &[
 ];
 
 impl Feature {
-    pub fn named(name: &str) -> Option<&'static Self> {
+    pub fn from_name(name: &str) -> Option<&'static Self> {
         FEATURES.iter().find(|feature| feature.name == name)
     }
 
@@ -101,13 +101,13 @@ impl Feature {
 
 /// Reads the value of `--feature`.
 pub fn parse_name_and_level(text: &str) -> ToolResult<(&str, i16)> {
-    let refusal = |reason: &str| {
+    let parse_error = |reason: &str| {
         ToolError::runtime(format!("Can't parse feature=level string {text}: {reason}."))
     };
-    let (name, level) = text.split_once('=').ok_or_else(|| refusal("equals sign not found"))?;
+    let (name, level) = text.split_once('=').ok_or_else(|| parse_error("equals sign not found"))?;
     let level = level.trim();
     let level =
-        level.parse().map_err(|_| refusal(&format!("unable to parse {level} as a short")))?;
+        level.parse().map_err(|_| parse_error(&format!("unable to parse {level} as a short")))?;
     Ok((name.trim(), level))
 }
 
@@ -120,11 +120,11 @@ pub fn print_version_mapping(release: Option<&str>, out: &mut Output) -> ToolRes
 
 pub fn print_dependencies(name: &str, level: i16, out: &mut Output) -> ToolResult {
     if name == METADATA_VERSION {
-        let version = MetadataVersion::of_level(level)
+        let version = MetadataVersion::from_level(level)
             .ok_or_else(|| ToolError::message(format!("Unknown {name} {level}")))?;
         return writeln!(out, "{name}={level} ({version}) has no dependencies.");
     }
-    let feature = Feature::named(name)
+    let feature = Feature::from_name(name)
         .ok_or_else(|| ToolError::message(format!("Unknown feature: {name}")))?;
     if !feature.has_level(level) {
         let message = format!("Feature level {level} is not supported for feature {name}");

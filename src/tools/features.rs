@@ -6,8 +6,8 @@ use clap::{Args, Parser, Subcommand};
 use kafka_protocol::messages::UpdateFeaturesRequest;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 
-use super::admin::{Admin, Target, text};
-use super::argparse::{self, Connection};
+use super::admin::{Admin, RequestTarget, str_bytes};
+use super::argparse::{self, ConnectionArgs};
 use super::feature_levels::{
     self, FEATURES, METADATA_VERSION, MetadataVersion, parse_name_and_level,
 };
@@ -18,7 +18,7 @@ use super::{Exception, Output, ToolError, ToolResult, java};
 #[command(name = "kafka-features")]
 struct CommandLine {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionArgs,
     #[command(subcommand)]
     command: Command,
 }
@@ -32,11 +32,11 @@ enum Command {
         node_id: Option<i32>,
     },
     /// Raise the levels of features.
-    Upgrade(Levels),
+    Upgrade(LevelArgs),
     /// Lower the levels of features.
     Downgrade {
         #[command(flatten)]
-        levels: Levels,
+        levels: LevelArgs,
         /// Go ahead even if metadata is lost.
         #[arg(long = "unsafe")]
         is_unsafe: bool,
@@ -68,7 +68,7 @@ enum Command {
 }
 
 #[derive(Args)]
-struct Levels {
+struct LevelArgs {
     /// Set all features to the levels of this release, such as 4.0.
     #[arg(long)]
     release_version: Option<String>,
@@ -96,12 +96,13 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
                 feature_levels::print_dependencies(name, level, out)
             });
         }
-        Command::Upgrade(levels) => levels.to_update(Action::Upgrade, out)?,
+        Command::Upgrade(levels) => levels.to_update(UpdateAction::Upgrade, out)?,
         Command::Downgrade { levels, is_unsafe } => {
-            Update { is_unsafe, ..levels.to_update(Action::Downgrade, out)? }
+            UpdatePlan { is_unsafe, ..levels.to_update(UpdateAction::Downgrade, out)? }
         }
         Command::Disable { feature, is_unsafe, dry_run } => {
-            let mut update = Update { is_unsafe, ..Update::new(Action::Disable, dry_run) };
+            let mut update =
+                UpdatePlan { is_unsafe, ..UpdatePlan::new(UpdateAction::Disable, dry_run) };
             feature.iter().try_for_each(|name| update.add(name, 0))?;
             update
         }
@@ -113,7 +114,8 @@ fn describe(admin: &mut Admin, node_id: Option<i32>, out: &mut Output) -> ToolRe
     if let Some(id @ ..0) = node_id {
         return Err(ToolError::message(format!("Invalid node id {id}: must be non-negative.")));
     }
-    let mut response = admin.api_versions(node_id.map_or(Target::Any, Target::Node))?;
+    let mut response =
+        admin.api_versions(node_id.map_or(RequestTarget::Any, RequestTarget::Node))?;
     response.supported_features.sort_by(|a, b| a.name.cmp(&b.name));
     let epoch = response.finalized_features_epoch;
     let epoch = if epoch < 0 { "-".to_owned() } else { epoch.to_string() };
@@ -136,13 +138,14 @@ fn level_name(feature: &str, level: i16) -> String {
     if feature != METADATA_VERSION {
         return level.to_string();
     }
-    MetadataVersion::of_level(level).map_or_else(|| format!("UNKNOWN {level}"), |it| it.to_string())
+    MetadataVersion::from_level(level)
+        .map_or_else(|| format!("UNKNOWN {level}"), |it| it.to_string())
 }
 
-impl Levels {
-    fn to_update(&self, action: Action, out: &mut Output) -> ToolResult<Update> {
+impl LevelArgs {
+    fn to_update(&self, action: UpdateAction, out: &mut Output) -> ToolResult<UpdatePlan> {
         let version = |release| MetadataVersion::parse(release, MetadataVersion::LATEST_TESTING);
-        let mut update = Update::new(action, self.dry_run);
+        let mut update = UpdatePlan::new(action, self.dry_run);
         if let Some(release) = &self.release_version {
             if self.metadata.is_some() || !self.feature.is_empty() {
                 let message = "Can not specify `release-version` with other feature flags.";
@@ -152,7 +155,7 @@ impl Levels {
             update.add(METADATA_VERSION, version.level())?;
             for feature in FEATURES {
                 let level = feature.default_level(version);
-                if level > 0 || action != Action::Upgrade {
+                if level > 0 || action != UpdateAction::Upgrade {
                     update.add(feature.name, level)?;
                 }
             }
@@ -173,26 +176,26 @@ impl Levels {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Action {
+enum UpdateAction {
     Upgrade,
     Downgrade,
     Disable,
 }
 
-struct Update {
-    action: Action,
+struct UpdatePlan {
+    action: UpdateAction,
     levels: BTreeMap<String, i16>,
     is_unsafe: bool,
     is_dry_run: bool,
 }
 
-impl Update {
-    fn new(action: Action, is_dry_run: bool) -> Self {
+impl UpdatePlan {
+    fn new(action: UpdateAction, is_dry_run: bool) -> Self {
         Self { action, levels: BTreeMap::new(), is_unsafe: false, is_dry_run }
     }
 
     fn add(&mut self, name: &str, level: i16) -> ToolResult {
-        Err(ToolError::Message(if level == 0 && self.action == Action::Upgrade {
+        Err(ToolError::Message(if level == 0 && self.action == UpdateAction::Upgrade {
             "The upgradeType flag should be set to SAFE_DOWNGRADE or UNSAFE_DOWNGRADE when the \
              provided maxVersionLevel:0 is < 1."
                 .into()
@@ -209,29 +212,33 @@ impl Update {
 
     fn run(&self, admin: &mut Admin, out: &mut Output) -> ToolResult {
         let verb = match self.action {
-            Action::Upgrade => "upgrade",
-            Action::Downgrade => "downgrade",
-            Action::Disable => "disable",
+            UpdateAction::Upgrade => "upgrade",
+            UpdateAction::Downgrade => "downgrade",
+            UpdateAction::Disable => "disable",
         };
         if self.levels.is_empty() {
             let message = format!("You must specify at least one feature to {verb}");
             return Err(ToolError::Message(message));
         }
         let request = self.request().with_timeout_ms(admin.timeout_ms());
-        let response = admin.call_until_settled(Target::Controller, &request, |it| [it.error_code]);
-        let outcome_of = |name: &str| {
+        let response =
+            admin.call_with_retries(RequestTarget::Controller, &request, |it| [it.error_code]);
+        let result_for = |name: &str| {
             let response = response.as_ref().map_err(Exception::clone)?;
             Exception::check(response.error_code, response.error_message.as_deref())?;
-            // Brokers before Kafka 4.0 decide on each feature by itself.
+            // Brokers before Kafka 4.0 return a separate result for each feature.
             let mut results = response.results.iter().filter(|it| it.feature.as_str() == name);
             results.try_for_each(|it| Exception::check(it.error_code, it.error_message.as_deref()))
         };
         let (was, could) = if self.is_dry_run { ("can be", "Can") } else { ("was", "Could") };
         let mut failures = 0;
         for (name, level) in &self.levels {
-            let goal =
-                if self.action == Action::Disable { String::new() } else { format!(" to {level}") };
-            match outcome_of(name) {
+            let goal = if self.action == UpdateAction::Disable {
+                String::new()
+            } else {
+                format!(" to {level}")
+            };
+            match result_for(name) {
                 Ok(()) => writeln!(out, "{name} {was} {verb}d{goal}.")?,
                 Err(Exception { message, .. }) => {
                     failures += 1;
@@ -251,15 +258,15 @@ impl Update {
         const SAFE_DOWNGRADE: i8 = 2;
         const UNSAFE_DOWNGRADE: i8 = 3;
         let key = FeatureUpdateKey::default().with_upgrade_type(match self.action {
-            Action::Upgrade => UPGRADE,
+            UpdateAction::Upgrade => UPGRADE,
             _ if self.is_unsafe => UNSAFE_DOWNGRADE,
             _ => SAFE_DOWNGRADE,
         });
         let mut keys = Vec::from_iter(self.levels.iter().map(|(name, level)| {
-            key.clone().with_feature(text(name)).with_max_version_level(*level)
+            key.clone().with_feature(str_bytes(name)).with_max_version_level(*level)
         }));
-        // A refusal names the first feature that fails, so the order shows.
-        java::hash_order(&mut keys, |key| java::string_hash(&key.feature));
+        // The error names the first feature that fails, so the order affects the output.
+        java::sort_in_hash_order(&mut keys, |key| java::string_hash(&key.feature));
         UpdateFeaturesRequest::default()
             .with_feature_updates(keys)
             .with_validate_only(self.is_dry_run)

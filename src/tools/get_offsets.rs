@@ -22,7 +22,7 @@ const OPTIONS: &[OptionSpec] = &[
     flag("exclude-internal-topics", "Leave out Kafka's own topics, such as __consumer_offsets."),
 ];
 
-const TIMES: &[(&str, i64)] = &[
+const SPECIAL_TIMESTAMPS: &[(&str, i64)] = &[
     ("latest", LATEST),
     ("earliest", EARLIEST),
     ("max-timestamp", -3),
@@ -31,7 +31,7 @@ const TIMES: &[(&str, i64)] = &[
     ("earliest-pending-upload", -6),
 ];
 
-struct Rule {
+struct PartitionFilter {
     topics: TopicFilter,
     /// Without a range every partition matches.
     partitions: Vec<RangeInclusive<i32>>,
@@ -50,10 +50,10 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
 }
 
 fn print_offsets(options: &Options, brokers: &str, out: &mut Output) -> ToolResult {
-    let rules = rules(options)?;
+    let filters = parse_filters(options)?;
     let timestamp = options.value("time")?.map_or(Ok(LATEST), timestamp)?;
     let mut admin =
-        Admin::with_file(Bootstrap::Brokers(brokers), options.value("command-config")?)?;
+        Admin::from_config_file(Bootstrap::Brokers(brokers), options.value("command-config")?)?;
     let mut partitions = Vec::new();
     for (name, topic) in admin.list_topics()? {
         if !(topic.is_internal && options.has("exclude-internal-topics")) {
@@ -61,7 +61,7 @@ fn print_offsets(options: &Options, brokers: &str, out: &mut Output) -> ToolResu
             partitions.extend(indexes.map(|index| TopicPartition::new(name.as_str(), index)));
         }
     }
-    partitions.retain(|partition| rules.iter().any(|rule| rule.matches(partition)));
+    partitions.retain(|partition| filters.iter().any(|filter| filter.matches(partition)));
     if partitions.is_empty() {
         let message = "Could not match any topic-partitions with the specified filters";
         return Err(ToolError::message(message));
@@ -82,9 +82,10 @@ fn print_offsets(options: &Options, brokers: &str, out: &mut Output) -> ToolResu
 }
 
 fn timestamp(text: &str) -> ToolResult<i64> {
-    let special = TIMES.iter().find(|(name, _)| *name == text).map(|(_, number)| *number);
+    let special =
+        SPECIAL_TIMESTAMPS.iter().find(|(name, _)| *name == text).map(|(_, number)| *number);
     special.or_else(|| text.parse().ok()).ok_or_else(|| {
-        let times = TIMES.iter().map(|(name, number)| format!("{number} or {name}"));
+        let times = SPECIAL_TIMESTAMPS.iter().map(|(name, number)| format!("{number} or {name}"));
         ToolError::message(format!(
             "Malformed time argument {text}. Please use {}, or a specified long format timestamp",
             java::join(times, " / ")
@@ -92,13 +93,13 @@ fn timestamp(text: &str) -> ToolResult<i64> {
     })
 }
 
-fn rules(options: &Options) -> ToolResult<Vec<Rule>> {
+fn parse_filters(options: &Options) -> ToolResult<Vec<PartitionFilter>> {
     if let Some(list) = options.value("topic-partitions")? {
         if options.count(&["topic", "partitions"]) > 0 {
             let message = "--topic-partitions cannot be used with --topic or --partitions";
             return Err(ToolError::message(message));
         }
-        return java::split(list, ',').into_iter().map(Rule::parse).collect();
+        return java::split(list, ',').into_iter().map(PartitionFilter::parse).collect();
     }
     let list = options.value("partitions")?.unwrap_or_default();
     let indexes = list.split_terminator(',').map(|index| index.parse().map(|index| index..=index));
@@ -107,10 +108,10 @@ fn rules(options: &Options) -> ToolResult<Vec<Rule>> {
             "--partitions expects a comma separated list of numeric partition ids, but received: {list}"
         ))
     })?;
-    Ok(vec![Rule { topics: TopicFilter::new(options.value("topic")?)?, partitions }])
+    Ok(vec![PartitionFilter { topics: TopicFilter::new(options.value("topic")?)?, partitions }])
 }
 
-impl Rule {
+impl PartitionFilter {
     fn parse(text: &str) -> ToolResult<Self> {
         let (topics, range) = text.split_once(':').unwrap_or((text, ""));
         let bound = |digits: &str, default: i32| match digits {

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 
-use super::admin::{Admin, Target, text};
+use super::admin::{Admin, RequestTarget, str_bytes};
 use super::columns::{pad, width};
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::output::warn;
@@ -32,10 +32,10 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         return Err(options.usage_error("Command must include exactly one action: --list."));
     }
     let shorthand = ["share", "streams"].into_iter().find(|name| options.has(name));
-    let refusal = || ToolError::illegal_argument("--group-type must be a valid group type.");
+    let invalid_type = || ToolError::illegal_argument("--group-type must be a valid group type.");
     let group_type = options.value("group-type")?.or(shorthand);
     let group_type =
-        group_type.map(|name| spelling(TYPES, name).ok_or_else(refusal)).transpose()?;
+        group_type.map(|name| canonical_name(TYPES, name).ok_or_else(invalid_type)).transpose()?;
     let protocol = options.value("protocol")?;
     options.exclude("consumer", &["group-type", "protocol", "share", "streams"])?;
     options.exclude("share", &["group-type", "protocol", "streams"])?;
@@ -55,13 +55,13 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     groups.retain(|group| {
         group_type.is_none_or(|name| name == group.group_type.as_str())
             && protocol.is_none_or(|name| name == group.protocol_type.as_str())
-            && (!options.has("consumer") || is_of_consumers(&group.protocol_type))
+            && (!options.has("consumer") || is_consumer_protocol(&group.protocol_type))
     });
     print(&groups, out)
 }
 
-/// Where Java's admin client would refuse a setting, this prints the cause on stderr and returns
-/// the exception that the client throws. Any other error is passed on.
+/// If Java's admin client would reject a setting, prints the cause to stderr and returns the
+/// exception that the client throws. Any other error is propagated.
 pub(super) fn creation_failure(error: ToolError, out: &mut Output) -> ToolResult<Exception> {
     if !matches!(&error, ToolError::Exception(cause) if cause.class.starts_with("org.apache.")) {
         return Err(error);
@@ -78,8 +78,8 @@ fn print(groups: &[ListedGroup], out: &mut Output) -> ToolResult {
     rows.into_iter().try_for_each(|cells| writeln!(out, "{} ", line(cells)))
 }
 
-/// Asks every broker. The groups come in the order, and their types in the spelling, of Java's
-/// admin client. That order depends on how many there are, so `filter` is applied first.
+/// Lists the groups of all brokers, with the order and type spelling of Java's admin client. The
+/// order depends on the number of groups, so `filter` is applied first.
 pub(super) fn list(
     admin: &mut Admin,
     request: &ListGroupsRequest,
@@ -92,26 +92,27 @@ pub(super) fn list(
     let mut by_id = indexmap::IndexMap::new();
     for node in cluster.nodes {
         let response =
-            admin.call_until_settled(Target::Node(node.id), request, |it| [it.error_code])?;
+            admin.call_with_retries(RequestTarget::Node(node.id), request, |it| [it.error_code])?;
         Exception::check(response.error_code, None)?;
         for mut group in response.groups.into_iter().filter(&filter) {
             if !group.group_type.is_empty() {
-                group.group_type = text(spelling(TYPES, &group.group_type).unwrap_or("Unknown"));
+                group.group_type =
+                    str_bytes(canonical_name(TYPES, &group.group_type).unwrap_or("Unknown"));
             }
             by_id.insert(group.group_id.clone(), group);
         }
     }
     let mut groups: Vec<ListedGroup> = by_id.into_values().collect();
-    java::hash_order(&mut groups, |group| java::string_hash(&group.group_id));
+    java::sort_in_hash_order(&mut groups, |group| java::string_hash(&group.group_id));
     Ok(groups)
 }
 
 /// A group that only stores offsets has no protocol type.
-pub(super) fn is_of_consumers(protocol_type: &str) -> bool {
+pub(super) fn is_consumer_protocol(protocol_type: &str) -> bool {
     matches!(protocol_type, "" | "consumer")
 }
 
-/// The one of `names` that `word` is, in upper or lower case.
-pub(super) fn spelling(names: &[&'static str], word: &str) -> Option<&'static str> {
+/// Finds `word` in `names`, ignoring case.
+pub(super) fn canonical_name(names: &[&'static str], word: &str) -> Option<&'static str> {
     names.iter().copied().find(|name| name.eq_ignore_ascii_case(word))
 }

@@ -1,4 +1,4 @@
-//! The habits of Java that show in what Kafka's tools accept and print.
+//! Java library behaviour that affects what Kafka's tools accept and print.
 
 use std::fmt::Display;
 
@@ -8,17 +8,17 @@ pub use crate::coordinator::java_hash as string_hash;
 
 /// `TopicPartition.hashCode()`.
 pub fn partition_hash(partition: &TopicPartition) -> i32 {
-    let of_index = partition.partition.wrapping_add(31);
-    of_index.wrapping_mul(31).wrapping_add(string_hash(&partition.topic))
+    let index_hash = partition.partition.wrapping_add(31);
+    index_hash.wrapping_mul(31).wrapping_add(string_hash(&partition.topic))
 }
 
 /// Sorts `items`, given in the order of their insertion, as a `new HashMap<>()` iterates over them.
-pub fn hash_order<T>(items: &mut [T], hash: impl Fn(&T) -> i32) {
-    hash_order_with_capacity(items, 16, hash);
+pub fn sort_in_hash_order<T>(items: &mut [T], hash: impl Fn(&T) -> i32) {
+    sort_in_sized_hash_order(items, 16, hash);
 }
 
-/// The same for a `new HashMap<>(capacity)`.
-pub fn hash_order_with_capacity<T>(items: &mut [T], capacity: usize, hash: impl Fn(&T) -> i32) {
+/// Like [`sort_in_hash_order`], for a `new HashMap<>(capacity)`.
+pub fn sort_in_sized_hash_order<T>(items: &mut [T], capacity: usize, hash: impl Fn(&T) -> i32) {
     let buckets = capacity.max((items.len() * 4).div_ceil(3)).next_power_of_two();
     items.sort_by_cached_key(|item| {
         let hash = hash(item) as u32;
@@ -39,7 +39,7 @@ pub fn split(text: &str, separator: char) -> Vec<&str> {
     }
 }
 
-/// `Integer.parseInt` and its kin.
+/// `Integer.parseInt`, `Long.parseLong` and the like.
 pub fn parse_number<T: std::str::FromStr>(text: &str) -> Result<T, Exception> {
     text.parse().map_err(|_| {
         Exception::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""))

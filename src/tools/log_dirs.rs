@@ -6,7 +6,7 @@ use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use serde::Serialize;
 
-use super::admin::{Admin, Target};
+use super::admin::{Admin, RequestTarget};
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::{Exception, Output, ToolError, ToolResult, java};
 use crate::common::TopicPartition;
@@ -20,31 +20,31 @@ const OPTIONS: &[OptionSpec] = &[
     value("broker-list", "ID,...", "Only these brokers."),
 ];
 
-/// Here and below, the fields stand in the order in which Kafka prints them.
+/// The fields of this and the following structs are in the order in which Kafka prints them.
 #[derive(Serialize)]
-struct Report {
-    brokers: Vec<Broker>,
+struct LogDirsReport {
+    brokers: Vec<BrokerReport>,
     version: u8,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Broker {
+struct BrokerReport {
     broker: i32,
-    log_dirs: Vec<LogDir>,
+    log_dirs: Vec<DirectoryReport>,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct LogDir {
-    partitions: Vec<Replica>,
+struct DirectoryReport {
+    partitions: Vec<ReplicaReport>,
     error: Option<String>,
     log_dir: String,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Replica {
+struct ReplicaReport {
     partition: String,
     size: i64,
     offset_lag: i64,
@@ -62,55 +62,59 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         Ok(words.filter(|word| !word.is_empty()).collect())
     };
     let topics = list("topic-list")?;
-    let choice = list("broker-list")?.into_iter().map(java::parse_number);
-    let choice = choice.collect::<Result<BTreeSet<i32>, _>>()?;
+    let requested = list("broker-list")?.into_iter().map(java::parse_number);
+    let requested = requested.collect::<Result<BTreeSet<i32>, _>>()?;
     let live: BTreeSet<i32> = admin.cluster()?.nodes.iter().map(|node| node.id).collect();
-    if !choice.is_subset(&live) {
+    if !requested.is_subset(&live) {
         return Err(ToolError::message(format!(
             "ERROR: The given brokers do not exist from --broker-list: {}. \
              Current existent brokers: {}",
-            java::join(choice.difference(&live), ","),
+            java::join(requested.difference(&live), ","),
             java::join(&live, ",")
         )));
     }
-    let mut ids = Vec::from_iter(if choice.is_empty() { live } else { choice });
-    java::hash_order(&mut ids, |id| *id);
+    let mut ids = Vec::from_iter(if requested.is_empty() { live } else { requested });
+    java::sort_in_hash_order(&mut ids, |id| *id);
     writeln!(out, "Querying brokers for log directories information")?;
     let brokers = ids.iter().map(|id| describe(&mut admin, *id, &topics));
     let mut brokers = brokers.collect::<Result<Vec<_>, _>>()?;
-    java::hash_order_with_capacity(&mut brokers, ids.len(), |it| it.broker);
+    java::sort_in_sized_hash_order(&mut brokers, ids.len(), |it| it.broker);
     writeln!(out, "Received log directory information from brokers {}", java::join(ids, ","))?;
-    let json = serde_json::to_string(&Report { brokers, version: 1 });
+    let json = serde_json::to_string(&LogDirsReport { brokers, version: 1 });
     writeln!(out, "{}", json.map_err(ToolError::message)?)
 }
 
-fn describe(admin: &mut Admin, broker: i32, topics: &BTreeSet<&str>) -> Result<Broker, Exception> {
+fn describe(
+    admin: &mut Admin,
+    broker: i32,
+    topics: &BTreeSet<&str>,
+) -> Result<BrokerReport, Exception> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
-    let response = admin.call(Target::Node(broker), &request)?;
+    let response = admin.call(RequestTarget::Node(broker), &request)?;
     Exception::check(response.error_code, None)?;
     let mut log_dirs: Vec<_> = response.results.iter().map(|it| log_dir(it, topics)).collect();
     let count = log_dirs.len();
-    java::hash_order_with_capacity(&mut log_dirs, count, |it| java::string_hash(&it.log_dir));
-    Ok(Broker { broker, log_dirs })
+    java::sort_in_sized_hash_order(&mut log_dirs, count, |it| java::string_hash(&it.log_dir));
+    Ok(BrokerReport { broker, log_dirs })
 }
 
-fn log_dir(result: &DescribeLogDirsResult, topics: &BTreeSet<&str>) -> LogDir {
+fn log_dir(result: &DescribeLogDirsResult, topics: &BTreeSet<&str>) -> DirectoryReport {
     let mut rows = Vec::new();
     for topic in &result.topics {
         let partition = |index| TopicPartition::new(topic.name.as_str(), index);
         rows.extend(topic.partitions.iter().map(|row| (partition(row.partition_index), row)));
     }
     // Kafka's tool copies the chosen topics from one hash map into another.
-    java::hash_order(&mut rows, |(partition, _)| java::partition_hash(partition));
+    java::sort_in_hash_order(&mut rows, |(partition, _)| java::partition_hash(partition));
     rows.retain(|(partition, _)| topics.is_empty() || topics.contains(&*partition.topic));
-    java::hash_order(&mut rows, |(partition, _)| java::partition_hash(partition));
-    let replicas = rows.iter().map(|(partition, row)| Replica {
+    java::sort_in_hash_order(&mut rows, |(partition, _)| java::partition_hash(partition));
+    let replicas = rows.iter().map(|(partition, row)| ReplicaReport {
         partition: partition.to_string(),
         size: row.partition_size,
         offset_lag: row.offset_lag,
         is_future: row.is_future_key,
     });
-    LogDir {
+    DirectoryReport {
         partitions: replicas.collect(),
         error: Exception::check(result.error_code, None).err().map(|exception| exception.class),
         log_dir: result.log_dir.to_string(),

@@ -1,7 +1,17 @@
-//! Kafka's command-line tools without a JVM: `ottla tools topics …`, or a link named `kafka-topics`.
-//! Lives here: a file or folder per tool, the table of all of Kafka's scripts, and what the tools
-//! share: options, output, Java's exceptions, an admin client.
-//! May not live here: anything that the broker needs. Tools are plain blocking code on the real
+//! Kafka's command-line tools without a JVM: `ottla tools topics …`, or a link named
+//! `kafka-topics`.
+//!
+//! Each tool has its own file or directory, and `table` maps Kafka's script names to them. They
+//! share:
+//!
+//! - `options` and `argparse`: the two command-line grammars of Kafka's tools.
+//! - `admin` and `client`: the admin client, client properties, TLS and SASL.
+//! - `output`, `columns`, `error`, `exception` and `java`: output that matches Kafka's.
+//!
+//! Scripts depend on the output and exit codes. Doc comments on clap types are help text, and so
+//! are output too.
+//!
+//! Nothing that the broker needs belongs here. Tools are plain blocking code that uses the real
 //! clock, files and sockets.
 #![allow(clippy::disallowed_methods)]
 
@@ -14,6 +24,7 @@ mod columns;
 mod configs;
 mod console;
 mod consumer_groups;
+mod coordinator_record;
 mod delete_records;
 mod dump_log;
 mod error;
@@ -48,20 +59,20 @@ use table::{Support, TOOLS, Tool};
 /// The release of Kafka whose tools these follow.
 const KAFKA_VERSION: &str = "4.4.0";
 
-/// Runs the tool that the command line asks for, by the program's name or after `tools`.
-/// Returns `None` if the command line is the broker's.
+/// Runs the tool selected by the program name or by the argument after `tools`. Returns `None` if
+/// the command line is for the broker.
 pub fn dispatch(command_line: &[OsString]) -> Option<ExitCode> {
     let (program, arguments) = command_line.split_first()?;
     let program = Path::new(program).file_name()?.to_string_lossy();
     let mut out = Output::stdout();
-    let result = match (Tool::of_script(&program), arguments) {
+    let result = match (Tool::for_script(&program), arguments) {
         (Some(tool), _) => run(tool, arguments, &mut out)?,
         (None, [word]) if word == "tools" => Err(ToolError::Message(help())),
         (None, [word, name, arguments @ ..]) if word == "tools" => {
             let name = name.to_string_lossy();
-            match Tool::of_script(&name).or_else(|| Tool::of_script(&format!("kafka-{name}"))) {
+            match Tool::for_script(&name).or_else(|| Tool::for_script(&format!("kafka-{name}"))) {
                 Some(tool) => run(tool, arguments, &mut out)?,
-                None => answer_without_tool(&name, &mut out),
+                None => handle_non_tool_argument(&name, &mut out),
             }
         }
         (None, _) => return None,
@@ -82,7 +93,7 @@ fn run(tool: &Tool, arguments: &[OsString], out: &mut Output) -> Option<ToolResu
     let script = tool.script;
     Some(match tool.support {
         Support::Broker => return None,
-        Support::Main(main) => as_text(arguments).and_then(|arguments| main(&arguments, out)),
+        Support::Main(main) => to_utf8(arguments).and_then(|arguments| main(&arguments, out)),
         Support::MissingApi(api) => Err(ToolError::message(format!(
             "{script} is not included: it needs the {api} API, which Ottla does not serve yet."
         ))),
@@ -95,12 +106,12 @@ fn run(tool: &Tool, arguments: &[OsString], out: &mut Output) -> Option<ToolResu
     })
 }
 
-fn as_text(arguments: &[OsString]) -> ToolResult<Vec<String>> {
-    let refusal = |word| ToolError::message(format!("The argument {word:?} is not UTF-8."));
-    arguments.iter().map(|word| word.clone().into_string().map_err(refusal)).collect()
+fn to_utf8(arguments: &[OsString]) -> ToolResult<Vec<String>> {
+    let not_utf8 = |word| ToolError::message(format!("The argument {word:?} is not UTF-8."));
+    arguments.iter().map(|word| word.clone().into_string().map_err(not_utf8)).collect()
 }
 
-fn answer_without_tool(word: &str, out: &mut Output) -> ToolResult {
+fn handle_non_tool_argument(word: &str, out: &mut Output) -> ToolResult {
     match word {
         "--names" => TOOLS.iter().try_for_each(|tool| writeln!(out, "{}", tool.script)),
         "--help" | "-h" => writeln!(out, "{}", help()),

@@ -1,6 +1,6 @@
-//! The command lines of those of Kafka's tools that use joptsimple. Its grammar is not clap's: one
-//! dash does for two, a required value may look like an option, and stray words are no error.
-//! Kafka switches its abbreviations off.
+//! Command-line parsing for the tools that use joptsimple in Kafka. Its grammar differs from
+//! clap's: long options may have a single dash, a required value may look like an option, and stray
+//! words are allowed. Kafka disables abbreviations.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -15,7 +15,7 @@ pub struct OptionSpec {
     help: &'static str,
 }
 
-/// What follows an option, with the word that stands for it in the help.
+/// Whether an option takes a value, with the value's placeholder in the help.
 #[derive(Debug, Clone, Copy)]
 enum Argument {
     None,
@@ -29,13 +29,21 @@ pub const fn flag(name: &'static str, help: &'static str) -> OptionSpec {
 }
 
 /// An option that takes the next word as its value, whatever it looks like.
-pub const fn value(name: &'static str, what: &'static str, help: &'static str) -> OptionSpec {
-    OptionSpec { name, argument: Argument::Required(what), help }
+pub const fn value(
+    name: &'static str,
+    placeholder: &'static str,
+    help: &'static str,
+) -> OptionSpec {
+    OptionSpec { name, argument: Argument::Required(placeholder), help }
 }
 
 /// An option that takes the next word as its value unless that is an option.
-pub const fn optional(name: &'static str, what: &'static str, help: &'static str) -> OptionSpec {
-    OptionSpec { name, argument: Argument::Optional(what), help }
+pub const fn optional(
+    name: &'static str,
+    placeholder: &'static str,
+    help: &'static str,
+) -> OptionSpec {
+    OptionSpec { name, argument: Argument::Optional(placeholder), help }
 }
 
 pub const BOOTSTRAP_SERVER: OptionSpec =
@@ -48,7 +56,7 @@ const COMMON: &[OptionSpec] = &[
     flag("version", "Print the version of Kafka whose tool this one follows."),
 ];
 
-/// A command line that has been read.
+/// A parsed command line.
 #[derive(Debug)]
 pub struct Options {
     specs: &'static [OptionSpec],
@@ -64,8 +72,8 @@ pub struct Occurrence {
 }
 
 impl Options {
-    /// Reads a command line and answers `--version` and `--help`. As with Kafka, the help goes to
-    /// stderr with exit code 1, and is also the answer to an empty command line.
+    /// Parses a command line and handles `--version` and `--help`. As in Kafka, the help goes to
+    /// stderr with exit code 1, and an empty command line also prints it.
     pub fn parse(
         about: &str,
         specs: &'static [OptionSpec],
@@ -86,7 +94,7 @@ impl Options {
         Ok(options)
     }
 
-    /// Reads a command line and prints nothing.
+    /// Parses a command line without printing anything.
     pub fn read(specs: &'static [OptionSpec], arguments: &[String]) -> ToolResult<Self> {
         let mut options = Self { specs, occurrences: Vec::new(), stray_words: Vec::new() };
         let mut words = arguments.iter().map(String::as_str).peekable();
@@ -191,14 +199,14 @@ impl Options {
         }
     }
 
-    /// `message`, followed by the list of options.
+    /// Creates an error that shows `message`, followed by the list of options.
     pub fn usage_error(&self, message: impl Display) -> ToolError {
         let mut text = format!("{message}\n\nOptions:");
         for OptionSpec { name, argument, help } in self.specs.iter().chain(COMMON) {
             let argument = match argument {
                 Argument::None => String::new(),
-                Argument::Required(what) => format!(" <{what}>"),
-                Argument::Optional(what) => format!(" [{what}]"),
+                Argument::Required(placeholder) => format!(" <{placeholder}>"),
+                Argument::Optional(placeholder) => format!(" [{placeholder}]"),
             };
             text += &format!("\n  --{name}{argument}\n        {help}");
         }
@@ -206,7 +214,7 @@ impl Options {
     }
 }
 
-/// The rest of a word that looks like an option.
+/// Strips the leading dashes, or returns `None` if the word is not an option.
 fn without_dashes(word: &str) -> Option<&str> {
     word.strip_prefix("--").or_else(|| word.strip_prefix('-')).filter(|_| word != "-")
 }
@@ -238,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn words_of_no_option_are_kept_for_a_warning() {
+    fn stray_words_are_collected_for_a_warning() {
         assert_eq!(
             read("a --list=no - -- --time").unwrap().stray_words,
             ["a", "no", "-", "--time"]
@@ -246,9 +254,9 @@ mod tests {
     }
 
     #[test]
-    fn abbreviations_and_missing_values_are_refused() {
-        let refusal = |line| read(line).unwrap_err().to_string();
-        assert!(refusal("--lis").starts_with("lis is not a recognized option\n"));
-        assert!(refusal("--time").starts_with("Option time requires an argument\n"));
+    fn abbreviations_and_missing_values_are_rejected() {
+        let error_text = |line| read(line).unwrap_err().to_string();
+        assert!(error_text("--lis").starts_with("lis is not a recognized option\n"));
+        assert!(error_text("--time").starts_with("Option time requires an argument\n"));
     }
 }

@@ -1,5 +1,5 @@
-//! `kafka-server-stop`: signals the brokers that `/proc` shows, and like Kafka's script does not
-//! wait for their end.
+//! `kafka-server-stop`: signals the brokers found in `/proc`. Like Kafka's script, it does not wait
+//! for them to exit.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,7 +16,7 @@ use crate::storage::{LOCK_FILE, META_PROPERTIES, MetaProperties};
 /// than TERM.
 #[derive(Parser)]
 #[command(name = "kafka-server-stop")]
-struct Selection {
+struct StopArgs {
     /// Only the node with this id; takes precedence over --process-role
     #[arg(long, value_name = "ID")]
     node_id: Option<i32>,
@@ -27,9 +27,9 @@ struct Selection {
 }
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
-    let selection: Selection = argparse::parse(arguments, out)?;
-    let signal = signal(&std::env::var("SIGNAL").unwrap_or_default())?;
-    let brokers = selection.brokers(Path::new("/proc"), out)?;
+    let selection: StopArgs = argparse::parse(arguments, out)?;
+    let signal = parse_signal(&std::env::var("SIGNAL").unwrap_or_default())?;
+    let brokers = selection.find_brokers(Path::new("/proc"), out)?;
     if brokers.is_empty() {
         writeln!(out, "No kafka server to stop")?;
         return Err(ToolError::Exit(1));
@@ -47,7 +47,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     result
 }
 
-fn signal(name: &str) -> ToolResult<Signal> {
+fn parse_signal(name: &str) -> ToolResult<Signal> {
     match name.to_uppercase().trim_start_matches("SIG") {
         "" | "TERM" => Ok(Signal::TERM),
         "INT" => Ok(Signal::INT),
@@ -59,12 +59,13 @@ fn signal(name: &str) -> ToolResult<Signal> {
     }
 }
 
-impl Selection {
-    /// The process ids of the brokers that are meant.
-    fn brokers(&self, proc: &Path, out: &mut Output) -> ToolResult<BTreeSet<i32>> {
+impl StopArgs {
+    /// Returns the process ids of the selected brokers.
+    fn find_brokers(&self, proc: &Path, out: &mut Output) -> ToolResult<BTreeSet<i32>> {
         let is_single_role = self.process_role.iter().collect::<BTreeSet<_>>().len() == 1;
         let mut brokers = BTreeSet::new();
-        for entry in fs::read_dir(proc).map_err(|error| ToolError::of_file(proc, &error))?.flatten()
+        for entry in
+            fs::read_dir(proc).map_err(|error| ToolError::from_file_error(proc, &error))?.flatten()
         {
             let Ok(id) = entry.file_name().to_string_lossy().parse() else { continue };
             let process = Process(entry.path());
@@ -88,14 +89,14 @@ impl Selection {
 struct Process(PathBuf);
 
 impl Process {
-    fn text(&self, name: impl AsRef<Path>) -> String {
+    fn read_text(&self, name: impl AsRef<Path>) -> String {
         String::from_utf8_lossy(&fs::read(self.0.join(name)).unwrap_or_default()).into_owned()
     }
 
-    /// Judged by the command line, which is all that can be seen of another user's process.
+    /// Checks the command line, which is visible even for another user's process.
     fn is_broker(&self) -> bool {
         let is_start = |name: &str| name.trim_end_matches(".sh") == "kafka-server-start";
-        let command_line = self.text("cmdline");
+        let command_line = self.read_text("cmdline");
         let mut words = command_line.split('\0');
         let program = words.next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
         match words.collect::<Vec<_>>()[..] {
@@ -106,20 +107,23 @@ impl Process {
         }
     }
 
-    /// A host sees the processes of its containers too, but these are their engine's to stop.
+    /// A host also sees the processes in its containers, but the container engine should stop
+    /// those.
     fn is_in_container(&self) -> bool {
-        let status = self.text("status");
+        let status = self.read_text("status");
         let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
         ids.is_some_and(|ids| ids.split_whitespace().count() > 1)
     }
 
-    /// A log directory that the broker has locked knows the id, wherever the setting came from.
+    /// Reads the id from a log directory that the broker has locked, which works however it was
+    /// configured.
     fn node_id(&self) -> Option<i32> {
         let descriptors = fs::read_dir(self.0.join("fd")).ok()?.flatten();
         let files = descriptors.filter_map(|descriptor| descriptor.path().read_link().ok());
         files.filter(|file| file.ends_with(LOCK_FILE)).find_map(|lock| {
             let path = Path::new("root").join(lock.strip_prefix("/").ok()?);
-            let meta = MetaProperties::decode(&self.text(path.with_file_name(META_PROPERTIES)));
+            let meta =
+                MetaProperties::decode(&self.read_text(path.with_file_name(META_PROPERTIES)));
             Some(meta.ok()?.node_id.0)
         })
     }
@@ -129,7 +133,7 @@ impl Process {
 mod tests {
     use super::*;
 
-    /// Selects among made-up processes, numbered from 1, whose node ids are ten times their ids.
+    /// Selects among fake processes, numbered from 1, whose node ids are ten times their pids.
     fn selection(options: &str, command_lines: &[&str]) -> Vec<i32> {
         let proc = tempfile::tempdir().unwrap();
         for (id, command_line) in (1..).zip(command_lines) {
@@ -143,8 +147,8 @@ mod tests {
             let meta = format!("cluster.id=c\nnode.id={id}0\n");
             fs::write(home.join("root/data/meta.properties"), meta).unwrap();
         }
-        let selection = Selection::parse_from(format!("stop {options}").split_whitespace());
-        selection.brokers(proc.path(), &mut Output::stdout()).unwrap().into_iter().collect()
+        let selection = StopArgs::parse_from(format!("stop {options}").split_whitespace());
+        selection.find_brokers(proc.path(), &mut Output::stdout()).unwrap().into_iter().collect()
     }
 
     #[test]

@@ -14,16 +14,16 @@ pub enum Support {
     Main(fn(&[String], &mut Output) -> ToolResult),
     /// The broker itself, whose command line `cli/` reads.
     Broker,
-    /// The tool comes with this API.
+    /// The tool needs this API, which Ottla does not serve yet.
     MissingApi(ApiKey),
-    /// Kafka's own tool is the one to use.
+    /// The tool is not included, but Kafka's own works against Ottla.
     JavaOnly,
-    /// The tool has no meaning here, for this reason.
+    /// The tool does not apply to Ottla, for the given reason.
     None(&'static str),
 }
 
 impl Tool {
-    pub fn of_script(file_name: &str) -> Option<&'static Self> {
+    pub fn for_script(file_name: &str) -> Option<&'static Self> {
         let script = file_name.strip_suffix(".sh").unwrap_or(file_name);
         TOOLS.iter().find(|tool| tool.script == script)
     }
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_tool_waits_for_an_api_that_is_served() {
+    fn apis_listed_as_missing_are_not_served() {
         for tool in TOOLS {
             if let Support::MissingApi(api) = tool.support {
                 assert!(api.spec().is_none(), "{api} is served: write {}", tool.script);

@@ -14,9 +14,9 @@ impl TopicFilter {
         let Some(expression) = expression else { return Ok(Self(None)) };
         let expression = expression.trim().replace(',', "|").replace(' ', "");
         let expression = expression.trim_matches(['"', '\'']);
-        let pattern = without_quotations(expression);
+        let pattern = expand_quoted_literals(expression);
         let compile = |pattern: &str| RegexBuilder::new(pattern).unicode(false).build();
-        // It is compiled alone first, or `a)|(b` would break out of the anchors.
+        // The pattern is first compiled on its own, or `a)|(b` would break out of the anchors.
         match compile(&pattern).and_then(|_| compile(&format!(r"\A(?:{pattern})\z"))) {
             Ok(regex) => Ok(Self(Some(regex))),
             Err(error) => {
@@ -32,8 +32,8 @@ impl TopicFilter {
     }
 }
 
-/// Spells out Java's `\Q…\E`, which `Pattern.quote` puts around a name.
-fn without_quotations(expression: &str) -> String {
+/// Expands Java's `\Q…\E`, which `Pattern.quote` puts around a name, into escaped text.
+fn expand_quoted_literals(expression: &str) -> String {
     let mut parts = expression.split(r"\Q");
     let start = parts.next().unwrap_or_default().to_owned();
     parts.fold(start, |pattern, part| {

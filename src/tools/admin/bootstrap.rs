@@ -1,4 +1,4 @@
-//! The addresses at which a client first asks for the cluster.
+//! Parses and resolves bootstrap addresses.
 
 use std::net::ToSocketAddrs;
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::{BACKOFF_MAX, config_exception};
 use crate::tools::{Exception, ToolError, ToolResult};
 
-/// A list of addresses as the user gave it.
+/// A comma-separated address list, as given on the command line.
 #[derive(Debug, Clone, Copy)]
 pub enum Bootstrap<'a> {
     Brokers(&'a str),
@@ -14,8 +14,8 @@ pub enum Bootstrap<'a> {
 }
 
 impl<'a> Bootstrap<'a> {
-    /// From `--bootstrap-server` and `--bootstrap-controller`, of which exactly one is needed.
-    pub fn either(brokers: Option<&'a str>, controllers: Option<&'a str>) -> ToolResult<Self> {
+    /// Requires exactly one of `--bootstrap-server` and `--bootstrap-controller`.
+    pub fn from_either(brokers: Option<&'a str>, controllers: Option<&'a str>) -> ToolResult<Self> {
         match (brokers, controllers) {
             (Some(list), None) => Ok(Self::Brokers(list)),
             (None, Some(list)) => Ok(Self::Controllers(list)),
@@ -28,7 +28,7 @@ impl<'a> Bootstrap<'a> {
         }
     }
 
-    /// Each as `host:port`, without the name of a listener in front.
+    /// Returns each address as `host:port`, without a listener name prefix.
     pub fn addresses(self) -> Result<Vec<String>, Exception> {
         let (Self::Brokers(list) | Self::Controllers(list)) = self;
         list.split(',').map(str::trim).filter(|url| !url.is_empty()).map(parse_url).collect()
@@ -48,7 +48,7 @@ fn parse_url(url: &str) -> Result<String, Exception> {
     Ok(address(host, port.into()))
 }
 
-/// Java takes an empty host, as in `:9092`, for this machine.
+/// Formats `host:port`. As in Java, an empty host (`:9092`) means localhost.
 pub fn address(host: &str, port: i32) -> String {
     match host {
         "" => format!("localhost:{port}"),
@@ -57,7 +57,7 @@ pub fn address(host: &str, port: i32) -> String {
     }
 }
 
-/// A misspelt host fails at once, unless the user allows it time to appear.
+/// Waits until any address resolves. With a zero timeout, a misspelt host fails immediately.
 pub fn await_resolution(addresses: &[String], timeout: Duration) -> Result<(), Exception> {
     let start = Instant::now();
     while !addresses.iter().any(|address| address.to_socket_addrs().is_ok()) {
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_address_is_named() {
+    fn the_error_names_the_invalid_address() {
         for (url, part) in [("a", "url"), ("a:", "url"), ("a:1 b:2", "url"), ("a:65536", "port")] {
             let message = Bootstrap::Brokers(url).addresses().unwrap_err().message;
             assert_eq!(message, format!("Invalid {part} in bootstrap.servers: {url}"));

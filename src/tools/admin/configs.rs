@@ -1,4 +1,4 @@
-//! The settings of topics, brokers and other resources.
+//! Describes the configs of topics, brokers and other resources.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +6,13 @@ use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
-use super::{Admin, Target, text};
+use super::{Admin, RequestTarget, str_bytes};
 use crate::protocol::error::ErrorCode;
 use crate::tools::Exception;
 
 pub type ConfigEntry = DescribeConfigsResourceResult;
 
-/// `as i8` gives its number on the wire.
+/// A config resource type. The discriminants are the wire values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResourceType {
     Topic = 2,
@@ -23,32 +23,32 @@ pub enum ResourceType {
 }
 
 impl ResourceType {
-    /// Only a node itself knows its settings and its loggers.
-    pub fn target(self, name: &str) -> Target<'static> {
+    /// Broker and logger configs must be requested from the node that they belong to.
+    pub fn target(self, name: &str) -> RequestTarget<'static> {
         match (self, name.parse()) {
-            (Self::Broker | Self::BrokerLogger, Ok(id)) => Target::Node(id),
-            _ => Target::Any,
+            (Self::Broker | Self::BrokerLogger, Ok(id)) => RequestTarget::Node(id),
+            _ => RequestTarget::Any,
         }
     }
 }
 
 impl Admin {
-    /// One result for each name, in the order of the names.
+    /// Returns one result per name, in the same order.
     pub fn describe_configs(
         &mut self,
         resource_type: ResourceType,
         names: &[&str],
     ) -> Result<Vec<Result<Vec<ConfigEntry>, Exception>>, Exception> {
         const RESOURCES_PER_REQUEST: usize = 500;
-        let is_of_nodes =
+        let is_per_node =
             matches!(resource_type, ResourceType::Broker | ResourceType::BrokerLogger);
         let resource = DescribeConfigsResource::default()
             .with_resource_type(resource_type as i8)
             .with_configuration_keys(None);
         let mut results = BTreeMap::new();
-        for batch in names.chunks(if is_of_nodes { 1 } else { RESOURCES_PER_REQUEST }) {
+        for batch in names.chunks(if is_per_node { 1 } else { RESOURCES_PER_REQUEST }) {
             let resources =
-                batch.iter().map(|name| resource.clone().with_resource_name(text(name)));
+                batch.iter().map(|name| resource.clone().with_resource_name(str_bytes(name)));
             let request = DescribeConfigsRequest::default()
                 .with_resources(resources.collect())
                 .with_include_synonyms(true);
@@ -57,7 +57,7 @@ impl Admin {
                 results.insert(result.resource_name.to_string(), outcome.map(|()| result.configs));
             }
         }
-        let omission = || Err(Exception::of(ErrorCode::ResourceNotFound, None));
-        Ok(names.iter().map(|name| results.remove(*name).unwrap_or_else(omission)).collect())
+        let not_found = || Err(Exception::from_code(ErrorCode::ResourceNotFound, None));
+        Ok(names.iter().map(|name| results.remove(*name).unwrap_or_else(not_found)).collect())
     }
 }

@@ -1,5 +1,8 @@
-//! A blocking admin client. Tools write the requests of the kafka-protocol crate; the client finds
-//! the node, agrees on a version, and tries again until `default.api.timeout.ms` as Java's does.
+//! A blocking admin client. Tools build kafka-protocol requests; the client routes them, negotiates
+//! the version and, like Java's, retries until `default.api.timeout.ms`.
+//!
+//! This file has the retry loop. `bootstrap`, `routing` and `connection` reach a node; the other
+//! files hold calls that several tools share. Output formatting belongs in the tools.
 
 mod bootstrap;
 mod configs;
@@ -20,10 +23,10 @@ use kafka_protocol::protocol::{Request, StrBytes};
 
 pub use bootstrap::{Bootstrap, address, await_resolution};
 pub use configs::{ConfigEntry, ResourceType};
-use connection::{Connection, api_name};
+use connection::{NodeConnection, api_name};
 pub use offsets::{EARLIEST, LATEST};
-pub use routing::{Cluster, Node, Target};
-pub use topics::{Topics, check_topic_name, refuse_empty_name};
+pub use routing::{Cluster, Node, RequestTarget};
+pub use topics::{Topics, check_topic_name, reject_empty_name};
 
 use super::client::properties::ClientProperties;
 use super::options::Options;
@@ -33,57 +36,57 @@ use crate::protocol::error::ErrorCode;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(250);
-/// A silent address must leave time for the next one of the list.
+/// Limits connection setup, so that an unresponsive address leaves time to try the next one.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// The least time for an attempt, so that a distant node is not taken for a lost one at a deadline.
-const LAST_ATTEMPT: Duration = Duration::from_millis(500);
+/// An attempt gets this long even near the deadline, so that a slow node is not marked as down.
+const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 pub struct Admin {
     properties: ClientProperties,
-    /// The address that answered last comes first.
+    /// The bootstrap addresses. The one that responded most recently comes first.
     bootstrap: Vec<String>,
     is_for_controllers: bool,
     reconnects: bool,
     api_timeout: Duration,
     request_timeout: Duration,
-    /// When the current call gives up.
+    /// The deadline of the current call.
     deadline: Instant,
     /// Tools make a call for each of thousands of groups or partitions, and must not wait for a
     /// lost node every time. After one timeout, calls get one attempt and avoid the `outages`.
     has_timed_out: bool,
     /// The addresses that failed when they were last used, with the cause.
     outages: HashMap<String, String>,
-    /// By address.
-    connections: HashMap<String, Connection>,
+    /// Open connections, keyed by address.
+    connections: HashMap<String, NodeConnection>,
     cluster: Option<Cluster>,
-    /// By the type of the key and the key. Like `cluster`, they are forgotten at each failure.
+    /// Coordinators by key type and key. Like `cluster`, this cache is cleared before each retry.
     coordinators: HashMap<(i8, String), Node>,
-    /// Each trouble with the network is reported once, however long it lasts.
+    /// Network errors that were already reported, so that retries do not repeat the warning.
     warnings: HashSet<String>,
 }
 
 /// Why one attempt at a call failed.
-enum Failure {
-    /// The node is not there, or not yet.
+enum AttemptError {
+    /// The node is unreachable; it may still be starting.
     Network(String),
-    /// The cluster is changing: a leader moves or a coordinator loads.
-    Transient(Exception),
-    Final(Exception),
+    /// The cluster is in transition, such as a leader change or a coordinator load.
+    Retriable(Exception),
+    Fatal(Exception),
 }
 
-impl From<Exception> for Failure {
+impl From<Exception> for AttemptError {
     fn from(exception: Exception) -> Self {
-        Self::Final(exception)
+        Self::Fatal(exception)
     }
 }
 
 impl Admin {
-    /// Connects to nothing before the first call.
+    /// Creates a client, which connects on its first call.
     pub fn new(bootstrap: Bootstrap<'_>, properties: ClientProperties) -> ToolResult<Self> {
-        let request_timeout = duration(&properties, "request.timeout.ms")?;
+        let request_timeout = parse_duration(&properties, "request.timeout.ms")?;
         let request_timeout = request_timeout.unwrap_or(Duration::from_secs(30));
-        let api_timeout = duration(&properties, "default.api.timeout.ms")?;
-        let resolve_timeout = duration(&properties, "bootstrap.resolve.timeout.ms")?;
+        let api_timeout = parse_duration(&properties, "default.api.timeout.ms")?;
+        let resolve_timeout = parse_duration(&properties, "bootstrap.resolve.timeout.ms")?;
         let addresses = bootstrap.addresses()?;
         bootstrap::await_resolution(&addresses, resolve_timeout.unwrap_or_default())?;
         Ok(Self {
@@ -103,18 +106,18 @@ impl Admin {
         })
     }
 
-    /// With the properties in the file of `--command-config`, if there is one.
-    pub fn with_file(bootstrap: Bootstrap<'_>, path: Option<&str>) -> ToolResult<Self> {
+    /// Creates a client with the properties from an optional `--command-config` file.
+    pub fn from_config_file(bootstrap: Bootstrap<'_>, path: Option<&str>) -> ToolResult<Self> {
         Self::new(bootstrap, path.map(ClientProperties::from_file).transpose()?.unwrap_or_default())
     }
 
-    /// From `--bootstrap-server` or `--bootstrap-controller`, and `--command-config`.
+    /// Creates a client from the `--bootstrap-*` and `--command-config` options.
     pub fn from_options(options: &Options) -> ToolResult<Self> {
         let bootstrap = match options.value("bootstrap-controller")? {
             None => Bootstrap::Brokers(options.required("bootstrap-server")?),
-            controllers => Bootstrap::either(options.value("bootstrap-server")?, controllers)?,
+            controllers => Bootstrap::from_either(options.value("bootstrap-server")?, controllers)?,
         };
-        Self::with_file(bootstrap, options.value("command-config")?)
+        Self::from_config_file(bootstrap, options.value("command-config")?)
     }
 
     /// Makes a call fail with `NetworkException` as soon as its node cannot be reached.
@@ -122,64 +125,68 @@ impl Admin {
         Self { reconnects: false, ..self }
     }
 
-    /// How long each call may take from now on, for tools that have a `--timeout`.
+    /// Overrides `default.api.timeout.ms` for subsequent calls.
     pub fn set_timeout(&mut self, timeout: Duration) {
         self.api_timeout = timeout;
     }
 
-    /// For the field `timeout_ms` of requests.
+    /// The value for a request's `timeout_ms` field.
     pub fn timeout_ms(&self) -> i32 {
         i32::try_from(self.request_timeout.min(self.api_timeout).as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// Sends a request until it is answered. Error codes in the response are the caller's.
+    /// Sends a request, retrying until a response arrives. The caller must check its error codes.
     pub fn call<R: Request>(
         &mut self,
-        target: Target<'_>,
+        target: RequestTarget<'_>,
         request: &R,
     ) -> Result<R::Response, Exception> {
-        self.call_until_settled(target, request, |_| None)
+        self.call_with_retries(target, request, |_| None)
     }
 
-    /// As [`Self::call`], but also tries again while one of the response's `error_codes` says that
-    /// the leader, coordinator or controller has moved or is not ready.
-    pub fn call_until_settled<R: Request, Codes: IntoIterator<Item = i16>>(
+    /// Like [`Self::call`], but also retries while one of the response's `error_codes` indicates
+    /// that the leader, coordinator or controller has moved or is not ready.
+    pub fn call_with_retries<R: Request, Codes: IntoIterator<Item = i16>>(
         &mut self,
-        target: Target<'_>,
+        target: RequestTarget<'_>,
         request: &R,
         error_codes: impl Fn(&R::Response) -> Codes,
     ) -> Result<R::Response, Exception> {
         self.call_up_to_version(target, request, i16::MAX, error_codes)
     }
 
-    /// As [`Self::call_until_settled`], for a request that has another layout after `newest`.
+    /// Like [`Self::call_with_retries`], for a request whose layout changes after `max_version`.
     pub fn call_up_to_version<R: Request, Codes: IntoIterator<Item = i16>>(
         &mut self,
-        target: Target<'_>,
+        target: RequestTarget<'_>,
         request: &R,
-        newest: i16,
+        max_version: i16,
         error_codes: impl Fn(&R::Response) -> Codes,
     ) -> Result<R::Response, Exception> {
         self.retry(api_name::<R>(), |admin| {
             let address = admin.address_of(target)?;
-            let response = admin
-                .on_connection(&address, |it| it.send(request, it.version::<R>()?.min(newest)))?;
-            error_codes(&response).into_iter().try_for_each(check_settled)?;
+            let response = admin.on_connection(&address, |it| {
+                it.send(request, it.version::<R>()?.min(max_version))
+            })?;
+            error_codes(&response).into_iter().try_for_each(check_retriable)?;
             Ok(response)
         })
     }
 
     /// The version in which `R` will be sent, for requests whose fields depend on it. Fails with
     /// `UnsupportedVersion` and the name of the API if the node does not serve it.
-    pub fn version<R: Request>(&mut self, target: Target<'_>) -> Result<i16, Exception> {
+    pub fn version<R: Request>(&mut self, target: RequestTarget<'_>) -> Result<i16, Exception> {
         self.retry(api_name::<R>(), |admin| {
             let address = admin.address_of(target)?;
             admin.on_connection(&address, |connection| Ok(connection.version::<R>()?))
         })
     }
 
-    /// What the node answered when the connection was opened: its APIs and features.
-    pub fn api_versions(&mut self, target: Target<'_>) -> Result<ApiVersionsResponse, Exception> {
+    /// Returns the APIs and features that the node reported when the connection was opened.
+    pub fn api_versions(
+        &mut self,
+        target: RequestTarget<'_>,
+    ) -> Result<ApiVersionsResponse, Exception> {
         self.retry("ApiVersions", |admin| {
             let address = admin.address_of(target)?;
             admin.on_connection(&address, |connection| Ok(connection.versions.clone()))
@@ -189,19 +196,19 @@ impl Admin {
     fn retry<T>(
         &mut self,
         call: &str,
-        mut attempt: impl FnMut(&mut Self) -> Result<T, Failure>,
+        mut attempt: impl FnMut(&mut Self) -> Result<T, AttemptError>,
     ) -> Result<T, Exception> {
         self.deadline = Instant::now() + self.api_timeout;
         let mut backoff = BACKOFF_MIN;
         loop {
             let message = match attempt(self) {
-                Ok(answer) => return Ok(answer),
-                Err(Failure::Final(exception)) => return Err(exception),
-                Err(Failure::Transient(cause)) => format!("Call {call} timed out: {cause}"),
-                Err(Failure::Network(cause)) if !self.reconnects => {
-                    return Err(Exception::of(ErrorCode::NetworkException, Some(&cause)));
+                Ok(value) => return Ok(value),
+                Err(AttemptError::Fatal(exception)) => return Err(exception),
+                Err(AttemptError::Retriable(cause)) => format!("Call {call} timed out: {cause}"),
+                Err(AttemptError::Network(cause)) if !self.reconnects => {
+                    return Err(Exception::from_code(ErrorCode::NetworkException, Some(&cause)));
                 }
-                Err(Failure::Network(cause)) => {
+                Err(AttemptError::Network(cause)) => {
                     if !self.has_timed_out && self.warnings.insert(cause.clone()) {
                         let ms = self.api_timeout.as_millis();
                         warn(format!("Warning: {cause}; trying again for up to {ms} ms."));
@@ -214,26 +221,26 @@ impl Admin {
             self.cluster = None;
             self.coordinators.clear();
             if !self.has_timed_out {
-                std::thread::sleep(backoff.min(self.time_left()));
-                self.has_timed_out = self.time_left().is_zero();
+                std::thread::sleep(backoff.min(self.remaining_time()));
+                self.has_timed_out = self.remaining_time().is_zero();
             }
             if self.has_timed_out {
-                return Err(Exception::of(ErrorCode::RequestTimedOut, Some(&message)));
+                return Err(Exception::from_code(ErrorCode::RequestTimedOut, Some(&message)));
             }
             backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 
-    fn time_left(&self) -> Duration {
+    fn remaining_time(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// One attempt.
+    /// Sends a request once, without retrying.
     fn send<R: Request>(
         &mut self,
-        target: Target<'_>,
+        target: RequestTarget<'_>,
         request: &R,
-    ) -> Result<R::Response, Failure> {
+    ) -> Result<R::Response, AttemptError> {
         let address = self.address_of(target)?;
         self.on_connection(&address, |it| it.send(request, it.version::<R>()?))
     }
@@ -241,38 +248,41 @@ impl Admin {
     fn on_connection<T>(
         &mut self,
         address: &str,
-        action: impl FnOnce(&mut Connection) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
-        let outcome = match self.outages.remove(address) {
-            Some(cause) if self.has_timed_out => Err(Failure::Network(cause)),
+        action: impl FnOnce(&mut NodeConnection) -> Result<T, AttemptError>,
+    ) -> Result<T, AttemptError> {
+        let result = match self.outages.remove(address) {
+            Some(cause) if self.has_timed_out => Err(AttemptError::Network(cause)),
             _ => self.use_connection(address, action),
         };
-        if let Err(Failure::Network(cause)) = &outcome {
+        if let Err(AttemptError::Network(cause)) = &result {
             self.outages.insert(address.to_owned(), cause.clone());
         }
-        outcome
+        result
     }
 
-    /// A connection on which something failed is not used again.
+    /// Runs `action` on a cached or new connection, and discards the connection if it fails.
     fn use_connection<T>(
         &mut self,
         address: &str,
-        action: impl FnOnce(&mut Connection) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
-        let timeout = self.request_timeout.min(self.time_left().max(LAST_ATTEMPT)).max(BACKOFF_MIN);
+        action: impl FnOnce(&mut NodeConnection) -> Result<T, AttemptError>,
+    ) -> Result<T, AttemptError> {
+        let timeout = self
+            .request_timeout
+            .min(self.remaining_time().max(ATTEMPT_TIMEOUT_MIN))
+            .max(BACKOFF_MIN);
         let mut connection = match self.connections.remove(address) {
             Some(connection) => connection,
-            None => Connection::open(address, &self.properties, timeout.min(SETUP_TIMEOUT))?,
+            None => NodeConnection::open(address, &self.properties, timeout.min(SETUP_TIMEOUT))?,
         };
         connection.set_timeout(timeout)?;
-        let answer = action(&mut connection)?;
+        let value = action(&mut connection)?;
         self.connections.insert(address.to_owned(), connection);
-        Ok(answer)
+        Ok(value)
     }
 }
 
-fn check_settled(code: i16) -> Result<(), Failure> {
-    const TRANSIENT: &[ErrorCode] = &[
+fn check_retriable(code: i16) -> Result<(), AttemptError> {
+    const RETRIABLE: &[ErrorCode] = &[
         ErrorCode::LeaderNotAvailable,
         ErrorCode::NotLeaderOrFollower,
         ErrorCode::OffsetNotAvailable,
@@ -282,13 +292,13 @@ fn check_settled(code: i16) -> Result<(), Failure> {
         ErrorCode::NotController,
         ErrorCode::ConcurrentTransactions,
     ];
-    match TRANSIENT.iter().find(|transient| **transient as i16 == code) {
-        Some(code) => Err(Failure::Transient(Exception::of(*code, None))),
+    match RETRIABLE.iter().find(|retriable| **retriable as i16 == code) {
+        Some(code) => Err(AttemptError::Retriable(Exception::from_code(*code, None))),
         None => Ok(()),
     }
 }
 
-fn duration(properties: &ClientProperties, key: &str) -> Result<Option<Duration>, Exception> {
+fn parse_duration(properties: &ClientProperties, key: &str) -> Result<Option<Duration>, Exception> {
     let Some(value) = properties.get(key) else { return Ok(None) };
     let reason = match value.trim().parse::<i32>().map(u64::try_from) {
         Ok(Ok(ms)) => return Ok(Some(Duration::from_millis(ms))),
@@ -302,20 +312,19 @@ pub fn config_exception(message: impl Display) -> Exception {
     Exception::new("org.apache.kafka.common.config.ConfigException", message)
 }
 
-/// The result in the response to a request that asked about one thing.
-pub fn only_result<T>(results: impl IntoIterator<Item = T>) -> Result<T, Exception> {
+/// Extracts the result from the response to a single-item request.
+pub fn single_result<T>(results: impl IntoIterator<Item = T>) -> Result<T, Exception> {
     let message = "The response has no result for what was asked.";
     results
         .into_iter()
         .next()
-        .ok_or_else(|| Exception::of(ErrorCode::UnknownServerError, Some(message)))
+        .ok_or_else(|| Exception::from_code(ErrorCode::UnknownServerError, Some(message)))
 }
 
-/// A string as requests hold it.
-pub fn text(text: &str) -> StrBytes {
+pub fn str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
 pub fn topic_name(name: &str) -> TopicName {
-    TopicName(text(name))
+    TopicName(str_bytes(name))
 }

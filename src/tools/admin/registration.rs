@@ -1,4 +1,4 @@
-//! The removal of a node from the cluster's metadata.
+//! Unregisters brokers and controllers.
 
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
@@ -6,7 +6,7 @@ use kafka_protocol::protocol::{
     Decodable, Encodable, HeaderVersion, Message, Request, VersionRange,
 };
 
-use super::{Admin, Target};
+use super::{Admin, RequestTarget};
 use crate::protocol::api::ApiKey;
 use crate::tools::Exception;
 
@@ -24,7 +24,7 @@ impl Admin {
         &mut self,
         request: &impl Request<Response = UnregisterBrokerResponse>,
     ) -> Result<(), Exception> {
-        let response = self.call_until_settled(Target::Any, request, |it| [it.error_code])?;
+        let response = self.call_with_retries(RequestTarget::Any, request, |it| [it.error_code])?;
         Exception::check(response.error_code, response.error_message.as_deref())
     }
 }

@@ -1,9 +1,9 @@
-//! Which node a request goes to.
+//! Routes requests to leaders, coordinators and controllers.
 
 use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest};
 
 use super::bootstrap::address;
-use super::{Admin, Connection, Failure, check_settled, text};
+use super::{Admin, AttemptError, NodeConnection, check_retriable, str_bytes};
 use crate::common::TopicPartition;
 use crate::tools::Exception;
 
@@ -12,12 +12,13 @@ const TRANSACTION_KEY: i8 = 1;
 const CONTROLLER_ENDPOINTS: i8 = 2;
 
 #[derive(Debug, Clone, Copy)]
-pub enum Target<'a> {
-    /// The node that answered at a bootstrap address; among controllers, the active one.
+pub enum RequestTarget<'a> {
+    /// The broker at a reachable bootstrap address, or the active controller when bootstrapping
+    /// from controllers.
     Any,
     /// The broker with this id, or the controller if the bootstrap addresses are controllers'.
     Node(i32),
-    /// The active controller, or the broker that passes requests on to it.
+    /// The active controller, or a broker that forwards requests to it.
     Controller,
     Leader(&'a TopicPartition),
     GroupCoordinator(&'a str),
@@ -41,23 +42,23 @@ pub struct Cluster {
 }
 
 impl Admin {
-    /// Waits until the cluster has a node.
+    /// Fetches the cluster metadata, retrying until it lists a node.
     pub fn cluster(&mut self) -> Result<Cluster, Exception> {
         self.cluster = None;
-        self.retry("listNodes", Self::known_cluster)
+        self.retry("listNodes", Self::cached_cluster)
     }
 
-    /// The node behind a target, for tools that print it.
-    pub fn node(&mut self, target: Target<'_>) -> Result<Node, Exception> {
+    /// Resolves a target to its node, for tools that print it.
+    pub fn node(&mut self, target: RequestTarget<'_>) -> Result<Node, Exception> {
         self.retry("findNode", |admin| admin.find_node(target))
     }
 
-    pub(super) fn address_of(&mut self, target: Target<'_>) -> Result<String, Failure> {
-        let node_count = self.known_cluster()?.nodes.len();
-        // Inside a container the advertised address of its only broker is often out of reach.
+    pub(super) fn address_of(&mut self, target: RequestTarget<'_>) -> Result<String, AttemptError> {
+        let node_count = self.cached_cluster()?.nodes.len();
+        // A single broker's advertised address is often unreachable from inside its container.
         let is_any_broker = match target {
-            Target::Any => true,
-            Target::Controller => node_count == 1,
+            RequestTarget::Any => true,
+            RequestTarget::Controller => node_count == 1,
             _ => false,
         };
         if is_any_broker && !self.is_for_controllers {
@@ -66,44 +67,47 @@ impl Admin {
         self.find_node(target).map(|node| address(&node.host, node.port))
     }
 
-    fn find_node(&mut self, target: Target<'_>) -> Result<Node, Failure> {
-        let cluster = self.known_cluster()?;
+    fn find_node(&mut self, target: RequestTarget<'_>) -> Result<Node, AttemptError> {
+        let cluster = self.cached_cluster()?;
         let id = match target {
-            Target::Any | Target::Controller => cluster.controller_id,
-            Target::Node(id) => id,
-            Target::Leader(partition) => {
+            RequestTarget::Any | RequestTarget::Controller => cluster.controller_id,
+            RequestTarget::Node(id) => id,
+            RequestTarget::Leader(partition) => {
                 let topics = self.fetch_metadata(Some(&[&partition.topic]))?;
                 super::topics::leader_of(&topics, partition)?
             }
-            Target::GroupCoordinator(group) => return self.find_coordinator(GROUP_KEY, group),
-            Target::TransactionCoordinator(id) => {
+            RequestTarget::GroupCoordinator(group) => {
+                return self.find_coordinator(GROUP_KEY, group);
+            }
+            RequestTarget::TransactionCoordinator(id) => {
                 return self.find_coordinator(TRANSACTION_KEY, id);
             }
         };
         let node = cluster.nodes.into_iter().find(|node| node.id == id);
-        node.ok_or_else(|| Failure::Network(format!("The cluster has no live node {id}")))
+        node.ok_or_else(|| AttemptError::Network(format!("The cluster has no live node {id}")))
     }
 
-    fn find_coordinator(&mut self, key_type: i8, key: &str) -> Result<Node, Failure> {
-        let subject = (key_type, key.to_owned());
-        if let Some(node) = self.coordinators.get(&subject) {
+    fn find_coordinator(&mut self, key_type: i8, key: &str) -> Result<Node, AttemptError> {
+        let cache_key = (key_type, key.to_owned());
+        if let Some(node) = self.coordinators.get(&cache_key) {
             return Ok(node.clone());
         }
-        let request = FindCoordinatorRequest::default().with_key_type(key_type).with_key(text(key));
-        let address = self.address_of(Target::Any)?;
+        let request =
+            FindCoordinatorRequest::default().with_key_type(key_type).with_key(str_bytes(key));
+        let address = self.address_of(RequestTarget::Any)?;
         let response = self.on_connection(&address, |connection| {
             // Later versions only add batches of keys.
             connection.send(&request, connection.version::<FindCoordinatorRequest>()?.min(3))
         })?;
-        check_settled(response.error_code)?;
+        check_retriable(response.error_code)?;
         Exception::check(response.error_code, response.error_message.as_deref())?;
         let host = response.host.to_string();
         let node = Node { id: response.node_id.0, host, port: response.port, rack: None };
-        self.coordinators.insert(subject, node.clone());
+        self.coordinators.insert(cache_key, node.clone());
         Ok(node)
     }
 
-    fn known_cluster(&mut self) -> Result<Cluster, Failure> {
+    fn cached_cluster(&mut self) -> Result<Cluster, AttemptError> {
         if let Some(cluster) = &self.cluster {
             return Ok(cluster.clone());
         }
@@ -116,16 +120,16 @@ impl Admin {
                     causes.push(format!("{address} knows no live node"));
                 }
                 Ok(cluster) => return Ok(self.cluster.insert(cluster).clone()),
-                Err(Failure::Network(cause)) => causes.push(cause),
+                Err(AttemptError::Network(cause)) => causes.push(cause),
                 Err(failure) => return Err(failure),
             }
             self.bootstrap.rotate_left(1);
         }
-        Err(Failure::Network(causes.join("; ")))
+        Err(AttemptError::Network(causes.join("; ")))
     }
 }
 
-fn describe_brokers(connection: &mut Connection) -> Result<Cluster, Failure> {
+fn describe_brokers(connection: &mut NodeConnection) -> Result<Cluster, AttemptError> {
     let request = MetadataRequest::default().with_topics(Some(Vec::new()));
     let response = connection.send(&request, connection.version::<MetadataRequest>()?)?;
     let nodes = response.brokers.iter().map(|broker| Node {
@@ -141,7 +145,7 @@ fn describe_brokers(connection: &mut Connection) -> Result<Cluster, Failure> {
     })
 }
 
-fn describe_controllers(connection: &mut Connection) -> Result<Cluster, Failure> {
+fn describe_controllers(connection: &mut NodeConnection) -> Result<Cluster, AttemptError> {
     let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLER_ENDPOINTS);
     let response = connection.send(&request, connection.version::<DescribeClusterRequest>()?)?;
     Exception::check(response.error_code, response.error_message.as_deref())?;

@@ -1,4 +1,4 @@
-//! The admin client against brokers that follow a script.
+//! Tests of the admin client against scripted mock brokers.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -16,19 +16,19 @@ use super::*;
 
 const HOST: &str = "127.0.0.1";
 
-/// What a broker does with the next request.
-enum Step {
+/// A mock broker's reaction to the next request.
+enum ScriptStep {
     Response(Box<ResponseKind>),
     Bytes(&'static [u8]),
     Disconnection,
 }
 
-fn response(response: impl Into<ResponseKind>) -> Step {
-    Step::Response(Box::new(response.into()))
+fn response(response: impl Into<ResponseKind>) -> ScriptStep {
+    ScriptStep::Response(Box::new(response.into()))
 }
 
-/// Returns the broker's port.
-fn broker(script: impl FnOnce(i32) -> Vec<Step>) -> i32 {
+/// Starts a mock broker and returns its port.
+fn broker(script: impl FnOnce(i32) -> Vec<ScriptStep>) -> i32 {
     let listener = TcpListener::bind((HOST, 0)).unwrap();
     let port = listener.local_addr().unwrap().port().into();
     let steps = script(port);
@@ -41,9 +41,11 @@ fn broker(script: impl FnOnce(i32) -> Vec<Step>) -> i32 {
             let mut request = vec![0; u32::from_be_bytes(length) as usize];
             socket.read_exact(&mut request).unwrap();
             match step {
-                Step::Response(body) => socket.write_all(&frame(request.into(), &body)).unwrap(),
-                Step::Bytes(bytes) => socket.write_all(bytes).unwrap(),
-                Step::Disconnection => connection = None,
+                ScriptStep::Response(body) => {
+                    socket.write_all(&frame(request.into(), &body)).unwrap()
+                }
+                ScriptStep::Bytes(bytes) => socket.write_all(bytes).unwrap(),
+                ScriptStep::Disconnection => connection = None,
             }
         }
     });
@@ -60,14 +62,14 @@ fn frame(mut request: Bytes, body: &ResponseKind) -> Vec<u8> {
     [&(bytes.len() as u32).to_be_bytes(), &bytes[..]].concat()
 }
 
-fn versions() -> Step {
+fn versions() -> ScriptStep {
     let keys = [ApiKey::Metadata, ApiKey::FindCoordinator, ApiKey::Heartbeat];
     let apis = keys.map(|key| ApiVersion::default().with_api_key(key as i16).with_max_version(4));
     response(ApiVersionsResponse::default().with_api_keys(apis.into()))
 }
 
-fn metadata(port: i32) -> Step {
-    let broker = MetadataResponseBroker::default().with_host(text(HOST)).with_port(port);
+fn metadata(port: i32) -> ScriptStep {
+    let broker = MetadataResponseBroker::default().with_host(str_bytes(HOST)).with_port(port);
     response(MetadataResponse::default().with_brokers(vec![broker]))
 }
 
@@ -79,21 +81,23 @@ fn admin(ports: &[i32]) -> Admin {
 #[test]
 fn a_call_waits_for_a_broker_that_is_still_starting() {
     let no_brokers = response(MetadataResponse::default());
-    let port = broker(|port| vec![Step::Disconnection, versions(), no_brokers, metadata(port)]);
+    let port =
+        broker(|port| vec![ScriptStep::Disconnection, versions(), no_brokers, metadata(port)]);
     assert_eq!(admin(&[port]).cluster().unwrap().nodes[0].port, port);
 }
 
 #[test]
-fn a_call_gives_up_when_its_time_is_over() {
-    let mut admin = admin(&[broker(|_| vec![Step::Disconnection])]);
+fn a_call_times_out_at_its_deadline() {
+    let mut admin = admin(&[broker(|_| vec![ScriptStep::Disconnection])]);
     admin.set_timeout(Duration::ZERO);
     let message = admin.list_topics().unwrap_err().message;
     assert_eq!(message, "Timed out waiting for a node assignment. Call: listTopics");
 }
 
 #[test]
-fn a_broker_that_was_awaited_in_vain_is_not_awaited_again() {
-    let mut admin = admin(&[broker(|port| vec![Step::Disconnection, versions(), metadata(port)])]);
+fn a_broker_that_timed_out_is_not_retried_by_later_calls() {
+    let mut admin =
+        admin(&[broker(|port| vec![ScriptStep::Disconnection, versions(), metadata(port)])]);
     admin.set_timeout(Duration::ZERO);
     admin.cluster().unwrap_err();
     admin.set_timeout(Duration::from_secs(60));
@@ -102,7 +106,7 @@ fn a_broker_that_was_awaited_in_vain_is_not_awaited_again() {
 
 #[test]
 fn without_reconnecting_each_address_is_tried_once() {
-    let dead = || broker(|_| vec![Step::Disconnection]);
+    let dead = || broker(|_| vec![ScriptStep::Disconnection]);
     let live = broker(|port| vec![versions(), metadata(port)]);
     assert!(admin(&[dead(), live]).without_reconnecting().cluster().is_ok());
     let error = admin(&[dead()]).without_reconnecting().cluster().unwrap_err();
@@ -110,11 +114,14 @@ fn without_reconnecting_each_address_is_tried_once() {
 }
 
 #[test]
-fn an_older_broker_is_spoken_to_in_its_versions_and_a_missing_api_is_named() {
-    let refusal = Step::Bytes(&[0, 0, 0, 10, 0, 0, 0, 1, 0, 35, 0, 0, 0, 0]);
-    let mut admin = admin(&[broker(|port| vec![refusal, versions(), metadata(port)])]);
-    assert_eq!(admin.version::<kafka_protocol::messages::MetadataRequest>(Target::Any), Ok(4));
-    let error = admin.call(Target::Any, &DescribeAclsRequest::default()).unwrap_err();
+fn versions_are_negotiated_with_an_older_broker_and_a_missing_api_is_reported() {
+    let rejection = ScriptStep::Bytes(&[0, 0, 0, 10, 0, 0, 0, 1, 0, 35, 0, 0, 0, 0]);
+    let mut admin = admin(&[broker(|port| vec![rejection, versions(), metadata(port)])]);
+    assert_eq!(
+        admin.version::<kafka_protocol::messages::MetadataRequest>(RequestTarget::Any),
+        Ok(4)
+    );
+    let error = admin.call(RequestTarget::Any, &DescribeAclsRequest::default()).unwrap_err();
     assert!(error.message.ends_with("does not support the DescribeAcls API."), "{error}");
 }
 
@@ -122,17 +129,26 @@ fn an_older_broker_is_spoken_to_in_its_versions_and_a_missing_api_is_named() {
 fn a_request_follows_a_coordinator_that_moves() {
     let heartbeat =
         |code: ErrorCode| response(HeartbeatResponse::default().with_error_code(code as i16));
-    let coordinator =
-        |port| response(FindCoordinatorResponse::default().with_host(text(HOST)).with_port(port));
+    let coordinator = |port| {
+        response(FindCoordinatorResponse::default().with_host(str_bytes(HOST)).with_port(port))
+    };
     let new = broker(|_| vec![versions(), heartbeat(ErrorCode::UnknownMemberId)]);
     let old = broker(|old| {
-        let refusal = heartbeat(ErrorCode::NotCoordinator);
-        vec![versions(), metadata(old), coordinator(old), refusal, metadata(old), coordinator(new)]
+        let rejection = heartbeat(ErrorCode::NotCoordinator);
+        vec![
+            versions(),
+            metadata(old),
+            coordinator(old),
+            rejection,
+            metadata(old),
+            coordinator(new),
+        ]
     });
-    let (target, request) = (Target::GroupCoordinator("g"), HeartbeatRequest::default());
+    let target = RequestTarget::GroupCoordinator("g");
+    let request = HeartbeatRequest::default();
     let mut admin = admin(&[old]);
-    let answer = admin.call_until_settled(target, &request, |it| [it.error_code]);
-    assert_eq!(answer.unwrap().error_code, ErrorCode::UnknownMemberId as i16);
+    let result = admin.call_with_retries(target, &request, |it| [it.error_code]);
+    assert_eq!(result.unwrap().error_code, ErrorCode::UnknownMemberId as i16);
     assert_eq!(admin.node(target).unwrap().port, new, "it is remembered");
 }
 
@@ -140,7 +156,7 @@ fn a_request_follows_a_coordinator_that_moves() {
 fn a_port_of_another_protocol_fails_at_once() {
     for bytes in [&b"HTTP/1.1 400 Bad Request\r\n"[..], b"\x15\x03\x03\0\x02\x02\x50", b"\0\0\0\0"]
     {
-        let error = admin(&[broker(|_| vec![Step::Bytes(bytes)])]).cluster().unwrap_err();
+        let error = admin(&[broker(|_| vec![ScriptStep::Bytes(bytes)])]).cluster().unwrap_err();
         assert!(error.message.contains("does not answer in Kafka's protocol"), "{error}");
     }
 }

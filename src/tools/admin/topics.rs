@@ -1,4 +1,4 @@
-//! Topics and the leaders of their partitions.
+//! Fetches topic metadata and finds partition leaders.
 
 use std::collections::BTreeMap;
 
@@ -6,39 +6,43 @@ use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
-use super::{Admin, Failure, Target, check_settled, topic_name};
+use super::{Admin, AttemptError, RequestTarget, check_retriable, topic_name};
 use crate::common::TopicPartition;
 use crate::protocol::error::ErrorCode;
 use crate::tools::Exception;
 
-/// By name; the partitions of each ascend.
+/// Topics by name, each with its partitions in ascending order.
 pub type Topics = BTreeMap<String, MetadataResponseTopic>;
 
 impl Admin {
-    /// All topics, the internal ones too.
+    /// Lists all topics, including internal ones.
     pub fn list_topics(&mut self) -> Result<Topics, Exception> {
         self.retry("listTopics", |admin| admin.fetch_metadata(None))
     }
 
-    /// The names of all topics in the broker's order, which decides between equal hashes in Java.
+    /// Lists topic names in the broker's order, which breaks ties in Java's hash order.
     pub fn topic_names(&mut self) -> Result<Vec<String>, Exception> {
-        let response = self.call(Target::Any, &MetadataRequest::default().with_topics(None))?;
+        let response =
+            self.call(RequestTarget::Any, &MetadataRequest::default().with_topics(None))?;
         Ok(response.topics.into_iter().filter_map(|topic| Some(topic.name?.to_string())).collect())
     }
 
-    /// These topics, each with its own error code. None is created by asking.
+    /// Describes topics without auto-creating them. Each topic has its own error code.
     pub fn describe_topics(&mut self, names: &[&str]) -> Result<Topics, Exception> {
-        names.iter().copied().try_for_each(refuse_empty_name)?;
+        names.iter().copied().try_for_each(reject_empty_name)?;
         self.retry("describeTopics", |admin| admin.fetch_metadata(Some(names)))
     }
 
-    pub(super) fn fetch_metadata(&mut self, names: Option<&[&str]>) -> Result<Topics, Failure> {
+    pub(super) fn fetch_metadata(
+        &mut self,
+        names: Option<&[&str]>,
+    ) -> Result<Topics, AttemptError> {
         let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let request = MetadataRequest::default()
             .with_topics(names.map(|names| names.iter().map(topic).collect()))
             .with_allow_auto_topic_creation(false);
         let topics =
-            self.send(Target::Any, &request)?.topics.into_iter().filter_map(|mut topic| {
+            self.send(RequestTarget::Any, &request)?.topics.into_iter().filter_map(|mut topic| {
                 topic.partitions.sort_by_key(|partition| partition.partition_index);
                 Some((topic.name.as_ref()?.to_string(), topic))
             });
@@ -46,28 +50,32 @@ impl Admin {
     }
 }
 
-/// Java's client does so before it asks a broker.
-pub fn refuse_empty_name(topic: &str) -> Result<(), Exception> {
+/// Java's client rejects an empty topic name before it contacts a broker.
+pub fn reject_empty_name(topic: &str) -> Result<(), Exception> {
     if topic.is_empty() {
         let message = "The given topic name '' cannot be represented in a request.";
-        return Err(Exception::of(ErrorCode::InvalidTopicException, Some(message)));
+        return Err(Exception::from_code(ErrorCode::InvalidTopicException, Some(message)));
     }
     Ok(())
 }
 
 pub fn check_topic_name(name: &str) -> Result<(), Exception> {
-    crate::controller::check_topic_name(name)
-        .map_err(|fault| Exception::of(ErrorCode::InvalidTopicException, Some(&fault.to_string())))
+    crate::controller::check_topic_name(name).map_err(|error| {
+        Exception::from_code(ErrorCode::InvalidTopicException, Some(&error.to_string()))
+    })
 }
 
-pub(super) fn leader_of(topics: &Topics, partition: &TopicPartition) -> Result<i32, Failure> {
-    let unknown = || Exception::of(ErrorCode::UnknownTopicOrPartition, None);
+pub(super) fn leader_of(topics: &Topics, partition: &TopicPartition) -> Result<i32, AttemptError> {
+    let unknown = || Exception::from_code(ErrorCode::UnknownTopicOrPartition, None);
     let topic = topics.get(&*partition.topic).ok_or_else(unknown)?;
-    check_settled(topic.error_code)?;
+    check_retriable(topic.error_code)?;
     Exception::check(topic.error_code, None)?;
-    let at = topic.partitions.binary_search_by_key(&partition.partition, |it| it.partition_index);
-    match topic.partitions[at.map_err(|_| unknown())?].leader_id.0 {
-        ..0 => Err(Failure::Transient(Exception::of(ErrorCode::LeaderNotAvailable, None))),
+    let index =
+        topic.partitions.binary_search_by_key(&partition.partition, |it| it.partition_index);
+    match topic.partitions[index.map_err(|_| unknown())?].leader_id.0 {
+        ..0 => {
+            Err(AttemptError::Retriable(Exception::from_code(ErrorCode::LeaderNotAvailable, None)))
+        }
         leader => Ok(leader),
     }
 }

@@ -1,5 +1,5 @@
-//! Java's client properties as a configuration of librdkafka, with Java's defaults where the two
-//! libraries have different ones.
+//! Translates Java client properties into a librdkafka configuration, using Java's defaults where
+//! the two libraries differ.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use rdkafka::config::RDKafkaLogLevel;
 
 use super::ClientError;
 use super::properties::ClientProperties;
-use super::security::{Security, refuse_classes};
+use super::security::{SecuritySettings, reject_classes};
 use super::transport::open_socket;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -34,42 +34,46 @@ const CONSUMER_KEYS: &[&str] = &[
 ];
 
 /// Java's name, librdkafka's name, and the narrower range that librdkafka takes.
-struct Number(&'static str, &'static str, std::ops::RangeInclusive<i64>);
+struct NumericProperty(&'static str, &'static str, std::ops::RangeInclusive<i64>);
 
 const INT_MAX: i64 = i32::MAX as i64;
 const MESSAGE_BYTES_MAX: i64 = 1_000_000_000;
 const DAY_MS: i64 = 86_400_000;
 
 #[rustfmt::skip]
-const COMMON_NUMBERS: &[Number] = &[
-    Number("connections.max.idle.ms", "connections.max.idle.ms", 0..=INT_MAX),
-    Number("metadata.max.age.ms", "topic.metadata.refresh.interval.ms", 100..=3_600_000),
-    Number("receive.buffer.bytes", "socket.receive.buffer.bytes", 0..=100_000_000),
-    Number("reconnect.backoff.max.ms", "reconnect.backoff.max.ms", 1..=3_600_000),
-    Number("reconnect.backoff.ms", "reconnect.backoff.ms", 1..=3_600_000),
-    Number("retry.backoff.max.ms", "retry.backoff.max.ms", 1..=300_000),
-    Number("retry.backoff.ms", "retry.backoff.ms", 1..=300_000),
-    Number("send.buffer.bytes", "socket.send.buffer.bytes", 0..=100_000_000),
-    Number("socket.connection.setup.timeout.ms", "socket.connection.setup.timeout.ms", 1000..=INT_MAX),
+const COMMON_NUMBERS: &[NumericProperty] = &[
+    NumericProperty("connections.max.idle.ms", "connections.max.idle.ms", 0..=INT_MAX),
+    NumericProperty("metadata.max.age.ms", "topic.metadata.refresh.interval.ms", 100..=3_600_000),
+    NumericProperty("receive.buffer.bytes", "socket.receive.buffer.bytes", 0..=100_000_000),
+    NumericProperty("reconnect.backoff.max.ms", "reconnect.backoff.max.ms", 1..=3_600_000),
+    NumericProperty("reconnect.backoff.ms", "reconnect.backoff.ms", 1..=3_600_000),
+    NumericProperty("retry.backoff.max.ms", "retry.backoff.max.ms", 1..=300_000),
+    NumericProperty("retry.backoff.ms", "retry.backoff.ms", 1..=300_000),
+    NumericProperty("send.buffer.bytes", "socket.send.buffer.bytes", 0..=100_000_000),
+    NumericProperty("socket.connection.setup.timeout.ms", "socket.connection.setup.timeout.ms", 1000..=INT_MAX),
 ];
-const PRODUCER_NUMBERS: &[Number] = &[
-    Number("batch.size", "batch.size", 1..=INT_MAX),
-    Number("max.in.flight.requests.per.connection", "max.in.flight", 1..=1_000_000),
-    Number("max.request.size", "message.max.bytes", 1000..=MESSAGE_BYTES_MAX),
-    Number("request.timeout.ms", "request.timeout.ms", 1..=900_000),
+const PRODUCER_NUMBERS: &[NumericProperty] = &[
+    NumericProperty("batch.size", "batch.size", 1..=INT_MAX),
+    NumericProperty("max.in.flight.requests.per.connection", "max.in.flight", 1..=1_000_000),
+    NumericProperty("max.request.size", "message.max.bytes", 1000..=MESSAGE_BYTES_MAX),
+    NumericProperty("request.timeout.ms", "request.timeout.ms", 1..=900_000),
 ];
-const CONSUMER_NUMBERS: &[Number] = &[
-    Number("auto.commit.interval.ms", "auto.commit.interval.ms", 1..=DAY_MS),
-    Number("fetch.max.bytes", "fetch.max.bytes", 1000..=MESSAGE_BYTES_MAX),
-    Number("fetch.max.wait.ms", "fetch.wait.max.ms", 0..=300_000),
-    Number("fetch.min.bytes", "fetch.min.bytes", 1..=100_000_000),
-    Number("max.partition.fetch.bytes", "max.partition.fetch.bytes", 1..=MESSAGE_BYTES_MAX),
-    Number("max.poll.interval.ms", "max.poll.interval.ms", 1..=DAY_MS),
-    Number("request.timeout.ms", "socket.timeout.ms", 10..=300_000),
+const CONSUMER_NUMBERS: &[NumericProperty] = &[
+    NumericProperty("auto.commit.interval.ms", "auto.commit.interval.ms", 1..=DAY_MS),
+    NumericProperty("fetch.max.bytes", "fetch.max.bytes", 1000..=MESSAGE_BYTES_MAX),
+    NumericProperty("fetch.max.wait.ms", "fetch.wait.max.ms", 0..=300_000),
+    NumericProperty("fetch.min.bytes", "fetch.min.bytes", 1..=100_000_000),
+    NumericProperty(
+        "max.partition.fetch.bytes",
+        "max.partition.fetch.bytes",
+        1..=MESSAGE_BYTES_MAX,
+    ),
+    NumericProperty("max.poll.interval.ms", "max.poll.interval.ms", 1..=DAY_MS),
+    NumericProperty("request.timeout.ms", "socket.timeout.ms", 10..=300_000),
 ];
 
-/// Properties that are read by code rather than by the tables above. Records are taken one at a
-/// time, which is within every `max.poll.records`.
+/// Properties that are handled in code rather than by the tables above. Records are polled one at a
+/// time, which satisfies any `max.poll.records`.
 #[rustfmt::skip]
 const OTHER_KEYS: &[&str] = &[
     "auto.offset.reset", "bootstrap.resolve.timeout.ms", "buffer.memory", "compression.gzip.level",
@@ -79,8 +83,8 @@ const OTHER_KEYS: &[&str] = &[
     "ssl.endpoint.identification.algorithm", "ssl.key.password",
 ];
 
-/// The properties that neither a producer nor a consumer heeds. One file often serves both, so
-/// those of the other role are not worth a warning.
+/// Returns the properties that neither the producer nor the consumer uses. One file often serves
+/// both, so the other role's properties do not warrant a warning.
 pub fn unused_keys(properties: &ClientProperties) -> Vec<&str> {
     let numbers = || [COMMON_NUMBERS, PRODUCER_NUMBERS, CONSUMER_NUMBERS].into_iter().flatten();
     let is_used = |key: &str| {
@@ -105,7 +109,7 @@ pub fn producer_config(properties: &ClientProperties) -> Result<ClientConfig, Cl
         ));
     }
     let mut config = common_config(properties)?;
-    // Java gives up idempotence for settings that rule it out, unless the user has asked for it.
+    // Java disables idempotence on conflicting settings, unless it is explicitly enabled.
     let is_idempotent = matches!(properties.get("acks"), None | Some("all" | "-1"))
         && properties.get("retries") != Some("0");
     config
@@ -113,7 +117,7 @@ pub fn producer_config(properties: &ClientProperties) -> Result<ClientConfig, Cl
         .set("partitioner", "murmur2_random")
         .set("delivery.timeout.ms", "120000")
         .set("delivery.report.only.error", "true");
-    copy(properties, PRODUCER_KEYS, PRODUCER_NUMBERS, &mut config)?;
+    copy_properties(properties, PRODUCER_KEYS, PRODUCER_NUMBERS, &mut config)?;
     if let Some(bytes) = properties.number::<u64>("buffer.memory")? {
         let kilobytes = bytes.div_ceil(1024).clamp(1, INT_MAX as u64);
         config.set("queue.buffering.max.kbytes", kilobytes.to_string());
@@ -138,7 +142,7 @@ pub fn consumer_config(properties: &ClientProperties) -> Result<ClientConfig, Cl
         .set("check.crcs", "true")
         .set("isolation.level", "read_uncommitted")
         .set("enable.auto.offset.store", "false")
-        // A fetched record takes some hundred bytes however short it is, so little is read ahead.
+        // Even a tiny fetched record occupies a few hundred bytes, so prefetching is limited.
         .set("queued.min.messages", "10000")
         .set("queued.max.messages.kbytes", "4096")
         .set("fetch.max.bytes", "1048576")
@@ -148,9 +152,9 @@ pub fn consumer_config(properties: &ClientProperties) -> Result<ClientConfig, Cl
         // The first fetch may leave before all partitions are ready, and the others wait for it.
         .set("fetch.wait.max.ms", "100")
         .set("fetch.error.backoff.ms", "100");
-    copy(properties, CONSUMER_KEYS, CONSUMER_NUMBERS, &mut config)?;
+    copy_properties(properties, CONSUMER_KEYS, CONSUMER_NUMBERS, &mut config)?;
     let session_ms = number(&config, "session.timeout.ms").unwrap_or(45_000);
-    // Unlike Java, librdkafka refuses a session that is longer than the time between two polls.
+    // Unlike Java, librdkafka rejects a session timeout above the maximum poll interval.
     let poll_ms = number(&config, "max.poll.interval.ms").unwrap_or(300_000);
     config.set("max.poll.interval.ms", poll_ms.max(session_ms).to_string());
     if let Some(classes) = properties.non_empty("partition.assignment.strategy") {
@@ -160,7 +164,7 @@ pub fn consumer_config(properties: &ClientProperties) -> Result<ClientConfig, Cl
 }
 
 fn common_config(properties: &ClientProperties) -> Result<ClientConfig, ClientError> {
-    refuse_classes(properties, &["interceptor.classes"])?;
+    reject_classes(properties, &["interceptor.classes"])?;
     // librdkafka's threads take random numbers from OpenSSL even without TLS. If they were the first
     // to use it, it would be torn down under them when the process ends.
     openssl::init();
@@ -171,9 +175,9 @@ fn common_config(properties: &ClientProperties) -> Result<ClientConfig, ClientEr
         .set("broker.address.family", address_family(properties))
         .set("log.thread.name", "false")
         .set("enable.metrics.push", "false")
-        // This pause also lies between two addresses of a host, such as ::1 and 127.0.0.1.
+        // This backoff also applies between two addresses of a host, such as ::1 and 127.0.0.1.
         .set("reconnect.backoff.ms", "2");
-    copy(properties, COMMON_KEYS, COMMON_NUMBERS, &mut config)?;
+    copy_properties(properties, COMMON_KEYS, COMMON_NUMBERS, &mut config)?;
     let backoff_ms = number(&config, "reconnect.backoff.ms").unwrap_or(0);
     let backoff_max_ms = number(&config, "reconnect.backoff.max.ms").unwrap_or(1000);
     config.set("reconnect.backoff.max.ms", backoff_max_ms.max(backoff_ms).to_string());
@@ -181,8 +185,9 @@ fn common_config(properties: &ClientProperties) -> Result<ClientConfig, ClientEr
     Ok(config)
 }
 
-/// Java prefers IPv4. librdkafka picks one of a host's addresses at random, and loses up to a second
-/// whenever the broker does not listen there. So a cluster that is entered by IPv4 is kept to it.
+/// Restricts the client to IPv4 if the bootstrap servers are reached over it. Java prefers IPv4,
+/// whereas librdkafka picks one of a host's addresses at random and loses up to a second whenever
+/// the broker does not listen there.
 fn address_family(properties: &ClientProperties) -> &'static str {
     let is_ipv4 = |address: &str| {
         let candidates: Vec<SocketAddr> = address.to_socket_addrs().into_iter().flatten().collect();
@@ -198,18 +203,18 @@ fn number(config: &ClientConfig, name: &str) -> Option<i64> {
     config.get(name)?.parse().ok()
 }
 
-fn copy(
+fn copy_properties(
     properties: &ClientProperties,
     keys: &[&str],
-    numbers: &[Number],
+    numbers: &[NumericProperty],
     config: &mut ClientConfig,
 ) -> Result<(), ClientError> {
     for (key, value) in properties.iter().filter(|(key, _)| keys.contains(key)) {
         config.set(key, value.trim());
     }
-    for Number(key, name, range) in numbers {
+    for NumericProperty(key, name, range) in numbers {
         let Some(value) = properties.number::<i64>(key)? else { continue };
-        // Java says -1 for "no limit" and "the system's size", where librdkafka says 0.
+        // Java uses -1 for "no limit" and "system default", where librdkafka uses 0.
         let lowest = if *range.start() == 0 { -1 } else { 0 };
         if value < lowest {
             let reason = format!("Value must be at least {lowest}");
@@ -224,7 +229,7 @@ fn add_security(
     properties: &ClientProperties,
     config: &mut ClientConfig,
 ) -> Result<(), ClientError> {
-    let security = Security::of(properties)?;
+    let security = SecuritySettings::from_properties(properties)?;
     config.set("security.protocol", properties.get("security.protocol").unwrap_or("PLAINTEXT"));
     if let Some(login) = security.login {
         config
@@ -276,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_that_is_entered_by_ipv4_alone_is_kept_to_it() {
+    fn ipv4_only_bootstrap_servers_restrict_the_client_to_ipv4() {
         for [addresses, family] in [["127.0.0.1:1", "v4"], ["127.0.0.1:1,[::1]:1", "any"]] {
             let mut properties = ClientProperties::default();
             properties.set("bootstrap.servers", addresses);

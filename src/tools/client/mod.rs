@@ -1,5 +1,8 @@
-//! How the tools reach a broker: the properties of Java's clients, and connections with the TLS
-//! and SASL that those ask for.
+//! Client configuration and connection security, shared by the admin and console tools.
+//!
+//! `properties` reads Java client properties, and `security`, `tls`, `jks` and `sasl` interpret the
+//! security settings. `transport` and `response` serve the admin client; `librdkafka` configures
+//! the console tools. Routing and retries belong in `admin`.
 
 mod jks;
 pub mod librdkafka;
@@ -10,7 +13,7 @@ mod security;
 mod tls;
 pub mod transport;
 
-/// Why there is no connection. Only `Io` may go away by trying again.
+/// A failure to configure or connect a client. Only `Io` is retriable.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     #[error("{0}")]

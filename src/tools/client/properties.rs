@@ -1,4 +1,4 @@
-//! The properties of Java's clients, as `--command-config` and its relatives give them.
+//! Java client properties, from `--command-config` and similar options.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read};
@@ -8,7 +8,7 @@ use super::ClientError;
 use crate::tools::Exception;
 use crate::tools::output::warn;
 
-/// Far above any settings file or key store; a wrong path must not fill the memory.
+/// Keeps a wrong path from exhausting memory. Real config files and key stores are far smaller.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Clone, Default)]
@@ -24,7 +24,7 @@ impl ClientProperties {
         Ok(Self { values: settings })
     }
 
-    /// The value without the blanks around it, as Java's clients read every setting.
+    /// Returns the value trimmed, as Java's clients read it.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.verbatim(key).map(str::trim)
     }
@@ -42,11 +42,11 @@ impl ClientProperties {
     }
 
     pub fn number<T: std::str::FromStr>(&self, key: &str) -> Result<Option<T>, ClientError> {
-        let refusal = |text| ClientError::invalid_value(key, text, "Not a number in its range");
-        self.get(key).map(|text| text.parse().map_err(|_| refusal(text))).transpose()
+        let invalid = |text| ClientError::invalid_value(key, text, "Not a number in its range");
+        self.get(key).map(|text| text.parse().map_err(|_| invalid(text))).transpose()
     }
 
-    /// As Java's `Boolean.parseBoolean`, for which every other word is false.
+    /// Parses like Java's `Boolean.parseBoolean`: anything other than `true` is false.
     pub fn flag(&self, key: &str) -> Option<bool> {
         let text = self.get(key)?;
         Some(text.to_ascii_lowercase().parse().unwrap_or_else(|_| {
@@ -59,26 +59,26 @@ impl ClientProperties {
         self.values.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// Templates leave a key without a value where they mean that it is not set.
+    /// Treats an empty value as unset, which is what config templates mean by it.
     pub(super) fn non_empty(&self, key: &str) -> Option<&str> {
         self.get(key).filter(|value| !value.is_empty())
     }
 }
 
-/// Shows the keys alone, since values may be passwords.
+/// Shows only the keys, since values may be passwords.
 impl std::fmt::Debug for ClientProperties {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_set().entries(self.values.keys()).finish()
     }
 }
 
-/// Reads a file that a person wrote, in any of the encodings that a properties file may have.
+/// Reads a text file in any encoding that is accepted for properties files.
 pub fn read_text(path: &str) -> Result<String, Exception> {
-    let refusal = |cause: String| {
+    let read_error = |cause: String| {
         Exception::new("java.io.IOException", format!("Unable to read file {cause}"))
     };
-    let bytes = read_file(Path::new(path)).map_err(|error| refusal(error.to_string()))?;
-    crate::config::decode_text(path, &bytes).map_err(|error| refusal(error.to_string()))
+    let bytes = read_file(Path::new(path)).map_err(|error| read_error(error.to_string()))?;
+    crate::config::decode_text(path, &bytes).map_err(|error| read_error(error.to_string()))
 }
 
 pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, ClientError> {

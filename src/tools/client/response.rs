@@ -1,9 +1,9 @@
-//! Decoding of responses that may be garbage.
+//! Decodes untrusted responses.
 //!
-//! kafka-protocol reserves room for as many elements as an array claims to have, and a failed
-//! allocation aborts the process. So each response is first decoded for a trial, from a buffer that
-//! hands out no number far beyond its size. That needs no schema, so it also covers the APIs that
-//! only Kafka serves.
+//! kafka-protocol preallocates as many elements as an array claims to have, and a failed allocation
+//! aborts the process. Each response is therefore first decoded from a buffer that never yields a
+//! number far above its own size. This needs no schema, so it also covers the APIs that only Kafka
+//! serves.
 
 use std::ops::Range;
 
@@ -15,18 +15,18 @@ use kafka_protocol::protocol::buf::ByteBuf;
 const TAG_MAX: u64 = 1 << 16;
 
 pub fn decode<T: Decodable>(bytes: &mut Bytes, version: i16) -> anyhow::Result<T> {
-    T::decode(&mut Trial { rest: bytes.clone(), varint: 0, shift: 0 }, version)?;
+    T::decode(&mut TrialBuffer { rest: bytes.clone(), varint: 0, shift: 0 }, version)?;
     T::decode(bytes, version)
 }
 
-struct Trial {
+struct TrialBuffer {
     rest: Bytes,
     /// The part of a varint that has been read, and its number of bits.
     varint: u64,
     shift: u32,
 }
 
-impl Buf for Trial {
+impl Buf for TrialBuffer {
     fn remaining(&self) -> usize {
         self.rest.len()
     }
@@ -39,7 +39,7 @@ impl Buf for Trial {
         self.rest.advance(count);
     }
 
-    /// A length that is cut down is still too long, and other values do not matter in a trial.
+    /// A clamped length still fails to decode, and the trial pass discards all other values.
     fn try_get_i32(&mut self) -> Result<i32, TryGetError> {
         let limit = i32::try_from(self.rest.len()).unwrap_or(i32::MAX);
         Ok(self.rest.try_get_i32()?.min(limit))
@@ -58,7 +58,7 @@ impl Buf for Trial {
     }
 }
 
-impl ByteBuf for Trial {
+impl ByteBuf for TrialBuffer {
     fn peek_bytes(&mut self, range: Range<usize>) -> Bytes {
         self.rest.slice(range)
     }
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_reserved_for_elements_that_cannot_follow() {
+    fn an_oversized_array_length_does_not_cause_a_large_allocation() {
         for (version, body) in [(0, &b"\0\0\x7f\xff\xff\xff"[..]), (3, b"\0\0\xff\xff\xff\xff\x0f")]
         {
             let heap = allocation_counter::measure(|| {

@@ -1,7 +1,7 @@
-//! `sasl.jaas.config`, and the client's side of PLAIN and SCRAM.
+//! Parses `sasl.jaas.config` and implements the client side of PLAIN and SCRAM.
 //!
-//! Libraries of SASL normalize names and passwords (SASLprep) and Kafka does not, so they would
-//! lock out some users. SCRAM is therefore put together here from OpenSSL's primitives.
+//! SASL libraries normalize names and passwords (SASLprep) and Kafka does not, so they would lock
+//! out some users. SCRAM is therefore built from OpenSSL's primitives.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
@@ -14,20 +14,21 @@ use regex::Regex;
 
 use super::ClientError;
 use super::properties::ClientProperties;
-use super::security::refuse_classes;
+use super::security::reject_classes;
 use super::transport::{Transport, call, decode};
 
-/// Fewer would let a false broker guess the password cheaply, more would let it stall the tool.
+/// The accepted SCRAM iteration counts. Fewer would let a rogue broker guess the password cheaply;
+/// more would let it stall the tool.
 const ITERATIONS: std::ops::RangeInclusive<usize> = 4096..=1_000_000;
 
-pub(super) struct Login {
+pub(super) struct SaslLogin {
     pub mechanism: String,
     pub username: String,
     pub password: String,
 }
 
-impl Login {
-    pub fn of(properties: &ClientProperties) -> Result<Self, ClientError> {
+impl SaslLogin {
+    pub fn from_properties(properties: &ClientProperties) -> Result<Self, ClientError> {
         let mechanism = properties.get("sasl.mechanism").unwrap_or("GSSAPI");
         if !["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"].contains(&mechanism) {
             let reason = "the tools have PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512";
@@ -38,22 +39,22 @@ impl Login {
             "sasl.login.callback.handler.class",
             "sasl.login.class",
         ];
-        refuse_classes(properties, &plugins)?;
-        let refuse = |reason: &str| ClientError::Config(format!("sasl.jaas.config {reason}"));
+        reject_classes(properties, &plugins)?;
+        let invalid = |reason: &str| ClientError::Config(format!("sasl.jaas.config {reason}"));
         let entry = properties.non_empty("sasl.jaas.config").ok_or_else(|| {
-            refuse("is not set (a JAAS file in java.security.auth.login.config is not read)")
+            invalid("is not set (a JAAS file in java.security.auth.login.config is not read)")
         })?;
         let module = entry.split_whitespace().next().unwrap_or_default();
         if !module.ends_with(".PlainLoginModule") && !module.ends_with(".ScramLoginModule") {
-            return Err(refuse("must begin with Kafka's PlainLoginModule or ScramLoginModule"));
+            return Err(invalid("must begin with Kafka's PlainLoginModule or ScramLoginModule"));
         }
         if jaas_option(entry, "tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-            return Err(refuse("has tokenauth, and the tools cannot use delegation tokens"));
+            return Err(invalid("has tokenauth, and the tools cannot use delegation tokens"));
         }
         Ok(Self {
             mechanism: mechanism.to_owned(),
-            username: jaas_option(entry, "username").ok_or_else(|| refuse("has no username"))?,
-            password: jaas_option(entry, "password").ok_or_else(|| refuse("has no password"))?,
+            username: jaas_option(entry, "username").ok_or_else(|| invalid("has no username"))?,
+            password: jaas_option(entry, "password").ok_or_else(|| invalid("has no password"))?,
         })
     }
 
@@ -84,7 +85,7 @@ impl Login {
         }
     }
 
-    /// RFC 5802. `step` sends a message and gives the broker's answer.
+    /// Runs the RFC 5802 exchange. `step` sends a message and returns the broker's response.
     fn scram(
         &self,
         nonce: &str,
@@ -94,8 +95,8 @@ impl Login {
         let digest = if is_sha256 { MessageDigest::sha256() } else { MessageDigest::sha512() };
         let invalid = |part: &str| ClientError::Sasl(format!("Invalid SCRAM server {part}"));
         let name = self.username.replace('=', "=3D").replace(',', "=2C");
-        let first = format!("n={name},r={nonce}");
-        let challenge = step(format!("n,,{first}"))?;
+        let client_first = format!("n={name},r={nonce}");
+        let challenge = step(format!("n,,{client_first}"))?;
         let attribute = |name: &str| challenge.split(',').find_map(|part| part.strip_prefix(name));
         let nonces = attribute("r=").filter(|nonces| nonces.starts_with(nonce));
         let nonces = nonces.ok_or_else(|| invalid("nonce"))?;
@@ -109,15 +110,17 @@ impl Login {
         let mut secret = vec![0; digest.size()];
         let password = self.password.as_bytes();
         openssl::pkcs5::pbkdf2_hmac(password, &salt, iterations, digest, &mut secret)?;
-        let last = format!("c=biws,r={nonces}");
-        let transcript = format!("{first},{challenge},{last}");
+        let client_final = format!("c=biws,r={nonces}");
+        let transcript = format!("{client_first},{challenge},{client_final}");
         let client_key = hmac(digest, &secret, "Client Key")?;
         let signature = hmac(digest, &hash(digest, &client_key)?, &transcript)?;
         let proof: Vec<u8> = client_key.iter().zip(signature).map(|(a, b)| a ^ b).collect();
-        let verdict = step(format!("{last},p={}", encode_block(&proof)))?;
+        let server_final = step(format!("{client_final},p={}", encode_block(&proof)))?;
 
         let signature = hmac(digest, &hmac(digest, &secret, "Server Key")?, &transcript)?;
-        if verdict.split(',').next() != Some(format!("v={}", encode_block(&signature)).as_str()) {
+        if server_final.split(',').next()
+            != Some(format!("v={}", encode_block(&signature)).as_str())
+        {
             return Err(invalid("signature"));
         }
         Ok(())
@@ -129,12 +132,12 @@ fn hmac(digest: MessageDigest, key: &[u8], text: &str) -> Result<Vec<u8>, Client
     Ok(Signer::new(digest, &key)?.sign_oneshot_to_vec(text.as_bytes())?)
 }
 
-/// The value of `name=value` in a login module's entry. It may stand in either kind of quotes.
+/// Returns the value of `name=value` in a JAAS entry. It may be single- or double-quoted.
 fn jaas_option(entry: &str, name: &str) -> Option<String> {
     let option = r#"([^\s=]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^\s;"']+))"#;
     let option = Regex::new(option).expect("a valid pattern");
-    let found = option.captures_iter(entry).filter(|found| &found[1] == name).last()?;
-    let mut characters = found.iter().skip(2).flatten().next()?.as_str().chars();
+    let captures = option.captures_iter(entry).filter(|captures| &captures[1] == name).last()?;
+    let mut characters = captures.iter().skip(2).flatten().next()?.as_str().chars();
     let mut value = String::new();
     while let Some(character) = characters.next() {
         value.push(match character {
@@ -167,37 +170,43 @@ mod tests {
     const NONCE: &str = "rOprNGfwEbeRWgbNEkqO";
     const CHALLENGE: &str =
         "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
-    const VERDICT: &str = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
+    const SERVER_FINAL: &str = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
 
-    /// Plays the client of RFC 7677's example, and gives its last message.
-    fn scram(answers: [&str; 2]) -> Result<String, String> {
+    /// Runs the client side of RFC 7677's example and returns its final message.
+    fn scram(responses: [&str; 2]) -> Result<String, String> {
         let [mechanism, username, password] = ["SCRAM-SHA-256", "user", "pencil"].map(String::from);
-        let (mut answers, mut last) = (answers.into_iter(), String::new());
-        let result = Login { mechanism, username, password }.scram(NONCE, |message| {
-            last = message;
-            Ok(answers.next().unwrap().to_owned())
+        let mut responses = responses.into_iter();
+        let mut client_final = String::new();
+        let result = SaslLogin { mechanism, username, password }.scram(NONCE, |message| {
+            client_final = message;
+            Ok(responses.next().unwrap().to_owned())
         });
-        result.map(|()| last).map_err(|error| error.to_string())
+        result.map(|()| client_final).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn scram_gives_the_proof_of_the_rfc() {
-        let last = scram([CHALLENGE, VERDICT]).unwrap();
-        assert!(last.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="), "{last}");
+    fn scram_proof_matches_the_rfc_example() {
+        let client_final = scram([CHALLENGE, SERVER_FINAL]).unwrap();
+        assert!(
+            client_final.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="),
+            "{client_final}"
+        );
     }
 
     #[test]
-    fn scram_refuses_a_broker_that_does_not_prove_itself() {
+    fn scram_rejects_invalid_server_messages() {
         assert!(scram([CHALLENGE, "v=AAAA"]).unwrap_err().ends_with("signature"));
         for [part, forgery, name] in [[NONCE, "other", "nonce"], ["4096", "1", "count"]] {
             assert!(
-                scram([&CHALLENGE.replace(part, forgery), VERDICT]).unwrap_err().ends_with(name)
+                scram([&CHALLENGE.replace(part, forgery), SERVER_FINAL])
+                    .unwrap_err()
+                    .ends_with(name)
             );
         }
     }
 
     #[test]
-    fn what_looks_like_an_option_inside_quotes_is_part_of_the_value() {
+    fn option_syntax_inside_quotes_is_part_of_the_value() {
         let entry = r#"Module required username = me password="\" username='you';";"#;
         assert_eq!(jaas_option(entry, "username").unwrap(), "me");
         assert_eq!(jaas_option(entry, "password").unwrap(), r#"" username='you';"#);

@@ -1,18 +1,18 @@
-//! What `security.protocol` asks for. It is read here alone, so that all tools agree on it.
+//! Interprets `security.protocol` in one place, so that all tools agree on it.
 
 use super::ClientError;
 use super::properties::ClientProperties;
-use super::sasl::Login;
+use super::sasl::SaslLogin;
 use super::tls::TlsSettings;
 
-pub(super) struct Security {
+pub(super) struct SecuritySettings {
     pub tls: Option<TlsSettings>,
-    pub login: Option<Login>,
+    pub login: Option<SaslLogin>,
 }
 
-impl Security {
-    /// Touches OpenSSL only for TLS: its start takes longer than most tools run.
-    pub fn of(properties: &ClientProperties) -> Result<Self, ClientError> {
+impl SecuritySettings {
+    /// Uses OpenSSL only for TLS, because initializing it takes longer than most tools run.
+    pub fn from_properties(properties: &ClientProperties) -> Result<Self, ClientError> {
         if let Some(value) = properties.non_empty("config.providers") {
             let reason = "the tools have no config providers; put the values into the file";
             return Err(ClientError::invalid_value("config.providers", value, reason));
@@ -25,14 +25,20 @@ impl Security {
             return Err(ClientError::invalid_value("security.protocol", protocol, reason));
         }
         Ok(Self {
-            tls: name.ends_with("SSL").then(|| TlsSettings::of(properties)).transpose()?,
-            login: name.starts_with("SASL").then(|| Login::of(properties)).transpose()?,
+            tls: name
+                .ends_with("SSL")
+                .then(|| TlsSettings::from_properties(properties))
+                .transpose()?,
+            login: name
+                .starts_with("SASL")
+                .then(|| SaslLogin::from_properties(properties))
+                .transpose()?,
         })
     }
 }
 
 /// Fails if one of the keys is set: each names a plug-in for Java's client.
-pub(super) fn refuse_classes(
+pub(super) fn reject_classes(
     properties: &ClientProperties,
     keys: &[&str],
 ) -> Result<(), ClientError> {

@@ -12,10 +12,10 @@ use openssl::x509::store::X509StoreBuilder;
 use openssl::x509::verify::X509VerifyFlags;
 
 use super::properties::{ClientProperties, read_file};
-use super::security::refuse_classes;
+use super::security::reject_classes;
 use super::{ClientError, jks};
 
-/// The OpenSSL that is compiled in does not know where a distribution keeps its authorities.
+/// The statically linked OpenSSL does not know where a distribution stores its CA certificates.
 const SYSTEM_CA_FILES: &[&str] = &[
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -24,36 +24,36 @@ const SYSTEM_CA_FILES: &[&str] = &[
     "/etc/ssl/cert.pem",
 ];
 
-pub(super) type StoreError = Box<dyn std::error::Error>;
+pub(super) type KeyStoreError = Box<dyn std::error::Error>;
 
-/// The contents of a store. Where there is a key, the certificates are its chain, its own first.
+/// A key store or trust store. If it has a key, the certificates are the key's chain, leaf first.
 #[derive(Default)]
-pub(super) struct Store {
+pub(super) struct KeyStore {
     pub key: Option<PKey<Private>>,
     pub certificates: Vec<X509>,
 }
 
 pub(super) struct TlsSettings {
     pub authorities: Vec<X509>,
-    pub identity: Store,
+    pub identity: KeyStore,
     pub verifies_host: bool,
     pub allows_tls12: bool,
     pub allows_tls13: bool,
-    /// In OpenSSL's names; empty for its defaults.
+    /// Cipher suites by their OpenSSL names. An empty list selects OpenSSL's defaults.
     pub ciphers: Vec<&'static str>,
 }
 
 impl TlsSettings {
-    pub fn of(properties: &ClientProperties) -> Result<Self, ClientError> {
-        refuse_classes(properties, &["ssl.engine.factory.class", "security.providers"])?;
+    pub fn from_properties(properties: &ClientProperties) -> Result<Self, ClientError> {
+        reject_classes(properties, &["ssl.engine.factory.class", "security.providers"])?;
         let protocols = properties.non_empty("ssl.enabled.protocols").unwrap_or("TLSv1.2,TLSv1.3");
         let settings = Self {
-            authorities: authorities(properties)?,
-            identity: identity(properties)?,
+            authorities: load_authorities(properties)?,
+            identity: load_identity(properties)?,
             verifies_host: properties.get("ssl.endpoint.identification.algorithm") != Some(""),
             allows_tls12: protocols.contains("TLSv1.2"),
             allows_tls13: protocols.contains("TLSv1.3"),
-            ciphers: ciphers(properties)?,
+            ciphers: parse_ciphers(properties)?,
         };
         if !settings.allows_tls12 && !settings.allows_tls13 {
             let reason = "TLSv1.2 or TLSv1.3 must be among them";
@@ -72,10 +72,10 @@ impl TlsSettings {
             HandshakeError::SetupFailure(error) => error.into(),
             HandshakeError::WouldBlock(_) => ClientError::Io(std::io::ErrorKind::TimedOut.into()),
             HandshakeError::Failure(stream) => {
-                let verdict = stream.ssl().verify_result();
+                let verify_result = stream.ssl().verify_result();
                 let reason = stream.error().to_string();
-                if verdict.as_raw() != 0 {
-                    ClientError::Tls(format!("the certificate of {host}: {verdict}"))
+                if verify_result.as_raw() != 0 {
+                    ClientError::Tls(format!("the certificate of {host}: {verify_result}"))
                 } else if stream.error().code() == ErrorCode::SSL && !reason.contains("eof") {
                     ClientError::Tls(reason)
                 } else {
@@ -92,37 +92,38 @@ impl TlsSettings {
         for authority in &self.authorities {
             trust.add_cert(authority.clone())?;
         }
-        // Java trusts every certificate of a trust store, be it a root or not.
+        // Java trusts every certificate in a trust store, not only roots.
         trust.set_flags(X509VerifyFlags::PARTIAL_CHAIN)?;
         builder.set_cert_store(trust.build());
-        if let (Some(key), [own, chain @ ..]) =
+        if let (Some(key), [leaf, chain @ ..]) =
             (&self.identity.key, &self.identity.certificates[..])
         {
-            builder.set_certificate(own)?;
+            builder.set_certificate(leaf)?;
             builder.set_private_key(key)?;
             for certificate in chain {
                 builder.add_extra_chain_cert(certificate.clone())?;
             }
         }
-        // OpenSSL keeps the suites of TLS 1.3, whose names alone begin so, in a list of their own.
-        let (new, old): (Vec<&str>, Vec<&str>) =
+        // OpenSSL configures TLS 1.3 suites separately. Only their names begin with `TLS_`.
+        let (tls13_suites, tls12_suites): (Vec<&str>, Vec<&str>) =
             self.ciphers.iter().copied().partition(|name| name.starts_with("TLS_"));
-        if !new.is_empty() {
-            builder.set_ciphersuites(&new.join(":"))?;
+        if !tls13_suites.is_empty() {
+            builder.set_ciphersuites(&tls13_suites.join(":"))?;
         }
-        if !old.is_empty() {
-            builder.set_cipher_list(&old.join(":"))?;
+        if !tls12_suites.is_empty() {
+            builder.set_cipher_list(&tls12_suites.join(":"))?;
         }
-        let tls12 = self.allows_tls12 && (self.ciphers.is_empty() || !old.is_empty());
-        let tls13 = self.allows_tls13 && (self.ciphers.is_empty() || !new.is_empty());
-        let version = |is_new: bool| if is_new { SslVersion::TLS1_3 } else { SslVersion::TLS1_2 };
+        let tls12 = self.allows_tls12 && (self.ciphers.is_empty() || !tls12_suites.is_empty());
+        let tls13 = self.allows_tls13 && (self.ciphers.is_empty() || !tls13_suites.is_empty());
+        let version =
+            |is_tls13: bool| if is_tls13 { SslVersion::TLS1_3 } else { SslVersion::TLS1_2 };
         builder.set_min_proto_version(Some(version(!tls12)))?;
         builder.set_max_proto_version(Some(version(tls13)))?;
         Ok(builder.build())
     }
 }
 
-fn ciphers(properties: &ClientProperties) -> Result<Vec<&'static str>, ClientError> {
+fn parse_ciphers(properties: &ClientProperties) -> Result<Vec<&'static str>, ClientError> {
     let Some(names) = properties.non_empty("ssl.cipher.suites") else { return Ok(Vec::new()) };
     let translate = |name: &str| match openssl::ssl::cipher_name(&name.replace('\0', " ")) {
         "(NONE)" => Err(ClientError::invalid_value("ssl.cipher.suites", name, "no such suite")),
@@ -131,7 +132,7 @@ fn ciphers(properties: &ClientProperties) -> Result<Vec<&'static str>, ClientErr
     names.split(',').map(str::trim).map(translate).collect()
 }
 
-fn authorities(properties: &ClientProperties) -> Result<Vec<X509>, ClientError> {
+fn load_authorities(properties: &ClientProperties) -> Result<Vec<X509>, ClientError> {
     if let Some(text) = properties.non_empty("ssl.truststore.certificates") {
         let store = read_pem(text, None);
         return Ok(check_store("ssl.truststore.certificates", store)?.certificates);
@@ -148,7 +149,7 @@ fn authorities(properties: &ClientProperties) -> Result<Vec<X509>, ClientError> 
     Ok(check_store(path, read_store(&read_file(Path::new(path))?, password, None))?.certificates)
 }
 
-fn identity(properties: &ClientProperties) -> Result<Store, ClientError> {
+fn load_identity(properties: &ClientProperties) -> Result<KeyStore, ClientError> {
     let password = properties.non_empty("ssl.keystore.password");
     let key_password = properties.non_empty("ssl.key.password").or(password).or(Some(""));
     let texts = ["ssl.keystore.key", "ssl.keystore.certificate.chain"];
@@ -160,11 +161,14 @@ fn identity(properties: &ClientProperties) -> Result<Store, ClientError> {
         Some(path) => {
             check_store(path, read_store(&read_file(Path::new(path))?, password, key_password))
         }
-        None => Ok(Store::default()),
+        None => Ok(KeyStore::default()),
     }
 }
 
-fn check_store(name: &str, store: Result<Store, StoreError>) -> Result<Store, ClientError> {
+fn check_store(
+    name: &str,
+    store: Result<KeyStore, KeyStoreError>,
+) -> Result<KeyStore, ClientError> {
     let reason = match store {
         Ok(store) if !store.certificates.is_empty() => return Ok(store),
         Ok(_) => "it has no certificate".to_owned(),
@@ -173,18 +177,18 @@ fn check_store(name: &str, store: Result<Store, StoreError>) -> Result<Store, Cl
     Err(ClientError::Config(format!("Failed to load SSL keystore {name}: {reason}")))
 }
 
-/// The contents say what kind of store it is: most files called `.jks` are PKCS12, and Java reads
-/// either under both types. A key is looked for only if there is a `key_password`.
+/// Detects the store type from the contents: most `.jks` files are really PKCS12, and Java accepts
+/// either format under both types. `key_password` is `None` if no key is needed.
 fn read_store(
     bytes: &[u8],
     password: Option<&str>,
     key_password: Option<&str>,
-) -> Result<Store, StoreError> {
+) -> Result<KeyStore, KeyStoreError> {
     if bytes.starts_with(&jks::MAGIC) {
         return jks::read(bytes, password, key_password);
     }
     if let Ok(archive) = Pkcs12::from_der(bytes) {
-        return read_pkcs12(&archive, c_string(password.unwrap_or_default())?);
+        return read_pkcs12(&archive, reject_nul(password.unwrap_or_default())?);
     }
     match String::from_utf8_lossy(bytes) {
         text if text.contains("-----BEGIN") => read_pem(&text, key_password),
@@ -192,12 +196,12 @@ fn read_store(
     }
 }
 
-/// The bindings of OpenSSL panic at a zero byte.
-fn c_string(password: &str) -> Result<&str, StoreError> {
+/// Rejects NUL bytes, on which the OpenSSL bindings panic.
+fn reject_nul(password: &str) -> Result<&str, KeyStoreError> {
     if password.contains('\0') { Err("the password has a zero byte".into()) } else { Ok(password) }
 }
 
-fn read_pkcs12(archive: &Pkcs12, password: &str) -> Result<Store, StoreError> {
+fn read_pkcs12(archive: &Pkcs12, password: &str) -> Result<KeyStore, KeyStoreError> {
     let contents = archive.parse2(password).or_else(|_| {
         // Older versions of keytool encrypt certificates with RC2.
         let _legacy = Provider::try_load(None, "legacy", true);
@@ -205,12 +209,12 @@ fn read_pkcs12(archive: &Pkcs12, password: &str) -> Result<Store, StoreError> {
     });
     let contents = contents.map_err(|_| "keystore password was incorrect")?;
     let certificates = contents.cert.into_iter().chain(contents.ca.into_iter().flatten()).collect();
-    Ok(Store { key: contents.pkey, certificates })
+    Ok(KeyStore { key: contents.pkey, certificates })
 }
 
-/// In a properties file PEM stands on one line, which OpenSSL's own reader refuses.
-fn read_pem(text: &str, key_password: Option<&str>) -> Result<Store, StoreError> {
-    let mut store = Store::default();
+/// Parses PEM by hand: in a properties file it is on a single line, which OpenSSL rejects.
+fn read_pem(text: &str, key_password: Option<&str>) -> Result<KeyStore, KeyStoreError> {
+    let mut store = KeyStore::default();
     for block in text.split("-----BEGIN").skip(1) {
         let mut parts = block.split("-----");
         let label = parts.next().unwrap_or_default().trim();
@@ -220,7 +224,7 @@ fn read_pem(text: &str, key_password: Option<&str>) -> Result<Store, StoreError>
         match (label, key_password) {
             ("CERTIFICATE", _) => store.certificates.push(X509::from_der(&der)?),
             ("ENCRYPTED PRIVATE KEY", Some(password)) => {
-                let password = c_string(password)?.as_bytes();
+                let password = reject_nul(password)?.as_bytes();
                 let key = PKey::private_key_from_pkcs8_passphrase(&der, password);
                 store.key = Some(key.map_err(|_| "Cannot recover key with ssl.key.password")?);
             }

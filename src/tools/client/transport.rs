@@ -1,4 +1,4 @@
-//! A blocking connection to a broker, encrypted and authenticated as the properties say.
+//! A blocking connection to a broker, with TLS and SASL as configured.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -10,13 +10,13 @@ use kafka_protocol::protocol::{Encodable, Request};
 use openssl::ssl::SslStream;
 
 use super::properties::ClientProperties;
-use super::security::Security;
+use super::security::SecuritySettings;
 use super::{ClientError, response};
 
-/// Of the requests that set a connection up, and of their header. Kafka has it since 2.2.
+/// The version of the connection setup requests and their header, supported since Kafka 2.2.
 const VERSION: i16 = 1;
 const RESPONSE_BYTES_MAX: usize = 512 << 10;
-/// The system takes a timeout of zero for none at all.
+/// Socket timeouts must be positive, because the OS treats zero as no timeout.
 const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
@@ -25,13 +25,13 @@ pub enum Transport {
     Tls(Box<SslStream<TcpStream>>),
 }
 
-/// Connects to `host:port`. The timeout holds for connecting and for each read and write after it.
+/// Connects to `host:port`. The timeout applies to connecting and to each later read and write.
 pub fn connect(
     address: &str,
     properties: &ClientProperties,
     timeout: Duration,
 ) -> Result<Transport, ClientError> {
-    let security = Security::of(properties)?;
+    let security = SecuritySettings::from_properties(properties)?;
     let socket = open_socket(address, timeout)?;
     socket.set_nodelay(true)?;
     set_socket_timeout(&socket, timeout)?;
@@ -49,7 +49,7 @@ pub fn connect(
     Ok(transport)
 }
 
-/// In TLS 1.3 a client learns only from its first read that its certificate was refused.
+/// In TLS 1.3 a client only learns on its first read that its certificate was rejected.
 fn confirm_handshake(transport: &mut Transport) -> Result<(), ClientError> {
     match call(transport, &ApiVersionsRequest::default()) {
         Ok(_) => Ok(()),
@@ -64,10 +64,10 @@ pub(super) fn open_socket(address: &str, timeout: Duration) -> io::Result<TcpStr
     let mut candidates: Vec<SocketAddr> = address.to_socket_addrs()?.collect();
     // Java prefers IPv4, so that is where brokers are known to be reachable.
     candidates.sort_by_key(SocketAddr::is_ipv6);
-    let share = (timeout / candidates.len().max(1) as u32).max(TIMEOUT_MIN);
+    let attempt_timeout = (timeout / candidates.len().max(1) as u32).max(TIMEOUT_MIN);
     let mut first_error = None;
     for candidate in &candidates {
-        match TcpStream::connect_timeout(candidate, share) {
+        match TcpStream::connect_timeout(candidate, attempt_timeout) {
             Ok(socket) => return Ok(socket),
             Err(error) => first_error = first_error.or(Some(error)),
         }
@@ -118,7 +118,7 @@ impl Write for Transport {
     }
 }
 
-/// Sends the request and gives the body of its response.
+/// Sends the request and returns the response body.
 pub(super) fn call<R: Request>(transport: &mut Transport, request: &R) -> io::Result<Bytes> {
     let header =
         RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(VERSION);
@@ -130,7 +130,7 @@ pub(super) fn call<R: Request>(transport: &mut Transport, request: &R) -> io::Re
     transport.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
     if !(4..=RESPONSE_BYTES_MAX).contains(&length) {
-        return Err(not_kafka());
+        return Err(not_kafka_error());
     }
     let mut response = vec![0; length];
     transport.read_exact(&mut response)?;
@@ -138,9 +138,9 @@ pub(super) fn call<R: Request>(transport: &mut Transport, request: &R) -> io::Re
 }
 
 pub(super) fn decode<R: Request>(body: &mut Bytes) -> io::Result<R::Response> {
-    response::decode(body, VERSION).map_err(|_| not_kafka())
+    response::decode(body, VERSION).map_err(|_| not_kafka_error())
 }
 
-pub fn not_kafka() -> io::Error {
+pub fn not_kafka_error() -> io::Error {
     io::Error::other("the answer is not Kafka's; does security.protocol fit the listener?")
 }

@@ -1,14 +1,14 @@
-//! `--alter`.
+//! `kafka-configs --alter`: sets and deletes dynamic configs.
 
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 
-use super::{Entity, ensure};
+use super::{ConfigEntity, ensure};
 use crate::config::ConfigMap;
 use crate::protocol::api::ApiKey;
-use crate::tools::admin::{Admin, ResourceType, Target, text};
+use crate::tools::admin::{Admin, RequestTarget, ResourceType, str_bytes};
 use crate::tools::client::properties::ClientProperties;
 use crate::tools::options::Options;
 use crate::tools::{Exception, Output, ToolError, ToolResult, java};
@@ -17,32 +17,33 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 pub(super) fn alter(
-    entity: &Entity<'_>,
+    entity: &ConfigEntity<'_>,
     options: &Options,
     admin: &mut Admin,
     out: &mut Output,
 ) -> ToolResult {
     let name = entity.name.unwrap_or_default();
-    let changes = changes(options)?;
+    let changes = parse_changes(options)?;
     if entity.resource == ResourceType::BrokerLogger {
         check_loggers(admin, name, &changes)?;
     }
-    // A broker checks its own settings before it passes them on; a controller passes nothing on.
+    // A broker validates its own configs and then forwards the request; a controller never
+    // forwards.
     let target = match entity.resource {
-        ResourceType::Broker if options.has("bootstrap-controller") => Target::Controller,
+        ResourceType::Broker if options.has("bootstrap-controller") => RequestTarget::Controller,
         resource => resource.target(name),
     };
     let resource = AlterConfigsResource::default()
         .with_resource_type(entity.resource as i8)
-        .with_resource_name(text(name))
+        .with_resource_name(str_bytes(name))
         .with_configs(changes);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let response = admin.call_until_settled(target, &request, |response| {
+    let response = admin.call_with_retries(target, &request, |response| {
         response.responses.first().map(|result| result.error_code)
     })?;
     for result in response.responses {
         Exception::check(result.error_code, result.error_message.as_deref())
-            .map_err(explain_refusal)?;
+            .map_err(explain_rejection)?;
     }
     match name {
         "" => {
@@ -52,19 +53,19 @@ pub(super) fn alter(
     }
 }
 
-/// Only its refusal shows that a broker has no client metrics: Kafka takes their settings even
-/// while it does not list their APIs.
-fn explain_refusal(refusal: Exception) -> ToolError {
-    match refusal.message.strip_prefix("Unknown client metrics configuration: ") {
+/// Only a rejected request reveals that a broker lacks client metrics: Kafka accepts their configs
+/// even while it does not advertise their APIs.
+fn explain_rejection(exception: Exception) -> ToolError {
+    match exception.message.strip_prefix("Unknown client metrics configuration: ") {
         Some("interval.ms" | "match" | "metrics") => ToolError::message(format!(
             "The entity type client-metrics needs the {} API, which Ottla does not serve yet.",
             ApiKey::GetTelemetrySubscriptions
         )),
-        _ => refusal.into(),
+        _ => exception.into(),
     }
 }
 
-fn changes(options: &Options) -> ToolResult<Vec<AlterableConfig>> {
+fn parse_changes(options: &Options) -> ToolResult<Vec<AlterableConfig>> {
     ensure(
         options.count(&["add-config", "add-config-file", "delete-config"]) > 0,
         "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
@@ -86,8 +87,8 @@ fn changes(options: &Options) -> ToolResult<Vec<AlterableConfig>> {
     let change = |operation, key: &str, value: &str| {
         AlterableConfig::default()
             .with_config_operation(operation)
-            .with_name(text(key))
-            .with_value(Some(text(value)))
+            .with_name(str_bytes(key))
+            .with_value(Some(str_bytes(value)))
     };
     let keys = options.values("delete-config").into_iter().flat_map(|list| list.split(','));
     let deletions = keys.filter(|key| !key.is_empty()).map(|key| change(DELETE, key.trim(), ""));

@@ -1,19 +1,20 @@
-//! `--describe`.
+//! `kafka-configs --describe`: prints configs with their synonyms.
 
 use indexmap::IndexSet;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListGroupsRequest};
 
-use super::Entity;
-use crate::tools::admin::{Admin, ConfigEntry, ResourceType, Target, check_topic_name};
+use super::ConfigEntity;
+use crate::tools::admin::{Admin, ConfigEntry, RequestTarget, ResourceType, check_topic_name};
 use crate::tools::{Exception, Output, ToolResult, groups, java};
 
 pub(super) fn describe(
-    entity: &Entity<'_>,
+    entity: &ConfigEntity<'_>,
     with_defaults: bool,
     admin: &mut Admin,
     out: &mut Output,
 ) -> ToolResult {
-    let (plural, singular) = (entity.plural, entity.singular());
+    let plural = entity.plural;
+    let singular = entity.singular();
     let names = match entity.name {
         Some(name) => {
             if entity.resource == ResourceType::Topic {
@@ -27,7 +28,7 @@ pub(super) fn describe(
             }
             vec![name.to_owned()]
         }
-        None => all_names(admin, entity.resource)?.names,
+        None => list_entities(admin, entity.resource)?.names,
     };
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     for (&name, entries) in names.iter().zip(admin.describe_configs(entity.resource, &names)?) {
@@ -68,7 +69,7 @@ fn source_name(source: i8) -> &'static str {
     }
 }
 
-/// The source of the settings that were made for this very entity.
+/// The source of the configs that are set on the entity itself rather than inherited.
 fn own_source(resource: ResourceType, name: &str) -> &'static str {
     match resource {
         ResourceType::Topic => "DYNAMIC_TOPIC_CONFIG",
@@ -80,29 +81,30 @@ fn own_source(resource: ResourceType, name: &str) -> &'static str {
     }
 }
 
-struct Listing {
-    /// In the order in which Kafka's tool prints them.
+struct EntityListing {
+    /// The names, in the order in which Kafka's tool prints them.
     names: Vec<String>,
-    /// A broker may be unable or unwilling to list the groups that have only settings.
+    /// False if groups that only have configs are missing, because that API is unsupported or
+    /// denied.
     is_complete: bool,
 }
 
 fn exists(admin: &mut Admin, resource: ResourceType, name: &str) -> Result<bool, Exception> {
-    let listing = all_names(admin, resource)?;
+    let listing = list_entities(admin, resource)?;
     Ok(!listing.is_complete || listing.names.iter().any(|it| it == name))
 }
 
-fn all_names(admin: &mut Admin, resource: ResourceType) -> Result<Listing, Exception> {
+fn list_entities(admin: &mut Admin, resource: ResourceType) -> Result<EntityListing, Exception> {
     let mut is_complete = true;
     let names = match resource {
         ResourceType::Topic => {
             let mut names = admin.topic_names()?;
-            java::hash_order(&mut names, |name| java::string_hash(name));
+            java::sort_in_hash_order(&mut names, |name| java::string_hash(name));
             names
         }
         ResourceType::Broker | ResourceType::BrokerLogger => {
             let mut nodes = admin.cluster()?.nodes;
-            java::hash_order(&mut nodes, |node| node.id);
+            java::sort_in_hash_order(&mut nodes, |node| node.id);
             nodes.iter().map(|node| node.id.to_string()).chain([String::new()]).collect()
         }
         ResourceType::ClientMetrics => names_with_settings(admin, resource)?,
@@ -118,7 +120,7 @@ fn all_names(admin: &mut Admin, resource: ResourceType) -> Result<Listing, Excep
             groups.into_iter().collect()
         }
     };
-    Ok(Listing { names, is_complete })
+    Ok(EntityListing { names, is_complete })
 }
 
 fn names_with_settings(
@@ -128,11 +130,11 @@ fn names_with_settings(
     let mut request = ListConfigResourcesRequest::default();
     // Version 0 lists client metrics and has no field to say so.
     if resource != ResourceType::ClientMetrics
-        || admin.version::<ListConfigResourcesRequest>(Target::Any)? > 0
+        || admin.version::<ListConfigResourcesRequest>(RequestTarget::Any)? > 0
     {
         request.resource_types = vec![resource as i8];
     }
-    let response = admin.call(Target::Any, &request)?;
+    let response = admin.call(RequestTarget::Any, &request)?;
     Exception::check(response.error_code, None)?;
     Ok(response.config_resources.iter().map(|it| it.resource_name.to_string()).collect())
 }

@@ -1,4 +1,4 @@
-//! Whose settings a command line means.
+//! Determines from the command line which entity to describe or alter.
 
 use super::ensure;
 use crate::protocol::api::ApiKey;
@@ -11,7 +11,7 @@ struct EntityType {
     name: &'static str,
     /// The option that gives type and name at once.
     shorthand: &'static str,
-    /// `None` for those that have quotas and credentials instead of settings.
+    /// `None` for entity types that have quotas and credentials instead of configs.
     resource: Option<ResourceType>,
 }
 
@@ -27,16 +27,16 @@ const TYPES: &[EntityType] = &[
     EntityType { name: "broker-loggers", shorthand: "broker-logger",  resource: Some(ResourceType::BrokerLogger) },
 ];
 
-pub(super) struct Entity<'a> {
+pub(super) struct ConfigEntity<'a> {
     pub resource: ResourceType,
-    /// As `--entity-type` takes it.
+    /// The type name as `--entity-type` spells it.
     pub plural: &'static str,
-    /// Empty for the default of the type; `None` for each entity of the type.
+    /// An empty name selects the type's default entity; `None` selects all entities of the type.
     pub name: Option<&'a str>,
 }
 
-impl<'a> Entity<'a> {
-    pub fn of(options: &'a Options) -> ToolResult<Self> {
+impl<'a> ConfigEntity<'a> {
+    pub fn from_options(options: &'a Options) -> ToolResult<Self> {
         let mut types = options.values("entity-type");
         let mut names = Vec::new();
         let mut has_shorthand = false;
@@ -74,7 +74,8 @@ impl<'a> Entity<'a> {
 
     fn check_name(&self, options: &Options) -> ToolResult {
         use ResourceType::{Broker, BrokerLogger};
-        let (plural, is_alter) = (self.plural, options.has("alter"));
+        let plural = self.plural;
+        let is_alter = options.has("alter");
         let message = match (self.resource, self.name) {
             (Broker | BrokerLogger, Some(id)) if !id.is_empty() && id.parse::<i32>().is_err() => {
                 format!(
@@ -102,12 +103,12 @@ impl<'a> Entity<'a> {
     }
 }
 
-/// Checks that the types exist and may stand together.
+/// Checks that the types exist and can be combined, and returns the first.
 fn first_type(names: &[&str]) -> ToolResult<&'static EntityType> {
     let mut types = Vec::new();
-    for (at, name) in names.iter().enumerate() {
+    for (index, name) in names.iter().enumerate() {
         ensure(
-            !names[..at].contains(name),
+            !names[..index].contains(name),
             &format!("Duplicate entity type(s) specified: {name}"),
         )?;
         types.push(TYPES.iter().find(|it| it.name == *name).ok_or_else(|| {

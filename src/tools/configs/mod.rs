@@ -1,11 +1,11 @@
-//! `kafka-configs`: shows and changes the settings of topics, brokers, loggers, groups and client
-//! metrics. Quotas and credentials come with their APIs.
+//! `kafka-configs`: describes and alters the configs of topics, brokers, loggers, groups and client
+//! metrics. Quotas and credentials need APIs that Ottla does not serve yet.
 
 mod alter;
 mod describe;
 mod entity;
 
-use entity::Entity;
+use entity::ConfigEntity;
 
 use super::admin::Admin;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
@@ -63,7 +63,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         bootstraps < 2,
         "Only one of --bootstrap-server or --bootstrap-controller can be specified",
     )?;
-    let entity = Entity::of(&options)?;
+    let entity = ConfigEntity::from_options(&options)?;
     let mut admin = Admin::from_options(&options)?;
     let result = if options.has("alter") {
         alter::alter(&entity, &options, &mut admin, out)
@@ -71,7 +71,8 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         describe::describe(&entity, options.has("all"), &mut admin, out)
     };
     if let Err(ToolError::Exception(_)) = result {
-        // Kafka's tool repeats the arguments here, and with them any password into a log.
+        // Kafka's tool echoes the arguments here. They are omitted because they may contain
+        // passwords.
         out.warn("Error while executing config command");
     }
     result

@@ -13,8 +13,8 @@ use rdkafka::types::RDKafkaRespErr;
 use rdkafka::{Offset, TopicPartitionList};
 use regex::Regex;
 
-use super::consumer_options::Source;
-use super::monitor::{Monitor, exception};
+use super::consumer_options::ConsumerSource;
+use super::monitor::{ClientMonitor, exception};
 use super::{log, metadata};
 use crate::tools::client::ClientError;
 use crate::tools::client::properties::ClientProperties;
@@ -24,17 +24,18 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERNAL_TOPICS: &[&str] =
     &["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
-pub type ConsoleConsumer = BaseConsumer<Monitor<Policy>>;
+pub type ConsoleConsumer = BaseConsumer<ClientMonitor<ConsumerPolicy>>;
 
-pub struct Policy {
+pub struct ConsumerPolicy {
     pub commits: bool,
-    /// What to ask the broker for, in this order, while a partition has no offset. A number is a time.
+    /// The lookups to try in order for a partition with no committed offset. A numeric offset is a
+    /// timestamp.
     resets: Vec<Offset>,
     excludes_internal_topics: bool,
     metadata_max_age: Duration,
 }
 
-impl Policy {
+impl ConsumerPolicy {
     pub fn new(properties: &ClientProperties) -> ToolResult<Self> {
         let resets = match properties.get("auto.offset.reset").unwrap_or("latest") {
             "earliest" => vec![Offset::Beginning],
@@ -43,8 +44,8 @@ impl Policy {
             other => {
                 let reason = "The value must be either 'earliest', 'latest', 'none' or of the \
                               format 'by_duration:<PnDTnHnMn.nS.>'.";
-                let refusal = || ClientError::invalid_value("auto.offset.reset", other, reason);
-                vec![Offset::Offset(start_time(other).ok_or_else(refusal)?), Offset::End]
+                let invalid = || ClientError::invalid_value("auto.offset.reset", other, reason);
+                vec![Offset::Offset(start_time(other).ok_or_else(invalid)?), Offset::End]
             }
         };
         Ok(Self {
@@ -64,13 +65,13 @@ fn start_time(reset: &str) -> Option<i64> {
 }
 
 /// Blocks until the topic exists. For a pattern it looks for new topics until the process ends.
-pub fn subscribe(consumer: &ConsoleConsumer, source: &Source) -> Result<(), Exception> {
+pub fn subscribe(consumer: &ConsoleConsumer, source: &ConsumerSource) -> Result<(), Exception> {
     let result = match source {
-        Source::Topic(topic) => {
+        ConsumerSource::Topic(topic) => {
             metadata::await_partitions(consumer.client(), topic)?;
             consumer.subscribe(&[topic])
         }
-        Source::Partition { topic, partition, offset } => {
+        ConsumerSource::Partition { topic, partition, offset } => {
             if !metadata::await_partitions(consumer.client(), topic)?.contains(partition) {
                 log("WARN", format!("{topic}-{partition} does not exist or has no leader."));
             }
@@ -79,12 +80,13 @@ pub fn subscribe(consumer: &ConsoleConsumer, source: &Source) -> Result<(), Exce
                 .add_partition_offset(topic, *partition, *offset)
                 .and_then(|()| consumer.assign(&partitions))
         }
-        Source::Pattern(pattern) => follow_pattern(consumer, pattern),
+        ConsumerSource::Pattern(pattern) => follow_pattern(consumer, pattern),
     };
     result.map_err(|error| exception(&error))
 }
 
-/// librdkafka's own patterns are of another dialect than Java's, and match internal topics too.
+/// Matches topic names here, because librdkafka's patterns use a different dialect from Java's and
+/// also match internal topics.
 fn follow_pattern(consumer: &ConsoleConsumer, pattern: &Regex) -> KafkaResult<()> {
     let policy = &consumer.context().role;
     let is_hidden = |name: &str| policy.excludes_internal_topics && INTERNAL_TOPICS.contains(&name);
@@ -105,7 +107,7 @@ fn follow_pattern(consumer: &ConsoleConsumer, pattern: &Regex) -> KafkaResult<()
     }
 }
 
-impl ConsumerContext for Monitor<Policy> {
+impl ConsumerContext for ClientMonitor<ConsumerPolicy> {
     fn rebalance(
         &self,
         consumer: &ConsoleConsumer,
@@ -115,15 +117,15 @@ impl ConsumerContext for Monitor<Policy> {
         let is_incremental =
             matches!(consumer.rebalance_protocol(), RebalanceProtocol::Cooperative);
         let result = if event == RDKafkaRespErr::RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS {
-            // Where the lookup fails, librdkafka goes on trying by itself.
+            // If the lookup fails, librdkafka keeps retrying on its own.
             let positions =
-                first_positions(consumer, partitions).unwrap_or_else(|_| partitions.clone());
+                initial_positions(consumer, partitions).unwrap_or_else(|_| partitions.clone());
             let result = if is_incremental {
                 consumer.incremental_assign(&positions)
             } else {
                 consumer.assign(&positions)
             };
-            store(consumer, &positions);
+            store_positions(consumer, &positions);
             result
         } else if is_incremental {
             consumer.incremental_unassign(partitions)
@@ -143,36 +145,37 @@ impl ConsumerContext for Monitor<Policy> {
     }
 }
 
-fn first_positions(
+fn initial_positions(
     consumer: &ConsoleConsumer,
     partitions: &TopicPartitionList,
 ) -> KafkaResult<TopicPartitionList> {
     let mut positions = consumer.committed_offsets(partitions.clone(), LOOKUP_TIMEOUT)?;
     for reset in &consumer.context().role.resets {
-        let mut questions = TopicPartitionList::new();
+        let mut queries = TopicPartitionList::new();
         for position in positions.elements() {
             position.error()?;
             if position.offset() == Offset::Invalid {
-                questions.add_partition_offset(position.topic(), position.partition(), *reset)?;
+                queries.add_partition_offset(position.topic(), position.partition(), *reset)?;
             }
         }
-        if questions.count() == 0 {
+        if queries.count() == 0 {
             break;
         }
-        for answer in consumer.offsets_for_times(questions, LOOKUP_TIMEOUT)?.elements() {
-            answer.error()?;
-            if let offset @ Offset::Offset(_) = answer.offset() {
-                positions.set_partition_offset(answer.topic(), answer.partition(), offset)?;
+        for result in consumer.offsets_for_times(queries, LOOKUP_TIMEOUT)?.elements() {
+            result.error()?;
+            if let offset @ Offset::Offset(_) = result.offset() {
+                positions.set_partition_offset(result.topic(), result.partition(), offset)?;
             }
         }
     }
     Ok(positions)
 }
 
-/// Makes those of the positions that are known part of the next commit.
-pub fn store(consumer: &ConsoleConsumer, positions: &TopicPartitionList) {
-    let mut known = positions.to_topic_map();
-    known.retain(|_, offset| matches!(offset, Offset::Offset(_)));
-    // This fails only for partitions that have gone to another member, who commits them now.
-    let _ = TopicPartitionList::from_topic_map(&known).and_then(|it| consumer.store_offsets(&it));
+/// Stores the resolved positions for the next commit.
+pub fn store_positions(consumer: &ConsoleConsumer, positions: &TopicPartitionList) {
+    let mut resolved = positions.to_topic_map();
+    resolved.retain(|_, offset| matches!(offset, Offset::Offset(_)));
+    // This fails only for partitions that were reassigned, which their new owner commits.
+    let _ =
+        TopicPartitionList::from_topic_map(&resolved).and_then(|it| consumer.store_offsets(&it));
 }

@@ -7,10 +7,10 @@ use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Message};
 
-use super::assignment::{self, ConsoleConsumer, Policy};
-use super::consumer_options::{ConsumerOptions, Source};
-use super::monitor::{Monitor, exception, timeout_exception};
-use super::shutdown::Shutdown;
+use super::assignment::{self, ConsoleConsumer, ConsumerPolicy};
+use super::consumer_options::{ConsumerOptions, ConsumerSource};
+use super::monitor::{ClientMonitor, exception, timeout_exception};
+use super::shutdown::ShutdownSignal;
 use super::{BUSY_TICK, IDLE_TICK, log, spawn};
 use crate::tools::client::librdkafka;
 use crate::tools::{Output, ToolError, ToolResult};
@@ -18,10 +18,10 @@ use crate::tools::{Output, ToolError, ToolResult};
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
-    out.end_with_reader();
+    out.exit_on_broken_pipe();
     let options = ConsumerOptions::parse(arguments, out)?;
-    let shutdown = Shutdown::watch()?;
-    let mut session = Session { consumer: start(&options)?, options, shutdown, count: 0 };
+    let shutdown = ShutdownSignal::watch()?;
+    let mut session = ConsumerSession { consumer: start(&options)?, options, shutdown, count: 0 };
     let result = session.print_records(out);
     session.close();
     out.warn(format!("Processed a total of {} messages", session.count));
@@ -32,7 +32,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
 }
 
 fn start(options: &ConsumerOptions) -> ToolResult<&'static ConsoleConsumer> {
-    let monitor = Monitor::new(Policy::new(&options.properties)?);
+    let monitor = ClientMonitor::new(ConsumerPolicy::new(&options.properties)?);
     let consumer = librdkafka::consumer_config(&options.properties)?.create_with_context(monitor);
     let consumer: &ConsoleConsumer = Box::leak(Box::new(consumer.map_err(|it| exception(&it))?));
     let source = options.source.clone();
@@ -44,18 +44,18 @@ fn start(options: &ConsumerOptions) -> ToolResult<&'static ConsoleConsumer> {
     Ok(consumer)
 }
 
-struct Session {
+struct ConsumerSession {
     consumer: &'static ConsoleConsumer,
     options: ConsumerOptions,
-    shutdown: Shutdown,
+    shutdown: ShutdownSignal,
     count: i64,
 }
 
-impl Session {
+impl ConsumerSession {
     fn print_records(&mut self, out: &mut Output) -> ToolResult {
         while self.count < self.options.max_messages {
             let record = match self.receive() {
-                // Kafka's tool ends with 0 here, and scripts that use --timeout-ms rely on it.
+                // Kafka's tool exits with 0 here, and scripts that use --timeout-ms rely on it.
                 Err(ToolError::Exception(cause)) => {
                     log(
                         "ERROR",
@@ -68,21 +68,21 @@ impl Session {
                 other => other?,
             };
             self.count += 1;
-            let fault = match self.options.formatter.write(&record, out) {
-                Err(ToolError::Exception(fault)) => Some(fault),
+            let error = match self.options.formatter.write(&record, out) {
+                Err(ToolError::Exception(error)) => Some(error),
                 other => other.map(|()| None)?,
             };
             out.flush()?;
-            // As with Kafka's tool, a record that the formatter refuses has been consumed too.
+            // As in Kafka's tool, a record that the formatter rejects still counts as consumed.
             let _ = self.consumer.store_offset_from_message(&record);
-            match fault {
-                Some(fault) if self.options.skips_errors => {
+            match error {
+                Some(error) if self.options.skips_errors => {
                     log(
                         "ERROR",
-                        format!("Error processing message, skipping this message: \n{fault}"),
+                        format!("Error processing message, skipping this message: \n{error}"),
                     );
                 }
-                Some(fault) => return Err(fault.into()),
+                Some(error) => return Err(error.into()),
                 None => {}
             }
         }
@@ -100,7 +100,7 @@ impl Session {
             match self.consumer.poll(timeout.saturating_sub(start.elapsed()).min(IDLE_TICK)) {
                 Some(Ok(record)) => return Ok(record),
                 Some(Err(error)) if self.is_fatal(&error) => return Err(exception(&error).into()),
-                // The monitor has seen it, together with its reason.
+                // The monitor has already received this error, along with its reason.
                 Some(Err(_)) => {}
                 None => self.store_positions(None),
             }
@@ -122,11 +122,11 @@ impl Session {
 
     fn needs_group(&self) -> bool {
         self.consumer.context().role.commits
-            || !matches!(self.options.source, Source::Partition { .. })
+            || !matches!(self.options.source, ConsumerSource::Partition { .. })
     }
 
-    /// Positions are past the markers of transactions, which would otherwise stay as the group's
-    /// lag. `next` is a record that was received and will not be printed.
+    /// Stores the consumer's positions. They are past any transaction markers, which would
+    /// otherwise show up as lag. `next` is a record that was received but will not be printed.
     fn store_positions(&self, next: Option<&BorrowedMessage<'_>>) {
         if !self.consumer.context().role.commits {
             return;
@@ -136,10 +136,10 @@ impl Session {
             let offset = Offset::Offset(next.offset());
             let _ = positions.set_partition_offset(next.topic(), next.partition(), offset);
         }
-        assignment::store(self.consumer, &positions);
+        assignment::store_positions(self.consumer, &positions);
     }
 
-    /// Commits what is stored, and leaves the group.
+    /// Commits the stored offsets and leaves the group.
     fn close(&self) {
         if !self.needs_group() || self.consumer.close_queue().is_err() {
             return;

@@ -6,7 +6,9 @@ use rdkafka::Offset;
 use regex::Regex;
 
 use super::formatter::Formatter;
-use super::{add_pairs, complete_properties, deprecation, either, properties_file};
+use super::{
+    add_pairs, choose_option_name, complete_properties, deprecation_notice, properties_file,
+};
 use crate::tools::client::properties::ClientProperties;
 use crate::tools::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use crate::tools::{Output, ToolError, ToolResult, java};
@@ -40,16 +42,16 @@ const OPTIONS: &[OptionSpec] = &[
     value("whitelist", "REGEX", "The old name of --include."),
 ];
 
-/// What is read.
+/// The topics or the partition to consume.
 #[derive(Clone)]
-pub enum Source {
+pub enum ConsumerSource {
     Topic(String),
     Pattern(Regex),
     Partition { topic: String, partition: i32, offset: Offset },
 }
 
 pub struct ConsumerOptions {
-    pub source: Source,
+    pub source: ConsumerSource,
     pub properties: ClientProperties,
     pub formatter: Formatter,
     pub max_messages: i64,
@@ -61,14 +63,14 @@ pub struct ConsumerOptions {
 impl ConsumerOptions {
     pub fn parse(arguments: &[String], out: &mut Output) -> ToolResult<Self> {
         let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
-        let source = source(&options)?;
+        let source = parse_source(&options)?;
         let bootstrap = options.required("bootstrap-server")?;
         let mut properties = client_properties(&options, out)?;
-        if matches!(source, Source::Pattern(_)) {
-            // The matches are subscribed to by name, which must not bring back a deleted topic.
+        if matches!(source, ConsumerSource::Pattern(_)) {
+            // Matching topics are subscribed to by name, which must not recreate a deleted one.
             properties.set("allow.auto.create.topics", "false");
         }
-        let formatter = formatter(&options, out)?;
+        let formatter = create_formatter(&options, out)?;
         out.flush()?;
         complete_properties(&mut properties, bootstrap)?;
         let timeout = options.number::<i64>("timeout-ms")?.and_then(|it| u64::try_from(it).ok());
@@ -87,36 +89,38 @@ impl ConsumerOptions {
     }
 }
 
-fn source(options: &Options) -> ToolResult<Source> {
-    let refuse = |message: &str| Err(options.usage_error(message));
+fn parse_source(options: &Options) -> ToolResult<ConsumerSource> {
+    let reject = |message: &str| Err(options.usage_error(message));
     let pattern = options.value("include")?.or(options.value("whitelist")?);
     match (options.value("topic")?, pattern, options.number::<i32>("partition")?) {
         (None, None, _) | (Some(_), Some(_), _) => {
-            refuse("Exactly one of the following arguments is required: [topic], [include]")
+            reject("Exactly one of the following arguments is required: [topic], [include]")
         }
-        (None, _, Some(_)) => refuse("The topic is required when partition is specified."),
+        (None, _, Some(_)) => reject("The topic is required when partition is specified."),
         (_, _, None) if options.has("offset") => {
-            refuse("The partition is required when offset is specified.")
+            reject("The partition is required when offset is specified.")
         }
         (Some(topic), ..) if topic.trim().is_empty() => Err(ToolError::illegal_argument(
             "Topic collection to subscribe to cannot contain null or empty topic",
         )),
-        (_, _, Some(..0)) => refuse("The partition cannot be negative."),
-        (Some(topic), _, Some(partition)) => {
-            Ok(Source::Partition { topic: topic.to_owned(), partition, offset: offset(options)? })
-        }
-        (Some(topic), _, None) => Ok(Source::Topic(topic.to_owned())),
+        (_, _, Some(..0)) => reject("The partition cannot be negative."),
+        (Some(topic), _, Some(partition)) => Ok(ConsumerSource::Partition {
+            topic: topic.to_owned(),
+            partition,
+            offset: parse_offset(options)?,
+        }),
+        (Some(topic), _, None) => Ok(ConsumerSource::Topic(topic.to_owned())),
         (_, Some(""), _) => {
             Err(ToolError::illegal_argument("Topic pattern to subscribe to cannot be empty"))
         }
         (None, Some(pattern), None) => Regex::new(pattern)
             .and_then(|_| Regex::new(&format!("^(?:{pattern})$")))
-            .map(Source::Pattern)
+            .map(ConsumerSource::Pattern)
             .map_err(|error| ToolError::exception("java.util.regex.PatternSyntaxException", error)),
     }
 }
 
-fn offset(options: &Options) -> ToolResult<Offset> {
+fn parse_offset(options: &Options) -> ToolResult<Offset> {
     let Some(text) = options.value("offset")? else {
         return Ok(if options.has("from-beginning") { Offset::Beginning } else { Offset::End });
     };
@@ -136,16 +140,17 @@ fn offset(options: &Options) -> ToolResult<Offset> {
     }
 }
 
-/// The name under which an option was given. Kafka tells of an old one on stdout.
+/// Returns the name under which an option was given. Like Kafka, prints a deprecation notice to
+/// stdout for the old name.
 fn given_name<'a>(
     options: &Options,
     old: &'a str,
     new: &'a str,
     out: &mut Output,
 ) -> ToolResult<&'a str> {
-    let name = either(options, old, new)?;
+    let name = choose_option_name(options, old, new)?;
     if options.has(old) {
-        writeln!(out, "Option {}", deprecation(old, new))?;
+        writeln!(out, "Option {}", deprecation_notice(old, new))?;
     }
     Ok(name)
 }
@@ -157,7 +162,7 @@ fn client_properties(options: &Options, out: &mut Output) -> ToolResult<ClientPr
     let mut properties = file.clone();
     add_pairs(&mut properties, &options.values(pairs));
     let groups = [options.value("group")?, file.get("group.id"), properties.get("group.id")];
-    match group(options, groups.into_iter().flatten().collect())? {
+    match resolve_group_id(options, groups.into_iter().flatten().collect())? {
         Some(group) => properties.set("group.id", group),
         None => {
             properties
@@ -181,7 +186,7 @@ fn client_properties(options: &Options, out: &mut Output) -> ToolResult<ClientPr
     Ok(properties)
 }
 
-fn group(options: &Options, mut groups: Vec<&str>) -> ToolResult<Option<String>> {
+fn resolve_group_id(options: &Options, mut groups: Vec<&str>) -> ToolResult<Option<String>> {
     groups.sort_unstable();
     groups.dedup();
     match groups[..] {
@@ -203,7 +208,7 @@ fn group(options: &Options, mut groups: Vec<&str>) -> ToolResult<Option<String>>
     }
 }
 
-fn formatter(options: &Options, out: &mut Output) -> ToolResult<Formatter> {
+fn create_formatter(options: &Options, out: &mut Output) -> ToolResult<Formatter> {
     let pairs = given_name(options, "property", "formatter-property", out)?;
     let mut properties = properties_file(options, "formatter-config")?;
     for option in ["key-deserializer", "value-deserializer"] {

@@ -10,14 +10,14 @@ pub type Deserializer = fn(&[u8]) -> Result<String, Exception>;
 #[rustfmt::skip]
 const DESERIALIZERS: &[(&str, Deserializer)] = &[
     ("String",     |data| Ok(String::from_utf8_lossy(data).into_owned())),
-    ("Short",      |data| Ok(i16::from_be_bytes(exactly(data, "Short")?).to_string())),
-    ("Integer",    |data| Ok(i32::from_be_bytes(exactly(data, "Integer")?).to_string())),
-    ("Long",       |data| Ok(i64::from_be_bytes(exactly(data, "Long")?).to_string())),
-    ("Float",      |data| Ok(float_text(f32::from_be_bytes(exactly(data, "")?)))),
-    ("Double",     |data| Ok(float_text(f64::from_be_bytes(exactly(data, "")?)))),
+    ("Short",      |data| Ok(i16::from_be_bytes(to_array(data, "Short")?).to_string())),
+    ("Integer",    |data| Ok(i32::from_be_bytes(to_array(data, "Integer")?).to_string())),
+    ("Long",       |data| Ok(i64::from_be_bytes(to_array(data, "Long")?).to_string())),
+    ("Float",      |data| Ok(format_float(f32::from_be_bytes(to_array(data, "")?)))),
+    ("Double",     |data| Ok(format_float(f64::from_be_bytes(to_array(data, "")?)))),
     ("Boolean",    boolean),
     ("UUID",       uuid),
-    ("Bytes",      |data| Ok(data.iter().copied().map(printable).collect())),
+    ("Bytes",      |data| Ok(data.iter().copied().map(escape_byte).collect())),
     // Java prints an array's identity, a number that says nothing of its contents.
     ("ByteArray",  |data| Ok(format!("[B@{:x}", crc32c::crc32c(data) >> 1))),
     ("ByteBuffer", |data| Ok(format!("java.nio.HeapByteBuffer[pos=0 lim={0} cap={0}]", data.len()))),
@@ -36,14 +36,14 @@ pub fn serialization_exception(message: &str) -> Exception {
     Exception::new("org.apache.kafka.common.errors.SerializationException", message)
 }
 
-fn exactly<const N: usize>(data: &[u8], name: &str) -> Result<[u8; N], Exception> {
+fn to_array<const N: usize>(data: &[u8], name: &str) -> Result<[u8; N], Exception> {
     data.try_into().map_err(|_| {
         serialization_exception(&format!("Size of data received by {name}Deserializer is not {N}"))
     })
 }
 
 fn boolean(data: &[u8]) -> Result<String, Exception> {
-    match i8::from_be_bytes(exactly(data, "Boolean")?) {
+    match i8::from_be_bytes(to_array(data, "Boolean")?) {
         byte @ (0 | 1) => Ok((byte == 1).to_string()),
         byte => Err(serialization_exception(&format!(
             "Unexpected byte received by BooleanDeserializer: {byte}"
@@ -57,14 +57,14 @@ fn uuid(data: &[u8]) -> Result<String, Exception> {
         .map_err(|_| serialization_exception("Error parsing data into UUID"))
 }
 
-fn printable(byte: u8) -> String {
+fn escape_byte(byte: u8) -> String {
     match byte {
         b' '..=b'~' if byte != b'\\' => char::from(byte).to_string(),
         _ => format!("\\x{byte:02X}"),
     }
 }
 
-fn float_text(number: impl Debug + LowerExp) -> String {
+fn format_float(number: impl Debug + LowerExp) -> String {
     let scientific = format!("{number:e}");
     match scientific.split_once('e') {
         None => scientific.replace("inf", "Infinity"),
@@ -79,9 +79,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn floats_change_to_an_exponent_where_javas_do() {
+    fn floats_use_scientific_notation_at_the_same_thresholds_as_java() {
         let numbers = [-0.0, 0.001, 0.00099, 9_999_999.0, 1e7, f64::NEG_INFINITY, f64::NAN];
         let texts = ["-0.0", "0.001", "9.9E-4", "9999999.0", "1.0E7", "-Infinity", "NaN"];
-        assert_eq!(numbers.map(float_text), texts);
+        assert_eq!(numbers.map(format_float), texts);
     }
 }

@@ -1,24 +1,22 @@
-//! How the console consumer prints a record: Kafka's message formatters, by their class names.
+//! Kafka's message formatters for the console consumer, selected by class name.
 
 use std::panic::{self, AssertUnwindSafe};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use rdkafka::message::{BorrowedMessage, Header, Headers, Message, Timestamp};
 
 use super::deserializer::{self, Deserializer, serialization_exception};
 use super::{unknown_class, warn_of_unknown_keys};
-use crate::protocol::records::{RecordSchemas, group, json, txn};
-use crate::protocol::wire::{DecodeError, FieldError};
+use crate::protocol::records::{group, txn};
+use crate::protocol::wire::DecodeError;
 use crate::tools::client::properties::ClientProperties;
+use crate::tools::coordinator_record::{self, RecordJson, SchemaTable, ValueJson};
 use crate::tools::{Output, ToolError, ToolResult};
 
-/// The schemas of those types of a coordinator's records that are printed.
-type SchemaTable = fn(i16) -> Option<RecordSchemas>;
-
 pub enum Formatter {
-    Columns(Columns),
+    Default(DefaultFormatter),
     Coordinator(SchemaTable),
-    Silence,
+    NoOp,
 }
 
 impl Formatter {
@@ -26,8 +24,10 @@ impl Formatter {
         let class = class.unwrap_or("org.apache.kafka.tools.consumer.DefaultMessageFormatter");
         let name = PACKAGES.iter().find_map(|package| class.strip_prefix(package));
         let formatter = match name.and_then(|name| name.strip_suffix("MessageFormatter")) {
-            // What the logging formatter adds is below the level that Kafka's tools log at.
-            Some("Default" | "Logging") => return Columns::new(properties).map(Self::Columns),
+            // The logging formatter's extra output is below the log level of Kafka's tools.
+            Some("Default" | "Logging") => {
+                return DefaultFormatter::new(properties).map(Self::Default);
+            }
             Some("Offsets") => Self::Coordinator(|kind| {
                 group::schemas_for_type(kind).filter(|_| kind < GROUP_METADATA)
             }),
@@ -35,17 +35,17 @@ impl Formatter {
                 group::schemas_for_type(kind).filter(|_| kind == GROUP_METADATA)
             }),
             Some("TransactionLog") => Self::Coordinator(txn::schemas_for_type),
-            Some("NoOp") => Self::Silence,
+            Some("NoOp") => Self::NoOp,
             _ => return Err(unknown_class(class, CLASSES)),
         };
         warn_of_unknown_keys("formatter", properties, &[]);
         Ok(formatter)
     }
 
-    /// An `Exception` is the record's fault, and any other error the output's.
+    /// Fails with an `Exception` if the record is malformed; any other error is an output failure.
     pub fn write(&self, record: &BorrowedMessage<'_>, out: &mut Output) -> ToolResult {
         match self {
-            Self::Columns(columns) => columns.write(record, out),
+            Self::Default(columns) => columns.write(record, out),
             Self::Coordinator(table) => match coordinator_json(*table, record) {
                 Ok(json) => out.write_all(json.as_bytes()),
                 Err(error) => Err(ToolError::runtime(format!(
@@ -53,36 +53,33 @@ impl Formatter {
                     record.offset()
                 ))),
             },
-            Self::Silence => Ok(()),
+            Self::NoOp => Ok(()),
         }
     }
 }
 
-/// Where the formatters are, and where Kafka 3 had them.
+/// The formatters' Java packages in Kafka 4 and Kafka 3.
 const PACKAGES: &[&str] = &["org.apache.kafka.tools.consumer.", "kafka.tools."];
 const CLASSES: &str = "org.apache.kafka.tools.consumer.\
                        {Default,Logging,NoOp,Offsets,GroupMetadata,TransactionLog}MessageFormatter";
 /// The type of a classic group's record. The types below it are committed offsets.
 const GROUP_METADATA: i16 = 2;
 
-/// Empty for a record of another type. Kafka puts no line end between records.
+/// Returns an empty string for a type that is not in `table`. Kafka prints no newline between
+/// records.
 fn coordinator_json(
     table: SchemaTable,
     record: &BorrowedMessage<'_>,
 ) -> Result<String, DecodeError> {
-    let Some(mut key) = record.key().map(Bytes::copy_from_slice) else { return Ok(String::new()) };
-    let kind = key.try_get_i16().map_err(|_| FieldError::Truncated)?;
-    let Some(schemas) = table(kind) else { return Ok(String::new()) };
-    let key = json::format_message(&schemas.key, 0, key)?;
-    let value = match record.payload().map(Bytes::copy_from_slice) {
+    let Some(key) = record.key().map(Bytes::copy_from_slice) else { return Ok(String::new()) };
+    let value = record.payload().map(Bytes::copy_from_slice);
+    let json = coordinator_record::decode(table, key, value)?;
+    let RecordJson::Known { record_type, key, value } = json else { return Ok(String::new()) };
+    let value = match value {
         None => "null".to_owned(),
-        Some(mut value) => {
-            let version = value.try_get_i16().map_err(|_| FieldError::Truncated)?;
-            let data = json::format_message(&schemas.value, version, value)?;
-            format!(r#"{{"version":{version},"data":{data}}}"#)
-        }
+        Some(ValueJson { version, data }) => format!(r#"{{"version":{version},"data":{data}}}"#),
     };
-    Ok(format!(r#"{{"key":{{"type":{kind},"data":{key}}},"value":{value}}}"#))
+    Ok(format!(r#"{{"key":{{"type":{record_type},"data":{key}}},"value":{value}}}"#))
 }
 
 #[derive(Clone, Copy)]
@@ -97,7 +94,7 @@ enum Column {
 }
 
 /// Kafka's `DefaultMessageFormatter`.
-pub struct Columns {
+pub struct DefaultFormatter {
     columns: Vec<Column>,
     key_separator: String,
     line_separator: String,
@@ -111,14 +108,14 @@ const KEYS: &[&str] = &[
     "line.separator", "null.literal", "value.deserializer",
 ];
 
-impl Columns {
+impl DefaultFormatter {
     fn new(properties: &ClientProperties) -> ToolResult<Self> {
         let class = |key| properties.get(key).map(deserializer::by_class).transpose();
         let columns = [
             ("print.timestamp", Column::Timestamp),
             ("print.partition", Column::Partition),
             ("print.offset", Column::Offset),
-            // Kafka's console consumer hands neither of these to its formatter.
+            // Kafka's console consumer passes neither of these to its formatter.
             ("print.delivery", Column::Text("Delivery:NOT_PRESENT")),
             ("print.epoch", Column::Text("Epoch:NOT_PRESENT")),
             ("print.headers", Column::Headers(class("headers.deserializer")?)),
@@ -143,7 +140,7 @@ impl Columns {
                 Column::Timestamp => match record.timestamp() {
                     Timestamp::CreateTime(time) => write!(out, "CreateTime:{time}"),
                     Timestamp::LogAppendTime(time) => write!(out, "LogAppendTime:{time}"),
-                    // Every batch of today's format has a type of timestamp, even without a time.
+                    // A v2 batch always has a timestamp type, even without a timestamp.
                     Timestamp::NotAvailable => write!(out, "CreateTime:-1"),
                 },
                 Column::Partition => write!(out, "Partition:{}", record.partition()),
@@ -177,7 +174,7 @@ impl Columns {
         Ok(())
     }
 
-    /// Kafka gives the deserializer the null literal too.
+    /// As in Kafka, the null literal also goes through the deserializer.
     fn write_field(
         &self,
         data: Option<&[u8]>,

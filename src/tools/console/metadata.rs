@@ -1,14 +1,14 @@
-//! Waiting for topics as Java's clients do. librdkafka would look for a missing topic again only
-//! minutes later. These calls block, so the tools make them on a thread of their own.
+//! Waits for topics as Java's clients do; librdkafka would only retry a missing topic minutes
+//! later. These calls block, so the tools run them on a separate thread.
 
 use std::thread::sleep;
 use std::time::Duration;
 
 use rdkafka::client::Client;
-use rdkafka::error::RDKafkaErrorCode as Code;
+use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::metadata::Metadata;
 
-use super::monitor::{Monitor, exception_of_code};
+use super::monitor::{ClientMonitor, exception_for_code};
 use crate::tools::client::properties::ClientProperties;
 use crate::tools::{Exception, ToolResult};
 
@@ -21,8 +21,8 @@ pub fn max_age(properties: &ClientProperties) -> ToolResult<Duration> {
     Ok(Duration::from_millis(millis).max(BACKOFF_MIN))
 }
 
-/// Of one topic or of all, as soon as a broker answers.
-pub fn fetch<R: Send + Sync>(client: &Client<Monitor<R>>, topic: Option<&str>) -> Metadata {
+/// Fetches metadata for one topic or all topics, retrying until a broker responds.
+pub fn fetch<R: Send + Sync>(client: &Client<ClientMonitor<R>>, topic: Option<&str>) -> Metadata {
     loop {
         match client.fetch_metadata(topic, REQUEST_TIMEOUT) {
             Ok(metadata) => return metadata,
@@ -31,9 +31,9 @@ pub fn fetch<R: Send + Sync>(client: &Client<Monitor<R>>, topic: Option<&str>) -
     }
 }
 
-/// The partitions of the topic that have a leader, as soon as there is one.
+/// Waits until a partition of the topic has a leader, and returns all that have one.
 pub fn await_partitions<R: Send + Sync>(
-    client: &Client<Monitor<R>>,
+    client: &Client<ClientMonitor<R>>,
     name: &str,
 ) -> Result<Vec<i32>, Exception> {
     let mut backoff = BACKOFF_MIN;
@@ -46,12 +46,14 @@ pub fn await_partitions<R: Send + Sync>(
             return Ok(partitions);
         }
         let error = metadata.topics().first().and_then(|topic| topic.error());
-        let code = error.map_or(Code::LeaderNotAvailable, Code::from);
-        let refusal = |text| Err(exception_of_code(code, Some(&format!("{text}: [{name}]"))));
+        let code = error.map_or(RDKafkaErrorCode::LeaderNotAvailable, RDKafkaErrorCode::from);
+        let fail = |text| Err(exception_for_code(code, Some(&format!("{text}: [{name}]"))));
         match code {
-            Code::InvalidTopic => return refusal("Invalid topics"),
-            Code::TopicAuthorizationFailed => return refusal("Not authorized to access topics"),
-            // A topic that this very request creates is missing for a moment, which is no news.
+            RDKafkaErrorCode::InvalidTopic => return fail("Invalid topics"),
+            RDKafkaErrorCode::TopicAuthorizationFailed => {
+                return fail("Not authorized to access topics");
+            }
+            // An auto-created topic is briefly missing, so the first retries do not warn.
             _ if backoff < BACKOFF_MAX => {}
             _ => client.context().warn(&format!("Waiting for the topic {name}: {code}")),
         }

@@ -1,7 +1,10 @@
-//! `kafka-console-producer` and `kafka-console-consumer`, on librdkafka.
+//! `kafka-console-producer` and `kafka-console-consumer`, built on librdkafka.
 //!
-//! Both leave their client to the end of the process once their work is with the broker, because
-//! destroying it waits for its threads and for every name that they are looking up.
+//! `producer` uses `reader` and `partitioner`; `consumer` uses `assignment`, `formatter` and
+//! `deserializer`. They share `metadata`, `monitor` and `shutdown`.
+//!
+//! Both deliberately leak their client, because destroying it waits for its threads and their
+//! pending DNS lookups.
 
 mod assignment;
 pub mod consumer;
@@ -26,13 +29,17 @@ use super::options::Options;
 use super::output::warn;
 use super::{Exception, ToolError, ToolResult};
 
-/// How often an idle tool looks for a signal.
+/// How often an idle tool checks for a signal.
 const IDLE_TICK: Duration = Duration::from_millis(25);
-/// How often a tool looks whether the broker has answered.
+/// How often a tool polls while it waits for the broker.
 const BUSY_TICK: Duration = Duration::from_millis(1);
 
-/// The one that was given of two names for the same option.
-fn either<'a>(options: &Options, first: &'a str, second: &'a str) -> ToolResult<&'a str> {
+/// Returns the one of an option's two names that was used, or `first` if neither was.
+fn choose_option_name<'a>(
+    options: &Options,
+    first: &'a str,
+    second: &'a str,
+) -> ToolResult<&'a str> {
     if options.has(first) && options.has(second) {
         let message = format!("Options --{first} and --{second} cannot be specified together.");
         return Err(options.usage_error(message));
@@ -40,7 +47,7 @@ fn either<'a>(options: &Options, first: &'a str, second: &'a str) -> ToolResult<
     Ok(if options.has(second) { second } else { first })
 }
 
-fn deprecation(old: &str, new: &str) -> String {
+fn deprecation_notice(old: &str, new: &str) -> String {
     format!("--{old} is deprecated and will be removed in a future version. Use --{new} instead.")
 }
 
@@ -55,11 +62,11 @@ fn add_pairs(properties: &mut ClientProperties, pairs: &[&str]) {
     }
 }
 
-/// Checks the addresses as Java's clients do before they start, and names what will be ignored.
+/// Validates and sets the bootstrap addresses as Java's clients do, and warns of unused properties.
 fn complete_properties(properties: &mut ClientProperties, bootstrap: &str) -> ToolResult {
     let addresses = Bootstrap::Brokers(bootstrap).addresses()?;
-    let patience = properties.number("bootstrap.resolve.timeout.ms")?.unwrap_or(0);
-    await_resolution(&addresses, Duration::from_millis(patience))?;
+    let timeout_ms = properties.number("bootstrap.resolve.timeout.ms")?.unwrap_or(0);
+    await_resolution(&addresses, Duration::from_millis(timeout_ms))?;
     properties.set("bootstrap.servers", addresses.join(","));
     for key in librdkafka::unused_keys(properties) {
         warn(format!("Warning: the client property {key} has no effect in this tool."));
@@ -82,7 +89,7 @@ fn kafka_exception(message: impl Display) -> Exception {
     Exception::new("org.apache.kafka.common.KafkaException", message)
 }
 
-/// A line on stderr in the form that the log of Kafka's tools has.
+/// Writes a line to stderr in the log format of Kafka's tools.
 fn log(level: &str, message: impl Display) {
     warn(format!("[{}] {level} {message}", jiff::ZonedDateTime::now().strftime("%F %T,%3f")));
 }

@@ -15,11 +15,11 @@ use rdkafka::producer::{
 };
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::monitor::{Monitor, exception, timeout_exception};
+use super::monitor::{ClientMonitor, exception, timeout_exception};
 use super::partitioner::Partitioner;
 use super::producer_options::ProducerOptions;
-use super::reader::{LineParser, Lines, Record};
-use super::shutdown::Shutdown;
+use super::reader::{LineParser, LineReader, ParsedRecord};
+use super::shutdown::ShutdownSignal;
 use super::{BUSY_TICK, IDLE_TICK, log, metadata, spawn};
 use crate::protocol::error::ErrorCode;
 use crate::tools::client::librdkafka;
@@ -27,23 +27,27 @@ use crate::tools::{Exception, Output, ToolError, ToolResult};
 
 const EVENTS_PER_TICK: usize = 16;
 const READ_BYTES: usize = 64 << 10;
-/// What Java's producer adds to a record's fields before it compares them with its limits: the
-/// header of a batch, and the most that a record's own header can take.
+/// The overhead that Java's producer adds before checking a record against its size limits: a batch
+/// header plus the largest record header.
 const OVERHEAD_BYTES: usize = 61 + 21;
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let mut options = ProducerOptions::parse(arguments, out)?;
-    let shutdown = Shutdown::watch()?;
-    let mut sender = Sender::new(&options, &shutdown)?;
+    let shutdown = ShutdownSignal::watch()?;
+    let mut sender = RecordSender::new(&options, &shutdown)?;
     let result = send_lines(&mut sender, &mut options.parser, out);
     sender.flush();
     result.and(shutdown.check())
 }
 
-fn send_lines(sender: &mut Sender<'_>, parser: &mut LineParser, out: &mut Output) -> ToolResult {
+fn send_lines(
+    sender: &mut RecordSender<'_>,
+    parser: &mut LineParser,
+    out: &mut Output,
+) -> ToolResult {
     let has_prompt = io::stdin().is_terminal() && io::stdout().is_terminal();
-    let input = BufReader::with_capacity(READ_BYTES, Input(sender.shutdown));
-    let mut lines = Lines::new(input, sender.record_bytes_max().saturating_add(READ_BYTES));
+    let input = BufReader::with_capacity(READ_BYTES, PollingStdin(sender.shutdown));
+    let mut lines = LineReader::new(input, sender.record_bytes_max().saturating_add(READ_BYTES));
     loop {
         if has_prompt {
             out.write_all(b">")?;
@@ -64,10 +68,10 @@ fn send_lines(sender: &mut Sender<'_>, parser: &mut LineParser, out: &mut Output
     }
 }
 
-/// Standard input that does not block for long, so that signals and reports are seen meanwhile.
-struct Input<'a>(&'a Shutdown);
+/// Standard input with a short read timeout, so that signals and delivery reports are handled.
+struct PollingStdin<'a>(&'a ShutdownSignal);
 
-impl Read for Input<'_> {
+impl Read for PollingStdin<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let stdin = io::stdin();
         let tick = Timespec::try_from(IDLE_TICK).map_err(io::Error::other)?;
@@ -79,15 +83,15 @@ impl Read for Input<'_> {
     }
 }
 
-/// Where records go, and how their failures are told.
+/// The target topic, and how send failures are reported.
 struct Destination {
     topic: String,
     is_sync: bool,
-    /// Those with a leader; empty until the topic is known.
+    /// The partitions that have a leader; empty until the topic's metadata arrives.
     partitions: Mutex<Vec<i32>>,
 }
 
-impl Monitor<Destination> {
+impl ClientMonitor<Destination> {
     fn partitions(&self) -> MutexGuard<'_, Vec<i32>> {
         self.role.partitions.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -108,7 +112,7 @@ impl Monitor<Destination> {
     }
 }
 
-impl ProducerContext for Monitor<Destination> {
+impl ProducerContext for ClientMonitor<Destination> {
     type DeliveryOpaque = ();
 
     fn delivery(&self, result: &DeliveryResult<'_>, _: Self::DeliveryOpaque) {
@@ -119,9 +123,9 @@ impl ProducerContext for Monitor<Destination> {
     }
 }
 
-struct Sender<'a> {
-    producer: &'static BaseProducer<Monitor<Destination>>,
-    shutdown: &'a Shutdown,
+struct RecordSender<'a> {
+    producer: &'static BaseProducer<ClientMonitor<Destination>>,
+    shutdown: &'a ShutdownSignal,
     partitioner: Partitioner,
     max_block: Duration,
     max_request_size: usize,
@@ -130,10 +134,10 @@ struct Sender<'a> {
     watches_topic: bool,
 }
 
-impl<'a> Sender<'a> {
-    fn new(options: &ProducerOptions, shutdown: &'a Shutdown) -> ToolResult<Self> {
+impl<'a> RecordSender<'a> {
+    fn new(options: &ProducerOptions, shutdown: &'a ShutdownSignal) -> ToolResult<Self> {
         let properties = &options.properties;
-        let monitor = Monitor::new(Destination {
+        let monitor = ClientMonitor::new(Destination {
             topic: options.topic.clone(),
             is_sync: options.is_sync,
             partitions: Mutex::default(),
@@ -157,8 +161,8 @@ impl<'a> Sender<'a> {
         self.max_request_size.min(self.buffer_memory)
     }
 
-    /// `excess` bytes are missing from the end of the value.
-    fn send(&mut self, record: &Record<'_>, excess: usize) -> ToolResult {
+    /// `excess` is the number of bytes that were truncated from the end of the value.
+    fn send(&mut self, record: &ParsedRecord<'_>, excess: usize) -> ToolResult {
         let monitor = self.producer.context();
         match self.enqueue(record, excess) {
             Err(ToolError::Exception(cause)) => {
@@ -172,12 +176,12 @@ impl<'a> Sender<'a> {
         }
         if monitor.role.is_sync {
             self.flush();
-            monitor.check().map_err(Exception::in_execution)?;
+            monitor.check().map_err(Exception::into_execution_exception)?;
         }
         Ok(())
     }
 
-    fn enqueue(&mut self, record: &Record<'_>, excess: usize) -> ToolResult {
+    fn enqueue(&mut self, record: &ParsedRecord<'_>, excess: usize) -> ToolResult {
         let monitor = self.producer.context();
         let start = Instant::now();
         self.await_topic(start)?;
@@ -194,7 +198,7 @@ impl<'a> Sender<'a> {
             headers: (!record.headers.is_empty()).then(headers),
             ..BaseRecord::to(&monitor.role.topic)
         };
-        while let Err((error, again)) = self.producer.send(message) {
+        while let Err((error, unsent)) = self.producer.send(message) {
             if error != KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull) {
                 return Err(exception(&error).into());
             }
@@ -204,14 +208,15 @@ impl<'a> Sender<'a> {
                 return Err(ToolError::exception(class, text));
             }
             self.pause()?;
-            message = again;
+            message = unsent;
         }
         Ok(())
     }
 
-    /// Asking for the topic may create it, so that waits for the first record.
+    /// A metadata request may auto-create the topic, so it is deferred until the first record.
     fn await_topic(&mut self, start: Instant) -> ToolResult {
-        let (producer, max_age) = (self.producer, self.metadata_max_age);
+        let producer = self.producer;
+        let max_age = self.metadata_max_age;
         let monitor = producer.context();
         if !std::mem::replace(&mut self.watches_topic, true) {
             spawn(move || watch_topic(producer, max_age))?;
@@ -219,7 +224,8 @@ impl<'a> Sender<'a> {
         while monitor.partitions().is_empty() {
             self.pause()?;
             if start.elapsed() > self.max_block {
-                let (topic, millis) = (&monitor.role.topic, self.max_block.as_millis());
+                let topic = &monitor.role.topic;
+                let millis = self.max_block.as_millis();
                 let text = format!("Topic {topic} not present in metadata after {millis} ms.");
                 return Err(timeout_exception(&text).into());
             }
@@ -235,11 +241,11 @@ impl<'a> Sender<'a> {
         let text = format!(
             "The message is {bytes} bytes when serialized which is larger than {limit} configuration."
         );
-        Exception::of(ErrorCode::MessageTooLarge, Some(&text))
+        Exception::from_code(ErrorCode::MessageTooLarge, Some(&text))
     }
 
     fn pause(&self) -> ToolResult {
-        self.serve_events();
+        self.poll_events();
         self.producer.context().check()?;
         sleep(BUSY_TICK);
         self.shutdown.check()
@@ -247,25 +253,26 @@ impl<'a> Sender<'a> {
 
     /// Returns when each record is acknowledged or reported, within `delivery.timeout.ms`.
     fn flush(&self) {
-        // With a timeout the crate's flush would wait for all of it, even after the last answer.
+        // Given a timeout, rdkafka's flush would wait it out even after the last response.
         while self.producer.flush(Duration::ZERO).is_err() {
             if self.producer.context().check().is_err() {
                 self.producer.purge(PurgeConfig::default().queue());
             }
             sleep(BUSY_TICK);
-            self.serve_events();
+            self.poll_events();
         }
     }
 
-    /// A poll takes one event, and does not say whether there was any.
-    fn serve_events(&self) {
+    /// Polls a fixed number of times: a poll handles one event and does not report whether it found
+    /// any.
+    fn poll_events(&self) {
         (0..EVENTS_PER_TICK).for_each(|_| self.producer.poll(Duration::ZERO));
     }
 }
 
-/// Asks often at first: librdkafka tries for its producer id at each answer, and otherwise only
-/// twice a second.
-fn watch_topic(producer: &BaseProducer<Monitor<Destination>>, max_age: Duration) {
+/// Refreshes the topic's metadata, frequently at first: librdkafka retries for a producer id on
+/// each response, and otherwise only twice a second.
+fn watch_topic(producer: &BaseProducer<ClientMonitor<Destination>>, max_age: Duration) {
     let monitor = producer.context();
     let mut interval = BUSY_TICK;
     loop {
@@ -279,7 +286,7 @@ fn watch_topic(producer: &BaseProducer<Monitor<Destination>>, max_age: Duration)
 }
 
 /// The bytes of key, value and headers on the wire.
-fn field_bytes(record: &Record<'_>, excess: usize) -> usize {
+fn field_bytes(record: &ParsedRecord<'_>, excess: usize) -> usize {
     let varint = |number: usize| (number * 2 + 1).ilog2() as usize / 7 + 1;
     let field = |length: usize| varint(length) + length;
     let length = |text: Option<&str>| text.map_or(0, str::len);

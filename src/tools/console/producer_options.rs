@@ -1,7 +1,10 @@
 //! The command line of `kafka-console-producer`.
 
 use super::reader::LineParser;
-use super::{add_pairs, complete_properties, deprecation, either, properties_file, unknown_class};
+use super::{
+    add_pairs, choose_option_name, complete_properties, deprecation_notice, properties_file,
+    unknown_class,
+};
 use crate::tools::admin::Bootstrap;
 use crate::tools::client::properties::ClientProperties;
 use crate::tools::options::{
@@ -68,9 +71,9 @@ impl ProducerOptions {
     pub fn parse(arguments: &[String], out: &mut Output) -> ToolResult<Self> {
         let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
         let topic = options.required("topic")?;
-        let file = either(&options, "command-config", "producer.config")?;
-        let pairs = either(&options, "command-property", "producer-property")?;
-        let reader_pairs = either(&options, "reader-property", "property")?;
+        let file = choose_option_name(&options, "command-config", "producer.config")?;
+        let pairs = choose_option_name(&options, "command-property", "producer-property")?;
+        let reader_pairs = choose_option_name(&options, "reader-property", "property")?;
         print_deprecations(&options, out)?;
         let bootstrap = bootstrap(&options)?;
 
@@ -98,7 +101,7 @@ fn print_deprecations(options: &Options, out: &mut Output) -> ToolResult {
         ["property", "reader-property"],
     ];
     for [old, new] in successors.into_iter().filter(|[old, _]| options.has(old)) {
-        writeln!(out, "Warning: {}", deprecation(old, new))?;
+        writeln!(out, "Warning: {}", deprecation_notice(old, new))?;
     }
     if options.has("max-partition-memory-bytes") {
         writeln!(

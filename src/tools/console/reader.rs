@@ -1,4 +1,4 @@
-//! Lines of input as records, by the rules of Kafka's `LineMessageReader`.
+//! Parses input lines into records, following Kafka's `LineMessageReader`.
 
 use std::io::{self, BufRead};
 
@@ -10,7 +10,7 @@ use crate::tools::client::properties::ClientProperties;
 use crate::tools::{Exception, ToolError, ToolResult};
 
 /// Splits input where Java's `readLine` does: at LF, CR and CRLF.
-pub struct Lines<R> {
+pub struct LineReader<R> {
     input: R,
     bytes_max: usize,
     line: Line,
@@ -20,16 +20,16 @@ pub struct Lines<R> {
 #[derive(Debug, Default)]
 pub struct Line {
     pub bytes: Vec<u8>,
-    /// How many more bytes the line had. They are not kept, since it is too long to be sent.
+    /// The number of bytes that were discarded because the line is too long to send.
     pub excess: usize,
 }
 
-impl<R: BufRead> Lines<R> {
+impl<R: BufRead> LineReader<R> {
     pub fn new(input: R, bytes_max: usize) -> Self {
         Self { input, bytes_max, line: Line::default(), follows_return: false }
     }
 
-    /// After an error, such as `WouldBlock`, the next call goes on in the same line.
+    /// After an error such as `WouldBlock`, the next call resumes the same line.
     pub fn read(&mut self) -> io::Result<Option<Line>> {
         loop {
             let buffer = self.input.fill_buf()?;
@@ -42,9 +42,9 @@ impl<R: BufRead> Lines<R> {
             }
             let end = buffer.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
             let length = end.unwrap_or(buffer.len());
-            let room = length.min(self.bytes_max - self.line.bytes.len());
-            self.line.bytes.extend_from_slice(&buffer[..room]);
-            self.line.excess += length - room;
+            let retained_bytes = length.min(self.bytes_max - self.line.bytes.len());
+            self.line.bytes.extend_from_slice(&buffer[..retained_bytes]);
+            self.line.excess += length - retained_bytes;
             self.follows_return = buffer.get(length) == Some(&b'\r');
             self.input.consume(length + usize::from(end.is_some()));
             if end.is_some() {
@@ -54,7 +54,7 @@ impl<R: BufRead> Lines<R> {
     }
 }
 
-pub struct Record<'a> {
+pub struct ParsedRecord<'a> {
     pub headers: Vec<Header<'a, &'a str>>,
     pub key: Option<&'a str>,
     pub value: Option<&'a str>,
@@ -79,7 +79,7 @@ const KEYS: &[&str] = &[
 ];
 
 /// Pairs of properties that would make a line ambiguous if they were equal.
-const CONTRASTS: &[[&str; 2]] = &[
+const DISTINCT_PROPERTIES: &[[&str; 2]] = &[
     ["headers.delimiter", "headers.separator"],
     ["headers.delimiter", "headers.key.separator"],
     ["headers.separator", "headers.key.separator"],
@@ -98,8 +98,10 @@ impl LineParser {
         properties.set_default("headers.key.separator", ":");
         let text = |key: &str| properties.verbatim(key).map(str::to_owned);
         let flag = |key: &str| properties.flag(key).unwrap_or(false);
-        if let Some([one, other]) = CONTRASTS.iter().find(|[one, other]| text(one) == text(other)) {
-            return Err(kafka_exception(format!("{one} and {other} may not be equal")).into());
+        if let Some([first, second]) =
+            DISTINCT_PROPERTIES.iter().find(|[first, second]| text(first) == text(second))
+        {
+            return Err(kafka_exception(format!("{first} and {second} may not be equal")).into());
         }
         let headers_separator = Regex::new(&text("headers.separator").unwrap_or_default())
             .map_err(|error| {
@@ -116,7 +118,7 @@ impl LineParser {
         })
     }
 
-    pub fn parse<'a>(&mut self, line: &'a str) -> Result<Record<'a>, Exception> {
+    pub fn parse<'a>(&mut self, line: &'a str) -> Result<ParsedRecord<'a>, Exception> {
         self.line_number += 1;
         let mut rest = line;
         let mut field = |separator: Option<&str>, name: &str| match separator
@@ -135,7 +137,7 @@ impl LineParser {
         let headers = field(self.headers_delimiter.as_deref(), "headers delimiter")?;
         let key = field(self.key_separator.as_deref(), "key separator")?;
         let headers = headers.map(|text| self.headers(text)).transpose()?.unwrap_or_default();
-        Ok(Record { headers, key, value: self.nullable(rest) })
+        Ok(ParsedRecord { headers, key, value: self.nullable(rest) })
     }
 
     fn headers<'a>(&self, text: &'a str) -> Result<Vec<Header<'a, &'a str>>, Exception> {
@@ -168,10 +170,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_end_at_every_kind_of_line_end_wherever_a_read_ends() {
+    fn all_line_endings_are_recognized_across_read_boundaries() {
         for capacity in 1..8 {
             let input = io::BufReader::with_capacity(capacity, &b"a\r\nb\r\rc\n\nlast"[..]);
-            let mut lines = Lines::new(input, 100);
+            let mut lines = LineReader::new(input, 100);
             let lines = std::iter::from_fn(|| lines.read().unwrap());
             let texts: Vec<_> = lines.map(|line| String::from_utf8(line.bytes).unwrap()).collect();
             assert_eq!(texts, ["a", "b", "", "c", "", "last"]);
@@ -179,8 +181,9 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_an_overlong_line_is_counted_and_not_kept() {
-        let mut lines = Lines::new(io::BufReader::with_capacity(3, &b"0123456789\nok\n"[..]), 4);
+    fn the_end_of_an_overlong_line_is_counted_and_discarded() {
+        let mut lines =
+            LineReader::new(io::BufReader::with_capacity(3, &b"0123456789\nok\n"[..]), 4);
         let long = lines.read().unwrap().unwrap();
         assert_eq!((&long.bytes[..], long.excess), (&b"0123"[..], 6));
         let short = lines.read().unwrap().unwrap();

@@ -1,4 +1,4 @@
-//! Signals, which give a console tool the time to flush and to commit, as a JVM's hooks do.
+//! Signal handling that lets a console tool flush and commit, like a JVM's shutdown hooks.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -9,14 +9,15 @@ use crate::env::{Files, Signals, TerminationSignal};
 use crate::tools::{ToolError, ToolResult};
 
 /// `timeout` and some shells send one signal twice: to the process, and to its group.
-const ECHO_TIME: Duration = Duration::from_millis(500);
-/// A tool whose output nobody takes, or whose broker is gone, must end all the same.
-const GRACE: Duration = Duration::from_secs(8);
+const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_millis(500);
+/// Limits shutdown, so that a tool exits even if its output is blocked or its broker is gone.
+const GRACE_PERIOD: Duration = Duration::from_secs(8);
 
-pub struct Shutdown(Arc<OnceLock<TerminationSignal>>);
+pub struct ShutdownSignal(Arc<OnceLock<TerminationSignal>>);
 
-impl Shutdown {
-    /// From now on the first signal is a request, and a second one ends the process.
+impl ShutdownSignal {
+    /// Installs the handlers. The first signal requests shutdown, and a second one exits the
+    /// process.
     pub fn watch() -> ToolResult<Self> {
         let failure = |error| ToolError::message(format!("Cannot watch for signals: {error}"));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -29,7 +30,7 @@ impl Shutdown {
         Ok(shutdown)
     }
 
-    /// Fails with the exit code of the signal once there has been one.
+    /// Fails with the signal's exit code once a signal has arrived.
     pub fn check(&self) -> ToolResult {
         self.0.get().map_or(Ok(()), |signal| Err(ToolError::Exit(signal.exit_code())))
     }
@@ -38,7 +39,7 @@ impl Shutdown {
 async fn await_signals(mut signals: Signals, request: &OnceLock<TerminationSignal>) {
     let signal = signals.next().await;
     let _ = request.set(signal);
-    let _ = timeout(ECHO_TIME, signals.next()).await;
-    let _ = timeout(GRACE, signals.next()).await;
+    let _ = timeout(DUPLICATE_SIGNAL_WINDOW, signals.next()).await;
+    let _ = timeout(GRACE_PERIOD, signals.next()).await;
     std::process::exit(signal.exit_code().into());
 }

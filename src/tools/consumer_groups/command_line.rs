@@ -1,4 +1,4 @@
-//! The options of the tool, and which of them go together.
+//! The options of `kafka-consumer-groups` and their valid combinations.
 
 use crate::tools::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, optional, value,
@@ -54,11 +54,11 @@ pub fn parse(arguments: &[String], out: &mut Output) -> ToolResult<Options> {
     if !options.has("validate-regex") {
         options.required("bootstrap-server")?;
     }
-    if let Some(mistake) = unavailable_option(&options).or_else(|| mistake_in_action(&options)) {
-        return Err(options.usage_error(mistake));
+    if let Some(error) = unavailable_option(&options).or_else(|| action_usage_error(&options)) {
+        return Err(options.usage_error(error));
     }
-    for (at, scenario) in SCENARIOS.iter().enumerate() {
-        options.exclude(scenario, &SCENARIOS[at + 1..])?;
+    for (index, scenario) in SCENARIOS.iter().enumerate() {
+        options.exclude(scenario, &SCENARIOS[index + 1..])?;
     }
     options.exclude("group", &["all-groups", "list"])?;
     options.exclude("topic", &["list", "describe"])?;
@@ -68,9 +68,9 @@ pub fn parse(arguments: &[String], out: &mut Output) -> ToolResult<Options> {
         return Err(options.usage_error(message));
     }
     if !options.has("reset-offsets") {
-        // Kafka's tool passes over these in silence, so scripts may have them.
-        let of_reset = SCENARIOS.iter().chain(&["dry-run", "execute", "export", "all-topics"]);
-        for name in of_reset.filter(|name| options.has(name)) {
+        // Kafka's tool silently ignores these, so existing scripts may pass them.
+        let reset_options = SCENARIOS.iter().chain(&["dry-run", "execute", "export", "all-topics"]);
+        for name in reset_options.filter(|name| options.has(name)) {
             out.warn(format!("Warning: --{name} has no effect without --reset-offsets."));
         }
     } else if options.count(&["dry-run", "execute"]) == 0 {
@@ -93,7 +93,7 @@ fn unavailable_option(options: &Options) -> Option<String> {
     Some(format!("Option(s) [{name}] are unavailable given other options on the command line"))
 }
 
-fn mistake_in_action(options: &Options) -> Option<String> {
+fn action_usage_error(options: &Options) -> Option<String> {
     let action = *ACTIONS.iter().find(|action| options.has(action))?;
     let rule = match action {
         "describe" | "delete" | "reset-offsets" if options.count(GROUP_SCOPES) == 0 => {
@@ -106,8 +106,8 @@ fn mistake_in_action(options: &Options) -> Option<String> {
             "does not take a value for [state]".into()
         }
         "delete" if options.has("topic") => {
-            let what = "topic-specific offset deletion from a consumer group";
-            return Some(format!("The consumer does not support {what}."));
+            let operation = "topic-specific offset deletion from a consumer group";
+            return Some(format!("The consumer does not support {operation}."));
         }
         "delete-offsets" if options.count(&["group", "topic"]) < 2 => {
             "takes the following options: [group], [topic]".into()

@@ -1,4 +1,4 @@
-//! `--delete` and `--delete-offsets`.
+//! `kafka-consumer-groups --delete` and `--delete-offsets`.
 
 use std::collections::BTreeMap;
 
@@ -7,27 +7,28 @@ use kafka_protocol::messages::offset_delete_request::{
 };
 use kafka_protocol::messages::{DeleteGroupsRequest, OffsetDeleteRequest};
 
-use super::partitions::{Selection, leaders};
+use super::partitions::{TopicSelection, fetch_leaders};
 use super::{WIDTH, or_dash, print_error};
 use crate::common::TopicPartition;
 use crate::protocol::error::ErrorCode;
-use crate::tools::admin::{Admin, Target, only_result, text, topic_name};
+use crate::tools::admin::{Admin, RequestTarget, single_result, str_bytes, topic_name};
 use crate::tools::columns::Columns;
 use crate::tools::options::Options;
 use crate::tools::{Exception, Output, ToolResult, java};
 
-type Outcomes = BTreeMap<TopicPartition, Result<(), Exception>>;
+type DeletionResults = BTreeMap<TopicPartition, Result<(), Exception>>;
 
 pub fn groups(admin: &mut Admin, ids: &[String], out: &mut Output) -> ToolResult {
-    let (mut successes, mut failures) = (Vec::new(), Vec::new());
+    let mut successes = Vec::new();
+    let mut failures = Vec::new();
     for id in ids {
         match delete_group(admin, id) {
             Ok(()) => successes.push(id),
             Err(exception) => failures.push((id, exception)),
         }
     }
-    java::hash_order(&mut successes, |id| java::string_hash(id));
-    java::hash_order(&mut failures, |(id, _)| java::string_hash(id));
+    java::sort_in_hash_order(&mut successes, |id| java::string_hash(id));
+    java::sort_in_hash_order(&mut failures, |(id, _)| java::string_hash(id));
     let names = java::join(successes.iter().map(|id| format!("'{id}'")), ", ");
     if failures.is_empty() {
         return writeln!(out, "Deletion of requested consumer groups ({names}) was successful.");
@@ -43,19 +44,20 @@ pub fn groups(admin: &mut Admin, ids: &[String], out: &mut Output) -> ToolResult
 }
 
 fn delete_group(admin: &mut Admin, id: &str) -> Result<(), Exception> {
-    let request = DeleteGroupsRequest::default().with_groups_names(vec![text(id).into()]);
-    let response = admin.call_until_settled(Target::GroupCoordinator(id), &request, |it| {
-        it.results.first().map(|result| result.error_code)
-    })?;
-    Exception::check(only_result(response.results)?.error_code, None)
+    let request = DeleteGroupsRequest::default().with_groups_names(vec![str_bytes(id).into()]);
+    let response =
+        admin.call_with_retries(RequestTarget::GroupCoordinator(id), &request, |it| {
+            it.results.first().map(|result| result.error_code)
+        })?;
+    Exception::check(single_result(response.results)?.error_code, None)
 }
 
 pub fn offsets(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolResult {
     let id = options.required("group")?;
-    let Selection { mut partitions, whole_topics } = Selection::parse(options)?;
-    let mut rows = Outcomes::new();
+    let TopicSelection { mut partitions, whole_topics } = TopicSelection::parse(options)?;
+    let mut rows = DeletionResults::new();
     for topic in whole_topics {
-        match leaders(admin, [topic]) {
+        match fetch_leaders(admin, [topic]) {
             Ok(leaders) => partitions.extend(leaders.into_keys()),
             Err(exception) => _ = rows.insert(TopicPartition::new(topic, -1), Err(exception)),
         }
@@ -63,12 +65,12 @@ pub fn offsets(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolRe
     partitions.sort();
     partitions.dedup();
     match delete_offsets(admin, id, &partitions) {
-        Ok(outcomes) => {
-            match outcomes.values().find_map(|outcome| outcome.as_ref().err()) {
+        Ok(results) => {
+            match results.values().find_map(|result| result.as_ref().err()) {
                 None => writeln!(out, "Request succeeded for deleting offsets from group {id}.")?,
                 Some(exception) => print_error(summary(exception), out)?,
             }
-            rows.extend(outcomes);
+            rows.extend(results);
         }
         Err(exception) => {
             print_error(summary(&exception), out)?;
@@ -78,9 +80,9 @@ pub fn offsets(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolRe
     let mut rows = Vec::from_iter(rows);
     rows.sort_by_cached_key(|(it, _)| format!("{}{}", it.topic, it.partition));
     let mut columns = Columns::new(&rows);
-    columns.growing("TOPIC", WIDTH, |(it, _)| &it.topic);
-    columns.fixed("PARTITION", 10, |(it, _)| or_dash(u32::try_from(it.partition).ok()));
-    columns.fixed("STATUS", WIDTH, |(_, outcome)| match outcome {
+    columns.add_growing("TOPIC", WIDTH, |(it, _)| &it.topic);
+    columns.add_fixed("PARTITION", 10, |(it, _)| or_dash(u32::try_from(it.partition).ok()));
+    columns.add_fixed("STATUS", WIDTH, |(_, result)| match result {
         Ok(()) => "Successful".to_owned(),
         Err(exception) => format!("Error: {exception}"),
     });
@@ -93,7 +95,7 @@ fn summary(exception: &Exception) -> String {
         code @ (ErrorCode::InvalidGroupId
         | ErrorCode::GroupIdNotFound
         | ErrorCode::GroupAuthorizationFailed
-        | ErrorCode::NonEmptyGroup) => Exception::of(code, None).message,
+        | ErrorCode::NonEmptyGroup) => Exception::from_code(code, None).message,
         ErrorCode::GroupSubscribedToTopic
         | ErrorCode::TopicAuthorizationFailed
         | ErrorCode::UnknownTopicOrPartition => {
@@ -103,29 +105,32 @@ fn summary(exception: &Exception) -> String {
     }
 }
 
-/// `partitions` are sorted.
+/// `partitions` must be sorted.
 fn delete_offsets(
     admin: &mut Admin,
     id: &str,
     partitions: &[TopicPartition],
-) -> Result<Outcomes, Exception> {
+) -> Result<DeletionResults, Exception> {
     let row = |index| OffsetDeleteRequestPartition::default().with_partition_index(index);
-    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| {
+    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
         OffsetDeleteRequestTopic::default()
-            .with_name(topic_name(&of_topic[0].topic))
-            .with_partitions(of_topic.iter().map(|it| row(it.partition)).collect())
+            .with_name(topic_name(&chunk[0].topic))
+            .with_partitions(chunk.iter().map(|it| row(it.partition)).collect())
     });
-    let request =
-        OffsetDeleteRequest::default().with_group_id(text(id).into()).with_topics(topics.collect());
+    let request = OffsetDeleteRequest::default()
+        .with_group_id(str_bytes(id).into())
+        .with_topics(topics.collect());
     let response =
-        admin.call_until_settled(Target::GroupCoordinator(id), &request, |it| [it.error_code])?;
+        admin.call_with_retries(RequestTarget::GroupCoordinator(id), &request, |it| {
+            [it.error_code]
+        })?;
     Exception::check(response.error_code, None)?;
-    let mut outcomes = Outcomes::new();
+    let mut results = DeletionResults::new();
     for topic in &response.topics {
         for row in &topic.partitions {
             let partition = TopicPartition::new(topic.name.as_str(), row.partition_index);
-            outcomes.insert(partition, Exception::check(row.error_code, None));
+            results.insert(partition, Exception::check(row.error_code, None));
         }
     }
-    Ok(outcomes)
+    Ok(results)
 }

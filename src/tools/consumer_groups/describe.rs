@@ -1,20 +1,22 @@
-//! `--describe` with its three views.
+//! `kafka-consumer-groups --describe`: the offsets, members and state views.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::group::{self, Group, Member};
-use super::partitions::{leaders, offsets_at};
+use super::group::{self, GroupDetails, MemberDetails};
+use super::partitions::{fetch_leaders, offsets_at};
 use super::{WIDTH, or_dash, print_error, unchecked_call};
 use crate::common::{Offset, TopicPartition};
-use crate::tools::admin::{Admin, LATEST, Node, Target};
+use crate::tools::admin::{Admin, LATEST, Node, RequestTarget};
 use crate::tools::columns::Columns;
 use crate::tools::options::Options;
 use crate::tools::{Exception, Output, ToolResult, java};
 
 pub fn run(admin: &mut Admin, ids: &[String], options: &Options, out: &mut Output) -> ToolResult {
-    let groups = ids.iter().map(|id| group::describe(admin, id).map_err(Exception::in_execution));
-    let mut groups = groups.collect::<Result<Vec<Group>, _>>()?;
+    let groups = ids
+        .iter()
+        .map(|id| group::describe(admin, id).map_err(Exception::into_execution_exception));
+    let mut groups = groups.collect::<Result<Vec<GroupDetails>, _>>()?;
     groups.sort_by(|a, b| a.id.encode_utf16().cmp(b.id.encode_utf16()));
     let is_verbose = options.has("verbose");
     for group in &groups {
@@ -22,7 +24,8 @@ pub fn run(admin: &mut Admin, ids: &[String], options: &Options, out: &mut Outpu
         match group.state.as_str() {
             "Stable" => {}
             "Empty" => out.warn(format!("\nConsumer group '{id}' has no active members.")),
-            // Brokers before Kafka 4.0 answer so, and not with an error.
+            // Brokers before Kafka 4.0 report an unknown group as dead instead of returning an
+            // error.
             "Dead" => {
                 print_error(format!("Consumer group '{id}' does not exist."), out)?;
                 continue;
@@ -32,34 +35,38 @@ pub fn run(admin: &mut Admin, ids: &[String], options: &Options, out: &mut Outpu
         if options.has("members") {
             print_members(group, is_verbose, out)?;
         } else if options.has("state") {
-            print_state(group, &admin.node(Target::GroupCoordinator(id))?, is_verbose, out)?;
+            print_state(group, &admin.node(RequestTarget::GroupCoordinator(id))?, is_verbose, out)?;
         } else {
-            print_positions(id, &positions(admin, group)?, is_verbose, out)?;
+            print_positions(id, &fetch_positions(admin, group)?, is_verbose, out)?;
         }
     }
     Ok(())
 }
 
-/// Where a group stands in one partition.
-struct Position<'a> {
+/// A group's progress in one partition.
+struct PartitionPosition<'a> {
     partition: TopicPartition,
-    owner: Option<&'a Member>,
+    owner: Option<&'a MemberDetails>,
     offset: Option<Offset>,
     leader_epoch: Option<i32>,
     log_end: Option<Offset>,
 }
 
-/// The partitions of the members, of the busiest first, and then those that only have an offset.
-fn positions<'a>(admin: &mut Admin, group: &'a Group) -> Result<Vec<Position<'a>>, Exception> {
-    let commits = group::commits(admin, &group.id).map_err(unchecked_call)?;
-    let position = |partition: &TopicPartition, owner| Position {
+/// Lists assigned partitions, largest assignment first, then those that only have a committed
+/// offset.
+fn fetch_positions<'a>(
+    admin: &mut Admin,
+    group: &'a GroupDetails,
+) -> Result<Vec<PartitionPosition<'a>>, Exception> {
+    let commits = group::fetch_offsets(admin, &group.id).map_err(unchecked_call)?;
+    let position = |partition: &TopicPartition, owner| PartitionPosition {
         partition: partition.clone(),
         owner,
         offset: commits.get(partition).map(|commit| commit.offset),
         leader_epoch: commits.get(partition).and_then(|commit| commit.leader_epoch),
         log_end: None,
     };
-    let mut members: Vec<&Member> = group.members.iter().collect();
+    let mut members: Vec<&MemberDetails> = group.members.iter().collect();
     members.sort_by_key(|member| Reverse(member.assignment.len()));
     let mut positions = Vec::new();
     for &member in &members {
@@ -71,7 +78,7 @@ fn positions<'a>(admin: &mut Admin, group: &'a Group) -> Result<Vec<Position<'a>
 
     let partitions = positions.iter().map(|it| &it.partition);
     let leaders =
-        leaders(admin, partitions.clone().map(|it| &*it.topic)).map_err(unchecked_call)?;
+        fetch_leaders(admin, partitions.clone().map(|it| &*it.topic)).map_err(unchecked_call)?;
     let with_leader = partitions.filter(|it| leaders.get(it).is_some_and(Option::is_some));
     let ends = offsets_at(admin, &with_leader.cloned().collect::<Vec<_>>(), LATEST)?;
     positions.iter_mut().for_each(|it| it.log_end = ends.get(&it.partition).copied());
@@ -80,68 +87,68 @@ fn positions<'a>(admin: &mut Admin, group: &'a Group) -> Result<Vec<Position<'a>
 
 fn print_positions(
     id: &str,
-    positions: &[Position<'_>],
+    positions: &[PartitionPosition<'_>],
     is_verbose: bool,
     out: &mut Output,
 ) -> ToolResult {
     if positions.is_empty() {
         return Ok(());
     }
-    let lag = |it: &Position<'_>| it.log_end?.checked_sub(it.offset?);
+    let lag = |it: &PartitionPosition<'_>| it.log_end?.checked_sub(it.offset?);
     let mut columns = Columns::new(positions);
-    columns.growing("GROUP", WIDTH, |_| id);
-    columns.growing("TOPIC", WIDTH, |it| &it.partition.topic);
-    columns.fixed("PARTITION", 10, |it| it.partition.partition);
+    columns.add_growing("GROUP", WIDTH, |_| id);
+    columns.add_growing("TOPIC", WIDTH, |it| &it.partition.topic);
+    columns.add_fixed("PARTITION", 10, |it| it.partition.partition);
     if is_verbose {
-        columns.fixed("LEADER-EPOCH", WIDTH, |it| or_dash(it.leader_epoch));
+        columns.add_fixed("LEADER-EPOCH", WIDTH, |it| or_dash(it.leader_epoch));
     }
-    columns.fixed("CURRENT-OFFSET", WIDTH, |it| or_dash(it.offset));
-    columns.fixed("LOG-END-OFFSET", WIDTH, |it| or_dash(it.log_end));
-    columns.fixed("LAG", WIDTH, |it| or_dash(lag(it)));
-    columns.growing("CONSUMER-ID", WIDTH, |it| or_dash(it.owner.map(|owner| &owner.id)));
-    columns.growing("HOST", WIDTH, |it| or_dash(it.owner.map(|owner| &owner.host)));
-    columns.fixed("CLIENT-ID", 0, |it| or_dash(it.owner.map(|owner| &owner.client_id)));
+    columns.add_fixed("CURRENT-OFFSET", WIDTH, |it| or_dash(it.offset));
+    columns.add_fixed("LOG-END-OFFSET", WIDTH, |it| or_dash(it.log_end));
+    columns.add_fixed("LAG", WIDTH, |it| or_dash(lag(it)));
+    columns.add_growing("CONSUMER-ID", WIDTH, |it| or_dash(it.owner.map(|owner| &owner.id)));
+    columns.add_growing("HOST", WIDTH, |it| or_dash(it.owner.map(|owner| &owner.host)));
+    columns.add_fixed("CLIENT-ID", 0, |it| or_dash(it.owner.map(|owner| &owner.client_id)));
     writeln!(out)?;
     columns.print(out)
 }
 
-fn print_members(group: &Group, is_verbose: bool, out: &mut Output) -> ToolResult {
+fn print_members(group: &GroupDetails, is_verbose: bool, out: &mut Output) -> ToolResult {
     let mut columns = Columns::new(&group.members);
-    columns.growing("GROUP", WIDTH, |_| &group.id);
-    columns.growing("CONSUMER-ID", WIDTH, |it| &it.id);
+    columns.add_growing("GROUP", WIDTH, |_| &group.id);
+    columns.add_growing("CONSUMER-ID", WIDTH, |it| &it.id);
     if group.members.iter().any(|it| !it.instance_id.is_empty()) {
-        columns.fitting("GROUP-INSTANCE-ID", |it| &it.instance_id);
+        columns.add_fitted("GROUP-INSTANCE-ID", |it| &it.instance_id);
     }
-    columns.growing("HOST", WIDTH, |it| &it.host);
-    columns.growing("CLIENT-ID", WIDTH, |it| &it.client_id);
+    columns.add_growing("HOST", WIDTH, |it| &it.host);
+    columns.add_growing("CLIENT-ID", WIDTH, |it| &it.client_id);
     // Kafka prints the space after this column even where it is the last.
-    columns.fixed("#PARTITIONS", WIDTH + usize::from(!is_verbose), |it| it.assignment.len());
+    columns.add_fixed("#PARTITIONS", WIDTH + usize::from(!is_verbose), |it| it.assignment.len());
     if is_verbose {
-        columns.fixed("CURRENT-EPOCH", WIDTH, |it| or_dash(it.epoch));
-        columns.growing("CURRENT-ASSIGNMENT", 20, |it| assignment_text(&it.assignment));
-        columns.fixed("TARGET-EPOCH", WIDTH, |_| or_dash(group.target_epoch));
-        columns.growing("TARGET-ASSIGNMENT", 20, |it| assignment_text(&it.target));
+        columns.add_fixed("CURRENT-EPOCH", WIDTH, |it| or_dash(it.epoch));
+        columns.add_growing("CURRENT-ASSIGNMENT", 20, |it| assignment_text(&it.assignment));
+        columns.add_fixed("TARGET-EPOCH", WIDTH, |_| or_dash(group.target_epoch));
+        columns.add_growing("TARGET-ASSIGNMENT", 20, |it| assignment_text(&it.target));
         let protocols: BTreeSet<_> = group.members.iter().filter_map(|it| it.is_upgraded).collect();
         if protocols.len() > 1 {
-            columns.fixed("UPGRADED", 0, |it| or_dash(it.is_upgraded));
+            columns.add_fixed("UPGRADED", 0, |it| or_dash(it.is_upgraded));
         }
     }
     writeln!(out)?;
     columns.print(out)
 }
 
-/// As in `orders:0,1;payments:2`.
+/// Formats an assignment like `orders:0,1;payments:2`.
 fn assignment_text(assignment: &BTreeSet<TopicPartition>) -> String {
     let partitions = Vec::from_iter(assignment);
-    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| {
-        let indexes = java::join(of_topic.iter().map(|it| it.partition), ",");
-        format!("{}:{indexes}", of_topic[0].topic)
+    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
+        let indexes = java::join(chunk.iter().map(|it| it.partition), ",");
+        format!("{}:{indexes}", chunk[0].topic)
     });
     or_dash((!partitions.is_empty()).then(|| java::join(BTreeSet::from_iter(topics), ";")))
 }
 
 fn print_state(
-    group: &Group,
+    group: &GroupDetails,
     coordinator: &Node,
     is_verbose: bool,
     out: &mut Output,
@@ -149,15 +156,15 @@ fn print_state(
     let Node { id, host, port, .. } = coordinator;
     let assignor = Some(&group.assignor).filter(|name| !name.is_empty());
     let mut columns = Columns::new(std::slice::from_ref(group));
-    columns.growing("GROUP", WIDTH, |it| &it.id);
-    columns.growing("COORDINATOR (ID)", 25, |_| format!("{host}:{port}  ({id})"));
-    columns.fixed("ASSIGNMENT-STRATEGY", 20, |_| or_dash(assignor));
-    columns.fixed("STATE", 20, |it| &it.state);
+    columns.add_growing("GROUP", WIDTH, |it| &it.id);
+    columns.add_growing("COORDINATOR (ID)", 25, |_| format!("{host}:{port}  ({id})"));
+    columns.add_fixed("ASSIGNMENT-STRATEGY", 20, |_| or_dash(assignor));
+    columns.add_fixed("STATE", 20, |it| &it.state);
     if is_verbose {
-        columns.fixed("GROUP-EPOCH", WIDTH, |it| or_dash(it.epoch));
-        columns.fixed("TARGET-ASSIGNMENT-EPOCH", 25, |it| or_dash(it.target_epoch));
+        columns.add_fixed("GROUP-EPOCH", WIDTH, |it| or_dash(it.epoch));
+        columns.add_fixed("TARGET-ASSIGNMENT-EPOCH", 25, |it| or_dash(it.target_epoch));
     }
-    columns.fixed("#MEMBERS", 0, |it| it.members.len());
+    columns.add_fixed("#MEMBERS", 0, |it| it.members.len());
     writeln!(out)?;
     columns.print(out)
 }

@@ -1,4 +1,4 @@
-//! What a coordinator knows of a group, in one form for the classic and the consumer protocol.
+//! Fetches a group's description and offsets, in one form for the classic and consumer protocols.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,22 +11,22 @@ use kafka_protocol::messages::{
 use crate::common::{Offset, TopicPartition};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::records::consumer_protocol::ConsumerProtocolAssignment;
-use crate::tools::admin::{Admin, Target, only_result, text};
+use crate::tools::admin::{Admin, RequestTarget, single_result, str_bytes};
 use crate::tools::{Exception, groups};
 
 /// Epochs and targets exist only in the consumer protocol.
 #[derive(Default)]
-pub struct Group {
+pub struct GroupDetails {
     pub id: String,
     pub state: String,
     pub assignor: String,
     pub epoch: Option<i32>,
     pub target_epoch: Option<i32>,
-    pub members: Vec<Member>,
+    pub members: Vec<MemberDetails>,
 }
 
 #[derive(Default)]
-pub struct Member {
+pub struct MemberDetails {
     pub id: String,
     pub instance_id: String,
     pub client_id: String,
@@ -38,33 +38,35 @@ pub struct Member {
     pub is_upgraded: Option<bool>,
 }
 
-pub struct Commit {
+pub struct GroupOffset {
     pub offset: Offset,
     pub leader_epoch: Option<i32>,
 }
 
-pub fn describe(admin: &mut Admin, id: &str) -> Result<Group, Exception> {
+pub fn describe(admin: &mut Admin, id: &str) -> Result<GroupDetails, Exception> {
     match describe_consumer_group(admin, id) {
         Err(first) if first.is(ErrorCode::UnsupportedVersion) => describe_classic_group(admin, id),
-        // The first refusal says more: that a share group is not a consumer group, for instance.
+        // The first error is more specific, for example that a share group is not a consumer group.
         Err(first) if first.is(ErrorCode::GroupIdNotFound) => describe_classic_group(admin, id)
             .map_err(|second| if second.code == first.code { first } else { second }),
         result => result,
     }
 }
 
-fn describe_consumer_group(admin: &mut Admin, id: &str) -> Result<Group, Exception> {
-    let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(id).into()]);
-    let response = admin.call_until_settled(Target::GroupCoordinator(id), &request, |it| {
-        it.groups.first().map(|group| group.error_code)
-    })?;
-    let group = only_result(response.groups)?;
+fn describe_consumer_group(admin: &mut Admin, id: &str) -> Result<GroupDetails, Exception> {
+    let request =
+        ConsumerGroupDescribeRequest::default().with_group_ids(vec![str_bytes(id).into()]);
+    let response =
+        admin.call_with_retries(RequestTarget::GroupCoordinator(id), &request, |it| {
+            it.groups.first().map(|group| group.error_code)
+        })?;
+    let group = single_result(response.groups)?;
     Exception::check(group.error_code, group.error_message.as_deref())?;
     let partitions = |assignment: &Assignment| {
         let topics = assignment.topic_partitions.iter();
         topics.flat_map(|it| partitions_of(&it.topic_name, &it.partitions)).collect()
     };
-    let members = group.members.iter().map(|member| Member {
+    let members = group.members.iter().map(|member| MemberDetails {
         id: member.member_id.to_string(),
         instance_id: member.instance_id.as_deref().unwrap_or_default().to_owned(),
         client_id: member.client_id.to_string(),
@@ -74,7 +76,7 @@ fn describe_consumer_group(admin: &mut Admin, id: &str) -> Result<Group, Excepti
         epoch: Some(member.member_epoch),
         is_upgraded: (member.member_type >= 0).then_some(member.member_type == 1),
     });
-    Ok(Group {
+    Ok(GroupDetails {
         id: id.to_owned(),
         state: group.group_state.to_string(),
         assignor: group.assignor_name.to_string(),
@@ -84,27 +86,28 @@ fn describe_consumer_group(admin: &mut Admin, id: &str) -> Result<Group, Excepti
     })
 }
 
-fn describe_classic_group(admin: &mut Admin, id: &str) -> Result<Group, Exception> {
-    let request = DescribeGroupsRequest::default().with_groups(vec![text(id).into()]);
-    let response = admin.call_until_settled(Target::GroupCoordinator(id), &request, |it| {
-        it.groups.first().map(|group| group.error_code)
-    })?;
-    let group = only_result(response.groups)?;
+fn describe_classic_group(admin: &mut Admin, id: &str) -> Result<GroupDetails, Exception> {
+    let request = DescribeGroupsRequest::default().with_groups(vec![str_bytes(id).into()]);
+    let response =
+        admin.call_with_retries(RequestTarget::GroupCoordinator(id), &request, |it| {
+            it.groups.first().map(|group| group.error_code)
+        })?;
+    let group = single_result(response.groups)?;
     Exception::check(group.error_code, group.error_message.as_deref())?;
-    if !groups::is_of_consumers(&group.protocol_type) {
+    if !groups::is_consumer_protocol(&group.protocol_type) {
         let message = format!("GroupId {id} is not a consumer group ({}).", group.protocol_type);
         return Err(Exception::new("java.lang.IllegalArgumentException", message));
     }
-    Ok(Group {
+    Ok(GroupDetails {
         id: id.to_owned(),
         state: group.group_state.to_string(),
         assignor: group.protocol_data.to_string(),
         members: group.members.iter().map(classic_member).collect::<Result<_, _>>()?,
-        ..Group::default()
+        ..GroupDetails::default()
     })
 }
 
-fn classic_member(member: &DescribedGroupMember) -> Result<Member, Exception> {
+fn classic_member(member: &DescribedGroupMember) -> Result<MemberDetails, Exception> {
     let assignment = match &member.member_assignment[..] {
         [] => ConsumerProtocolAssignment::default(),
         bytes => ConsumerProtocolAssignment::parse(bytes).map_err(|error| {
@@ -113,13 +116,13 @@ fn classic_member(member: &DescribedGroupMember) -> Result<Member, Exception> {
         })?,
     };
     let topics = assignment.assigned_partitions.iter();
-    Ok(Member {
+    Ok(MemberDetails {
         id: member.member_id.to_string(),
         instance_id: member.group_instance_id.as_deref().unwrap_or_default().to_owned(),
         client_id: member.client_id.to_string(),
         host: member.client_host.to_string(),
         assignment: topics.flat_map(|it| partitions_of(&it.topic, &it.partitions)).collect(),
-        ..Member::default()
+        ..MemberDetails::default()
     })
 }
 
@@ -127,11 +130,15 @@ fn partitions_of(topic: &str, indexes: &[i32]) -> impl Iterator<Item = TopicPart
     indexes.iter().map(move |index| TopicPartition::new(topic, *index))
 }
 
-pub fn commits(admin: &mut Admin, id: &str) -> Result<BTreeMap<TopicPartition, Commit>, Exception> {
+pub fn fetch_offsets(
+    admin: &mut Admin,
+    id: &str,
+) -> Result<BTreeMap<TopicPartition, GroupOffset>, Exception> {
     // Later versions only add batches of groups, in another layout.
     const VERSION: i16 = 7;
-    let request = OffsetFetchRequest::default().with_group_id(text(id).into()).with_topics(None);
-    let target = Target::GroupCoordinator(id);
+    let request =
+        OffsetFetchRequest::default().with_group_id(str_bytes(id).into()).with_topics(None);
+    let target = RequestTarget::GroupCoordinator(id);
     let response = admin.call_up_to_version(target, &request, VERSION, |it| [it.error_code])?;
     Exception::check(response.error_code, None)?;
     let mut commits = BTreeMap::new();
@@ -139,7 +146,7 @@ pub fn commits(admin: &mut Admin, id: &str) -> Result<BTreeMap<TopicPartition, C
         for row in topic.partitions.iter().filter(|row| row.committed_offset >= 0) {
             let leader_epoch = Some(row.committed_leader_epoch).filter(|epoch| *epoch >= 0);
             let partition = TopicPartition::new(topic.name.as_str(), row.partition_index);
-            commits.insert(partition, Commit { offset: row.committed_offset, leader_epoch });
+            commits.insert(partition, GroupOffset { offset: row.committed_offset, leader_epoch });
         }
     }
     Ok(commits)

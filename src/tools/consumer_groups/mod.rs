@@ -16,7 +16,7 @@ use kafka_protocol::messages::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
-use super::admin::{Admin, text};
+use super::admin::{Admin, str_bytes};
 use super::columns::{Columns, width};
 use super::options::Options;
 use super::{Exception, Output, ToolError, ToolResult, groups, java};
@@ -26,7 +26,7 @@ const TYPES: &[&str] = &["Consumer", "Classic"];
 #[rustfmt::skip]
 const STATES: &[&str] =
     &["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty", "Assigning", "Reconciling"];
-/// The least width of most columns.
+/// The minimum width of most columns.
 const WIDTH: usize = 15;
 
 /// Like Kafka's tool, this one exits with 1 only for a mistake in the command line. Any other
@@ -48,7 +48,7 @@ fn run(options: &Options, out: &mut Output) -> ToolResult {
     if let Some(regex) = options.value("validate-regex")? {
         return match check_subscription_pattern(regex) {
             Ok(()) => writeln!(out, "The regular expression `{regex}` is valid."),
-            Err(fault) => writeln!(out, "The regular expression `{regex}` is invalid: {fault}."),
+            Err(error) => writeln!(out, "The regular expression `{regex}` is invalid: {error}."),
         };
     }
     let admin = &mut Admin::from_options(options).map_err(|error| match error {
@@ -75,7 +75,7 @@ fn run(options: &Options, out: &mut Output) -> ToolResult {
     }
 }
 
-/// Those of `--group`, or else all, in the order of Java's hash map.
+/// Returns the `--group` values, or else all consumer groups, in Java's hash order.
 fn group_ids(admin: &mut Admin, options: &Options) -> Result<Vec<String>, Exception> {
     if !options.has("group") {
         let groups = list(admin, &ListGroupsRequest::default()).map_err(unchecked)?;
@@ -83,20 +83,20 @@ fn group_ids(admin: &mut Admin, options: &Options) -> Result<Vec<String>, Except
     }
     let distinct: indexmap::IndexSet<&str> = options.values("group").into_iter().collect();
     let mut ids: Vec<String> = distinct.into_iter().map(str::to_owned).collect();
-    java::hash_order(&mut ids, |id| java::string_hash(id));
+    java::sort_in_hash_order(&mut ids, |id| java::string_hash(id));
     Ok(ids)
 }
 
 fn list(admin: &mut Admin, request: &ListGroupsRequest) -> Result<Vec<ListedGroup>, Exception> {
-    groups::list(admin, request, |group| groups::is_of_consumers(&group.protocol_type))
-        .map_err(Exception::in_execution)
+    groups::list(admin, request, |group| groups::is_consumer_protocol(&group.protocol_type))
+        .map_err(Exception::into_execution_exception)
 }
 
 fn list_with_details(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolResult {
     let filter = |option: &str, noun: &str, names: &[&'static str]| -> ToolResult<Vec<StrBytes>> {
         let list = options.value(option)?.unwrap_or_default();
         let words = list.split_terminator(',');
-        let filter = words.map(|word| groups::spelling(names, word.trim()).map(text));
+        let filter = words.map(|word| groups::canonical_name(names, word.trim()).map(str_bytes));
         filter.collect::<Option<_>>().ok_or_else(|| {
             let names = names.join(", ");
             options
@@ -107,15 +107,15 @@ fn list_with_details(admin: &mut Admin, options: &Options, out: &mut Output) -> 
         .with_types_filter(filter("type", "types", TYPES)?)
         .with_states_filter(filter("state", "state", STATES)?);
     let groups = list(admin, &request)?;
-    let name = |names, word| groups::spelling(names, word).unwrap_or("Unknown");
+    let name = |names, word| groups::canonical_name(names, word).unwrap_or("Unknown");
     let widest = groups.iter().map(|group| width(&group.group_id)).fold(WIDTH, usize::max);
     let mut columns = Columns::new(&groups);
-    columns.fixed("GROUP", widest + 10, |group| group.group_id.as_str());
+    columns.add_fixed("GROUP", widest + 10, |group| group.group_id.as_str());
     if options.has("type") {
-        columns.fixed("TYPE", 20, |group| name(TYPES, group.group_type.as_str()));
+        columns.add_fixed("TYPE", 20, |group| name(TYPES, group.group_type.as_str()));
     }
     if options.has("state") {
-        columns.fixed("STATE", 20, |group| name(STATES, group.group_state.as_str()));
+        columns.add_fixed("STATE", 20, |group| name(STATES, group.group_state.as_str()));
     }
     columns.print(out)
 }
@@ -128,12 +128,12 @@ fn or_dash(value: Option<impl Display>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// Where Kafka's tool rethrows a checked exception, the name of that shows in the line on stdout.
+/// Wraps a checked exception as Kafka's tool does, which makes its class name appear on stdout.
 fn unchecked(cause: Exception) -> Exception {
     Exception::new("java.lang.RuntimeException", cause)
 }
 
-/// The same for the failure of a call to the cluster.
+/// Like [`unchecked`], for a failed admin call.
 fn unchecked_call(cause: Exception) -> Exception {
-    unchecked(cause.in_execution())
+    unchecked(cause.into_execution_exception())
 }

@@ -12,13 +12,13 @@ pub type Offsets = BTreeMap<TopicPartition, Offset>;
 
 /// The values of `--topic`.
 #[derive(Default)]
-pub struct Selection<'a> {
-    /// From values such as `orders:0,1`.
+pub struct TopicSelection<'a> {
+    /// Explicit partitions, from values such as `orders:0,1`.
     pub partitions: Vec<TopicPartition>,
     pub whole_topics: Vec<&'a str>,
 }
 
-impl<'a> Selection<'a> {
+impl<'a> TopicSelection<'a> {
     pub fn parse(options: &'a Options) -> ToolResult<Self> {
         let mut selection = Self::default();
         for value in options.values("topic") {
@@ -45,7 +45,7 @@ impl<'a> Selection<'a> {
 }
 
 /// Every partition of these topics with its leader, if it has one. All topics must exist.
-pub fn leaders<'a>(
+pub fn fetch_leaders<'a>(
     admin: &mut Admin,
     topics: impl IntoIterator<Item = &'a str>,
 ) -> Result<BTreeMap<TopicPartition, Option<i32>>, Exception> {
@@ -61,7 +61,7 @@ pub fn leaders<'a>(
     Ok(leaders)
 }
 
-/// Has an entry for every partition, or fails.
+/// Looks up the offset at `timestamp` in every partition, and fails if any lookup does.
 pub fn offsets_at(
     admin: &mut Admin,
     partitions: &[TopicPartition],

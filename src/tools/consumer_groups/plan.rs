@@ -1,4 +1,4 @@
-//! New offsets as lines of CSV: what `--export` writes and `--from-file` reads.
+//! The CSV reset plan that `--export` writes and `--from-file` reads.
 
 use crate::common::{Offset, TopicPartition};
 use crate::tools::Exception;
@@ -33,16 +33,18 @@ impl NewOffset {
 pub fn parse(text: &str, only_group: Option<&str>) -> Result<Vec<NewOffset>, Exception> {
     let lines = text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
     let form = if only_group.is_some() { "[group,]" } else { "group," };
-    let refusal = |number: usize| {
+    let invalid_line = |number: usize| {
         let message = format!("Line {number} of the file is not {form}topic,partition,offset");
         Exception::new("java.io.IOException", message)
     };
     lines
-        .map(|(line, at)| NewOffset::from_csv(line, only_group).ok_or_else(|| refusal(at)))
+        .map(|(line, line_number)| {
+            NewOffset::from_csv(line, only_group).ok_or_else(|| invalid_line(line_number))
+        })
         .collect()
 }
 
-/// Kafka writes with Jackson, which quotes whatever is long or has a character up to the comma.
+/// Quotes like Jackson, which Kafka uses: long fields, and fields with a character at or below `,`.
 fn quote(field: &str) -> String {
     if width(field) > 24 || field.chars().any(|character| character <= ',') {
         format!("\"{}\"", field.replace('"', "\"\""))
@@ -70,10 +72,10 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_line_is_named_by_its_number() {
+    fn a_parse_error_includes_the_line_number() {
         for line in ["g,t,0", "g,t,0,", "g,t,0,-1", "t,0,1", "g;t;0;1"] {
-            let refusal = parse(&format!("g,t,0,1\r\n\r\n{line}\r\n"), None).unwrap_err();
-            assert!(refusal.message.starts_with("Line 3 "), "{line}");
+            let error = parse(&format!("g,t,0,1\r\n\r\n{line}\r\n"), None).unwrap_err();
+            assert!(error.message.starts_with("Line 3 "), "{line}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `--reset-offsets`.
+//! `kafka-consumer-groups --reset-offsets`: computes new offsets and optionally commits them.
 
 use indexmap::IndexSet;
 use kafka_protocol::messages::offset_commit_request::{
@@ -7,19 +7,19 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::command_line::{SCENARIOS, in_brackets};
-use super::partitions::{Offsets, Selection, leaders, offsets_at};
+use super::partitions::{Offsets, TopicSelection, fetch_leaders, offsets_at};
 use super::plan::{self, NewOffset};
 use super::{WIDTH, group, print_error, time, unchecked, unchecked_call};
 use crate::common::{NO_OFFSET, Offset, TopicPartition};
 use crate::protocol::error::ErrorCode;
-use crate::tools::admin::{Admin, EARLIEST, LATEST, Target, text, topic_name};
+use crate::tools::admin::{Admin, EARLIEST, LATEST, RequestTarget, str_bytes, topic_name};
 use crate::tools::client::properties::read_text;
 use crate::tools::columns::{Columns, width};
 use crate::tools::options::Options;
 use crate::tools::{Exception, Output, ToolResult, java};
 
-/// Where the offsets are to go.
-enum Scenario {
+/// How the new offsets are chosen.
+enum ResetScenario {
     Earliest,
     Latest,
     Current,
@@ -29,7 +29,7 @@ enum Scenario {
     Plan(Vec<NewOffset>),
 }
 
-impl Scenario {
+impl ResetScenario {
     fn parse(options: &Options) -> ToolResult<Self> {
         Ok(if options.has("to-earliest") {
             Self::Earliest
@@ -42,9 +42,9 @@ impl Scenario {
         } else if let Some(distance) = options.number("shift-by")? {
             Self::Shift(distance)
         } else if let Some(text) = options.value("to-datetime")? {
-            Self::Time(time::of_datetime(text).map_err(unchecked)?)
+            Self::Time(time::parse_datetime(text).map_err(unchecked)?)
         } else if let Some(text) = options.value("by-duration")? {
-            Self::Time(time::of_age(text)?)
+            Self::Time(time::parse_duration_ago(text)?)
         } else if let Some(path) = options.value("from-file")? {
             let text = read_text(path).map_err(unchecked)?;
             Self::Plan(plan::parse(&text, only_group(options))?)
@@ -70,41 +70,42 @@ pub fn run(admin: &mut Admin, ids: &[String], options: &Options, out: &mut Outpu
     if let Some(name) = wider_scope.filter(|_| options.has("topic")) {
         out.warn(format!("Warning: --topic does not narrow what --{name} resets."));
     }
-    let scenario = Scenario::parse(options)?;
-    // Kafka's tool works through a copy of its map of groups, which is just big enough.
-    let mut turns = Vec::from_iter(ids.iter().enumerate());
-    java::hash_order_with_capacity(&mut turns, ids.len() * 4 / 3 + 1, |(_, id)| {
+    let scenario = ResetScenario::parse(options)?;
+    // Kafka's tool iterates over an exactly sized copy of its group map, which changes the order.
+    let mut reset_order = Vec::from_iter(ids.iter().enumerate());
+    java::sort_in_sized_hash_order(&mut reset_order, ids.len() * 4 / 3 + 1, |(_, id)| {
         java::string_hash(id)
     });
-    let mut by_place = std::collections::BTreeMap::new();
-    for (place, id) in turns {
-        by_place.insert(place, Reset { admin, id, options, out }.run(&scenario)?);
+    let mut rows_by_index = std::collections::BTreeMap::new();
+    for (index, id) in reset_order {
+        rows_by_index.insert(index, GroupReset { admin, id, options, out }.run(&scenario)?);
     }
-    let rows: Vec<NewOffset> = by_place.into_values().flatten().collect();
+    let rows: Vec<NewOffset> = rows_by_index.into_values().flatten().collect();
     if options.has("export") || ids.is_empty() {
         let with_group = only_group(options).is_none();
         rows.iter().try_for_each(|row| writeln!(out, "{}", row.to_csv(with_group)))?;
         return writeln!(out);
     }
     let mut columns = Columns::new(&rows);
-    columns.fixed("GROUP", ids.iter().map(|id| width(id)).fold(WIDTH, usize::max), |it| &it.group);
-    columns.growing("TOPIC", WIDTH, |it| &it.partition.topic);
-    columns.fixed("PARTITION", 10, |it| it.partition.partition);
-    columns.fixed("NEW-OFFSET", 0, |it| it.offset);
+    columns
+        .add_fixed("GROUP", ids.iter().map(|id| width(id)).fold(WIDTH, usize::max), |it| &it.group);
+    columns.add_growing("TOPIC", WIDTH, |it| &it.partition.topic);
+    columns.add_fixed("PARTITION", 10, |it| it.partition.partition);
+    columns.add_fixed("NEW-OFFSET", 0, |it| it.offset);
     writeln!(out)?;
     columns.print(out)
 }
 
 /// The reset of one group.
-struct Reset<'a> {
+struct GroupReset<'a> {
     admin: &'a mut Admin,
     id: &'a str,
     options: &'a Options,
     out: &'a mut Output,
 }
 
-impl Reset<'_> {
-    fn run(&mut self, scenario: &Scenario) -> ToolResult<Vec<NewOffset>> {
+impl GroupReset<'_> {
+    fn run(&mut self, scenario: &ResetScenario) -> ToolResult<Vec<NewOffset>> {
         let id = self.id;
         match group::describe(self.admin, id).map(|group| group.state) {
             Ok(state) if state != "Empty" && state != "Dead" => {
@@ -119,7 +120,7 @@ impl Reset<'_> {
         }
         let mut partitions = Vec::from_iter(self.scope(scenario)?);
         self.check_leaders(&partitions)?;
-        java::hash_order(&mut partitions, java::partition_hash);
+        java::sort_in_hash_order(&mut partitions, java::partition_hash);
         let offsets = self.new_offsets(scenario, &partitions)?;
         if self.options.has("execute") {
             self.commit(&offsets)?;
@@ -129,9 +130,9 @@ impl Reset<'_> {
         Ok(partitions.into_iter().map(row).collect())
     }
 
-    fn scope(&mut self, scenario: &Scenario) -> ToolResult<IndexSet<TopicPartition>> {
-        if let Scenario::Plan(rows) = scenario {
-            // The plan alone decides, but a wrong --topic stops Kafka's tool all the same.
+    fn scope(&mut self, scenario: &ResetScenario) -> ToolResult<IndexSet<TopicPartition>> {
+        if let ResetScenario::Plan(rows) = scenario {
+            // The plan determines the scope, but Kafka's tool still fails on an invalid --topic.
             if self.options.has("topic") {
                 let selection = Vec::from_iter(self.selection()?);
                 self.check_leaders(&selection)?;
@@ -148,60 +149,63 @@ impl Reset<'_> {
 
     fn selection(&mut self) -> ToolResult<IndexSet<TopicPartition>> {
         if self.options.has("all-topics") {
-            return Ok(self.current()?.into_keys().collect());
+            return Ok(self.committed_offsets()?.into_keys().collect());
         }
-        let Selection { partitions, whole_topics } = Selection::parse(self.options)?;
+        let TopicSelection { partitions, whole_topics } = TopicSelection::parse(self.options)?;
         let count = whole_topics.len();
-        let mut of_topics = Vec::from_iter(leaders(self.admin, whole_topics.clone())?.into_keys());
+        let mut expanded =
+            Vec::from_iter(fetch_leaders(self.admin, whole_topics.clone())?.into_keys());
         let mut topics = whole_topics;
-        java::hash_order_with_capacity(&mut topics, count, |topic| java::string_hash(topic));
-        of_topics.sort_by_cached_key(|it| topics.iter().position(|topic| **topic == *it.topic));
-        Ok(partitions.into_iter().chain(of_topics).collect())
+        java::sort_in_sized_hash_order(&mut topics, count, |topic| java::string_hash(topic));
+        expanded.sort_by_cached_key(|it| topics.iter().position(|topic| **topic == *it.topic));
+        Ok(partitions.into_iter().chain(expanded).collect())
     }
 
     fn check_leaders(&mut self, partitions: &[TopicPartition]) -> Result<(), Exception> {
         let topics = partitions.iter().map(|it| &*it.topic);
-        let leaders = leaders(self.admin, topics).map_err(unchecked_call)?;
-        let faults = [
+        let leaders = fetch_leaders(self.admin, topics).map_err(unchecked_call)?;
+        let checks = [
             (None, ErrorCode::UnknownTopicOrPartition, "do not exist"),
             (Some(&None), ErrorCode::LeaderNotAvailable, "have no leader"),
         ];
-        for (entry, code, fault) in faults {
+        for (entry, code, problem) in checks {
             let names = java::join(partitions.iter().filter(|it| leaders.get(it) == entry), ",");
             if !names.is_empty() {
-                let message = format!("The partitions \"{names}\" {fault}");
-                return Err(Exception::of(code, Some(&message)));
+                let message = format!("The partitions \"{names}\" {problem}");
+                return Err(Exception::from_code(code, Some(&message)));
             }
         }
         Ok(())
     }
 
-    fn current(&mut self) -> Result<Offsets, Exception> {
-        let commits = group::commits(self.admin, self.id).map_err(unchecked_call)?;
+    fn committed_offsets(&mut self) -> Result<Offsets, Exception> {
+        let commits = group::fetch_offsets(self.admin, self.id).map_err(unchecked_call)?;
         Ok(commits.into_iter().map(|(partition, commit)| (partition, commit.offset)).collect())
     }
 
-    /// Has an entry for every partition.
+    /// Computes the new offset of every partition.
     fn new_offsets(
         &mut self,
-        scenario: &Scenario,
+        scenario: &ResetScenario,
         partitions: &[TopicPartition],
     ) -> ToolResult<Offsets> {
-        let wishes = match scenario {
-            Scenario::Earliest => return Ok(offsets_at(self.admin, partitions, EARLIEST)?),
-            Scenario::Latest => return Ok(offsets_at(self.admin, partitions, LATEST)?),
-            Scenario::Time(timestamp) => return self.at_time(partitions, *timestamp),
-            Scenario::Current => {
-                let current = self.current()?;
+        let targets = match scenario {
+            ResetScenario::Earliest => return Ok(offsets_at(self.admin, partitions, EARLIEST)?),
+            ResetScenario::Latest => return Ok(offsets_at(self.admin, partitions, LATEST)?),
+            ResetScenario::Time(timestamp) => return self.offsets_at_time(partitions, *timestamp),
+            ResetScenario::Current => {
+                let current = self.committed_offsets()?;
                 let mut offsets = offsets_at(self.admin, partitions, LATEST)?;
                 for (partition, offset) in &mut offsets {
                     *offset = *current.get(partition).unwrap_or(offset);
                 }
                 return Ok(offsets);
             }
-            Scenario::Offset(offset) => partitions.iter().map(|it| (it.clone(), *offset)).collect(),
-            Scenario::Shift(distance) => {
-                let current = self.current()?;
+            ResetScenario::Offset(offset) => {
+                partitions.iter().map(|it| (it.clone(), *offset)).collect()
+            }
+            ResetScenario::Shift(distance) => {
+                let current = self.committed_offsets()?;
                 if let Some(it) = partitions.iter().filter(|it| !current.contains_key(it)).min() {
                     return Err(self.options.usage_error(format!(
                         "Cannot shift offset for partition {it} since there is no current \
@@ -211,20 +215,24 @@ impl Reset<'_> {
                 let shift = |it| current[it].saturating_add(*distance);
                 partitions.iter().map(|it| (it.clone(), shift(it))).collect()
             }
-            Scenario::Plan(rows) => {
+            ResetScenario::Plan(rows) => {
                 let rows = rows.iter().filter(|row| row.group == self.id);
                 rows.map(|row| (row.partition.clone(), row.offset)).collect()
             }
         };
-        Ok(self.within_logs(wishes)?)
+        Ok(self.clamp_to_log_range(targets)?)
     }
 
-    fn at_time(&mut self, partitions: &[TopicPartition], timestamp: i64) -> ToolResult<Offsets> {
-        // A negative timestamp is no time to a broker, and every record is later than 1970.
+    fn offsets_at_time(
+        &mut self,
+        partitions: &[TopicPartition],
+        timestamp: i64,
+    ) -> ToolResult<Offsets> {
+        // Negative timestamps have special meanings, and every record is later than 1970.
         let mut offsets = offsets_at(self.admin, partitions, timestamp.max(0))?;
         let mut rest = partitions.to_vec();
         rest.retain(|it| offsets[it] == NO_OFFSET);
-        java::hash_order(&mut rest, java::partition_hash);
+        java::sort_in_hash_order(&mut rest, java::partition_hash);
         for TopicPartition { topic, partition } in &rest {
             writeln!(
                 self.out,
@@ -236,14 +244,14 @@ impl Reset<'_> {
         Ok(offsets)
     }
 
-    fn within_logs(&mut self, mut offsets: Offsets) -> Result<Offsets, Exception> {
+    fn clamp_to_log_range(&mut self, mut offsets: Offsets) -> Result<Offsets, Exception> {
         let partitions = Vec::from_iter(offsets.keys().cloned());
         let starts = offsets_at(self.admin, &partitions, EARLIEST)?;
         let ends = offsets_at(self.admin, &partitions, LATEST)?;
         for (partition, offset) in &mut offsets {
             let (bound, relation) = match *offset {
-                wish if wish > ends[partition] => (ends[partition], "higher than latest"),
-                wish if wish < starts[partition] => (starts[partition], "lower than earliest"),
+                target if target > ends[partition] => (ends[partition], "higher than latest"),
+                target if target < starts[partition] => (starts[partition], "lower than earliest"),
                 _ => continue,
             };
             self.out.warn(format!(
@@ -257,24 +265,24 @@ impl Reset<'_> {
 
     fn commit(&mut self, offsets: &Offsets) -> Result<(), Exception> {
         let partitions = Vec::from_iter(offsets.keys());
-        let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| {
-            let rows = of_topic.iter().map(|it| {
+        let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
+            let rows = chunk.iter().map(|it| {
                 OffsetCommitRequestPartition::default()
                     .with_partition_index(it.partition)
                     .with_committed_offset(offsets[*it])
             });
             OffsetCommitRequestTopic::default()
-                .with_name(topic_name(&of_topic[0].topic))
+                .with_name(topic_name(&chunk[0].topic))
                 .with_partitions(rows.collect())
         });
         let request = OffsetCommitRequest::default()
-            .with_group_id(text(self.id).into())
+            .with_group_id(str_bytes(self.id).into())
             .with_topics(topics.collect());
         let codes = |response: &OffsetCommitResponse| -> Vec<i16> {
             response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).collect()
         };
-        let target = Target::GroupCoordinator(self.id);
-        let response = self.admin.call_until_settled(target, &request, codes)?;
+        let target = RequestTarget::GroupCoordinator(self.id);
+        let response = self.admin.call_with_retries(target, &request, codes)?;
         codes(&response).into_iter().try_for_each(|code| Exception::check(code, None))
     }
 }

@@ -8,17 +8,19 @@ use jiff::tz::Offset;
 use crate::config::parse_iso_duration;
 use crate::tools::Exception;
 
-pub fn of_datetime(text: &str) -> Result<i64, Exception> {
-    let refusal = |message: &str| Exception::new("java.text.ParseException", message);
+pub fn parse_datetime(text: &str) -> Result<i64, Exception> {
+    let parse_error = |message: &str| Exception::new("java.text.ParseException", message);
     let (_, time) = text.split_once('T').ok_or_else(|| {
-        refusal("Error parsing timestamp. It does not contain a 'T' according to ISO8601 format")
+        parse_error(
+            "Error parsing timestamp. It does not contain a 'T' according to ISO8601 format",
+        )
     })?;
     let text = if time.contains(['+', '-', 'Z']) { text.to_owned() } else { format!("{text}Z") };
-    with_zone(&text).ok_or_else(|| refusal(&format!("Unparseable date: \"{text}\"")))
+    parse_with_zone(&text).ok_or_else(|| parse_error(&format!("Unparseable date: \"{text}\"")))
 }
 
-/// To Java's `SSS` the digits after the point are a count of milliseconds, and no fraction.
-fn with_zone(text: &str) -> Option<i64> {
+/// Java's `SSS` reads the digits after the point as a millisecond count, not as a fraction.
+fn parse_with_zone(text: &str) -> Option<i64> {
     let (civil, rest) = text.split_once('.')?;
     let (millis, zone) = rest.split_at(rest.find(['+', '-', 'Z'])?);
     let millis = millis.parse::<i64>().ok().filter(|millis| *millis < 1000)?;
@@ -30,7 +32,7 @@ fn with_zone(text: &str) -> Option<i64> {
     Some(offset.to_timestamp(civil).ok()?.as_millisecond() + millis)
 }
 
-pub fn of_age(text: &str) -> Result<i64, Exception> {
+pub fn parse_duration_ago(text: &str) -> Result<i64, Exception> {
     let timestamp = parse_iso_duration(text).and_then(|nanos| {
         i64::try_from((Timestamp::now().as_nanosecond() - nanos) / 1_000_000).ok()
     });
@@ -52,14 +54,14 @@ mod tests {
             "11:00:00.005+0100",
         ];
         for time in times {
-            assert_eq!(of_datetime(&format!("1970-01-01T{time}")), Ok(36_000_005), "{time}");
+            assert_eq!(parse_datetime(&format!("1970-01-01T{time}")), Ok(36_000_005), "{time}");
         }
     }
 
     #[test]
     fn a_time_needs_milliseconds_and_a_day_that_exists() {
         for text in ["2024-01-01T00:00:00", "2023-02-29T00:00:00.000", "2024-01-01T00:00:00.1000"] {
-            assert!(of_datetime(text).is_err(), "{text}");
+            assert!(parse_datetime(text).is_err(), "{text}");
         }
     }
 }

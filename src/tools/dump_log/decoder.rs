@@ -1,39 +1,37 @@
-//! The keys and values of records as text.
+//! Decodes record keys and values for display.
 
-use bytes::{Buf, Bytes};
+use bytes::Buf;
 
 use crate::coordinator::txn::TxnState;
 use crate::protocol::batch::{EndTxnMarker, Record};
-use crate::protocol::records::{RecordSchemas, control, group, json, txn};
+use crate::protocol::records::{control, group, json, txn};
 use crate::protocol::schema::HasMessageSchema;
-use crate::protocol::wire::{DecodeError, FieldError};
+use crate::protocol::wire::DecodeError;
+use crate::tools::coordinator_record::{self, RecordJson, SchemaTable, ValueJson};
 use crate::tools::options::Options;
 use crate::tools::{ToolError, ToolResult};
 
-/// The schemas of a coordinator's records by their type.
-type SchemaTable = fn(i16) -> Option<RecordSchemas>;
-
 pub enum Decoder {
-    Classes { key: Class, value: Class },
+    Classes { key: DecoderClass, value: DecoderClass },
     Coordinator(SchemaTable),
     Metadata,
 }
 
 /// The decoder classes that come with Kafka.
 #[derive(Clone, Copy)]
-pub enum Class {
+pub enum DecoderClass {
     String,
     Integer,
     Long,
 }
 
-pub struct Texts {
+pub struct DecodedRecord {
     pub key: Option<String>,
     pub payload: Option<String>,
 }
 
 impl Decoder {
-    pub fn of(options: &Options) -> ToolResult<Option<Self>> {
+    pub fn from_options(options: &Options) -> ToolResult<Option<Self>> {
         if options.has("share-group-state-decoder") {
             return Err(ToolError::message(
                 "--share-group-state-decoder needs the records of the WriteShareGroupState API, \
@@ -52,17 +50,17 @@ impl Decoder {
         } else if options.has("cluster-metadata-decoder") {
             Some(Self::Metadata)
         } else {
-            let key = Class::named(options.value("key-decoder-class")?)?;
-            let value = Class::named(options.value("value-decoder-class")?)?;
+            let key = DecoderClass::from_name(options.value("key-decoder-class")?)?;
+            let value = DecoderClass::from_name(options.value("value-decoder-class")?)?;
             let reasons = ["print-data-log", "key-decoder-class", "value-decoder-class"];
             (options.count(&reasons) > 0).then_some(Self::Classes { key, value })
         })
     }
 
-    pub fn decode(&self, record: &Record) -> ToolResult<Texts> {
+    pub fn decode(&self, record: &Record) -> ToolResult<DecodedRecord> {
         let offset = record.offset;
         Ok(match self {
-            Self::Classes { key, value } => Texts {
+            Self::Classes { key, value } => DecodedRecord {
                 key: record.key.as_deref().map(|bytes| key.decode(bytes)).transpose()?,
                 payload: record.value.as_deref().map(|bytes| value.decode(bytes)).transpose()?,
             },
@@ -73,23 +71,23 @@ impl Decoder {
                 )));
             }
             Self::Coordinator(table) => {
-                coordinator_record(*table, record).unwrap_or_else(|error| {
+                decode_coordinator_record(*table, record).unwrap_or_else(|error| {
                     let key = format!("Error at offset {offset}, skipping. {error}");
-                    Texts { key: Some(key), payload: None }
+                    DecodedRecord { key: Some(key), payload: None }
                 })
             }
             Self::Metadata => {
                 let payload =
                     json::format_metadata_record(record.value.clone().unwrap_or_default())
                         .unwrap_or_else(|error| format!("Error at {offset}, skipping. {error}"));
-                Texts { key: None, payload: Some(payload) }
+                DecodedRecord { key: None, payload: Some(payload) }
             }
         })
     }
 }
 
-impl Class {
-    fn named(name: Option<&str>) -> ToolResult<Self> {
+impl DecoderClass {
+    fn from_name(name: Option<&str>) -> ToolResult<Self> {
         let Some(name) = name else { return Ok(Self::String) };
         let packages = ["org.apache.kafka.tools.api.", "kafka.serializer."];
         match packages.iter().find_map(|package| name.strip_prefix(package)) {
@@ -114,25 +112,28 @@ impl Class {
     }
 }
 
-fn coordinator_record(table: SchemaTable, record: &Record) -> Result<Texts, DecodeError> {
-    let prefix = |bytes: &mut Bytes| bytes.try_get_i16().map_err(|_| FieldError::Truncated);
-    let mut key = record.key.clone().unwrap_or_default();
-    let kind = prefix(&mut key)?;
-    let Some(schemas) = table(kind) else {
-        let key = format!("Unknown record type {kind} at offset {}, skipping.", record.offset);
-        return Ok(Texts { key: Some(key), payload: None });
-    };
-    let key =
-        format!(r#"{{"type":"{kind}","data":{}}}"#, json::format_message(&schemas.key, 0, key)?);
-    let payload = match record.value.clone() {
-        None => "<DELETE>".to_owned(),
-        Some(mut value) => {
-            let version = prefix(&mut value)?;
-            let data = with_status_name(json::format_message(&schemas.value, version, value)?);
-            format!(r#"{{"version":"{version}","data":{data}}}"#)
+fn decode_coordinator_record(
+    table: SchemaTable,
+    record: &Record,
+) -> Result<DecodedRecord, DecodeError> {
+    let key = record.key.clone().unwrap_or_default();
+    match coordinator_record::decode(table, key, record.value.clone())? {
+        RecordJson::Unknown { record_type } => {
+            let offset = record.offset;
+            let key = format!("Unknown record type {record_type} at offset {offset}, skipping.");
+            Ok(DecodedRecord { key: Some(key), payload: None })
         }
-    };
-    Ok(Texts { key: Some(key), payload: Some(payload) })
+        RecordJson::Known { record_type, key, value } => {
+            let key = format!(r#"{{"type":"{record_type}","data":{key}}}"#);
+            let payload = match value {
+                None => "<DELETE>".to_owned(),
+                Some(ValueJson { version, data }) => {
+                    format!(r#"{{"version":"{version}","data":{}}}"#, with_status_name(data))
+                }
+            };
+            Ok(DecodedRecord { key: Some(key), payload: Some(payload) })
+        }
+    }
 }
 
 /// Kafka prints the status of a transaction by name. Inside a string the quotes would be escaped,
@@ -147,7 +148,7 @@ fn with_status_name(json: String) -> String {
     replacement.unwrap_or(json)
 }
 
-pub fn control_record(record: &Record) -> ToolResult<String> {
+pub fn format_control_record(record: &Record) -> ToolResult<String> {
     let invalid = || {
         let message = format!("Invalid control record at offset {}", record.offset);
         ToolError::exception("org.apache.kafka.common.InvalidRecordException", message)

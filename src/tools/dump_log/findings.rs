@@ -1,4 +1,5 @@
-//! What looks wrong in the files. As in Kafka it goes to stderr at the end and is no failure.
+//! Inconsistencies in the dumped files. As in Kafka, they go to stderr at the end and do not affect
+//! the exit code.
 
 use std::path::Path;
 

@@ -1,12 +1,12 @@
-//! The files beside a segment. A broker discards an index that is damaged; here each entry is
-//! shown as it stands, and compared with the log.
+//! Dumps indexes and producer snapshots. Whereas a broker discards a corrupt index, this prints
+//! each entry as stored and checks it against the log.
 
 use std::path::Path;
 
 use bytes::Buf;
 
-use super::input::{Batch, Input};
-use super::{Dump, base_offset, optional_long};
+use super::input::{FileBatch, InputFile};
+use super::{Dumper, base_offset, optional_long};
 use crate::storage::{self, AbortedTxn, TXN_INDEX_ENTRY_BYTES};
 use crate::tools::{ToolError, ToolResult};
 
@@ -14,46 +14,48 @@ const OFFSET_ENTRY_BYTES: u64 = 8;
 const TIME_ENTRY_BYTES: u64 = 12;
 
 /// An offset index or a time index.
-struct Index {
-    input: Input,
+struct IndexReader {
+    input: InputFile,
     base_offset: i64,
     entry_bytes: u64,
 }
 
-struct Entry {
+struct RawIndexEntry {
     offset: i64,
     /// A position in an offset index, a timestamp in a time index.
     value: i64,
 }
 
-impl Index {
+impl IndexReader {
     fn open(path: &Path, entry_bytes: u64) -> ToolResult<Self> {
-        Ok(Self { base_offset: base_offset(path)?, input: Input::open(path)?, entry_bytes })
+        Ok(Self { base_offset: base_offset(path)?, input: InputFile::open(path)?, entry_bytes })
     }
 
-    fn slots(&self) -> u64 {
+    fn slot_count(&self) -> u64 {
         self.input.size_bytes / self.entry_bytes
     }
 
-    fn slot(&self, number: u64) -> ToolResult<Entry> {
+    fn slot(&self, number: u64) -> ToolResult<RawIndexEntry> {
         let mut bytes = self.input.read(number * self.entry_bytes, self.entry_bytes as usize)?;
         let timestamp = (self.entry_bytes == TIME_ENTRY_BYTES).then(|| bytes.get_i64());
         let offset = self.base_offset.wrapping_add(bytes.get_i32().into());
-        Ok(Entry { offset, value: timestamp.unwrap_or_else(|| bytes.get_i32().into()) })
+        Ok(RawIndexEntry { offset, value: timestamp.unwrap_or_else(|| bytes.get_i32().into()) })
     }
 
-    /// `None` for the zeros that fill the index of an active segment.
-    fn entry(&self, number: u64) -> ToolResult<Option<Entry>> {
+    /// Returns `None` for the zero padding in an active segment's index.
+    fn entry(&self, number: u64) -> ToolResult<Option<RawIndexEntry>> {
         Ok(Some(self.slot(number)?).filter(|it| number == 0 || it.offset != self.base_offset))
     }
 
-    fn entries(&self) -> impl Iterator<Item = ToolResult<Entry>> {
-        (0..self.slots()).map_while(|number| self.entry(number).transpose())
+    fn entries(&self) -> impl Iterator<Item = ToolResult<RawIndexEntry>> {
+        (0..self.slot_count()).map_while(|number| self.entry(number).transpose())
     }
 
     /// The first batch of `log` that ends at `offset` or later, found through this offset index.
-    fn find_batch(&self, log: &Input, offset: i64) -> ToolResult<Option<Batch>> {
-        let (mut low, mut high, mut position) = (0, self.slots(), 0);
+    fn find_batch(&self, log: &InputFile, offset: i64) -> ToolResult<Option<FileBatch>> {
+        let mut low = 0;
+        let mut high = self.slot_count();
+        let mut position = 0;
         while low < high {
             let middle = low.midpoint(high);
             match self.entry(middle)?.filter(|entry| entry.offset <= offset) {
@@ -69,10 +71,12 @@ impl Index {
         }
     }
 
-    /// Why Kafka would rebuild the index at its start.
-    fn flaw(&self) -> ToolResult<Option<String>> {
-        if let Some(last) = self.slots().checked_sub(1) {
-            let (first, last, base) = (self.slot(0)?, self.slot(last)?, self.base_offset);
+    /// Returns the reason, if any, why Kafka would rebuild the index at startup.
+    fn find_corruption(&self) -> ToolResult<Option<String>> {
+        if let Some(last) = self.slot_count().checked_sub(1) {
+            let first = self.slot(0)?;
+            let last = self.slot(last)?;
+            let base = self.base_offset;
             if self.entry_bytes == TIME_ENTRY_BYTES && last.value < first.value {
                 return Ok(Some(format!(
                     "the last timestamp is {} which is less than the first timestamp {}",
@@ -86,32 +90,33 @@ impl Index {
                 )));
             }
         }
-        let (size, entry) = (self.input.size_bytes, self.entry_bytes);
+        let size = self.input.size_bytes;
+        let entry = self.entry_bytes;
         Ok((!size.is_multiple_of(entry)).then(|| {
             format!("found {size} bytes which is neither positive nor a multiple of {entry}")
         }))
     }
 }
 
-impl Dump<'_> {
-    pub(super) fn offset_index(&mut self, path: &Path) -> ToolResult {
-        let index = Index::open(path, OFFSET_ENTRY_BYTES)?;
-        let log = Input::open(&path.with_extension("log"))?;
-        if index.slots() == 0 {
+impl Dumper<'_> {
+    pub(super) fn dump_offset_index(&mut self, path: &Path) -> ToolResult {
+        let index = IndexReader::open(path, OFFSET_ENTRY_BYTES)?;
+        let log = InputFile::open(&path.with_extension("log"))?;
+        if index.slot_count() == 0 {
             return writeln!(self.out, "{} is empty.", path.display());
         }
         if self.options.has("index-sanity-check") {
             return self.sanity_check(&index);
         }
         for entry in index.entries() {
-            let Entry { offset, value: position } = entry?;
+            let RawIndexEntry { offset, value: position } = entry?;
             let Some(batch) = log.batch_at(position as u64)? else {
                 let message = format!("The log has no batch at position {position}.");
                 return Err(ToolError::exception("java.util.NoSuchElementException", message));
             };
-            let in_log = batch.header.last_offset();
-            if in_log != offset {
-                let line = format!("  Index offset: {offset}, log offset: {in_log}");
+            let log_offset = batch.header.last_offset();
+            if log_offset != offset {
+                let line = format!("  Index offset: {offset}, log offset: {log_offset}");
                 self.findings.add("Mismatches in :", path, line);
             }
             if !self.options.has("verify-index-only") {
@@ -121,16 +126,16 @@ impl Dump<'_> {
         Ok(())
     }
 
-    pub(super) fn time_index(&mut self, path: &Path) -> ToolResult {
-        let index = Index::open(path, TIME_ENTRY_BYTES)?;
-        let log = Input::open(&path.with_extension("log"))?;
-        let offsets = Index::open(&path.with_extension("index"), OFFSET_ENTRY_BYTES)?;
+    pub(super) fn dump_time_index(&mut self, path: &Path) -> ToolResult {
+        let index = IndexReader::open(path, TIME_ENTRY_BYTES)?;
+        let log = InputFile::open(&path.with_extension("log"))?;
+        let offsets = IndexReader::open(&path.with_extension("index"), OFFSET_ENTRY_BYTES)?;
         if self.options.has("index-sanity-check") {
             return self.sanity_check(&index);
         }
         let mut previous = -1;
         for entry in index.entries() {
-            let Entry { offset, value: timestamp } = entry?;
+            let RawIndexEntry { offset, value: timestamp } = entry?;
             match offsets.find_batch(&log, offset)?.map(|batch| batch.header) {
                 Some(header) if header.last_offset() == offset => {
                     let start = format!("  Index timestamp: {timestamp}");
@@ -144,8 +149,8 @@ impl Dump<'_> {
                     }
                 }
                 other => {
-                    let found = other.map_or(-1, |header| header.last_offset());
-                    let line = format!("Indexed offset: {offset}, found log offset: {found}");
+                    let log_offset = other.map_or(-1, |header| header.last_offset());
+                    let line = format!("Indexed offset: {offset}, found log offset: {log_offset}");
                     let heading = "The following indexed offsets are not found in :";
                     self.findings.add(heading, path, line);
                 }
@@ -158,24 +163,24 @@ impl Dump<'_> {
         Ok(())
     }
 
-    fn sanity_check(&mut self, index: &Index) -> ToolResult {
+    fn sanity_check(&mut self, index: &IndexReader) -> ToolResult {
         let path = index.input.path.display();
-        match index.flaw()? {
+        match index.find_corruption()? {
             None => writeln!(self.out, "{path} passed sanity check."),
-            Some(flaw) => Err(ToolError::exception(
+            Some(reason) => Err(ToolError::exception(
                 "org.apache.kafka.storage.internals.log.CorruptIndexException",
-                format!("Index file {path} is corrupt, {flaw}"),
+                format!("Index file {path} is corrupt, {reason}"),
             )),
         }
     }
 
-    pub(super) fn transaction_index(&mut self, path: &Path) -> ToolResult {
-        let input = Input::open(path)?;
+    pub(super) fn dump_transaction_index(&mut self, path: &Path) -> ToolResult {
+        let input = InputFile::open(path)?;
         let entry_bytes = TXN_INDEX_ENTRY_BYTES as u64;
         for position in (0..input.size_bytes / entry_bytes).map(|number| number * entry_bytes) {
             let AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset } =
                 AbortedTxn::decode(&input.read(position, TXN_INDEX_ENTRY_BYTES)?).ok_or_else(
-                    || input.damage(position, "Unexpected aborted transaction version"),
+                    || input.corruption_error(position, "Unexpected aborted transaction version"),
                 )?;
             writeln!(
                 self.out,
@@ -186,8 +191,8 @@ impl Dump<'_> {
         Ok(())
     }
 
-    pub(super) fn producer_snapshot(&mut self, path: &Path) -> ToolResult {
-        let input = Input::open(path)?;
+    pub(super) fn dump_producer_snapshot(&mut self, path: &Path) -> ToolResult {
+        let input = InputFile::open(path)?;
         let bytes = input.read_bounded(0, input.size_bytes as usize, self.message_bytes_max)?;
         let Some(producers) = storage::decode_producer_snapshot(&bytes) else {
             self.out.warn("Snapshot is corrupt (its version, size or CRC is not valid).");

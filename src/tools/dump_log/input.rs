@@ -1,4 +1,4 @@
-//! A file that is being dumped, and the batches in it. Nothing that it says of lengths is trusted.
+//! Reads a file and its batches without trusting any length field in it.
 
 use std::fmt::Display;
 use std::io;
@@ -10,32 +10,32 @@ use crate::env::{File, Files, OpenMode};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, compute_crc};
 use crate::tools::{ToolError, ToolResult};
 
-/// Offset, length, four bytes and the magic byte: how a batch of any format begins.
+/// The prefix common to all batch formats: offset, length, four more bytes and the magic byte.
 const PREFIX_BYTES: usize = 17;
-/// The least length of a message of the oldest format.
+/// The minimum length of a message in the oldest format.
 const LENGTH_MIN: i32 = 14;
-const PIECE_BYTES: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 const CORRUPT_RECORD: &str = "org.apache.kafka.common.errors.CorruptRecordException";
 
-pub struct Input {
+pub struct InputFile {
     pub path: PathBuf,
     pub file: File,
-    /// Reading ends here, whatever a running broker appends meanwhile.
+    /// Reading stops here, even if a running broker appends more.
     pub size_bytes: u64,
 }
 
-pub struct Batch {
+pub struct FileBatch {
     pub header: BatchHeader,
     pub position: u64,
 }
 
-impl Batch {
+impl FileBatch {
     pub fn end(&self) -> u64 {
         self.position + self.header.size_bytes() as u64
     }
 }
 
-impl Input {
+impl InputFile {
     pub fn open(path: &Path) -> ToolResult<Self> {
         let open = || {
             let metadata = path.metadata()?;
@@ -45,28 +45,28 @@ impl Input {
             let file = Files::Real.open(path, OpenMode::Read)?;
             Ok(Self { path: path.to_owned(), file, size_bytes: metadata.len() })
         };
-        open().map_err(|error| ToolError::of_file(path, &error))
+        open().map_err(|error| ToolError::from_file_error(path, &error))
     }
 
     pub fn read(&self, position: u64, count: usize) -> ToolResult<Bytes> {
         let mut bytes = vec![0; count];
         match self.file.read_exact_at(&mut bytes, position) {
             Ok(()) => Ok(bytes.into()),
-            Err(error) => Err(ToolError::of_file(&self.path, &error)),
+            Err(error) => Err(ToolError::from_file_error(&self.path, &error)),
         }
     }
 
-    /// Reads as much as the file itself asks for, up to a limit.
+    /// Reads `count` bytes, where `count` comes from the file and must not exceed `limit`.
     pub fn read_bounded(&self, position: u64, count: usize, limit: usize) -> ToolResult<Bytes> {
         if count > limit {
             let reason = format!("{count} bytes are more than --max-message-size allows");
-            return Err(self.damage(position, reason));
+            return Err(self.corruption_error(position, reason));
         }
         self.read(position, count)
     }
 
     /// `None` if the file ends before the batch does.
-    pub fn batch_at(&self, position: u64) -> ToolResult<Option<Batch>> {
+    pub fn batch_at(&self, position: u64) -> ToolResult<Option<FileBatch>> {
         let rest = self.size_bytes.saturating_sub(position);
         if rest <= PREFIX_BYTES as u64 {
             return Ok(None);
@@ -87,24 +87,25 @@ impl Input {
         if let magic @ (0 | 1) = front[PREFIX_BYTES - 1] {
             let reason =
                 format!("message format {magic}, from before Kafka 0.11, is not supported");
-            return Err(self.damage(position, reason));
+            return Err(self.corruption_error(position, reason));
         }
-        let header = BatchHeader::parse(&front).map_err(|error| self.damage(position, error))?;
-        Ok(Some(Batch { header, position }))
+        let header =
+            BatchHeader::parse(&front).map_err(|error| self.corruption_error(position, error))?;
+        Ok(Some(FileBatch { header, position }))
     }
 
-    pub fn has_valid_crc(&self, batch: &Batch) -> ToolResult<bool> {
+    pub fn has_valid_crc(&self, batch: &FileBatch) -> ToolResult<bool> {
         let mut crc = None;
-        for position in (batch.position..batch.end()).step_by(PIECE_BYTES) {
-            let piece = self.read(position, PIECE_BYTES.min((batch.end() - position) as usize))?;
+        for position in (batch.position..batch.end()).step_by(CHUNK_BYTES) {
+            let chunk = self.read(position, CHUNK_BYTES.min((batch.end() - position) as usize))?;
             crc = Some(
-                crc.map_or_else(|| compute_crc(&piece), |crc| crc32c::crc32c_append(crc, &piece)),
+                crc.map_or_else(|| compute_crc(&chunk), |crc| crc32c::crc32c_append(crc, &chunk)),
             );
         }
         Ok(crc == Some(batch.header.crc))
     }
 
-    pub fn damage(&self, position: u64, reason: impl Display) -> ToolError {
+    pub fn corruption_error(&self, position: u64, reason: impl Display) -> ToolError {
         let message = format!("{} at position {position}: {reason}", self.path.display());
         ToolError::exception(CORRUPT_RECORD, message)
     }

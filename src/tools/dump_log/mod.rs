@@ -1,5 +1,5 @@
-//! `kafka-dump-log`: segments, their indexes, snapshots, and Ottla's own metadata log. Files are read
-//! piece by piece, so their size does not matter.
+//! `kafka-dump-log`: prints segments, indexes, snapshots and Ottla's metadata log. Files are read
+//! incrementally, so their size does not matter.
 
 mod decoder;
 mod findings;
@@ -36,11 +36,11 @@ const OPTIONS: &[OptionSpec] = &[
     flag("remote-log-metadata-decoder", "Not available: Ottla has no remote storage."),
 ];
 
-/// The default of `socket.request.max.bytes`. A larger length is more likely damage than data.
+/// The default of `socket.request.max.bytes`. A larger length most likely indicates corruption.
 const MESSAGE_BYTES_MAX: usize = 100 << 20;
 
 /// One run of the tool.
-struct Dump<'a> {
+struct Dumper<'a> {
     options: &'a Options,
     /// `None` if keys and values are not printed.
     decoder: Option<Decoder>,
@@ -51,12 +51,12 @@ struct Dump<'a> {
 }
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
-    out.end_with_reader();
+    out.exit_on_broken_pipe();
     let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
     let files = java::split(options.required("files")?, ',');
-    let mut dump = Dump {
+    let mut dump = Dumper {
         options: &options,
-        decoder: Decoder::of(&options)?,
+        decoder: Decoder::from_options(&options)?,
         log_bytes_max: options.number("max-bytes")?,
         message_bytes_max: MESSAGE_BYTES_MAX.max(options.number("max-message-size")?.unwrap_or(0)),
         findings: Findings::default(),
@@ -66,38 +66,38 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         // Java prints a path without doubled slashes.
         let root = if file.starts_with('/') { "/" } else { "" };
         let parts = file.split('/').filter(|part| !part.is_empty());
-        dump.file(&std::iter::once(root).chain(parts).collect::<PathBuf>())?;
+        dump.dump_file(&std::iter::once(root).chain(parts).collect::<PathBuf>())?;
     }
     dump.findings.print(dump.out);
     Ok(())
 }
 
-impl Dump<'_> {
-    fn file(&mut self, path: &Path) -> ToolResult {
+impl Dumper<'_> {
+    fn dump_file(&mut self, path: &Path) -> ToolResult {
         writeln!(self.out, "Dumping {}", path.display())?;
         match file_name(path).rsplit_once('.') {
-            _ if file_name(path) == quorum::LOG_FILE_NAME => self.quorum_log(path),
+            _ if file_name(path) == quorum::LOG_FILE_NAME => self.dump_quorum_log(path),
             Some((_, "log")) => {
                 writeln!(self.out, "Log starting offset: {}", base_offset(path)?)?;
-                self.log(path)
+                self.dump_log(path)
             }
             Some(("bootstrap", "checkpoint")) => {
                 writeln!(self.out, "KRaft bootstrap snapshot")?;
-                self.log(path)
+                self.dump_log(path)
             }
             Some((id, "checkpoint")) => {
                 let (end, epoch) = id.split_once('-').ok_or_else(|| {
                     ToolError::message("The name of a snapshot is OFFSET-EPOCH.checkpoint.")
                 })?;
-                let (end, epoch): (i64, i32) =
-                    (java::parse_number(end)?, java::parse_number(epoch)?);
+                let end: i64 = java::parse_number(end)?;
+                let epoch: i32 = java::parse_number(epoch)?;
                 writeln!(self.out, "Snapshot end offset: {end}, epoch: {epoch}")?;
-                self.log(path)
+                self.dump_log(path)
             }
-            Some((_, "index")) => self.offset_index(path),
-            Some((_, "timeindex")) => self.time_index(path),
-            Some((_, "txnindex")) => self.transaction_index(path),
-            Some((_, "snapshot")) => self.producer_snapshot(path),
+            Some((_, "index")) => self.dump_offset_index(path),
+            Some((_, "timeindex")) => self.dump_time_index(path),
+            Some((_, "txnindex")) => self.dump_transaction_index(path),
+            Some((_, "snapshot")) => self.dump_producer_snapshot(path),
             _ => {
                 self.out.warn(format!("Ignoring unknown file {}", path.display()));
                 Ok(())
@@ -114,7 +114,7 @@ fn base_offset(path: &Path) -> ToolResult<i64> {
     Ok(java::parse_number(file_name(path).split('.').next().unwrap_or_default())?)
 }
 
-/// As Java's `OptionalLong.toString()`.
+/// Formats like Java's `OptionalLong.toString()`.
 fn optional_long(value: Option<i64>) -> String {
     value.map_or("OptionalLong.empty".to_owned(), |value| format!("OptionalLong[{value}]"))
 }

@@ -6,8 +6,8 @@ use clap::{Parser, Subcommand};
 use kafka_protocol::messages::describe_quorum_response::{Node, PartitionData, ReplicaState};
 use kafka_protocol::messages::{DescribeQuorumRequest, describe_quorum_request};
 
-use super::admin::{Admin, Target, address, only_result, topic_name};
-use super::argparse::{self, Connection};
+use super::admin::{Admin, RequestTarget, address, single_result, topic_name};
+use super::argparse::{self, ConnectionArgs};
 use super::columns::Columns;
 use super::{Exception, Output, ToolError, ToolResult, java};
 use crate::common::{NO_TIMESTAMP, format_uuid};
@@ -17,7 +17,7 @@ use crate::common::{NO_TIMESTAMP, format_uuid};
 #[command(name = "kafka-metadata-quorum")]
 struct CommandLine {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionArgs,
     #[command(subcommand)]
     command: Command,
 }
@@ -43,7 +43,7 @@ enum Command {
         dry_run: bool,
     },
     /// Take a controller out of the voters.
-    RemoveController(voters::Removal),
+    RemoveController(voters::RemoveControllerArgs),
 }
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
@@ -60,7 +60,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
             "Only one of --status or --replication should be specified with describe sub-command",
         )),
         Command::Describe { replication: true, human_readable, .. } => {
-            Quorum::describe(admin)?.print_replication(human_readable, out)
+            QuorumReport::describe(admin)?.print_replication(human_readable, out)
         }
         Command::Describe { status: false, .. } => Err(ToolError::message(
             "One of --status or --replication must be specified with describe sub-command",
@@ -70,31 +70,31 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         )),
         Command::Describe { .. } => {
             let cluster_id = admin.cluster()?.id.unwrap_or_default();
-            Quorum::describe(admin)?.print_status(&cluster_id, out)
+            QuorumReport::describe(admin)?.print_status(&cluster_id, out)
         }
     }
 }
 
-struct Quorum {
+struct QuorumReport {
     log: PartitionData,
     leader: ReplicaState,
     nodes: Vec<Node>,
 }
 
-impl Quorum {
+impl QuorumReport {
     fn describe(admin: &mut Admin) -> Result<Self, Exception> {
         let topic = describe_quorum_request::TopicData::default()
             .with_topic_name(topic_name("__cluster_metadata"))
             .with_partitions(vec![describe_quorum_request::PartitionData::default()]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-        let response = admin.call_until_settled(Target::Any, &request, |it| {
+        let response = admin.call_with_retries(RequestTarget::Any, &request, |it| {
             Some(it.topics.first()?.partitions.first()?.error_code)
         })?;
         Exception::check(response.error_code, response.error_message.as_deref())?;
-        let log = only_result(only_result(response.topics)?.partitions)?;
+        let log = single_result(single_result(response.topics)?.partitions)?;
         Exception::check(log.error_code, log.error_message.as_deref())?;
         let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id);
-        Ok(Self { leader: only_result(leader)?.clone(), log, nodes: response.nodes })
+        Ok(Self { leader: single_result(leader)?.clone(), log, nodes: response.nodes })
     }
 
     fn lag(&self, replica: &ReplicaState) -> i64 {
@@ -112,36 +112,39 @@ impl Quorum {
             _ => timestamp.to_string(),
         };
         let mut columns = Columns::new(&rows);
-        columns.fitting("NodeId", |(it, _)| it.replica_id.0);
-        columns.fitting("DirectoryId", |(it, _)| format_uuid(it.replica_directory_id));
-        columns.fitting("LogEndOffset", |(it, _)| it.log_end_offset);
-        columns.fitting("Lag", |(it, _)| self.lag(it));
-        columns.fitting("LastFetchTimestamp", |(it, _)| time(it.last_fetch_timestamp));
-        columns.fitting("LastCaughtUpTimestamp", |(it, _)| time(it.last_caught_up_timestamp));
-        columns.fitting("Status", |(_, status)| status);
+        columns.add_fitted("NodeId", |(it, _)| it.replica_id.0);
+        columns.add_fitted("DirectoryId", |(it, _)| format_uuid(it.replica_directory_id));
+        columns.add_fitted("LogEndOffset", |(it, _)| it.log_end_offset);
+        columns.add_fitted("Lag", |(it, _)| self.lag(it));
+        columns.add_fitted("LastFetchTimestamp", |(it, _)| time(it.last_fetch_timestamp));
+        columns.add_fitted("LastCaughtUpTimestamp", |(it, _)| time(it.last_caught_up_timestamp));
+        columns.add_fitted("Status", |(_, status)| status);
         columns.print_with_tabs(out)
     }
 
     fn print_status(&self, cluster_id: &str, out: &mut Output) -> ToolResult {
         let Self { log, leader, .. } = self;
-        let last = log.current_voters.iter().min_by_key(|it| it.log_end_offset).unwrap_or(leader);
-        let lag_ms = match [leader, last].map(|it| it.last_caught_up_timestamp) {
-            _ if last == leader => 0,
+        let slowest =
+            log.current_voters.iter().min_by_key(|it| it.log_end_offset).unwrap_or(leader);
+        let lag_ms = match [leader, slowest].map(|it| it.last_caught_up_timestamp) {
+            _ if slowest == leader => 0,
             [NO_TIMESTAMP, _] | [_, NO_TIMESTAMP] => -1,
-            [of_leader, of_last] => of_leader.saturating_sub(of_last),
+            [leader_ms, slowest_ms] => leader_ms.saturating_sub(slowest_ms),
         };
-        let list = |all: &[ReplicaState]| java::join(all.iter().map(|it| self.json(it)), ", ");
+        let list = |replicas: &[ReplicaState]| {
+            java::join(replicas.iter().map(|it| self.replica_json(it)), ", ")
+        };
         writeln!(out, "ClusterId:              {cluster_id}")?;
         writeln!(out, "LeaderId:               {}", log.leader_id.0)?;
         writeln!(out, "LeaderEpoch:            {}", log.leader_epoch)?;
         writeln!(out, "HighWatermark:          {}", log.high_watermark)?;
-        writeln!(out, "MaxFollowerLag:         {}", self.lag(last))?;
+        writeln!(out, "MaxFollowerLag:         {}", self.lag(slowest))?;
         writeln!(out, "MaxFollowerLagTimeMs:   {lag_ms}")?;
         writeln!(out, "CurrentVoters:          [{}]", list(&log.current_voters))?;
         writeln!(out, "CurrentObservers:       [{}]", list(&log.observers))
     }
 
-    fn json(&self, replica: &ReplicaState) -> String {
+    fn replica_json(&self, replica: &ReplicaState) -> String {
         let mut fields = format!(r#""id": {}"#, replica.replica_id.0);
         if !replica.replica_directory_id.is_nil() {
             fields +=

@@ -1,4 +1,4 @@
-//! `add-controller` and `remove-controller`.
+//! `kafka-metadata-quorum add-controller` and `remove-controller`.
 
 use clap::Args;
 use kafka_protocol::messages::add_raft_voter_request::Listener;
@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::url;
 use crate::common::{format_uuid, parse_uuid};
 use crate::protocol::error::ErrorCode;
-use crate::tools::admin::{Admin, Target, text};
+use crate::tools::admin::{Admin, RequestTarget, str_bytes};
 use crate::tools::client::properties::ClientProperties;
 use crate::tools::{Exception, Output, ToolError, ToolResult, java};
 
@@ -31,7 +31,8 @@ pub fn add(
         .with_voter_directory_id(directory_id(&settings)?)
         .with_listeners(listeners(&settings)?);
     if !is_dry_run {
-        let response = admin.call_until_settled(Target::Any, &request, |it| [it.error_code])?;
+        let response =
+            admin.call_with_retries(RequestTarget::Any, &request, |it| [it.error_code])?;
         Exception::check(response.error_code, response.error_message.as_deref())?;
     }
     writeln!(
@@ -44,26 +45,26 @@ pub fn add(
     )
 }
 
-fn bad_settings(fault: &str) -> ToolError {
-    ToolError::message(format!("{fault}. Is this a valid controller configuration file?"))
+fn invalid_config(problem: &str) -> ToolError {
+    ToolError::message(format!("{problem}. Is this a valid controller configuration file?"))
 }
 
 fn controller_id(settings: &ClientProperties) -> ToolResult<i32> {
     let roles = settings.get("process.roles").unwrap_or_default();
-    let fault = match settings.get("node.id").map(java::parse_number::<i32>).transpose()? {
+    let problem = match settings.get("node.id").map(java::parse_number::<i32>).transpose()? {
         None => "node.id not found",
         Some(..0) => "node.id was negative",
         Some(id) if roles.contains("controller") => return Ok(id),
         Some(_) => "process.roles did not contain 'controller'",
     };
-    Err(bad_settings(&format!("{fault} in configuration file")))
+    Err(invalid_config(&format!("{problem} in configuration file")))
 }
 
 fn directory_id(settings: &ClientProperties) -> ToolResult<Uuid> {
     let directory = settings
         .get("metadata.log.dir")
         .or_else(|| settings.get("log.dirs")?.split(',').next())
-        .ok_or_else(|| bad_settings("Neither metadata.log.dir nor log.dirs were found"))?;
+        .ok_or_else(|| invalid_config("Neither metadata.log.dir nor log.dirs were found"))?;
     let meta =
         ClientProperties::from_file(format!("{directory}/meta.properties")).map_err(|error| {
             let cause = Exception::from(error);
@@ -73,19 +74,20 @@ fn directory_id(settings: &ClientProperties) -> ToolResult<Uuid> {
     parse_uuid(meta.get("directory.id").ok_or_else(missing)?).map_err(ToolError::message)
 }
 
-/// The controller's listeners, as they are advertised or else as they are bound.
+/// Returns the controller's listeners, preferring advertised addresses to bound ones.
 fn listeners(settings: &ClientProperties) -> ToolResult<Vec<Listener>> {
     let lists = ["advertised.listeners", "listeners"].map(|key| settings.get(key));
     let urls = lists.iter().flatten().flat_map(|list| list.split_terminator(','));
-    let known = urls.map(|url| {
-        let refusal = || ToolError::message(format!("Unable to parse {url} to a broker endpoint"));
-        parse_listener(url.trim()).ok_or_else(refusal)
+    let configured = urls.map(|url| {
+        let parse_error =
+            || ToolError::message(format!("Unable to parse {url} to a broker endpoint"));
+        parse_listener(url.trim()).ok_or_else(parse_error)
     });
-    let known = known.collect::<ToolResult<Vec<Listener>>>()?;
+    let configured = configured.collect::<ToolResult<Vec<Listener>>>()?;
     let names = settings.get("controller.listener.names");
-    let names = names.ok_or_else(|| bad_settings("controller.listener.names was not found"))?;
+    let names = names.ok_or_else(|| invalid_config("controller.listener.names was not found"))?;
     let find = |name: &str| {
-        known.iter().find(|it| it.name.as_str() == name).cloned().ok_or_else(|| {
+        configured.iter().find(|it| it.name.as_str() == name).cloned().ok_or_else(|| {
             ToolError::message(format!(
                 "Cannot find information about controller listener name: {name}"
             ))
@@ -98,12 +100,12 @@ fn parse_listener(url: &str) -> Option<Listener> {
     let (name, address) = url.split_once("://")?;
     let (host, port) = address.rsplit_once(':')?;
     let host = if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) };
-    let listener = Listener::default().with_name(text(&name.to_uppercase()));
-    Some(listener.with_host(text(host)).with_port(port.parse().ok()?))
+    let listener = Listener::default().with_name(str_bytes(&name.to_uppercase()));
+    Some(listener.with_host(str_bytes(host)).with_port(port.parse().ok()?))
 }
 
 #[derive(Args)]
-pub struct Removal {
+pub struct RemoveControllerArgs {
     /// The id of the controller.
     #[arg(long, short = 'i')]
     controller_id: i32,
@@ -118,7 +120,7 @@ pub struct Removal {
     dry_run: bool,
 }
 
-impl Removal {
+impl RemoveControllerArgs {
     pub fn run(&self, admin: &mut Admin, out: &mut Output) -> ToolResult {
         let Self { controller_id: id, controller_directory_id: directory, .. } = self;
         if *id < 0 {
@@ -137,14 +139,14 @@ impl Removal {
         }
         self.remove(admin, directory_id).map_err(|cause| match cause.code {
             Some(ErrorCode::UnsupportedVersion | ErrorCode::VoterNotFound) if self.unregister => {
-                self.advice("remove KRaft voter", &cause)
+                self.error_with_hint("remove KRaft voter", &cause)
             }
             _ => cause.into(),
         })?;
         writeln!(out, "Removed {voter}")?;
         if self.unregister {
-            let outcome = admin.unregister_controller(*id);
-            outcome.map_err(|cause| self.advice("unregister controller", &cause))?;
+            let result = admin.unregister_controller(*id);
+            result.map_err(|cause| self.error_with_hint("unregister controller", &cause))?;
             writeln!(out, "Unregistered KRaft controller {id}")?;
         }
         Ok(())
@@ -155,12 +157,14 @@ impl Removal {
             .with_cluster_id(None)
             .with_voter_id(self.controller_id)
             .with_voter_directory_id(directory_id);
-        let response = admin.call_until_settled(Target::Any, &request, |it| [it.error_code])?;
+        let response =
+            admin.call_with_retries(RequestTarget::Any, &request, |it| [it.error_code])?;
         Exception::check(response.error_code, response.error_message.as_deref())
     }
 
-    fn advice(&self, step: &str, cause: &Exception) -> ToolError {
-        let (id, cause) = (self.controller_id, &cause.message);
+    fn error_with_hint(&self, step: &str, cause: &Exception) -> ToolError {
+        let id = self.controller_id;
+        let cause = &cause.message;
         ToolError::message(format!(
             "Failed to {step} {id}: {cause}. To unregister the controller from the cluster, run \
              `kafka-cluster.sh unregister-controller --id {id}`."

@@ -1,4 +1,4 @@
-//! What a new cluster begins with: the levels of its features and the voters of its quorum.
+//! The bootstrap metadata of a new cluster: its feature levels and quorum voters.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,14 +26,14 @@ use crate::tools::{ToolError, ToolResult, java};
 type Levels<'a> = BTreeMap<&'a str, i16>;
 
 /// Displays as Kafka's `BootstrapMetadata`.
-pub struct Bootstrap {
+pub struct BootstrapMetadata {
     pub version: MetadataVersion,
     pub voters: Vec<Voter>,
     is_dynamic_quorum: bool,
     records: Vec<FeatureLevelRecord>,
 }
 
-impl Bootstrap {
+impl BootstrapMetadata {
     pub fn new(options: &FormatOptions, config: &BrokerConfig) -> ToolResult<Self> {
         let levels = options.feature.iter().map(|text| parse_name_and_level(text));
         let mut levels = levels.collect::<ToolResult<Levels>>()?;
@@ -59,24 +59,26 @@ impl Bootstrap {
             key: Some(Bytes::copy_from_slice(&control::control_key(kind))),
             value: Some(value.freeze()),
         };
-        let (mut controls, mut records, mut value) = (Vec::new(), Vec::new(), BytesMut::new());
+        let mut control_records = Vec::new();
+        let mut records = Vec::new();
+        let mut value = BytesMut::new();
         if self.is_dynamic_quorum {
             KRaftVersionRecord { version: 0, k_raft_version: 1 }.encode(&mut value, 0)?;
-            controls.push(control_record(control::KRAFT_VERSION, value.split()));
+            control_records.push(control_record(control::KRAFT_VERSION, value.split()));
         }
         if !self.voters.is_empty() {
             VotersRecord { version: 0, voters: self.voters.clone() }.encode(&mut value, 0)?;
-            controls.push(control_record(control::KRAFT_VOTERS, value.split()));
+            control_records.push(control_record(control::KRAFT_VOTERS, value.split()));
         }
         for record in &self.records {
             let value = Some(MetadataRecord::from(record.clone()).encode()?);
             records.push(JournalRecord { key: None, value });
         }
-        Ok(BootstrapCheckpoint { control_records: controls, records })
+        Ok(BootstrapCheckpoint { control_records, records })
     }
 }
 
-impl fmt::Display for Bootstrap {
+impl fmt::Display for BootstrapMetadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let records = self.records.iter().map(|FeatureLevelRecord { name, feature_level }| {
             format!(
@@ -101,7 +103,7 @@ fn metadata_version(release: Option<&str>, level: Option<i16>) -> ToolResult<Met
         (Some(_), Some(_)) => Err(ToolError::message(
             "Use --release-version instead of --feature metadata.version=X to avoid ambiguity.",
         )),
-        (None, Some(level)) => match MetadataVersion::of_level(level) {
+        (None, Some(level)) => match MetadataVersion::from_level(level) {
             Some(version) if version <= newest => Ok(version),
             Some(version) => {
                 Err(ToolError::message(format!("metadata.version {version} is not yet stable.")))
@@ -115,7 +117,7 @@ fn metadata_version(release: Option<&str>, level: Option<i16>) -> ToolResult<Met
 
 fn check_levels(levels: &Levels, version: MetadataVersion) -> ToolResult {
     for (&name, &level) in levels {
-        let Some(feature) = Feature::named(name) else {
+        let Some(feature) = Feature::from_name(name) else {
             let mut names: Vec<&str> = FEATURES.iter().map(|feature| feature.name).collect();
             names.sort_unstable();
             return Err(ToolError::message(format!(
@@ -168,7 +170,7 @@ fn voters(options: &FormatOptions, config: &BrokerConfig) -> ToolResult<Vec<Vote
         let listener = config.node.controller_listener_names.first().map_or("", String::as_str);
         return parse_voters(list, listener);
     }
-    // Unlike Kafka, Ottla is its own quorum without a listener for controllers.
+    // Unlike Kafka, Ottla can form a single-node quorum without a controller listener.
     let listener = config.listeners.controller_advertised.first();
     if options.standalone {
         let endpoint = listener.map(|listener| {

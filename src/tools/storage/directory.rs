@@ -1,4 +1,4 @@
-//! A directory that the settings name: what it holds, and the files that format it.
+//! Inspects and formats a configured log or metadata directory.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -18,33 +18,35 @@ pub struct Directory {
 }
 
 #[derive(PartialEq, Eq)]
-pub enum Content {
-    /// Nothing that a broker wrote. The directory may be missing, too.
-    Nothing,
+pub enum DirectoryContent {
+    /// The directory is missing or holds no broker data.
+    Empty,
     MetaProperties(MetaProperties),
     /// Ottla leaves no `meta.properties` in a directory that holds only its metadata log.
     OttlaMetadata,
-    /// The log of this partition, though no `meta.properties` says whose it is.
+    /// The directory has a log for this partition, but no `meta.properties` to identify its owner.
     Logs(String),
 }
 
 impl Directory {
-    /// In the order of their names.
+    /// Returns all configured directories, sorted by path.
     pub fn all(config: &BrokerConfig) -> Vec<Self> {
-        let of_logs = config.log.directories();
-        let of_metadata = config.node.metadata_log_dir.as_ref().or(of_logs.first());
-        let paths: BTreeSet<&Path> = of_logs.iter().chain(of_metadata).map(Path::new).collect();
+        let log_dirs = config.log.directories();
+        let metadata_dir = config.node.metadata_log_dir.as_ref().or(log_dirs.first());
+        let paths: BTreeSet<&Path> = log_dirs.iter().chain(metadata_dir).map(Path::new).collect();
         let directory = |path: &Path| Self {
             path: path.to_owned(),
-            has_metadata: Some(path) == of_metadata.map(Path::new),
+            has_metadata: Some(path) == metadata_dir.map(Path::new),
         };
         paths.into_iter().map(directory).collect()
     }
 
-    pub fn content(&self) -> io::Result<Content> {
+    pub fn content(&self) -> io::Result<DirectoryContent> {
         let files = Files::Real;
         let entries = match files.list(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Content::Nothing),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok(DirectoryContent::Empty);
+            }
             entries => entries?,
         };
         let has = |name: &str| entries.iter().any(|entry| entry.name == name);
@@ -52,21 +54,21 @@ impl Directory {
             let path = self.path.join(META_PROPERTIES);
             let bytes = files.read_bounded(&path, META_PROPERTIES_BYTES_MAX)?;
             let meta = MetaProperties::decode(&String::from_utf8_lossy(&bytes));
-            return meta.map(Content::MetaProperties).map_err(io::Error::other);
+            return meta.map(DirectoryContent::MetaProperties).map_err(io::Error::other);
         }
         let is_log = |name: &&String| {
-            let inside = files.list(&self.path.join(name)).unwrap_or_default();
-            let mut stems = inside.iter().filter_map(|entry| entry.name.strip_suffix(".log"));
+            let children = files.list(&self.path.join(name)).unwrap_or_default();
+            let mut stems = children.iter().filter_map(|entry| entry.name.strip_suffix(".log"));
             stems.any(|stem| stem.parse::<u64>().is_ok())
         };
         Ok(match entries.iter().map(|entry| &entry.name).find(is_log) {
-            Some(name) => Content::Logs(name.clone()),
-            None if has(METADATA_DIR_NAME) => Content::OttlaMetadata,
-            None => Content::Nothing,
+            Some(name) => DirectoryContent::Logs(name.clone()),
+            None if has(METADATA_DIR_NAME) => DirectoryContent::OttlaMetadata,
+            None => DirectoryContent::Empty,
         })
     }
 
-    /// `meta.properties` comes last, so that a run which is cut short can be repeated.
+    /// Writes `meta.properties` last, so that an interrupted run can be repeated.
     pub fn format(
         &self,
         meta: &MetaProperties,
@@ -75,7 +77,7 @@ impl Directory {
         let files = Files::Real;
         files.create_dir_all(&self.path)?;
         let _lock = files.lock(&self.path.join(LOCK_FILE))?;
-        if self.content()? != Content::Nothing {
+        if self.content()? != DirectoryContent::Empty {
             return Err(io::Error::other("another process has begun to use the directory"));
         }
         if self.has_metadata {

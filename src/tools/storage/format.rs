@@ -1,7 +1,7 @@
-//! `kafka-storage format`. It writes only to directories that hold nothing of a broker's.
+//! `kafka-storage format`. It writes only to directories that hold no broker data.
 
-use super::bootstrap::Bootstrap;
-use super::directory::{Content, Directory};
+use super::bootstrap::BootstrapMetadata;
+use super::directory::{Directory, DirectoryContent};
 use super::random_uuid;
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
@@ -52,7 +52,7 @@ pub fn run(options: &FormatOptions, config: &BrokerConfig, out: &mut Output) -> 
             "{cluster_id:?} cannot be a cluster id. `kafka-storage random-uuid` makes one."
         )));
     }
-    let bootstrap = Bootstrap::new(options, config)?;
+    let bootstrap = BootstrapMetadata::new(options, config)?;
     let node_id = BrokerId(config.node.node_id);
     let identity = MetaProperties { cluster_id, node_id, directory_id: None };
     let mut directories = empty_directories(options, config, &identity, out)?;
@@ -62,7 +62,9 @@ pub fn run(options: &FormatOptions, config: &BrokerConfig, out: &mut Output) -> 
     writeln!(out, "Bootstrap metadata: {bootstrap}")?;
     let checkpoint = bootstrap.checkpoint().map_err(ToolError::message)?;
     let own_voter = bootstrap.voters.iter().find(|voter| voter.voter_id == node_id.0);
-    java::hash_order(&mut directories, |directory| java::string_hash(&directory.to_string()));
+    java::sort_in_hash_order(&mut directories, |directory| {
+        java::string_hash(&directory.to_string())
+    });
     for directory in directories {
         let (kind, id) = match own_voter {
             _ if !directory.has_metadata => ("data", random_uuid()),
@@ -82,20 +84,21 @@ pub fn run(options: &FormatOptions, config: &BrokerConfig, out: &mut Output) -> 
     Ok(())
 }
 
-/// The directories to format, once nothing in the others speaks against it.
+/// Returns the directories to format, after checking the others for conflicts.
 fn empty_directories(
     options: &FormatOptions,
     config: &BrokerConfig,
     identity: &MetaProperties,
     out: &mut Output,
 ) -> ToolResult<Vec<Directory>> {
-    let (mut empty, mut in_use) = (Vec::new(), Vec::new());
+    let mut empty = Vec::new();
+    let mut in_use = Vec::new();
     for directory in Directory::all(config) {
         match directory.content() {
-            Ok(Content::Nothing) => empty.push(directory),
-            Ok(Content::MetaProperties(meta)) => in_use.push((directory, Some(meta))),
-            Ok(Content::OttlaMetadata) => in_use.push((directory, None)),
-            Ok(Content::Logs(partition)) => {
+            Ok(DirectoryContent::Empty) => empty.push(directory),
+            Ok(DirectoryContent::MetaProperties(meta)) => in_use.push((directory, Some(meta))),
+            Ok(DirectoryContent::OttlaMetadata) => in_use.push((directory, None)),
+            Ok(DirectoryContent::Logs(partition)) => {
                 return Err(ToolError::message(format!(
                     "Log directory {directory} has the log {partition} but no meta.properties. \
                      Restore that file, or empty the directory."
@@ -107,17 +110,20 @@ fn empty_directories(
             }
         }
     }
-    // Start scripts format with a new random id at each start of a container. Early KRaft releases
-    // let that pass, and it is harmless as long as nothing is written.
+    // Startup scripts format with a new random id whenever a container starts. Early KRaft releases
+    // allowed that, and it is harmless as long as nothing is written.
     let is_restart = options.ignore_formatted && empty.is_empty();
     for (directory, meta) in &in_use {
         let Some(meta) = meta else { continue };
-        let (stored, asked) = (&meta.cluster_id, &identity.cluster_id);
-        if stored != asked && is_restart {
-            out.warn(format!("Warning: {directory} keeps its cluster.id {stored}, not {asked}."));
-        } else if stored != asked {
+        let stored = &meta.cluster_id;
+        let expected = &identity.cluster_id;
+        if stored != expected && is_restart {
+            out.warn(format!(
+                "Warning: {directory} keeps its cluster.id {stored}, not {expected}."
+            ));
+        } else if stored != expected {
             return Err(ToolError::runtime(format!(
-                "Invalid cluster.id in: {directory}/meta.properties. Expected {asked}, but read \
+                "Invalid cluster.id in: {directory}/meta.properties. Expected {expected}, but read \
                  {stored}"
             )));
         }

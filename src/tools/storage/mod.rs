@@ -1,5 +1,5 @@
-//! `kafka-storage`. Ottla needs no format step, but start scripts have one, and it is the way to
-//! begin a cluster with other levels of features.
+//! `kafka-storage`. Ottla needs no format step, but startup scripts have one, and it is the way to
+//! create a cluster with non-default feature levels.
 
 mod bootstrap;
 mod directory;
@@ -16,7 +16,7 @@ use crate::common::format_uuid;
 use crate::config::{self, BrokerConfig, StartupSources};
 use crate::env::Files;
 use crate::storage::MetaProperties;
-use directory::{Content, Directory};
+use directory::{Directory, DirectoryContent};
 
 /// Prepares and inspects the log directories of a node.
 #[derive(Parser)]
@@ -60,7 +60,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     }
 }
 
-/// As Kafka's it has no dash, so that no command line takes it for an option.
+/// Generates an id without dashes, as Kafka does, so that it is never mistaken for an option.
 fn random_uuid() -> Uuid {
     loop {
         let id = Uuid::new_v4();
@@ -70,11 +70,11 @@ fn random_uuid() -> Uuid {
     }
 }
 
-/// Reads the settings as `kafka-server-start` does, so that both mean the same directories.
+/// Loads the config as `kafka-server-start` does, so that both use the same directories.
 fn load_config(path: &str) -> ToolResult<BrokerConfig> {
     let files = Files::Real;
     let content = files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX);
-    let content = content.map_err(|error| ToolError::of_file(path.as_ref(), &error))?;
+    let content = content.map_err(|error| ToolError::from_file_error(path.as_ref(), &error))?;
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
         .collect();
@@ -98,7 +98,8 @@ fn print_dependencies(feature: &str, out: &mut Output) -> ToolResult {
              (e.g. 'group.version=1')"
         )));
     };
-    let (name, level) = (name.trim(), level.trim());
+    let name = name.trim();
+    let level = level.trim();
     let level = level.parse().map_err(|_| {
         ToolError::message(format!("Invalid version format: {level} for feature {name}"))
     })?;
@@ -106,22 +107,23 @@ fn print_dependencies(feature: &str, out: &mut Output) -> ToolResult {
 }
 
 fn info(config: &BrokerConfig, out: &mut Output) -> ToolResult {
-    let (mut found, mut problems) = (Vec::new(), Vec::new());
+    let mut directories = Vec::new();
+    let mut problems = Vec::new();
     let mut first: Option<MetaProperties> = None;
     for directory in Directory::all(config) {
         if !directory.path.is_dir() {
-            let what =
+            let problem =
                 if directory.path.exists() { "is not a directory" } else { "does not exist" };
-            problems.push(format!("{directory} {what}"));
+            problems.push(format!("{directory} {problem}"));
             continue;
         }
-        found.push(directory.to_string());
+        directories.push(directory.to_string());
         match directory.content() {
-            Ok(Content::Nothing | Content::Logs(_)) => {
+            Ok(DirectoryContent::Empty | DirectoryContent::Logs(_)) => {
                 problems.push(format!("{directory} is not formatted."));
             }
-            Ok(Content::OttlaMetadata) => {}
-            Ok(Content::MetaProperties(meta)) => {
+            Ok(DirectoryContent::OttlaMetadata) => {}
+            Ok(DirectoryContent::MetaProperties(meta)) => {
                 let first = first.get_or_insert_with(|| meta.clone());
                 if first.cluster_id != meta.cluster_id {
                     problems.push("Mismatched cluster IDs between storage directories.".into());
@@ -134,7 +136,7 @@ fn info(config: &BrokerConfig, out: &mut Output) -> ToolResult {
             }
         }
     }
-    print_findings(&found, "log directory", "log directories", out)?;
+    print_findings(&directories, "log directory", "log directories", out)?;
     if let Some(MetaProperties { cluster_id, node_id, directory_id }) = first {
         write!(out, "Found metadata: {{cluster.id={cluster_id}, ")?;
         if let Some(id) = directory_id {

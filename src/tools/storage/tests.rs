@@ -1,4 +1,4 @@
-//! Where `format` differs from Kafka's. The compat suite `tools` compares the rest.
+//! Tests of where `format` differs from Kafka's. The compat suite `tools` compares the rest.
 
 use std::fs;
 
@@ -50,7 +50,7 @@ fn a_new_directory_is_not_given_to_another_cluster() {
 }
 
 #[test]
-fn a_metadata_directory_that_ottla_made_counts_as_formatted() {
+fn a_metadata_directory_created_by_ottla_counts_as_formatted() {
     let node = Node::with_files(&["m/__ottla_metadata/quorum.log"]);
     let settings = "log.dirs=~/a\nmetadata.log.dir=~/m";
     let error = node.format(settings, "-t id").unwrap_err();
@@ -69,7 +69,7 @@ fn logs_whose_owner_is_unknown_are_not_adopted() {
 }
 
 #[test]
-fn a_run_that_was_cut_short_can_be_repeated() {
+fn an_interrupted_run_can_be_repeated() {
     let checkpoint = "a/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
     let node = Node::with_files(&[checkpoint, "a/meta.properties.tmp", "a/lost+found/#12"]);
     node.format("\u{feff}log.dirs=~/a\r\n", "-t id").unwrap();

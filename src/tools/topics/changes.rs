@@ -1,4 +1,4 @@
-//! `--create`, `--alter` and `--delete`.
+//! `kafka-topics --create`, `--alter` and `--delete`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +18,8 @@ use super::existing_topics;
 use crate::config::{self, ConfigError};
 use crate::protocol::error::ErrorCode;
 use crate::tools::admin::{
-    Admin, Target, check_topic_name, config_exception, refuse_empty_name, text, topic_name,
+    Admin, RequestTarget, check_topic_name, config_exception, reject_empty_name, str_bytes,
+    topic_name,
 };
 use crate::tools::options::Options;
 use crate::tools::{Exception, Output, ToolError, ToolResult, java};
@@ -30,7 +31,7 @@ pub(super) fn create(options: &Options, admin: &mut Admin, out: &mut Output) -> 
     let assignments = replica_assignment(options)?.into_iter().zip(0..).map(|(brokers, index)| {
         CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(brokers)
     });
-    let configs = configs(options)?;
+    let configs = parse_configs(options)?;
     if name.contains(['.', '_']) {
         writeln!(
             out,
@@ -45,7 +46,7 @@ pub(super) fn create(options: &Options, admin: &mut Admin, out: &mut Output) -> 
     if partitions.is_some_and(|count| count < 1) {
         return Err(ToolError::illegal_argument("The partitions must be greater than 0"));
     }
-    refuse_empty_name(name)?;
+    reject_empty_name(name)?;
     check_topic_name(name)?;
     let topic = CreatableTopic::default()
         .with_name(topic_name(name))
@@ -55,7 +56,7 @@ pub(super) fn create(options: &Options, admin: &mut Admin, out: &mut Output) -> 
         .with_configs(configs);
     let request =
         CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(admin.timeout_ms());
-    let response = admin.call_until_settled(Target::Controller, &request, |response| {
+    let response = admin.call_with_retries(RequestTarget::Controller, &request, |response| {
         response.topics.first().map(|topic| topic.error_code)
     })?;
     let mut results = response.topics.iter();
@@ -71,8 +72,8 @@ pub(super) fn create(options: &Options, admin: &mut Admin, out: &mut Output) -> 
     }
 }
 
-/// Kafka's brokers learn of a topic a moment after the controller has confirmed it. The start of a
-/// JVM hides that from a script's next command, but these tools start too fast for that.
+/// Kafka's brokers learn of a topic shortly after the controller confirms it. JVM startup time
+/// hides that from a script's next command, but these tools start fast enough to expose it.
 fn await_metadata(admin: &mut Admin, name: &str) {
     const PAUSE: Duration = Duration::from_millis(20);
     const PAUSES_MAX: u32 = 100;
@@ -103,7 +104,7 @@ pub(super) fn add_partitions(options: &Options, admin: &mut Admin) -> ToolResult
     if request.topics.is_empty() {
         return Ok(());
     }
-    let response = admin.call_until_settled(Target::Controller, &request, |response| {
+    let response = admin.call_with_retries(RequestTarget::Controller, &request, |response| {
         response.results.first().map(|topic| topic.error_code)
     })?;
     for result in response.results {
@@ -119,13 +120,13 @@ pub(super) fn delete(options: &Options, admin: &mut Admin) -> ToolResult {
     }
     let names = topics.keys().map(|name| topic_name(name));
     let mut request = DeleteTopicsRequest::default().with_timeout_ms(admin.timeout_ms());
-    if admin.version::<DeleteTopicsRequest>(Target::Controller)? >= 6 {
+    if admin.version::<DeleteTopicsRequest>(RequestTarget::Controller)? >= 6 {
         request.topics =
             names.map(|name| DeleteTopicState::default().with_name(Some(name))).collect();
     } else {
         request.topic_names = names.collect();
     }
-    let response = admin.call_until_settled(Target::Controller, &request, |response| {
+    let response = admin.call_with_retries(RequestTarget::Controller, &request, |response| {
         response.responses.first().map(|topic| topic.error_code)
     })?;
     for result in response.responses {
@@ -134,7 +135,7 @@ pub(super) fn delete(options: &Options, admin: &mut Admin) -> ToolResult {
     Ok(())
 }
 
-/// The brokers of each partition; empty if the controller is to choose.
+/// Parses the replicas of each partition. An empty result leaves the assignment to the controller.
 fn replica_assignment(options: &Options) -> ToolResult<Vec<Vec<BrokerId>>> {
     let mut assignment: Vec<Vec<BrokerId>> = Vec::new();
     let Some(list) = options.value("replica-assignment")?.filter(|list| !list.is_empty()) else {
@@ -164,8 +165,8 @@ fn replica_assignment(options: &Options) -> ToolResult<Vec<Vec<BrokerId>>> {
     Ok(assignment)
 }
 
-/// They are checked here as well as by the broker, so that `--if-not-exists` hides no mistake.
-fn configs(options: &Options) -> ToolResult<Vec<CreatableTopicConfig>> {
+/// Parses and validates `--config`, so that `--if-not-exists` cannot hide an invalid value.
+fn parse_configs(options: &Options) -> ToolResult<Vec<CreatableTopicConfig>> {
     let mut values = BTreeMap::new();
     for config in options.values("config") {
         let [key, value] = java::split(config.trim_end(), '=')[..] else {
@@ -179,10 +180,10 @@ fn configs(options: &Options) -> ToolResult<Vec<CreatableTopicConfig>> {
     let configs =
         values.into_iter().map(|(key, value)| match config::topic::validate(key, value) {
             Ok(()) => Ok(CreatableTopicConfig::default()
-                .with_name(text(key))
-                .with_value(Some(text(value)))),
+                .with_name(str_bytes(key))
+                .with_value(Some(str_bytes(value)))),
             Err(error @ ConfigError::UnknownName { .. }) => {
-                Err(Exception::of(ErrorCode::InvalidConfig, Some(&error.to_string())).into())
+                Err(Exception::from_code(ErrorCode::InvalidConfig, Some(&error.to_string())).into())
             }
             Err(error) => Err(config_exception(error).into()),
         });

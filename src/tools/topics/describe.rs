@@ -1,10 +1,10 @@
-//! `--describe`.
+//! `kafka-topics --describe`: prints topics and their partitions.
 
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition as PartitionState;
-use kafka_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment as Reassignment;
+use kafka_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -12,20 +12,21 @@ use kafka_protocol::messages::{
     BrokerId, DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest,
 };
 
-use super::{REPORTS, existing_topics, visible_topics};
+use super::{HEALTH_FILTERS, existing_topics, visible_topics};
 use crate::common::{TopicPartition, format_uuid, parse_uuid};
 use crate::config::ConfigSource;
-use crate::tools::admin::{Admin, ConfigEntry, ResourceType, Target, Topics, topic_name};
+use crate::tools::admin::{Admin, ConfigEntry, RequestTarget, ResourceType, Topics, topic_name};
 use crate::tools::options::Options;
 use crate::tools::{Exception, Output, ToolError, ToolResult, java};
 
-/// What is printed about partitions besides what Metadata tells.
-struct Report<'a> {
+/// The details needed to print partitions, beyond those in the Metadata response.
+struct TopicReport<'a> {
     options: &'a Options,
     live_brokers: Vec<i32>,
-    /// For their eligible leaders, which Kafka's tool does not show for a topic named by its id.
+    /// The source of eligible leader replicas. Empty with `--topic-id`, where Kafka's tool omits
+    /// them.
     states: BTreeMap<TopicPartition, PartitionState>,
-    reassignments: BTreeMap<TopicPartition, Reassignment>,
+    reassignments: BTreeMap<TopicPartition, OngoingPartitionReassignment>,
 }
 
 pub(super) fn describe(options: &Options, admin: &mut Admin, out: &mut Output) -> ToolResult {
@@ -34,18 +35,18 @@ pub(super) fn describe(options: &Options, admin: &mut Admin, out: &mut Output) -
         None => {
             let topics = existing_topics(options, admin)?;
             let page_size = options.number("partition-size-limit-per-response")?.unwrap_or(2000);
-            let states = unless_unavailable(partition_states(admin, &topics, page_size))?;
+            let states = default_if_unavailable(partition_states(admin, &topics, page_size))?;
             (topics, states)
         }
     };
-    let report = Report {
+    let report = TopicReport {
         options,
         live_brokers: admin.cluster()?.nodes.iter().map(|node| node.id).collect(),
         states,
-        reassignments: unless_unavailable(reassignments(admin))?,
+        reassignments: default_if_unavailable(reassignments(admin))?,
     };
     let mut names: Vec<&str> = topics.keys().map(String::as_str).collect();
-    java::hash_order_with_capacity(&mut names, topics.len(), |name| java::string_hash(name));
+    java::sort_in_sized_hash_order(&mut names, topics.len(), |name| java::string_hash(name));
     for (name, configs) in names.iter().zip(admin.describe_configs(ResourceType::Topic, &names)?) {
         report.print_topic(name, &topics[*name], configs?, out)?;
     }
@@ -79,7 +80,7 @@ fn partition_states(
         .with_response_partition_limit(page_size.max(1));
     let mut states = BTreeMap::new();
     while !request.topics.is_empty() {
-        let response = admin.call(Target::Any, &request)?;
+        let response = admin.call(RequestTarget::Any, &request)?;
         for topic in response.topics {
             Exception::check(topic.error_code, None)?;
             let name = topic.name.unwrap_or_default();
@@ -95,9 +96,12 @@ fn partition_states(
     Ok(states)
 }
 
-fn reassignments(admin: &mut Admin) -> Result<BTreeMap<TopicPartition, Reassignment>, Exception> {
+fn reassignments(
+    admin: &mut Admin,
+) -> Result<BTreeMap<TopicPartition, OngoingPartitionReassignment>, Exception> {
     let request = ListPartitionReassignmentsRequest::default().with_timeout_ms(admin.timeout_ms());
-    let response = admin.call_until_settled(Target::Controller, &request, |it| [it.error_code])?;
+    let response =
+        admin.call_with_retries(RequestTarget::Controller, &request, |it| [it.error_code])?;
     Exception::check(response.error_code, response.error_message.as_deref())?;
     let reassignments = response.topics.into_iter().flat_map(|topic| {
         let partitions = topic.partitions.into_iter();
@@ -106,12 +110,12 @@ fn reassignments(admin: &mut Admin) -> Result<BTreeMap<TopicPartition, Reassignm
     Ok(reassignments.collect())
 }
 
-/// A description does without the details that the broker lacks or keeps from this user.
-fn unless_unavailable<T: Default>(result: Result<T, Exception>) -> Result<T, Exception> {
+/// Omits details whose API the broker lacks or the user is not authorized to call.
+fn default_if_unavailable<T: Default>(result: Result<T, Exception>) -> Result<T, Exception> {
     result.or_else(|error| if error.is_api_unavailable() { Ok(T::default()) } else { Err(error) })
 }
 
-impl Report<'_> {
+impl TopicReport<'_> {
     fn print_topic(
         &self,
         name: &str,
@@ -121,10 +125,10 @@ impl Report<'_> {
     ) -> ToolResult {
         let min_isr = configs.iter().find(|entry| entry.name.as_str() == "min.insync.replicas");
         let min_isr = min_isr.and_then(|entry| entry.value.as_ref()?.parse().ok()).unwrap_or(1);
-        java::hash_order(&mut configs, |entry| java::string_hash(&entry.name));
+        java::sort_in_hash_order(&mut configs, |entry| java::string_hash(&entry.name));
         configs.retain(|entry| entry.config_source != ConfigSource::Default as i8);
 
-        let is_unfiltered = self.options.count(REPORTS) == 0;
+        let is_unfiltered = self.options.count(HEALTH_FILTERS) == 0;
         let only_overrides = self.options.has("topics-with-overrides");
         if is_unfiltered && !(only_overrides && configs.is_empty()) {
             write!(out, "Topic: {name}")?;
@@ -185,20 +189,20 @@ impl Report<'_> {
         let key = TopicPartition::new(topic, partition.partition_index);
         let leader = self.leader(partition).map_or("none".to_owned(), |id| id.to_string());
         write!(out, "\tTopic: {topic}\tPartition: {}\tLeader: {leader}", key.partition)?;
-        write!(out, "\tReplicas: {}", ids(&partition.replica_nodes))?;
-        write!(out, "\tIsr: {}", ids(&partition.isr_nodes))?;
+        write!(out, "\tReplicas: {}", format_ids(&partition.replica_nodes))?;
+        write!(out, "\tIsr: {}", format_ids(&partition.isr_nodes))?;
         if let Some(reassignment) = self.reassignments.get(&key) {
-            write!(out, "\tAdding Replicas: {}", ids(&reassignment.adding_replicas))?;
-            write!(out, "\tRemoving Replicas: {}", ids(&reassignment.removing_replicas))?;
+            write!(out, "\tAdding Replicas: {}", format_ids(&reassignment.adding_replicas))?;
+            write!(out, "\tRemoving Replicas: {}", format_ids(&reassignment.removing_replicas))?;
         }
         let Some(state) = self.states.get(&key) else {
             return writeln!(out, "\tElr: N/A\tLastKnownElr: N/A");
         };
-        write!(out, "\tElr: {}", ids(state.eligible_leader_replicas.iter().flatten()))?;
-        writeln!(out, "\tLastKnownElr: {}", ids(state.last_known_elr.iter().flatten()))
+        write!(out, "\tElr: {}", format_ids(state.eligible_leader_replicas.iter().flatten()))?;
+        writeln!(out, "\tLastKnownElr: {}", format_ids(state.last_known_elr.iter().flatten()))
     }
 }
 
-fn ids<'a>(brokers: impl IntoIterator<Item = &'a BrokerId>) -> String {
+fn format_ids<'a>(brokers: impl IntoIterator<Item = &'a BrokerId>) -> String {
     java::join(brokers.into_iter().map(|broker| broker.0), ",")
 }

@@ -40,7 +40,7 @@ const OPTIONS: &[OptionSpec] = &[
 const ACTIONS: &[&str] = &["list", "describe", "create", "alter", "delete"];
 
 /// The options that pick partitions by their health.
-const REPORTS: &[&str] = &[
+const HEALTH_FILTERS: &[&str] = &[
     "under-replicated-partitions",
     "under-min-isr-partitions",
     "at-min-isr-partitions",
@@ -52,14 +52,14 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     check_required(&options, out)?;
     check_combinations(&options)?;
     let mut admin = Admin::from_options(&options)?;
-    let result = act(&options, &mut admin, out);
+    let result = run_action(&options, &mut admin, out);
     if let Err(ToolError::Exception(exception)) = &result {
         writeln!(out, "Error while executing topic command : {}", exception.message)?;
     }
     result
 }
 
-fn act(options: &Options, admin: &mut Admin, out: &mut Output) -> ToolResult {
+fn run_action(options: &Options, admin: &mut Admin, out: &mut Output) -> ToolResult {
     if options.has("create") {
         changes::create(options, admin, out)
     } else if options.has("alter") {
@@ -132,7 +132,7 @@ fn check_combinations(options: &Options) -> ToolResult {
     if options.has("create") {
         options.exclude("replica-assignment", &["partitions", "replication-factor"])?;
     }
-    for report in REPORTS {
+    for report in HEALTH_FILTERS {
         only_with(report, &["describe"])?;
         options.exclude(report, &["topics-with-overrides"])?;
     }

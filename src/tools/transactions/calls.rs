@@ -1,4 +1,4 @@
-//! What the tool asks of coordinators and of the brokers that hold partitions.
+//! The requests that `kafka-transactions` sends to coordinators and partition replicas.
 
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
@@ -13,10 +13,10 @@ use kafka_protocol::messages::{
 
 use crate::common::TopicPartition;
 use crate::protocol::error::ErrorCode;
-use crate::tools::admin::{Admin, Target, only_result, text, topic_name};
+use crate::tools::admin::{Admin, RequestTarget, single_result, str_bytes, topic_name};
 use crate::tools::{Exception, java};
 
-pub struct Listing {
+pub struct ListedTransaction {
     pub id: String,
     pub coordinator: i32,
     pub producer_id: i64,
@@ -26,16 +26,16 @@ pub struct Listing {
 pub fn list(
     admin: &mut Admin,
     request: &ListTransactionsRequest,
-) -> Result<Vec<Listing>, Exception> {
+) -> Result<Vec<ListedTransaction>, Exception> {
     let mut nodes = admin.cluster()?.nodes;
     let count = nodes.len();
-    java::hash_order_with_capacity(&mut nodes, count, |node| node.id);
+    java::sort_in_sized_hash_order(&mut nodes, count, |node| node.id);
     let mut listings = Vec::new();
     for node in nodes {
         let response =
-            admin.call_until_settled(Target::Node(node.id), request, |it| [it.error_code])?;
+            admin.call_with_retries(RequestTarget::Node(node.id), request, |it| [it.error_code])?;
         Exception::check(response.error_code, None)?;
-        listings.extend(response.transaction_states.iter().map(|it| Listing {
+        listings.extend(response.transaction_states.iter().map(|it| ListedTransaction {
             id: it.transactional_id.to_string(),
             coordinator: node.id,
             producer_id: it.producer_id.0,
@@ -47,12 +47,12 @@ pub fn list(
 
 pub fn describe(admin: &mut Admin, id: &str) -> Result<TransactionState, Exception> {
     let request =
-        DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
+        DescribeTransactionsRequest::default().with_transactional_ids(vec![str_bytes(id).into()]);
     let response =
-        admin.call_until_settled(Target::TransactionCoordinator(id), &request, |it| {
+        admin.call_with_retries(RequestTarget::TransactionCoordinator(id), &request, |it| {
             it.transaction_states.first().map(|state| state.error_code)
         })?;
-    let state = only_result(response.transaction_states)?;
+    let state = single_result(response.transaction_states)?;
     let message = (state.error_code == ErrorCode::TransactionalIdNotFound as i16).then(|| {
         format!(
             "DescribeTransactions request for transactionalId `{id}` failed because the ID could \
@@ -62,17 +62,17 @@ pub fn describe(admin: &mut Admin, id: &str) -> Result<TransactionState, Excepti
     Exception::check(state.error_code, message.as_deref()).map(|()| state)
 }
 
-/// In the order of Java's hash set.
+/// Returns the transaction's partitions in Java's hash order.
 pub fn partitions_of(transaction: &TransactionState) -> Vec<TopicPartition> {
     let mut partitions = Vec::from_iter(transaction.topics.iter().flat_map(|it| {
         it.partitions.iter().map(|index| TopicPartition::new(it.topic.as_str(), *index))
     }));
-    java::hash_order(&mut partitions, java::partition_hash);
+    java::sort_in_hash_order(&mut partitions, java::partition_hash);
     partitions
 }
 
-/// Asks the given broker, or else the leader.
-pub fn producers(
+/// Describes a partition's producers on `broker`, or by default on the leader.
+pub fn describe_producers(
     admin: &mut Admin,
     partition: &TopicPartition,
     broker: Option<i32>,
@@ -82,12 +82,12 @@ pub fn producers(
         .with_partition_indexes(vec![partition.partition]);
     let request = DescribeProducersRequest::default().with_topics(vec![topic]);
     let response = match broker {
-        Some(id) => admin.call(Target::Node(id), &request)?,
-        None => admin.call_until_settled(Target::Leader(partition), &request, |it| {
+        Some(id) => admin.call(RequestTarget::Node(id), &request)?,
+        None => admin.call_with_retries(RequestTarget::Leader(partition), &request, |it| {
             Some(it.topics.first()?.partitions.first()?.error_code)
         })?,
     };
-    let result = only_result(only_result(response.topics)?.partitions)?;
+    let result = single_result(single_result(response.topics)?.partitions)?;
     Exception::check(result.error_code, result.error_message.as_deref())?;
     Ok(result.active_producers)
 }
@@ -102,19 +102,19 @@ pub fn write_marker(
         .with_partition_indexes(vec![partition.partition]);
     let request =
         WriteTxnMarkersRequest::default().with_markers(vec![marker.with_topics(vec![topic])]);
-    let response = admin.call_until_settled(Target::Leader(partition), &request, |it| {
+    let response = admin.call_with_retries(RequestTarget::Leader(partition), &request, |it| {
         Some(it.markers.first()?.topics.first()?.partitions.first()?.error_code)
     })?;
-    let topic = only_result(only_result(response.markers)?.topics)?;
-    Exception::check(only_result(topic.partitions)?.error_code, None)
+    let topic = single_result(single_result(response.markers)?.topics)?;
+    Exception::check(single_result(topic.partitions)?.error_code, None)
 }
 
-/// Starts a new epoch, which aborts the open transaction and shuts out its producer.
+/// Bumps the producer epoch, which aborts the open transaction and fences its producer.
 pub fn fence(admin: &mut Admin, id: &str) -> Result<(), Exception> {
     let request = InitProducerIdRequest::default()
-        .with_transactional_id(Some(text(id).into()))
+        .with_transactional_id(Some(str_bytes(id).into()))
         .with_transaction_timeout_ms(admin.timeout_ms());
-    let target = Target::TransactionCoordinator(id);
-    let response = admin.call_until_settled(target, &request, |it| [it.error_code])?;
+    let target = RequestTarget::TransactionCoordinator(id);
+    let response = admin.call_with_retries(target, &request, |it| [it.error_code])?;
     Exception::check(response.error_code, None)
 }

@@ -6,7 +6,7 @@ use kafka_protocol::messages::ListTransactionsRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
 use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 
-use super::{Partition, calls, failure};
+use super::{PartitionArgs, calls, failed_to};
 use crate::common::{Offset, TopicPartition};
 use crate::protocol::error::ErrorCode;
 use crate::tools::admin::Admin;
@@ -16,7 +16,7 @@ use crate::tools::{Exception, Output, ToolError, ToolResult, java};
 const MINUTE_MS: i64 = 60_000;
 
 #[derive(Args)]
-pub struct Search {
+pub struct FindHangingArgs {
     /// Search the replicas of this broker.
     #[arg(long)]
     broker_id: Option<i32>,
@@ -37,37 +37,37 @@ struct OpenTransaction {
     idle_ms: i64,
 }
 
-impl Search {
+impl FindHangingArgs {
     pub fn run(&self, admin: &mut Admin, out: &mut Output) -> ToolResult {
         let mut hanging = Vec::new();
         for partition in self.partitions(admin)? {
-            let producers = calls::producers(admin, &partition, self.broker_id)
-                .map_err(failure(format!("describe producers for partition {partition}")))?;
+            let producers = calls::describe_producers(admin, &partition, self.broker_id)
+                .map_err(failed_to(format!("describe producers for partition {partition}")))?;
             let now = jiff::Timestamp::now().as_millisecond();
             for producer in producers.into_iter().filter(|it| it.current_txn_start_offset >= 0) {
                 let idle_ms = now.saturating_sub(producer.last_timestamp);
                 let open = OpenTransaction { partition: partition.clone(), producer, idle_ms };
                 if idle_ms > i64::from(self.max_transaction_timeout) * MINUTE_MS
-                    && open.hangs(admin).map_err(failure("describe transactions"))?
+                    && open.is_hanging(admin).map_err(failed_to("describe transactions"))?
                 {
                     hanging.push(open);
                 }
             }
         }
         // `Long.hashCode()` of the producer id.
-        java::hash_order(&mut hanging, |it| {
+        java::sort_in_hash_order(&mut hanging, |it| {
             let id = it.producer.producer_id.0;
             (id ^ (id >> 32)) as i32
         });
         let mut columns = Columns::new(&hanging);
-        columns.fitting("Topic", |it| &it.partition.topic);
-        columns.fitting("Partition", |it| it.partition.partition);
-        columns.fitting("ProducerId", |it| it.producer.producer_id.0);
-        columns.fitting("ProducerEpoch", |it| it.producer.producer_epoch);
-        columns.fitting("CoordinatorEpoch", |it| it.producer.coordinator_epoch);
-        columns.fitting("StartOffset", |it| it.producer.current_txn_start_offset);
-        columns.fitting("LastTimestamp", |it| it.producer.last_timestamp);
-        columns.fitting("Duration(min)", |it| it.idle_ms / MINUTE_MS);
+        columns.add_fitted("Topic", |it| &it.partition.topic);
+        columns.add_fitted("Partition", |it| it.partition.partition);
+        columns.add_fitted("ProducerId", |it| it.producer.producer_id.0);
+        columns.add_fitted("ProducerEpoch", |it| it.producer.producer_epoch);
+        columns.add_fitted("CoordinatorEpoch", |it| it.producer.coordinator_epoch);
+        columns.add_fitted("StartOffset", |it| it.producer.current_txn_start_offset);
+        columns.add_fitted("LastTimestamp", |it| it.producer.last_timestamp);
+        columns.add_fitted("Duration(min)", |it| it.idle_ms / MINUTE_MS);
         columns.print_with_tabs(out)
     }
 
@@ -80,14 +80,16 @@ impl Search {
             (None, Some(_)) => {
                 Err(ToolError::message("The --partition argument requires --topic to be provided"))
             }
-            (None, None) => admin.list_topics().map_err(failure("list topics")),
-            (Some(topic), None) => admin.describe_topics(&[topic]).map_err(failure("list topics")),
+            (None, None) => admin.list_topics().map_err(failed_to("list topics")),
+            (Some(topic), None) => {
+                admin.describe_topics(&[topic]).map_err(failed_to("list topics"))
+            }
             (Some(topic), Some(index)) => return Ok(vec![TopicPartition::new(topic, index)]),
         }?;
         let mut partitions = Vec::new();
         for (name, topic) in &topics {
             Exception::check(topic.error_code, None)
-                .map_err(failure(format!("describe {} topics", topics.len())))?;
+                .map_err(failed_to(format!("describe {} topics", topics.len())))?;
             for row in &topic.partitions {
                 if self.broker_id.is_none_or(|id| row.replica_nodes.contains(&id.into())) {
                     partitions.push(TopicPartition::new(name.as_str(), row.partition_index));
@@ -95,13 +97,13 @@ impl Search {
             }
         }
         let count = partitions.len();
-        java::hash_order_with_capacity(&mut partitions, count, java::partition_hash);
+        java::sort_in_sized_hash_order(&mut partitions, count, java::partition_hash);
         Ok(partitions)
     }
 }
 
 impl OpenTransaction {
-    fn hangs(&self, admin: &mut Admin) -> Result<bool, Exception> {
+    fn is_hanging(&self, admin: &mut Admin) -> Result<bool, Exception> {
         let filter = vec![self.producer.producer_id];
         let request = ListTransactionsRequest::default().with_producer_id_filters(filter);
         let Some(listing) = calls::list(admin, &request)?.pop() else { return Ok(true) };
@@ -113,9 +115,9 @@ impl OpenTransaction {
 }
 
 #[derive(Args)]
-pub struct Abort {
+pub struct AbortArgs {
     #[command(flatten)]
-    partition: Partition,
+    partition: PartitionArgs,
     /// The offset at which the transaction starts.
     #[arg(long)]
     start_offset: Option<Offset>,
@@ -130,7 +132,7 @@ pub struct Abort {
     coordinator_epoch: Option<i32>,
 }
 
-impl Abort {
+impl AbortArgs {
     pub fn run(&self, admin: &mut Admin) -> ToolResult {
         let partition = self.partition.to_topic_partition();
         let producer = self.producer(admin, &partition)?;
@@ -138,20 +140,20 @@ impl Abort {
             .with_transaction_result(false)
             .with_producer_id(producer.producer_id)
             .with_producer_epoch(producer.producer_epoch as i16)
-            // It is -1 until a producer's first transaction has ended.
+            // The coordinator epoch is -1 until the producer's first transaction has ended.
             .with_coordinator_epoch(producer.coordinator_epoch.max(0));
         let step = format!(
             "abort transaction AbortTransactionSpec(topicPartition={partition}, producerId={}, \
              producerEpoch={}, coordinatorEpoch={})",
             marker.producer_id.0, marker.producer_epoch, marker.coordinator_epoch
         );
-        calls::write_marker(admin, &partition, marker).map_err(failure(step))
+        calls::write_marker(admin, &partition, marker).map_err(failed_to(step))
     }
 
     fn producer(&self, admin: &mut Admin, partition: &TopicPartition) -> ToolResult<ProducerState> {
         if let Some(offset) = self.start_offset {
-            let producers = calls::producers(admin, partition, None)
-                .map_err(failure(format!("validate producer state for partition {partition}")))?;
+            let producers = calls::describe_producers(admin, partition, None)
+                .map_err(failed_to(format!("validate producer state for partition {partition}")))?;
             let mut open = producers.into_iter().filter(|it| it.current_txn_start_offset >= 0);
             return open.find(|it| it.current_txn_start_offset == offset).ok_or_else(|| {
                 ToolError::message(format!(

@@ -8,7 +8,7 @@ use std::fmt::Display;
 use clap::{Args, Parser, Subcommand};
 use kafka_protocol::messages::ListTransactionsRequest;
 
-use super::admin::{Admin, Bootstrap, Target, text};
+use super::admin::{Admin, Bootstrap, RequestTarget, str_bytes};
 use super::columns::Columns;
 use super::{Exception, KAFKA_VERSION, Output, ToolError, ToolResult, argparse, java};
 use crate::common::TopicPartition;
@@ -50,15 +50,15 @@ enum Command {
     /// Show the producers that a partition remembers.
     DescribeProducers {
         #[command(flatten)]
-        partition: Partition,
+        partition: PartitionArgs,
         /// Ask this broker instead of the leader.
         #[arg(long)]
         broker_id: Option<i32>,
     },
     /// Find open transactions that no coordinator will end.
-    FindHanging(hanging::Search),
+    FindHanging(hanging::FindHangingArgs),
     /// Abort a hanging transaction in one partition.
-    Abort(hanging::Abort),
+    Abort(hanging::AbortArgs),
     /// Abort the open transaction of an id, and fence its producer.
     #[command(name = "forceTerminateTransaction")]
     ForceTerminate {
@@ -69,7 +69,7 @@ enum Command {
 }
 
 #[derive(Args)]
-struct Partition {
+struct PartitionArgs {
     /// The name of the topic.
     #[arg(long)]
     topic: String,
@@ -78,7 +78,7 @@ struct Partition {
     partition: i32,
 }
 
-impl Partition {
+impl PartitionArgs {
     fn to_topic_partition(&self) -> TopicPartition {
         TopicPartition::new(self.topic.as_str(), self.partition)
     }
@@ -87,13 +87,13 @@ impl Partition {
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let line: CommandLine = argparse::parse(arguments, out)?;
     let bootstrap = Bootstrap::Brokers(&line.bootstrap_server);
-    let admin = &mut Admin::with_file(bootstrap, line.command_config.as_deref())?;
+    let admin = &mut Admin::from_config_file(bootstrap, line.command_config.as_deref())?;
     match line.command {
         Command::List { duration_filter, transactional_id_pattern } => {
             let pattern = transactional_id_pattern.as_deref().filter(|it| !it.is_empty());
             let request = ListTransactionsRequest::default()
                 .with_duration_filter(duration_filter.unwrap_or(-1))
-                .with_transactional_id_pattern(pattern.map(text));
+                .with_transactional_id_pattern(pattern.map(str_bytes));
             list(admin, &request, out)
         }
         Command::Describe { transactional_id } => describe(admin, &transactional_id, out),
@@ -103,36 +103,37 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         Command::FindHanging(search) => search.run(admin, out),
         Command::Abort(abort) => abort.run(admin),
         Command::ForceTerminate { id } => calls::fence(admin, &id)
-            .map_err(failure(format!("force terminate transactionalId `{id}`"))),
+            .map_err(failed_to(format!("force terminate transactionalId `{id}`"))),
     }
 }
 
 fn list(admin: &mut Admin, request: &ListTransactionsRequest, out: &mut Output) -> ToolResult {
-    let listings = calls::list(admin, request).map_err(failure("list transactions"))?;
+    let listings = calls::list(admin, request).map_err(failed_to("list transactions"))?;
     let mut columns = Columns::new(&listings);
-    columns.fitting("TransactionalId", |it| &it.id);
-    columns.fitting("Coordinator", |it| it.coordinator);
-    columns.fitting("ProducerId", |it| it.producer_id);
-    columns.fitting("TransactionState", |it| &it.state);
+    columns.add_fitted("TransactionalId", |it| &it.id);
+    columns.add_fitted("Coordinator", |it| it.coordinator);
+    columns.add_fitted("ProducerId", |it| it.producer_id);
+    columns.add_fitted("TransactionState", |it| &it.state);
     columns.print_with_tabs(out)
 }
 
 fn describe(admin: &mut Admin, id: &str, out: &mut Output) -> ToolResult {
     let step = format!("describe transaction state of transactional-id `{id}`");
-    let transaction = calls::describe(admin, id).map_err(failure(&step))?;
-    let coordinator = admin.node(Target::TransactionCoordinator(id)).map_err(failure(&step))?;
+    let transaction = calls::describe(admin, id).map_err(failed_to(&step))?;
+    let coordinator =
+        admin.node(RequestTarget::TransactionCoordinator(id)).map_err(failed_to(&step))?;
     let start = Some(transaction.transaction_start_time_ms).filter(|start| *start >= 0);
     let duration = start.map(|start| jiff::Timestamp::now().as_millisecond() - start);
     let mut columns = Columns::new(std::slice::from_ref(&transaction));
-    columns.fitting("CoordinatorId", |_| coordinator.id);
-    columns.fitting("TransactionalId", |_| id);
-    columns.fitting("ProducerId", |it| it.producer_id.0);
-    columns.fitting("ProducerEpoch", |it| it.producer_epoch);
-    columns.fitting("TransactionState", |it| &it.transaction_state);
-    columns.fitting("TransactionTimeoutMs", |it| it.transaction_timeout_ms);
-    columns.fitting("CurrentTransactionStartTimeMs", |_| or_none(start));
-    columns.fitting("TransactionDurationMs", |_| or_none(duration));
-    columns.fitting("TopicPartitions", |it| java::join(calls::partitions_of(it), ","));
+    columns.add_fitted("CoordinatorId", |_| coordinator.id);
+    columns.add_fitted("TransactionalId", |_| id);
+    columns.add_fitted("ProducerId", |it| it.producer_id.0);
+    columns.add_fitted("ProducerEpoch", |it| it.producer_epoch);
+    columns.add_fitted("TransactionState", |it| &it.transaction_state);
+    columns.add_fitted("TransactionTimeoutMs", |it| it.transaction_timeout_ms);
+    columns.add_fitted("CurrentTransactionStartTimeMs", |_| or_none(start));
+    columns.add_fitted("TransactionDurationMs", |_| or_none(duration));
+    columns.add_fitted("TopicPartitions", |it| java::join(calls::partitions_of(it), ","));
     columns.print_with_tabs(out)
 }
 
@@ -143,15 +144,15 @@ fn describe_producers(
     out: &mut Output,
 ) -> ToolResult {
     let node = broker.map_or_else(|| "leader".to_owned(), |id| format!("broker {id}"));
-    let producers = calls::producers(admin, partition, broker)
-        .map_err(failure(format!("describe producers for partition {partition} on {node}")))?;
+    let producers = calls::describe_producers(admin, partition, broker)
+        .map_err(failed_to(format!("describe producers for partition {partition} on {node}")))?;
     let mut columns = Columns::new(&producers);
-    columns.fitting("ProducerId", |it| it.producer_id.0);
-    columns.fitting("ProducerEpoch", |it| it.producer_epoch);
-    columns.fitting("LatestCoordinatorEpoch", |it| it.coordinator_epoch);
-    columns.fitting("LastSequence", |it| it.last_sequence);
-    columns.fitting("LastTimestamp", |it| it.last_timestamp);
-    columns.fitting("CurrentTransactionStartOffset", |it| {
+    columns.add_fitted("ProducerId", |it| it.producer_id.0);
+    columns.add_fitted("ProducerEpoch", |it| it.producer_epoch);
+    columns.add_fitted("LatestCoordinatorEpoch", |it| it.coordinator_epoch);
+    columns.add_fitted("LastSequence", |it| it.last_sequence);
+    columns.add_fitted("LastTimestamp", |it| it.last_timestamp);
+    columns.add_fitted("CurrentTransactionStartOffset", |it| {
         or_none(Some(it.current_txn_start_offset).filter(|offset| *offset >= 0))
     });
     columns.print_with_tabs(out)
@@ -161,7 +162,7 @@ fn or_none(number: Option<i64>) -> String {
     number.map_or_else(|| "None".to_owned(), |number| number.to_string())
 }
 
-/// Puts the step that failed in front of an exception's message.
-fn failure(step: impl Display) -> impl FnOnce(Exception) -> ToolError {
+/// Returns a function that prefixes an exception's message with the step that failed.
+fn failed_to(step: impl Display) -> impl FnOnce(Exception) -> ToolError {
     move |cause| ToolError::message(format!("Failed to {step}: {}", cause.message))
 }
