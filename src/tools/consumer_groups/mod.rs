@@ -1,4 +1,4 @@
-//! `kafka-consumer-groups`: lists, describes and deletes consumer groups, and changes their offsets.
+//! `kafka-consumer-groups`: lists, describes and deletes consumer groups, and edits their offsets.
 
 mod command_line;
 mod delete;
