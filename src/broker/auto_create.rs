@@ -26,9 +26,9 @@ pub async fn create_missing_topics(
         rejected = match broker.reserve_topics(&topics) {
             Ok(_reservation) => create_topics(broker, topics).await,
             Err(_) => {
-                let new =
+                let over_quota =
                     topics.into_iter().filter(|topic| broker.new_partition_count(topic).is_some());
-                new.map(|topic| (topic.name, PartitionMemoryError::CODE)).collect()
+                over_quota.map(|topic| (topic.name, PartitionMemoryError::CODE)).collect()
             }
         };
     }

@@ -32,7 +32,7 @@ pub fn optional_wire_str(text: Option<&Arc<str>>) -> Option<StrBytes> {
     text.map(|text| wire_str(text))
 }
 
-/// The leader epoch that a client wire_epoch. Only -1 means unknown; a lower value is just stale. Fetch
+/// The leader epoch that a client sent. Only -1 means unknown; a lower value is just stale. Fetch
 /// differs: it treats every negative epoch as unknown.
 pub fn current_epoch(wire_epoch: i32) -> Option<LeaderEpoch> {
     Some(LeaderEpoch(wire_epoch)).filter(|epoch| *epoch != LeaderEpoch::NONE)

@@ -201,7 +201,7 @@ pub fn encode_response<R: WireResponse>(
     chunks.buffer().put_i32(0); // The size is filled in below.
     write_response_header(header.key, header.version, header.correlation_id, chunks.buffer());
     if let Err(error) = response.encode_chunks(&mut chunks, header.version) {
-        error!(api_key = %header.key, version = header.version, %error, "response cannot be encoded");
+        error!(api_key = %header.key, version = header.version, %error, "cannot encode response");
         let reason = format!("the response cannot be encoded: {error}");
         return Reply::Close(CloseReason::BadRequest(reason));
     }

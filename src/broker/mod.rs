@@ -1,6 +1,6 @@
 //! The Kafka API layer: turns a validated request into a response.
 //!
-//! `dispatch.rs` decodes a request, authorizes it (`authorization.rs`), runs the handler for its
+//! `dispatch.rs` decodes a request, authorizes it (`authorization/`), runs the handler for its
 //! API key (`handlers/`, one file per key) and encodes the response into chunks that are sent with
 //! one vectored write. A handler converts the request, calls one lower module and builds the
 //! response. Handlers share these files:

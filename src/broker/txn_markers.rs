@@ -45,13 +45,11 @@ impl LocalMarkerWriter {
             }
             let replica = self.replicas.topics.partition(&partition.topic, partition.partition);
             if *partition.topic == *GROUP_TOPIC && replica.is_some() {
-                offset_writes
-                    .push((index, self.write_offsets_marker(partition.partition, marker, timeout)));
+                let write = self.write_offsets_marker(partition.partition, marker, timeout);
+                offset_writes.push((index, write));
             } else {
-                replica_writes.push((
-                    index,
-                    (replica.ok_or(RetriableReplicaError::UnknownPartition.into()), marker),
-                ));
+                let replica = replica.ok_or(RetriableReplicaError::UnknownPartition.into());
+                replica_writes.push((index, (replica, marker)));
             }
         }
         let (indexes, replica_writes): (Vec<usize>, Vec<_>) = replica_writes.into_iter().unzip();

@@ -28,7 +28,8 @@ pub enum FrameSizeError {
     #[error("frame size {0} is not positive")]
     NotPositive(i32),
     #[error(
-        "frame size {size} is over socket.request.max.bytes or an eighth of the memory ceiling ({max})"
+        "frame size {size} is over socket.request.max.bytes or an eighth of the memory \
+         ceiling ({max})"
     )]
     TooLarge { size: i32, max: i32 },
 }
@@ -160,7 +161,7 @@ impl FrameBuffer {
     /// The next complete frame without its size field, or `None` until more has arrived.
     ///
     /// # Errors
-    /// [`FrameError`] as soon as the size field is there; nothing after it can be trusted.
+    /// [`FrameSizeError`] as soon as the size field arrives; nothing after it can be trusted.
     pub fn next_frame(&mut self, max_bytes: i32) -> Result<Option<Bytes>, FrameSizeError> {
         let Some(size) = self.claimed_bytes() else { return Ok(None) };
         if size <= 0 {
@@ -265,7 +266,9 @@ mod tests {
         while !sent.is_empty() {
             assert!(matches!(buffer.poll_read(&mut sent, &mut context), Poll::Ready(Ok(1..))));
             while buffer.has_frame(i32::MAX) {
-                sizes.push(buffer.next_frame(i32::MAX).unwrap().expect("it is whole").len());
+                sizes.push(
+                    buffer.next_frame(i32::MAX).unwrap().expect("the frame is complete").len(),
+                );
             }
         }
         sizes

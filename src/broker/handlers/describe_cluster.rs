@@ -122,7 +122,7 @@ mod tests {
     fn a_request_for_another_endpoint_type_is_rejected() {
         #[rustfmt::skip] // columns
         let table = [
-            // here       asked        version  code
+            // listener   requested    version  code
             (BROKERS,     BROKERS,     0,       None),
             (BROKERS,     CONTROLLERS, 1,       Some(ErrorCode::MismatchedEndpointType)),
             (CONTROLLERS, CONTROLLERS, 1,       None),

@@ -37,10 +37,8 @@ impl Handler for Api {
         let request = &call.request;
         let version = call.header.version;
         if version < FIRST_BATCHED_VERSION {
-            return single_key_response(
-                find_coordinator(broker, call, &request.key).await,
-                version,
-            );
+            let result = find_coordinator(broker, call, &request.key).await;
+            return single_key_response(result, version);
         }
         let mut coordinators = Vec::with_capacity(request.coordinator_keys.len());
         for key in &request.coordinator_keys {
@@ -136,7 +134,8 @@ fn error_message(code: ErrorCode) -> StrBytes {
         ErrorCode::CoordinatorNotAvailable => "The coordinator is not available.",
         _ => {
             "This most likely occurs because of a request being malformed by the client library \
-             or the message was sent to an incompatible broker. See the broker logs for more details."
+             or the message was sent to an incompatible broker. See the broker logs for more \
+             details."
         }
     })
 }

@@ -29,8 +29,7 @@ impl Handler for Api {
                 allocated.map_err(|error| error_mapping::producer_ids_code(&error))
             }
             (Some(id), is_new, _) => {
-                // A client that knows only one broker may have skipped FindCoordinator (decision
-                // D2).
+                // A client with a single broker may have skipped FindCoordinator (decision D2).
                 auto_create::ensure_internal_topic(broker, TXN_TOPIC).await;
                 let producer = broker.txns.init_producer_id(InitProducerIdParams {
                     transactional_id: arc_str(id),

@@ -29,10 +29,7 @@ impl Handler for Api {
         let duplicates = duplicate_partitions(request);
         let mut lookups = Vec::new();
         let merged = dedup_partitions(request.topics.iter().map(|topic| {
-            (
-                &topic.name,
-                topic.partitions.iter().map(|requested| (requested.partition_index, requested)),
-            )
+            (&topic.name, topic.partitions.iter().map(|entry| (entry.partition_index, entry)))
         }));
         let topics = merged.into_iter().map(|(name, partitions)| {
             let partitions = partitions.into_values().map(|requested| {
@@ -50,12 +47,12 @@ impl Handler for Api {
             ListOffsetsTopicResponse { name: name.clone(), partitions: partitions.collect() }
         });
         let mut topics: Vec<_> = topics.collect();
-        let result = broker.replicas.reader.list_offsets(lookups).await;
+        let results = broker.replicas.reader.list_offsets(lookups).await;
         // The partitions without an error so far are those that were looked up, in the same order.
         let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
         let requested =
             partitions.filter(|partition| partition.error_code == ErrorCode::None as i16);
-        for (partition, result) in requested.zip(result) {
+        for (partition, result) in requested.zip(results) {
             let outcome = result.map_err(|error| error_mapping::list_offsets_code(&error, version));
             *partition = partition_response(partition.partition_index, outcome);
         }
@@ -84,9 +81,9 @@ fn to_params(
     isolation: IsolationLevel,
     version: i16,
 ) -> Result<ListOffsetParams, ErrorCode> {
-    let lookup = OffsetSpec::from_wire(requested.timestamp)
+    let spec = OffsetSpec::from_wire(requested.timestamp)
         .ok()
-        .filter(|lookup| version >= first_version(*lookup))
+        .filter(|spec| version >= first_version(*spec))
         .ok_or(ErrorCode::UnsupportedVersion)?;
     let epoch = current_epoch(requested.current_leader_epoch);
     let unknown = || {
@@ -94,11 +91,11 @@ fn to_params(
     };
     let partition =
         broker.replicas.topics.partition(topic, requested.partition_index).ok_or_else(unknown)?;
-    Ok(ListOffsetParams { partition, spec: lookup, isolation, current_leader_epoch: epoch })
+    Ok(ListOffsetParams { partition, spec, isolation, current_leader_epoch: epoch })
 }
 
-fn first_version(lookup: OffsetSpec) -> i16 {
-    match lookup {
+fn first_version(spec: OffsetSpec) -> i16 {
+    match spec {
         OffsetSpec::Latest | OffsetSpec::Earliest | OffsetSpec::AtOrAfter(_) => 1,
         OffsetSpec::MaxTimestamp => 7,
         OffsetSpec::EarliestLocal => 8,
