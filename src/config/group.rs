@@ -30,31 +30,31 @@ macro_rules! group_keys {
 }
 
 group_keys! {
-    /// How long a member of a consumer group may be silent, in milliseconds.
+    /// How long a member of a consumer group may go without a heartbeat.
     "consumer.session.timeout.ms": i32 = "45000", AtLeast(1),
         broker "group.consumer.session.timeout.ms";
-    /// How often members of a consumer group are told to send a heartbeat, in milliseconds.
+    /// Heartbeat interval for members of a consumer group.
     "consumer.heartbeat.interval.ms": i32 = "5000", AtLeast(1),
         broker "group.consumer.heartbeat.interval.ms";
-    /// Least time between two assignments of a consumer group, in milliseconds.
+    /// Minimum time between two assignments of a consumer group.
     "consumer.assignment.interval.ms": i32 = "1000", AtLeast(0),
         broker "group.consumer.assignment.interval.ms";
-    /// Whether assignments of a consumer group are made aside from its coordinator.
+    /// Whether a consumer group's assignments are computed on a background thread.
     "consumer.assignor.offload.enable": bool = "true", Any,
         broker "group.consumer.assignor.offload.enable", flag internal;
-    /// How long a member of a share group may be silent, in milliseconds.
+    /// How long a member of a share group may go without a heartbeat.
     "share.session.timeout.ms": i32 = "45000", AtLeast(1),
         broker "group.share.session.timeout.ms";
-    /// How often members of a share group are told to send a heartbeat, in milliseconds.
+    /// Heartbeat interval for members of a share group.
     "share.heartbeat.interval.ms": i32 = "5000", AtLeast(1),
         broker "group.share.heartbeat.interval.ms";
     /// How long a member of a share group has to acknowledge a record, in milliseconds.
     "share.record.lock.duration.ms": i32 = "30000", AtLeast(1000),
         broker "group.share.record.lock.duration.ms";
-    /// How often a record is delivered to a share group at most.
+    /// Maximum number of times that a record is delivered to a share group.
     "share.delivery.count.limit": i32 = "5", AtLeast(2),
         broker "group.share.delivery.count.limit";
-    /// Most records of a partition that members of a share group hold at a time.
+    /// Maximum number of records per partition that a share group may lock at once.
     "share.partition.max.record.locks": i32 = "2000", AtLeast(100),
         broker "group.share.partition.max.record.locks";
     /// Where a share group begins in a partition that it has not read: `earliest`, `latest`, or
@@ -63,18 +63,18 @@ group_keys! {
     /// Whether a share group gets records of transactions that are open or were aborted.
     "share.isolation.level": String = "read_uncommitted",
         OneOf(&["read_committed", "read_uncommitted"]);
-    /// Whether members of a share group may ask for more time for a record.
+    /// Whether members of a share group may renew a record's lock.
     "share.renew.acknowledge.enable": bool = "true", Any;
-    /// Least time between two assignments of a share group, in milliseconds.
+    /// Minimum time between two assignments of a share group.
     "share.assignment.interval.ms": i32 = "1000", AtLeast(0),
         broker "group.share.assignment.interval.ms";
-    /// Whether assignments of a share group are made aside from its coordinator.
+    /// Whether a share group's assignments are computed on a background thread.
     "share.assignor.offload.enable": bool = "true", Any,
         broker "group.share.assignor.offload.enable", flag internal;
-    /// How long a member of a streams group may be silent, in milliseconds.
+    /// How long a member of a streams group may go without a heartbeat.
     "streams.session.timeout.ms": i32 = "45000", AtLeast(1),
         broker "group.streams.session.timeout.ms";
-    /// How often members of a streams group are told to send a heartbeat, in milliseconds.
+    /// Heartbeat interval for members of a streams group.
     "streams.heartbeat.interval.ms": i32 = "5000", AtLeast(1),
         broker "group.streams.heartbeat.interval.ms";
     /// Standby replicas of each task.
@@ -83,16 +83,16 @@ group_keys! {
     /// How long the first member of an empty streams group waits for others, in milliseconds.
     "streams.initial.rebalance.delay.ms": i32 = "3000", AtLeast(0),
         broker "group.streams.initial.rebalance.delay.ms";
-    /// Least time between two assignments of a streams group, in milliseconds.
+    /// Minimum time between two assignments of a streams group.
     "streams.assignment.interval.ms": i32 = "1000", AtLeast(0),
         broker "group.streams.assignment.interval.ms";
-    /// Whether assignments of a streams group are made aside from its coordinator.
+    /// Whether a streams group's assignments are computed on a background thread.
     "streams.assignor.offload.enable": bool = "true", Any,
         broker "group.streams.assignor.offload.enable", flag internal;
-    /// How often members tell how far their warm-up tasks have come, in milliseconds.
+    /// Interval at which members report the progress of their warm-up tasks.
     "streams.task.offset.interval.ms": i32 = "60000", AtLeast(1),
         broker "group.streams.task.offset.interval.ms", flag internal;
-    /// Most warm-up replicas of tasks.
+    /// Maximum number of warm-up replicas.
     "streams.num.warmup.replicas": i32 = "2", AtLeast(0),
         broker "group.streams.num.warmup.replicas", flag internal;
     /// Client tags that standby replicas are spread over.
@@ -101,12 +101,11 @@ group_keys! {
     /// Offsets that a client may be behind and still count as caught up.
     "streams.acceptable.recovery.lag": i64 = "10000", AtLeast(0),
         broker "group.streams.acceptable.recovery.lag", flag internal;
-    /// Who assigns the tasks: one of the broker's `group.streams.assignors`, the first of them
-    /// where nothing is set.
+    /// Task assignor, one of `group.streams.assignors`. Defaults to the first.
     "streams.assignor.name": Option<String> = null, Any, broker "group.streams.assignors";
-    /// Where records go that a share group could not process; empty: nowhere.
+    /// Dead-letter topic for records that a share group could not process, or empty for none.
     "errors.deadletterqueue.topic.name": String = "", Any;
-    /// Whether the whole record goes there, not only what is known about it.
+    /// Whether the dead-letter topic receives the whole record instead of only its metadata.
     "errors.deadletterqueue.copy.record.enable": bool = "false", Any;
 }
 

@@ -118,24 +118,24 @@ macro_rules! topic_keys {
 }
 
 topic_keys! {
-    /// What happens to old segments: `delete` drops them by age and size, `compact` keeps the
-    /// newest record of each key, both do both, an empty list keeps everything.
+    /// `delete` removes old segments by age and size, and `compact` retains the newest record of
+    /// each key. They can be combined, and an empty list retains everything.
     cleanup_policy: CleanupPolicy = "delete", ListOf(CleanupPolicy::NAMES);
         key "cleanup.policy", same "log.cleanup.policy";
-    /// Level of gzip where `compression.type` is gzip; -1 leaves it to the library.
+    /// Compression level if `compression.type` is gzip. -1 selects the library's default.
     compression_gzip_level: i32 = "-1", GzipLevel;
         key "compression.gzip.level", same "compression.gzip.level";
-    /// Level of LZ4 where `compression.type` is lz4.
+    /// Compression level if `compression.type` is lz4.
     compression_lz4_level: i32 = "9", Between(1, 17);
         key "compression.lz4.level", same "compression.lz4.level";
-    /// What batches are stored with; `producer` keeps what the producer chose.
+    /// Codec of stored batches. `producer` keeps the producer's codec.
     compression_type: CompressionType = "producer", OneOf(CompressionType::NAMES);
         key "compression.type", same "compression.type";
-    /// Level of zstd where `compression.type` is zstd.
+    /// Compression level if `compression.type` is zstd.
     compression_zstd_level: i32 = "3", Between(-131_072, 22);
         key "compression.zstd.level", same "compression.zstd.level";
-    /// How long a compacted topic keeps the marker of a deleted key, in milliseconds: the time a
-    /// reader from the beginning has to finish.
+    /// How long a compacted topic retains tombstones. A consumer that reads from the beginning must
+    /// finish within this time.
     delete_retention_ms: i64 = "86400000", AtLeast(0);
         key "delete.retention.ms", same "log.cleaner.delete.retention.ms";
     /// Whether share groups may write records to this topic that they could not deliver.
@@ -144,7 +144,7 @@ topic_keys! {
     /// How long a deleted segment's files stay on disk, in milliseconds.
     file_delete_delay_ms: i64 = "60000", AtLeast(0);
         key "file.delete.delay.ms", same "log.segment.delete.delay.ms";
-    /// The log is synced to disk after this many records; 1: before each acknowledgement.
+    /// Number of records after which the log is synced. 1 syncs before every acknowledgement.
     flush_messages: i64 = "9223372036854775807", AtLeast(1);
         key "flush.messages", same "log.flush.interval.messages";
     /// The log is synced to disk when its oldest unsynced record is this old, in milliseconds.
@@ -153,10 +153,10 @@ topic_keys! {
     /// Replicas whose followers copy under the replication quota: `partition:broker,…`, or `*`.
     follower_replication_throttled_replicas: Vec<String> = "", ThrottledReplicas;
         key "follower.replication.throttled.replicas";
-    /// An index entry is written at most every so many bytes of log.
+    /// Minimum number of log bytes between two index entries.
     index_interval_bytes: i32 = "4096", AtLeast(0);
         key "index.interval.bytes", same "log.index.interval.bytes";
-    /// Segment size below the least that `segment.bytes` allows, for tests.
+    /// Overrides `segment.bytes` without its lower bound. Meant for tests.
     internal_segment_bytes: Option<i32> = null, Any;
         key "internal.segment.bytes", flag internal;
     /// Replicas whose leaders send under the replication quota: `partition:broker,…`, or `*`.
@@ -170,7 +170,7 @@ topic_keys! {
     /// `retention.ms`.
     local_retention_ms: i64 = "-2", AtLeast(-2);
         key "local.retention.ms", same "log.local.retention.ms";
-    /// A record of a compacted topic is compacted at the latest after so many milliseconds.
+    /// Maximum time before a record in a compacted topic is compacted.
     max_compaction_lag_ms: i64 = "9223372036854775807", AtLeast(1);
         key "max.compaction.lag.ms", same "log.cleaner.max.compaction.lag.ms";
     /// Largest single record after decompression that is accepted, in bytes.
@@ -179,25 +179,25 @@ topic_keys! {
     /// Largest record batch a producer may send, in bytes after compression.
     max_message_bytes: i32 = "1048588", AtLeast(0);
         key "max.message.bytes", same "message.max.bytes";
-    /// How far a record's timestamp may lie after the broker's clock, in milliseconds.
+    /// How far a record's timestamp may be ahead of the broker's clock.
     message_timestamp_after_max_ms: i64 = "3600000", AtLeast(0);
         key "message.timestamp.after.max.ms", same "log.message.timestamp.after.max.ms";
-    /// How far a record's timestamp may lie before the broker's clock, in milliseconds.
+    /// How far a record's timestamp may be behind the broker's clock.
     message_timestamp_before_max_ms: i64 = "9223372036854775807", AtLeast(0);
         key "message.timestamp.before.max.ms", same "log.message.timestamp.before.max.ms";
-    /// Whose clock stamps a record: the producer's or, at the append, the broker's.
+    /// Whether records carry the producer's time (`CreateTime`) or the broker's (`LogAppendTime`).
     message_timestamp_type: TimestampType = "CreateTime", OneOf(TimestampType::NAMES);
         key "message.timestamp.type", same "log.message.timestamp.type";
-    /// Compaction starts when this part of a log is not compacted yet.
+    /// Uncompacted fraction of a log at which compaction starts.
     min_cleanable_dirty_ratio: f64 = "0.5", BetweenDoubles(0.0, 1.0);
         key "min.cleanable.dirty.ratio", same "log.cleaner.min.cleanable.ratio";
-    /// A record of a compacted topic stays as it is at least so many milliseconds.
+    /// Minimum time before a record in a compacted topic may be compacted.
     min_compaction_lag_ms: i64 = "0", AtLeast(0);
         key "min.compaction.lag.ms", same "log.cleaner.min.compaction.lag.ms";
-    /// With `acks=all` a write needs at least so many in-sync replicas, the leader included.
+    /// Minimum number of in-sync replicas, including the leader, for a write with `acks=all`.
     min_insync_replicas: i32 = "1", AtLeast(1);
         key "min.insync.replicas", same "min.insync.replicas";
-    /// Whether disk space is reserved ahead of the end of the segment that is written to.
+    /// Whether disk space is preallocated for the active segment.
     preallocate: bool = "false", Any;
         key "preallocate", same "log.preallocate";
     /// Bytes of newer local data after which a segment may be copied to remote storage; 0: at
@@ -217,25 +217,25 @@ topic_keys! {
     /// Whether old segments go to remote storage.
     remote_storage_enable: bool = "false", Any;
         key "remote.storage.enable";
-    /// Old segments are deleted when a partition is larger than so many bytes; -1: never.
+    /// Partition size above which old segments are deleted, or -1 for no limit.
     retention_bytes: i64 = "-1", Any;
         key "retention.bytes", same "log.retention.bytes";
-    /// Segments are deleted when their newest record is so many milliseconds old; -1: never.
+    /// Age of its newest record at which a segment is deleted, or -1 for never.
     retention_ms: i64 = "604800000", AtLeast(-1);
         key "retention.ms", broker "log.retention.ms" by LogKeys::topic_retention_ms;
-    /// A segment is rolled when it would grow beyond so many bytes.
+    /// Maximum size of a segment.
     segment_bytes: i32 = "1073741824", AtLeast(1 << 20);
         key "segment.bytes", same "log.segment.bytes";
     /// Largest size of a segment's index files, in bytes.
     segment_index_bytes: i32 = "10485760", AtLeast(4);
         key "segment.index.bytes", same "log.index.size.max.bytes";
-    /// Random part by which `segment.ms` is shortened, so that segments do not all roll at once.
+    /// Maximum random reduction of `segment.ms`, so that segments do not all roll at once.
     segment_jitter_ms: i64 = "0", AtLeast(0);
         key "segment.jitter.ms", broker "log.roll.jitter.ms" by LogKeys::topic_segment_jitter_ms;
-    /// A segment is rolled when its first record is so many milliseconds old.
+    /// Age of its first record at which a segment is rolled.
     segment_ms: i64 = "604800000", AtLeast(1);
         key "segment.ms", broker "log.roll.ms" by LogKeys::topic_segment_ms;
-    /// Whether a replica that is not in sync may lead when no other is left, losing records.
+    /// Whether an out-of-sync replica may become leader as a last resort, which can lose records.
     unclean_leader_election_enable: bool = "false", Any;
         key "unclean.leader.election.enable", same "unclean.leader.election.enable";
 }

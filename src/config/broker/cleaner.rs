@@ -6,22 +6,22 @@ config_keys! {
     /// The log cleaner's threads, memory and throttle.
     CleanerKeys;
 
-    /// Whether compacted topics are compacted at all.
+    /// Whether the log cleaner runs. Without it, no topic is compacted.
     enable: bool = "true", Any;
         key "log.cleaner.enable", dynamic ReadOnly;
-    /// How many logs are cleaned at once.
+    /// Number of logs that are compacted concurrently.
     threads: i32 = "1", AtLeast(0);
         key "log.cleaner.threads", dynamic ClusterWide;
-    /// Memory of all cleaners for the keys of the part that is being cleaned, in bytes.
+    /// Total memory of all cleaners for deduplicating keys, in bytes.
     dedupe_buffer_size: i64 = "134217728", Any;
         key "log.cleaner.dedupe.buffer.size", dynamic ClusterWide;
-    /// How full the memory for keys may get, as a part of 1.
+    /// Maximum load factor of the deduplication buffer, from 0 to 1.
     io_buffer_load_factor: f64 = "0.9", Any;
         key "log.cleaner.io.buffer.load.factor", dynamic ClusterWide;
-    /// Memory of all cleaners for what they read and write, in bytes.
+    /// Total memory of all cleaners for I/O buffers, in bytes.
     io_buffer_size: i32 = "524288", AtLeast(0);
         key "log.cleaner.io.buffer.size", dynamic ClusterWide;
-    /// What all cleaners together may read and write, in bytes per second.
+    /// Limit on the combined read and write rate of all cleaners.
     io_max_bytes_per_second: f64 = "1.7976931348623157E308", Any;
         key "log.cleaner.io.max.bytes.per.second", dynamic ClusterWide;
     /// How long a cleaner pauses when no log needs cleaning, in milliseconds.

@@ -10,48 +10,48 @@ config_keys! {
     /// How long the first member of an empty group waits for others, in milliseconds.
     initial_rebalance_delay_ms: i32 = "3000", Any;
         key "group.initial.rebalance.delay.ms", dynamic ReadOnly;
-    /// Shortest session timeout a member may ask for, in milliseconds.
+    /// Minimum session timeout that a classic member may request.
     min_session_timeout_ms: i32 = "6000", Any;
         key "group.min.session.timeout.ms", dynamic ReadOnly;
-    /// Longest session timeout a member may ask for, in milliseconds.
+    /// Maximum session timeout that a classic member may request.
     max_session_timeout_ms: i32 = "1800000", Any;
         key "group.max.session.timeout.ms", dynamic ReadOnly;
-    /// Most members of a group.
+    /// Maximum number of members in a classic group.
     max_size: i32 = "2147483647", AtLeast(1);
         key "group.max.size", dynamic ReadOnly;
     /// Largest metadata string of a committed offset, in bytes.
     offset_metadata_max_bytes: i32 = "4096", Any;
         key "offset.metadata.max.bytes", dynamic ReadOnly;
-    /// How often expired offsets are looked for, in milliseconds.
+    /// Interval between checks for expired offsets.
     offsets_retention_check_interval_ms: i64 = "600000", AtLeast(1);
         key "offsets.retention.check.interval.ms", dynamic ReadOnly;
-    /// How long offsets are kept after their group is empty or no longer reads the topic, in
-    /// minutes.
+    /// How long offsets are retained after their group becomes empty or unsubscribes from the
+    /// topic.
     offsets_retention_minutes: i32 = "10080", AtLeast(1);
         key "offsets.retention.minutes", dynamic ReadOnly;
-    /// Partitions of the offsets topic; not to be changed once it exists.
+    /// Partition count of `__consumer_offsets`. Do not change it once the topic exists.
     offsets_topic_num_partitions: i32 = "50", AtLeast(1);
         key "offsets.topic.num.partitions", dynamic ReadOnly;
-    /// Replicas of the offsets topic.
+    /// Replication factor of `__consumer_offsets`.
     offsets_topic_replication_factor: i16 = "3", AtLeast(1);
         key "offsets.topic.replication.factor", dynamic ReadOnly;
-    /// Segment size of the offsets topic in bytes.
+    /// Segment size of `__consumer_offsets`.
     offsets_topic_segment_bytes: i32 = "104857600", AtLeast(1);
         key "offsets.topic.segment.bytes", dynamic ReadOnly;
     /// Compression of the offsets topic's batches: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
     offsets_topic_compression_codec: i32 = "0", Any;
         key "offsets.topic.compression.codec", dynamic ReadOnly;
-    /// Least time between two assignments of a consumer group, in milliseconds.
+    /// Minimum time between two assignments of a consumer group.
     consumer_assignment_interval_ms: i32 = "1000", AtLeast(0);
         key "group.consumer.assignment.interval.ms", dynamic ClusterWide;
-    /// Protocols that are on, besides the features of the cluster.
+    /// Enabled group protocols. The cluster's feature levels must allow them too.
     rebalance_protocols: Vec<String> =
         "classic,consumer,streams", SomeOf(&["consumer", "classic", "share", "streams"]);
         key "group.coordinator.rebalance.protocols", dynamic ReadOnly;
-    /// Assignors that members may ask for, by name; the first is taken where none is asked for.
+    /// Assignors that members may request. The first is the default.
     consumer_assignors: Vec<String> = "uniform,range", NotEmptyList;
         key "group.consumer.assignors", dynamic ReadOnly;
-    /// How often members of a consumer group are told to send a heartbeat, in milliseconds.
+    /// Heartbeat interval for members of a consumer group.
     consumer_heartbeat_interval_ms: i32 = "5000", AtLeast(1);
         key "group.consumer.heartbeat.interval.ms", dynamic ReadOnly;
     /// Longest assignment interval that a group may set, in milliseconds.
@@ -63,11 +63,11 @@ config_keys! {
     /// Longest session timeout that a group may set, in milliseconds.
     consumer_max_session_timeout_ms: i32 = "60000", AtLeast(1);
         key "group.consumer.max.session.timeout.ms", dynamic ReadOnly;
-    /// Most members of a consumer group.
+    /// Maximum number of members in a consumer group.
     consumer_max_size: i32 = "2147483647", AtLeast(1);
         key "group.consumer.max.size", dynamic ReadOnly;
-    /// Which groups change their protocol with their members: a classic one to consumer
-    /// (`upgrade`), a consumer one to classic (`downgrade`), either or neither.
+    /// Allowed online conversions of groups: classic to consumer (`upgrade`), consumer to classic
+    /// (`downgrade`), `bidirectional` or `disabled`.
     consumer_migration_policy: MigrationPolicy =
         "bidirectional", OneOfAnyCase(MigrationPolicy::NAMES);
         key "group.consumer.migration.policy", dynamic ReadOnly;
@@ -80,10 +80,10 @@ config_keys! {
     /// Shortest session timeout that a group may set, in milliseconds.
     consumer_min_session_timeout_ms: i32 = "45000", AtLeast(1);
         key "group.consumer.min.session.timeout.ms", dynamic ReadOnly;
-    /// How often subscribed patterns are matched with the topics again, in milliseconds.
+    /// Interval at which subscribed regular expressions are resolved again.
     consumer_regex_refresh_interval_ms: i32 = "600000", AtLeast(10_000);
         key "group.consumer.regex.refresh.interval.ms", dynamic ReadOnly, internal;
-    /// How long a member of a consumer group may be silent, in milliseconds.
+    /// How long a member of a consumer group may go without a heartbeat.
     consumer_session_timeout_ms: i32 = "45000", AtLeast(1);
         key "group.consumer.session.timeout.ms", dynamic ReadOnly;
 }

@@ -9,72 +9,71 @@ config_keys! {
     /// `log.*` keys that are not simply defaults of topic keys.
     LogKeys;
 
-    /// Where logs are, when `log.dirs` is not set.
+    /// Log directory, used if `log.dirs` is not set.
     dir: Vec<String> = "/tmp/kafka-logs", NotEmptyList;
         key "log.dir", dynamic ReadOnly;
-    /// Directories of the logs, separated by commas.
+    /// Comma-separated list of log directories.
     dirs: Option<Vec<String>> = null, NotEmptyList;
         key "log.dirs", dynamic ReadOnly;
-    /// Entries of `log.dirs` that take no new replicas, or `*` for all.
+    /// Entries of `log.dirs` that accept no new replicas, or `*` for all.
     cordoned_dirs: Vec<String> = "", Any;
         key "cordoned.log.dirs", dynamic PerBroker;
-    /// Bytes per second that moves between log directories may copy together.
+    /// Limit on the combined rate of moves between log directories.
     move_bytes_per_second: i64 = "9223372036854775807", AtLeast(0);
         key "replica.alter.log.dirs.io.max.bytes.per.second", dynamic ClusterWide, internal;
-    /// Over how many windows the speed of moves is measured.
+    /// Number of windows over which the rate of moves between log directories is measured.
     move_quota_window_num: i32 = "11", AtLeast(1);
         key "alter.log.dirs.replication.quota.window.num", dynamic ReadOnly;
-    /// The length of such a window in seconds.
+    /// Length of each window for the rate of moves between log directories.
     move_quota_window_size_seconds: i32 = "1", AtLeast(1);
         key "alter.log.dirs.replication.quota.window.size.seconds", dynamic ReadOnly;
-    /// Threads of each directory that open its logs at the start.
+    /// Threads per log directory that open its logs at startup.
     recovery_threads: i32 = "2", AtLeast(1);
         key "num.recovery.threads.per.data.dir", dynamic ClusterWide;
-    /// The log is synced when its last sync is this long ago, in milliseconds; not set:
+    /// Time since the last sync after which a log is synced. Defaults to
     /// `log.flush.scheduler.interval.ms`.
     flush_interval_ms: Option<i64> = null, Any;
         key "log.flush.interval.ms", dynamic ClusterWide;
-    /// How often the flusher looks for logs to sync, in milliseconds.
+    /// Interval between checks for logs that are due to be synced.
     flush_scheduler_interval_ms: i64 = "9223372036854775807", Any;
         key "log.flush.scheduler.interval.ms", dynamic ReadOnly;
-    /// Age in milliseconds at which segments are deleted; -1: never; not set: the minutes.
+    /// Age at which segments are deleted, or -1 for never. Defaults to `log.retention.minutes`.
     retention_ms: Option<i64> = null, Any;
         key "log.retention.ms", dynamic ClusterWide;
-    /// Age in minutes at which segments are deleted; not set: the hours.
+    /// Age at which segments are deleted. Defaults to `log.retention.hours`.
     retention_minutes: Option<i32> = null, Any;
         key "log.retention.minutes", dynamic ReadOnly;
     /// Age in hours at which segments are deleted.
     retention_hours: i32 = "168", Any;
         key "log.retention.hours", dynamic ReadOnly;
-    /// How often logs are looked through for segments to delete, in milliseconds.
+    /// Interval between checks for segments to delete.
     retention_check_interval_ms: i64 = "300000", AtLeast(1);
         key "log.retention.check.interval.ms", dynamic ReadOnly;
-    /// How long after the start logs are first looked through, for segments to delete and for what
-    /// to sync, in milliseconds.
+    /// Delay after startup before the first retention and flush checks.
     initial_task_delay_ms: i64 = "30000", AtLeast(0);
         key "log.initial.task.delay.ms", dynamic ReadOnly, internal;
-    /// How often recovery points are written to disk at least, in milliseconds.
+    /// Maximum interval between checkpoints of recovery points.
     flush_offset_checkpoint_interval_ms: i32 = "60000", AtLeast(0);
         key "log.flush.offset.checkpoint.interval.ms", dynamic ReadOnly;
-    /// How often log starts are written to disk at least, in milliseconds.
+    /// Maximum interval between checkpoints of log start offsets.
     flush_start_offset_checkpoint_interval_ms: i32 = "60000", AtLeast(0);
         key "log.flush.start.offset.checkpoint.interval.ms", dynamic ReadOnly;
-    /// Age in milliseconds at which a segment is rolled; not set: the hours.
+    /// Age at which a segment is rolled. Defaults to `log.roll.hours`.
     roll_ms: Option<i64> = null, Any;
         key "log.roll.ms", dynamic ClusterWide;
     /// Age in hours at which a segment is rolled.
     roll_hours: i32 = "168", AtLeast(1);
         key "log.roll.hours", dynamic ReadOnly;
-    /// Random part of the age at which a segment is rolled, in milliseconds; not set: the hours.
+    /// Maximum random reduction of the roll age. Defaults to `log.roll.jitter.hours`.
     roll_jitter_ms: Option<i64> = null, Any;
         key "log.roll.jitter.ms", dynamic ClusterWide;
-    /// Random part of the age at which a segment is rolled, in hours.
+    /// Maximum random reduction of the roll age, in hours.
     roll_jitter_hours: i32 = "0", AtLeast(0);
         key "log.roll.jitter.hours", dynamic ReadOnly;
-    /// How long a producer id is remembered after its last write, in milliseconds.
+    /// How long a producer's state is retained after its last write.
     producer_id_expiration_ms: i32 = "86400000", AtLeast(1);
         key "producer.id.expiration.ms", dynamic ClusterWide;
-    /// How often expired producer ids are looked for, in milliseconds.
+    /// Interval between checks for expired producer ids.
     producer_id_expiration_check_interval_ms: i32 = "600000", AtLeast(1);
         key "producer.id.expiration.check.interval.ms", dynamic ReadOnly, internal;
 }

@@ -7,46 +7,46 @@ config_keys! {
     /// Limits of listeners and connections.
     NetworkKeys;
 
-    /// Connections that wait for nothing are closed after so many milliseconds.
+    /// Idle time after which a connection without pending requests is closed.
     connections_max_idle_ms: i64 = "600000", Any;
         key "connections.max.idle.ms", dynamic ReadOnly;
-    /// Most connections at a time.
+    /// Maximum number of open connections.
     max_connections: i32 = "2147483647", AtLeast(0);
         key "max.connections", dynamic ClusterWide;
-    /// Most new connections per second; above it each waits before it is served.
+    /// Maximum number of new connections per second. Further ones are delayed.
     max_connection_creation_rate: i32 = "2147483647", AtLeast(0);
         key "max.connection.creation.rate", dynamic ClusterWide;
-    /// Over how many windows the rate of new connections is measured.
+    /// Number of windows over which the connection creation rate is measured.
     quota_window_num: i32 = "11", AtLeast(1);
         key "quota.window.num", dynamic ReadOnly;
-    /// The length of such a window in seconds.
+    /// Length of each window for the connection creation rate.
     quota_window_size_seconds: i32 = "1", AtLeast(1);
         key "quota.window.size.seconds", dynamic ReadOnly;
-    /// Most connections at a time from one address.
+    /// Maximum number of open connections from one address.
     max_connections_per_ip: i32 = "2147483647", AtLeast(0);
         key "max.connections.per.ip", dynamic ClusterWide;
-    /// Exceptions from `max.connections.per.ip`, `host:number` separated by commas.
+    /// Comma-separated `host:number` overrides of `max.connections.per.ip`.
     max_connections_per_ip_overrides: String = "", Any;
         key "max.connections.per.ip.overrides", dynamic ClusterWide;
     /// Largest request in bytes; a larger one closes the connection.
     socket_request_max_bytes: i32 = "104857600", AtLeast(1);
         key "socket.request.max.bytes", dynamic ReadOnly;
-    /// Bytes of requests in memory at which reading pauses; -1: no limit.
+    /// Total size of requests in memory at which reading pauses. -1 means 256 MiB.
     queued_max_request_bytes: i64 = "-1", Any;
         key "queued.max.request.bytes", dynamic ReadOnly;
-    /// Connections that may wait to be accepted.
+    /// Length of each listener's accept queue.
     socket_listen_backlog_size: i32 = "50", AtLeast(1);
         key "socket.listen.backlog.size", dynamic ReadOnly;
-    /// How long an answer may wait for another node, in milliseconds.
+    /// How long a request may wait for another node.
     request_timeout_ms: i32 = "30000", Any;
         key "request.timeout.ms", dynamic ReadOnly;
-    /// Most bytes of records in an answer to Fetch, whatever the client asks for.
+    /// Maximum size of the records in a Fetch response, regardless of the client's limit.
     fetch_max_bytes: i32 = "57671680", AtLeast(1024);
         key "fetch.max.bytes", dynamic ReadOnly;
-    /// Fetch sessions kept at a time.
+    /// Maximum number of cached fetch sessions.
     max_incremental_fetch_session_cache_slots: i32 = "1000", AtLeast(0);
         key "max.incremental.fetch.session.cache.slots", dynamic ReadOnly;
-    /// Most partitions in an answer to DescribeTopicPartitions.
+    /// Maximum number of partitions in a DescribeTopicPartitions response.
     max_request_partition_size_limit: i32 = "2000", AtLeast(1);
         key "max.request.partition.size.limit", dynamic ReadOnly;
 }

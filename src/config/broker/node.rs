@@ -6,30 +6,30 @@ config_keys! {
     /// The node's identity, roles, listeners and quorum. `Listeners` holds the parsed listeners.
     NodeKeys;
 
-    /// Number of this node, the same after each start.
+    /// Id of this node. It must not change between restarts.
     node_id: i32 = required, AtLeast(0);
         key "node.id", dynamic ReadOnly;
     /// Old name of `node.id`; the two must not differ.
     broker_id: i32 = "-1", Any;
         key "broker.id", dynamic ReadOnly;
-    /// What the node is: broker, controller, or both.
+    /// Roles of this node. Ottla requires both `broker` and `controller`.
     process_roles: Vec<String> = required, SomeOf(&["broker", "controller"]);
         key "process.roles", dynamic ReadOnly;
-    /// Where this broker stands; consumers may read from replicas in their own rack.
+    /// Rack of this broker, which lets consumers prefer replicas in their own rack.
     rack: Option<String> = null, Any;
         key "broker.rack", dynamic ReadOnly;
-    /// Addresses to listen on, `NAME://host:port` separated by commas; an empty host is every
-    /// address of the machine, port 0 a free one.
+    /// Comma-separated `NAME://host:port` addresses to listen on. An empty host binds every
+    /// address, and port 0 picks a free port.
     listeners: Vec<String> = "PLAINTEXT://:9092", NotEmptyList;
         key "listeners", dynamic PerBroker;
-    /// Addresses that clients are told, by listener; not set: those of `listeners`.
+    /// Addresses that are advertised to clients. Defaults to `listeners`.
     advertised_listeners: Option<Vec<String>> = null, NotEmptyList;
         key "advertised.listeners", dynamic ReadOnly;
     /// Security protocol of each listener name.
     listener_security_protocol_map: String =
         "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", Any;
         key "listener.security.protocol.map", dynamic PerBroker;
-    /// Listener that other brokers use; not set: by `security.inter.broker.protocol`.
+    /// Listener that other brokers use. Defaults to `security.inter.broker.protocol`.
     inter_broker_listener_name: Option<String> = null, Any;
         key "inter.broker.listener.name", dynamic ReadOnly;
     /// Security protocol between brokers, when `inter.broker.listener.name` is not set.
@@ -42,10 +42,10 @@ config_keys! {
     /// Controllers of the quorum, `id@host:port` separated by commas.
     controller_quorum_voters: Vec<String> = "", Any;
         key "controller.quorum.voters", dynamic ReadOnly;
-    /// Directory of the metadata log; not set: the first of `log.dirs`.
+    /// Directory of the metadata log. Defaults to the first of `log.dirs`.
     metadata_log_dir: Option<String> = null, Any;
         key "metadata.log.dir", dynamic ReadOnly;
-    /// After how long without a heartbeat a broker is fenced, in milliseconds.
+    /// How long a broker may go without a heartbeat before it is fenced.
     broker_session_timeout_ms: i32 = "9000", Any;
         key "broker.session.timeout.ms", dynamic ReadOnly;
 }

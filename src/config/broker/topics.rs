@@ -6,13 +6,13 @@ config_keys! {
     /// Settings of topic creation, topic deletion and replica checkpoints.
     TopicKeys;
 
-    /// Partitions of a topic that is created without a number.
+    /// Default partition count of new topics.
     num_partitions: i32 = "1", AtLeast(1);
         key "num.partitions", dynamic ReadOnly;
-    /// Replicas of a topic that is created without a number.
+    /// Default replication factor of new topics.
     default_replication_factor: i32 = "1", Any;
         key "default.replication.factor", dynamic ReadOnly;
-    /// Whether asking for the metadata of a topic creates it.
+    /// Whether a Metadata request may create a missing topic.
     auto_create_topics_enable: bool = "true", Any;
         key "auto.create.topics.enable", dynamic ReadOnly;
     /// Whether topics can be deleted.
