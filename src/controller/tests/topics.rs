@@ -37,8 +37,8 @@ const TOO_FEW: &str = "cannot be reached because only 1 broker(s) are registered
                        have all their log directories cordoned.";
 const MANUAL: &str = "The manual partition assignment includes ";
 
-#[test]
-fn create_topics_validates_each_topic_as_kafka_does() {
+/// Topics to create next to an existing `old_topic`, with Kafka's error code and message for each.
+fn create_topic_cases() -> Vec<(NewTopic, i16, String)> {
     let long = "x".repeat(250);
     #[rustfmt::skip] // columns
     let table = [
@@ -79,6 +79,12 @@ fn create_topics_validates_each_topic_as_kafka_does() {
         (with_configs("last", &[("retention.ms", Some("1")), ("retention.ms", Some("2"))]), 0, String::new()),
         (NewTopic { partitions: 0, ..with_configs("order", &[("foo", Some("1"))]) }, 40, "Unknown topic config name: foo".into()),
     ];
+    table.into()
+}
+
+#[test]
+fn create_topics_validates_each_topic_as_kafka_does() {
+    let table = create_topic_cases();
     let topics: Vec<_> = table.iter().map(|row| row.0.clone()).collect();
     let mut fixture = ControllerFixture::new(1);
     fixture.create_topic("old_topic", 1, 1);
