@@ -271,6 +271,7 @@ impl ControllerRequest for BrokerHeartbeatParams {
     }
 }
 
+#[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
 fn session_mut(soft: &mut ControllerSoftState, id: BrokerId) -> &mut BrokerSession {
     match soft.sessions.get_mut(&id) {
         Some(session) => session,
@@ -282,6 +283,7 @@ fn session_mut(soft: &mut ControllerSoftState, id: BrokerId) -> &mut BrokerSessi
     }
 }
 
+#[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
 fn begin_controlled_shutdown(
     election: &LeaderElection<'_>,
     broker: &BrokerRegistration,
@@ -300,6 +302,7 @@ fn begin_controlled_shutdown(
 }
 
 /// Whether every other unfenced broker has applied the records that moved the leaderships of `id`.
+#[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
 fn is_handover_propagated(image: &Image, soft: &ControllerSoftState, id: BrokerId) -> bool {
     let Some(offset) = soft.sessions.get(&id).and_then(|session| session.shutdown_offset) else {
         return true; // The broker had no leaderships to hand over.

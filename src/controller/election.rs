@@ -167,6 +167,7 @@ impl LeaderElection<'_> {
     }
 
     /// Elects leaders for the leaderless partitions that have a replica on the returning `broker`.
+    #[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
     pub fn on_broker_unfenced(
         &self,
         broker: BrokerId,
@@ -220,6 +221,7 @@ impl LeaderElection<'_> {
     }
 
     /// Whether `broker` leads any partition.
+    #[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
     pub fn has_leaderships(&self, broker: BrokerId) -> bool {
         self.partitions().any(|(_, _, partition)| partition.leader == Some(broker))
     }

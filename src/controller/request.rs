@@ -196,6 +196,7 @@ pub struct BrokerHeartbeatParams {
 
 /// The broker's state after a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
 pub struct BrokerHeartbeatResult {
     pub is_caught_up: bool,
     pub is_fenced: bool,
