@@ -62,7 +62,7 @@ async fn create_topic(
         topic.incarnation += 1;
         topic.partition_count_bounds = (count as usize, count as usize);
         topic.flushes = Knowledge::Known(flushes);
-        topic.flushes_version = topic.flushes_version + 1;
+        topic.flushes_version += 1;
     }
     // A segment must be large enough for a batch of four records.
     let segment_bytes = 1_200 + client.random.below(1_500);
@@ -164,7 +164,7 @@ async fn alter_flush_config(
         let mut model = context.model();
         let topic = model.topic(name);
         topic.flushes = Knowledge::Unknown;
-        topic.flushes_version = topic.flushes_version + 1;
+        topic.flushes_version += 1;
     }
     let config = AlterableConfig::default()
         .with_name(StrBytes::from_static_str("flush.messages"))

@@ -2,9 +2,9 @@
 //! bytes, so the formats must match Kafka's exactly.
 //!
 //! - [`metadata`], [`control`]: the metadata log and its snapshots.
-//! - [`group`], [`consumer_group`]: `__consumer_offsets`.
+//! - [`group`], [`consumer_group`]: the `__consumer_offsets` topic.
 //! - [`consumer_protocol`]: the subscriptions and assignments embedded in classic groups.
-//! - [`txn`]: `__transaction_state`.
+//! - [`txn`]: the `__transaction_state` topic.
 //! - `json`: the JSON form that the tools print.
 //!
 //! The effect of a record on any state does not belong here; see `metadata` and `coordinator`.
