@@ -152,7 +152,10 @@ impl Log {
     ///
     /// # Errors
     /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
-    #[cfg_attr(not(test), expect(dead_code, reason = "followers need it once logs are replicated"))]
+    #[cfg_attr(
+        not(any(test, feature = "internals")),
+        expect(dead_code, reason = "followers need it once logs are replicated")
+    )]
     pub fn truncate_to(&mut self, offset: Offset, now_ms: i64) -> Result<bool, DiskError> {
         if offset >= self.end_offset {
             return Ok(false);
