@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use super::authorization::{AccessContext, AccessDecision, Authorize, authorize_f
 use super::handlers::{self, Call, Handler, RepeatLimitedItem, api_versions, fetch, produce};
 use super::request_metrics::{RequestMeasurement, RequestSample};
 use crate::net::{CloseReason, IncomingRequest, Reply, RequestProgress, Service};
+use crate::protocol::api::ApiKey;
 use crate::protocol::header::{RequestHeader, write_response_header};
 use crate::protocol::messages::{FetchRequest, ProduceRequest};
 use crate::protocol::wire::{ResponseChunks, WireOutput as _, WireRequest, WireResponse};
@@ -85,7 +85,7 @@ impl Dispatcher {
                 ));
             }
         };
-        produce::handle(&self.broker, call, denied).await
+        produce::handle(&self.broker, &mut call, denied).await
     }
 
     /// Serves a Fetch, which is authorized once its session has supplied all partitions.
@@ -127,6 +127,8 @@ impl Service for Dispatcher {
             return RequestProgress::Done(encode_response(broker, &v0_header, &response));
         }
         match broker.request_counters.count(header.key, header.version, &broker.env.clock) {
+            // Produce is the hottest request, so it avoids the allocation in `route`.
+            None if header.key == ApiKey::Produce => self.serve_produce(incoming).await,
             None => handlers::route(self, incoming).await,
             Some(sample) => Box::pin(route_timed(self, incoming, sample)).await,
         }
@@ -142,7 +144,7 @@ async fn route_timed(
     let broker = &dispatcher.broker;
     let key = incoming.header.key;
     let body_bytes = incoming.body.len();
-    let mut serving = pin!(handlers::route(dispatcher, incoming));
+    let mut serving = handlers::route(dispatcher, incoming);
     let mut first_poll_end = None;
     let served = poll_fn(|cx| {
         let progress = serving.as_mut().poll(cx);
@@ -179,6 +181,7 @@ fn find_excessive_repeat<'a>(
 
 /// # Errors
 /// Returns a reply that closes the connection if the body is not valid for its key and version.
+#[inline]
 fn decode_request<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Reply> {
     let IncomingRequest { header, mut body, peer, listener, session, .. } = incoming;
     match R::decode(&mut body, header.version) {

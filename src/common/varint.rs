@@ -13,7 +13,18 @@ pub enum VarintError {
 }
 
 /// Reads an unsigned varint of at most 5 bytes and advances `bytes` past it.
+#[inline]
 pub fn read_u32(bytes: &mut &[u8]) -> Result<u32, VarintError> {
+    // Nearly all lengths and tag counts in a request fit in one byte.
+    if let [byte @ 0..0x80, rest @ ..] = *bytes {
+        *bytes = rest;
+        return Ok(u32::from(*byte));
+    }
+    read_long_u32(bytes)
+}
+
+#[inline(never)]
+fn read_long_u32(bytes: &mut &[u8]) -> Result<u32, VarintError> {
     let mut rest = *bytes;
     let value = read(&mut rest, 5)?;
     let value = u32::try_from(value).map_err(|_| VarintError::TooLong)?;

@@ -371,6 +371,9 @@ fn read_string(bytes: &mut Bytes, format: WireFormat) -> Result<Option<StrBytes>
     if length > STRING_BYTES_MAX {
         return Err(FieldError::InvalidLength.into());
     }
+    if length == 0 {
+        return Ok(Some(StrBytes::default()));
+    }
     let text = take_bytes(bytes, length)?;
     let replaced = |_| StrBytes::from_string(decode_lossy(&text).into_owned());
     Ok(Some(StrBytes::from_utf8(text.clone()).unwrap_or_else(replaced)))

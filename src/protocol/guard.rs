@@ -247,6 +247,7 @@ impl<'a> BodyWalker<'a> {
         Ok(())
     }
 
+    #[inline]
     fn read_varint(&mut self) -> Result<u32, FieldError> {
         Ok(varint::read_u32(&mut self.rest)?)
     }

@@ -49,7 +49,7 @@ pub async fn begin<'a>(
     let clock = &broker.env.clock;
     let permit = match &broker.fetch_quota {
         Some(quota) if partition_count(request) > FetchQuota::FREE_PARTITIONS => {
-            Some(quota.acquire(partition_count(request), max_wait(request), clock).await)
+            Some(Box::pin(quota.acquire(partition_count(request), max_wait(request), clock)).await)
         }
         _ => None,
     };
@@ -194,7 +194,8 @@ fn to_response(
     session_id: i32,
 ) -> FetchResponse {
     let mut leaders = LeaderHints::new(broker, &call.listener);
-    let mut responses: Vec<FetchableTopicResponse> = Vec::new();
+    let mut responses: Vec<FetchableTopicResponse> =
+        Vec::with_capacity(call.request.topics.len().min(result.partitions.len()));
     let mut last: Option<TopicRef> = None;
     for (fetched, records) in result.partitions.into_iter().zip(records) {
         if !last.as_ref().is_some_and(|topic| topic.is_same(&fetched.topic)) {

@@ -47,8 +47,9 @@ mod txn_offset_commit;
 mod update_features;
 pub mod write_txn_markers;
 
-use std::future::Future;
+use std::future::{Future, ready};
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use super::authorization::Authorize;
@@ -70,6 +71,20 @@ pub struct Call<R> {
 }
 
 impl<R> Call<R> {
+    /// Moves the request into an owned call, for a response that outlives its handler.
+    pub fn detach(&mut self) -> Self
+    where
+        R: Default,
+    {
+        Self {
+            header: self.header.clone(),
+            request: std::mem::take(&mut self.request),
+            peer: self.peer,
+            listener: self.listener.clone(),
+            session: self.session.clone(),
+        }
+    }
+
     /// This node, in the role that the client addressed.
     pub fn recipient(&self, broker: &Broker) -> Recipient {
         match self.listener.is_controller {
@@ -120,18 +135,21 @@ pub trait Handler {
 
 macro_rules! handlers {
     ($($name:ident)*) => {
-        /// Serves a request with the handler of its key. All futures but Produce's are boxed, so
-        /// that a connection's task is not as large as the largest of them.
-        pub async fn route(dispatcher: &Dispatcher, incoming: IncomingRequest) -> RequestProgress {
+        /// Serves a request with the handler of its key. The future is boxed, so that a
+        /// connection's task is not as large as the largest handler's.
+        pub fn route(
+            dispatcher: &Dispatcher,
+            incoming: IncomingRequest,
+        ) -> Pin<Box<dyn Future<Output = RequestProgress> + Send + '_>> {
             match incoming.header.key {
-                ApiKey::Produce => dispatcher.serve_produce(incoming).await,
-                ApiKey::Fetch => Box::pin(dispatcher.serve_fetch(incoming)).await,
+                ApiKey::Produce => Box::pin(dispatcher.serve_produce(incoming)),
+                ApiKey::Fetch => Box::pin(dispatcher.serve_fetch(incoming)),
                 $(<$name::Api as Handler>::KEY => {
-                    Box::pin(dispatcher.serve::<$name::Api>(incoming)).await
+                    Box::pin(dispatcher.serve::<$name::Api>(incoming))
                 })*
                 key => {
-                    let reason = format!("{key} has no handler");
-                    RequestProgress::Done(Reply::Close(CloseReason::BadRequest(reason)))
+                    let reason = CloseReason::BadRequest(format!("{key} has no handler"));
+                    Box::pin(ready(RequestProgress::Done(Reply::Close(reason))))
                 }
             }
         }

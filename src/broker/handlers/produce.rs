@@ -42,22 +42,22 @@ const NOT_AUTHORIZED: &str = "the client is not authorized";
 /// removed, and is empty if there are none.
 pub async fn handle(
     broker: &Arc<Broker>,
-    mut call: Call<ProduceRequest>,
+    call: &mut Call<ProduceRequest>,
     denied: Amendment<ProduceResponse>,
 ) -> RequestProgress {
     remove_duplicate_partitions(&mut call.request);
     let enrollments = match &call.request.transactional_id {
         None if has_transactional_records(&call.request) => {
             let code = ErrorCode::TransactionalIdAuthorizationFailed;
-            return RequestProgress::Done(fail_request(broker, &call, code, None, denied));
+            return RequestProgress::Done(fail_request(broker, call, code, None, denied));
         }
         None => Vec::new(),
-        Some(id) => match Box::pin(enroll_transactional_partitions(broker, id, &call)).await {
+        Some(id) => match Box::pin(enroll_transactional_partitions(broker, id, call)).await {
             Ok(enrollments) => enrollments,
             Err((code, message)) => {
                 return RequestProgress::Done(fail_request(
                     broker,
-                    &call,
+                    call,
                     code,
                     Some(message),
                     denied,
@@ -65,12 +65,13 @@ pub async fn handle(
             }
         },
     };
-    match broker.replicas.writer.produce(to_params(broker, &call, &enrollments)).await {
+    match broker.replicas.writer.produce(to_params(broker, call, &enrollments)).await {
         ProduceResult::Complete(outcomes) => {
-            RequestProgress::Done(to_reply(broker, &call, &enrollments, outcomes, denied))
+            RequestProgress::Done(to_reply(broker, call, &enrollments, outcomes, denied))
         }
         ProduceResult::Delayed(acks) => {
             let broker = broker.clone();
+            let call = call.detach();
             RequestProgress::AwaitingAcks(Box::pin(async move {
                 let outcomes = acks.wait().await;
                 to_reply(&broker, &call, &enrollments, outcomes, denied)
@@ -186,13 +187,13 @@ fn find_topic(
 ) -> Result<Arc<crate::replica::Topic>, ReplicaError> {
     if version >= 13 {
         let topic = broker.replicas.topics.by_id(TopicId(data.topic_id));
-        topic.ok_or(ReplicaClientError::UnknownTopicId.into())
+        topic.ok_or_else(|| ReplicaClientError::UnknownTopicId.into())
     } else {
         broker
             .replicas
             .topics
             .by_name(&data.name)
-            .ok_or(RetriableReplicaError::UnknownPartition.into())
+            .ok_or_else(|| RetriableReplicaError::UnknownPartition.into())
     }
 }
 

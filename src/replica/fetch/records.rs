@@ -25,7 +25,8 @@ impl ReplicaReader {
     /// its entry in `result` is replaced with the error.
     pub async fn prepare_records(&self, result: &mut FetchResult) -> Vec<ResponseRecords> {
         if result.partitions.iter().filter_map(log_slices).any(LogSlices::is_unverified) {
-            self.verify_checksums(result).await;
+            // The rare paths are boxed to keep the future of every Fetch small.
+            Box::pin(self.verify_checksums(result)).await;
         }
         let readers = &self.disk_readers;
         let mut copy_budget = COPIED_BYTES_MAX;
@@ -40,7 +41,9 @@ impl ReplicaReader {
                 Some(slice) => {
                     copy_if_small(readers, slices, slice, *is_cold, &mut copy_budget).map(Some)
                 }
-                None => copy_on_disk_reader(readers, slices.clone(), &mut copy_budget).await,
+                None => {
+                    Box::pin(copy_on_disk_reader(readers, slices.clone(), &mut copy_budget)).await
+                }
             };
             match prepared {
                 Ok(Some(prepared)) => {
