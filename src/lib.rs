@@ -25,6 +25,8 @@
 //!   change in any release.
 
 #![cfg_attr(not(feature = "internals"), warn(missing_docs))]
+// Some decoders and re-exports serve only the tools. The default build reports what is really unused.
+#![cfg_attr(not(feature = "tools"), allow(dead_code, unused_imports))]
 
 // These modules are private, so `pub` inside them reaches no further than this crate and the
 // compiler reports what is unused. ARCHITECTURE.md is their map.

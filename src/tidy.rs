@@ -44,6 +44,7 @@ const ROOT_FILES: &[&str] = &["lib", "main", "internals", "tidy"];
 #[rustfmt::skip]
 const EXEMPTIONS: &[(&str, &str, &str)] = &[
     ("src/env/mod.rs",   "disallowed_methods", "it wraps the real clock, files and network"),
+    ("src/lib.rs",       "dead_code",          "a build without the tools leaves their helpers unused"),
     ("src/program.rs",   "disallowed_methods", "a panic hook cannot return an exit code to main"),
     ("src/tools/mod.rs", "disallowed_methods", "tools are not simulated"),
 ];
