@@ -97,7 +97,9 @@ impl GroupDecider<'_> {
         id: &GroupId,
         resolved: Vec<(Arc<str>, Arc<ResolvedRegex>)>,
     ) {
-        self.topic_watches.entry(id.clone()).or_default().is_resolving = false;
+        if let Some(watch) = self.topic_watches.get_mut(id) {
+            watch.is_resolving = false;
+        }
         let Some(group) = self.state.consumer_group(id) else { return };
         let mut draft = GroupDraft::new(id, group);
         let mut topics_changed = false;

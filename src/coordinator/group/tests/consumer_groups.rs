@@ -487,6 +487,8 @@ fn failover_restores_the_group_and_renews_all_sessions() {
     let deleted = fixture.call(DeleteGroup { group_id: "g".into() }).summary();
     assert_eq!(deleted, "ok");
     assert!(fixture.soft.topic_watches.is_empty(), "the soft state is dropped");
+    fixture.submit(StoreResolvedRegexes { group_id: "g".into(), resolved: Vec::new() });
+    assert!(fixture.soft.topic_watches.is_empty(), "a late resolution does not recreate it");
     assert!(!fixture.machine.has_group("g"));
 }
 
