@@ -74,7 +74,8 @@ pub(super) fn check_volumes(config: &BrokerConfig, files: &Files) -> Result<(), 
         else {
             continue;
         };
-        let ((user, group), shown) = (process::user_and_group(), volume.display());
+        let (user, group) = process::user_and_group();
+        let shown = volume.display();
         let failure = Failure::runtime(format!(
             "user {user} may not write to the data directory: `{shown}` belongs to user {owner}"
         ));

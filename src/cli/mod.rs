@@ -85,7 +85,8 @@ pub fn parse(
     let (mut sources, unreadable) = read_environment(context);
     let default_log_dir = if sources.is_image() { "/opt/kafka/logs" } else { "logs" };
     let log_dir = sources.variable("LOG_DIR").unwrap_or(default_log_dir);
-    let (log, mut daemon) = (Path::new(log_dir).join("kafkaServer.out"), None);
+    let log = Path::new(log_dir).join("kafkaServer.out");
+    let mut daemon = None;
     if let Some(script) = server_start::recognize(&words)? {
         if script.arguments.iter().any(|word| word == "--help") {
             return Ok(Command::Show(format!("USAGE: {}\n", server_start::USAGE)));
@@ -107,7 +108,8 @@ pub fn parse(
     add_arguments(&mut sources, &arguments, context)?;
     let (config, notices) = config::load(&sources)?;
     let notices = ConfigWarnings { non_utf8_variables: unreadable, ..notices };
-    let (topics, is_image) = (initial_topics(&sources, arguments.topic)?, sources.is_image());
+    let topics = initial_topics(&sources, arguments.topic)?;
+    let is_image = sources.is_image();
     if is_image {
         image::check_volumes(&config, &context.files)?;
     }
@@ -130,7 +132,8 @@ fn format_config(options: &NodeOptions) -> String {
 
 /// The variables as a source of settings, and the names of those whose values are not UTF-8.
 fn read_environment(context: &ProcessContext) -> (StartupSources, Vec<String>) {
-    let (mut variables, mut unreadable) = (Vec::new(), Vec::new());
+    let mut variables = Vec::new();
+    let mut unreadable = Vec::new();
     for (name, value) in &context.variables {
         let name = name.to_string_lossy().into_owned();
         match value.to_str() {

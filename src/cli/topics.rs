@@ -68,7 +68,8 @@ fn parse_configs(fields: &[&str]) -> Result<ConfigMap, String> {
     // A field without `=` continues the value before it: throttled replicas are written `0:1`.
     for setting in fields.chunk_by(|_, next| !next.contains('=')).map(|fields| fields.join(":")) {
         let (key, value) = setting.split_once('=').unwrap_or_default();
-        let (key, value) = (key.trim(), value.trim());
+        let key = key.trim();
+        let value = value.trim();
         topic::validate(key, value).map_err(|error| match value.contains(',') {
             true => format!("{error}; write `:` before another setting, `;` before another topic"),
             false => error.to_string(),
@@ -85,7 +86,8 @@ mod tests {
     fn summary(text: &str) -> Result<String, String> {
         let describe = |TopicSpec { name, partitions, replicas, configs }| {
             let configs: Vec<_> = configs.iter().map(|(k, v)| format!(" {k}={v}")).collect();
-            let (partitions, replicas) = (partitions.unwrap_or(0), replicas.unwrap_or(0));
+            let partitions = partitions.unwrap_or(0);
+            let replicas = replicas.unwrap_or(0);
             format!("[{name} {partitions} {replicas}{}]", configs.concat())
         };
         Ok(text.parse::<TopicList>()?.0.into_iter().map(describe).collect())

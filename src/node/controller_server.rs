@@ -108,7 +108,8 @@ impl MetadataDir {
         identity: &LogDirOwner,
         is_dedicated: bool,
     ) -> Result<Self, NodeError> {
-        let (dir, publisher) = (parent.join(METADATA_DIR_NAME), Arc::new(Publisher::new()));
+        let dir = parent.join(METADATA_DIR_NAME);
+        let publisher = Arc::new(Publisher::new());
         let is_formatted = is_dedicated && env.files.exists(&parent.join("meta.properties"));
         let lock = || LockedDir::acquire(&env.files, parent, identity);
         let dedicated_parent = is_formatted.then(lock).transpose()?;
@@ -118,11 +119,11 @@ impl MetadataDir {
         if let Some(error) = publisher.failure().borrow().clone() {
             return Err(error.into());
         }
-        let (stored, configured) =
-            (log.owner().map_or(identity.node_id, |(node, _)| node), identity.node_id);
-        if stored != configured {
-            let (stored, configured) = (stored.0, configured.0);
-            let mismatch = LogDirError::NodeIdMismatch { dir, stored, expected: configured };
+        if let Some((owner, _)) = log.owner()
+            && owner != identity.node_id
+        {
+            let mismatch =
+                LogDirError::NodeIdMismatch { dir, stored: owner.0, expected: identity.node_id.0 };
             return Err(StorageError::from(mismatch).into());
         }
         check_features(&publisher.image())?;
@@ -175,8 +176,8 @@ impl MetadataDir {
         if kafka_registration.is_some() {
             // Logged in advance, because a signal ends startup without dropping `ImportRollback`.
             tracing::warn!(
-                "taking over from Kafka, which does not start beside `{}`: if this start is cut \
-                 short, start again to go on, or remove that directory to go back to Kafka",
+                "taking over from Kafka, which does not start beside `{}`: if this startup is \
+                 interrupted, start again, or remove that directory to go back to Kafka",
                 dir()
             );
         }

@@ -52,7 +52,8 @@ fn listeners_within(shared: usize) -> usize {
 
 /// Returns a message for the operator if the descriptor limit is too low to run.
 pub fn shortage_reason(dirs: usize) -> Option<String> {
-    let (limit, required) = (limit(), reserved_count(dirs) + SHARED_MIN);
+    let limit = limit();
+    let required = reserved_count(dirs) + SHARED_MIN;
     (limit < required).then(|| {
         format!("the limit on open files (`ulimit -Hn`) is {limit}, at least {required} are needed")
     })
@@ -82,8 +83,8 @@ mod tests {
                     continue;
                 }
                 let shared = shared_count(limit, dirs);
-                let (segments, connections) =
-                    (shared / 4 / dirs * dirs, connections_within(shared, 2));
+                let segments = shared / 4 / dirs * dirs;
+                let connections = connections_within(shared, 2);
                 assert!(segments + connections + reserved_count(dirs) <= limit, "{limit}, {dirs}");
                 assert!(segments >= dirs.min(6) && connections >= 18, "{limit}, {dirs}");
             }
@@ -93,8 +94,8 @@ mod tests {
     #[test]
     fn any_number_of_listeners_leaves_most_descriptors_to_connections() {
         for shared in [SHARED_MIN, 152, 920, 20_000] {
-            let (usual, remaining) =
-                (connections_within(shared, 2), connections_within(shared, 5_000));
+            let usual = connections_within(shared, 2);
+            let remaining = connections_within(shared, 5_000);
             let listener_descriptors =
                 (listeners_within(shared) - LISTENERS_RESERVED) * DESCRIPTORS_PER_LISTENER;
             assert!(

@@ -27,8 +27,8 @@ pub async fn start_cordon_reports(broker: &Arc<Broker>) {
 }
 
 async fn report_cordons(broker: &Broker) {
-    let (image, cordoned) =
-        (broker.publisher.image(), broker.replicas.log_dirs.cordoned_directory_ids());
+    let image = broker.publisher.image();
+    let cordoned = broker.replicas.log_dirs.cordoned_directory_ids();
     let Some(registration) = image.broker(broker.id) else { return };
     let registered = registration.cordoned_log_dirs.as_deref().unwrap_or_default();
     if registered == cordoned || !supports_cordons(&image) {

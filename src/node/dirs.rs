@@ -77,14 +77,15 @@ impl LockedDirs {
     }
 
     fn add(&mut self, dir: LockedDir) -> Result<(), NodeError> {
-        let (cluster_id, id) = (&dir.summary().cluster_id, dir.summary().directory_id);
+        let cluster_id = &dir.summary().cluster_id;
+        let id = dir.summary().directory_id;
         if cluster_id.is_some() {
             self.identity.cluster_id.clone_from(cluster_id);
         }
-        let is_copy = |second: &&LockedDir| id.is_some() && second.summary().directory_id == id;
-        if let Some(second) = self.dirs.iter().find(is_copy) {
+        let is_copy = |other: &&LockedDir| id.is_some() && other.summary().directory_id == id;
+        if let Some(original) = self.dirs.iter().find(is_copy) {
             let [first, second] =
-                [second.path(), dir.path()].map(|path| path.display().to_string());
+                [original.path(), dir.path()].map(|path| path.display().to_string());
             return Err(NodeError::DuplicateDirectoryId { first, second });
         }
         self.dirs.push(dir);
@@ -128,13 +129,13 @@ impl LockedDirs {
         files: &Files,
         parent: &Path,
     ) -> Result<Option<import::ImportedMetadata>, NodeError> {
-        let inspections = |dir: &LockedDir| (dir.path().to_owned(), dir.summary().clone());
-        let inspections: Vec<_> = self.dirs.iter().map(inspections).collect();
+        let summarize = |dir: &LockedDir| (dir.path().to_owned(), dir.summary().clone());
+        let summaries: Vec<_> = self.dirs.iter().map(summarize).collect();
         let mut imported =
-            import::read_kafka_metadata(self.identity.node_id, files, parent, &inspections)?;
+            import::read_kafka_metadata(self.identity.node_id, files, parent, &summaries)?;
         if let Some(import::ImportedMetadata::Cluster(records)) = &mut imported {
             self.dirs.iter().try_for_each(check_message_format)?;
-            import::mark_lost_replicas(records, self.identity.node_id, &inspections);
+            import::mark_lost_replicas(records, self.identity.node_id, &summaries);
         }
         Ok(imported)
     }
@@ -256,8 +257,8 @@ pub fn open(
     let parent = metadata_parent(config);
     let locked = LockedDirs::lock(config, env, &parent)?;
     let metadata_home = locked.dirs.iter().find(|dir| dir.path() == parent);
-    let (is_dedicated, is_formatted) =
-        (metadata_home.is_none(), metadata_home.is_some_and(LockedDir::is_formatted));
+    let is_dedicated = metadata_home.is_none();
+    let is_formatted = metadata_home.is_some_and(LockedDir::is_formatted);
     let mut metadata = MetadataDir::inspect(env, &parent, &locked.identity, is_dedicated)?;
     if metadata.is_fresh() {
         locked.check_unused(&env.files, &parent, is_formatted || metadata.is_prepared())?;

@@ -82,7 +82,8 @@ impl TestHost {
     }
 
     fn file_tree(&self) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
-        let (mut tree, mut dirs) = (BTreeMap::new(), vec![PathBuf::from("/")]);
+        let mut tree = BTreeMap::new();
+        let mut dirs = vec![PathBuf::from("/")];
         while let Some(dir) = dirs.pop() {
             for entry in self.files.list(&dir).expect("listed") {
                 let path = dir.join(entry.name);
@@ -384,8 +385,8 @@ fn an_import_logs_how_to_undo_it_before_it_creates_anything() {
     // With a single subscriber, the threads of other tests would decide which lines are wanted.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     for calls in 0.. {
-        let (mut host, file) =
-            (kafka_host.copy(), std::sync::Arc::new(tempfile::tempfile().unwrap()));
+        let mut host = kafka_host.copy();
+        let file = std::sync::Arc::new(tempfile::tempfile().unwrap());
         host.disk.lose_power_after(calls);
         let log = tracing_subscriber::fmt().with_writer(file.clone()).finish();
         let start = || host.start(&[("log.dirs", "/a,/b")], async |_| (), true);

@@ -67,7 +67,8 @@ impl HttpPort {
             return Err(NodeError::Http(Box::new(error)));
         }
         let free = Self::bind(0, config, env)?;
-        let (default, address) = (config.ottla.http_port, free.address);
+        let default = config.ottla.http_port;
+        let address = free.address;
         tracing::warn!(default, %address, "the default HTTP port is in use, using a free one");
         Ok(free)
     }

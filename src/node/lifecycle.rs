@@ -116,7 +116,8 @@ mod tests {
             (true,     true,    vec![(5, Terminate), (20, Terminate), (9_000, Terminate)], HANGS, ExitReason::ShutdownInterrupted(Terminate)),
         ];
         for (is_running, may_interrupt, schedule, stop_ms, expected) in table {
-            let (clock, lifecycle) = (Clock::simulated(NOW_MS), Lifecycle::default());
+            let clock = Clock::simulated(NOW_MS);
+            let lifecycle = Lifecycle::default();
             if is_running {
                 assert!(lifecycle.mark_running());
             }

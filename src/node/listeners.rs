@@ -31,7 +31,8 @@ pub fn bind_listener(
     config: &BrokerConfig,
     env: &Env,
 ) -> Result<BoundListener, NodeError> {
-    let (listeners, port) = (&config.listeners, endpoint.port);
+    let listeners = &config.listeners;
+    let port = endpoint.port;
     let mut all = listeners.client.iter().chain(&listeners.controller);
     // Two listeners may share a port, one for each family of addresses.
     let (sockets, address) =
@@ -69,7 +70,9 @@ fn bind_each_address(
 ) -> Result<(Vec<BoundSocket>, SocketAddr), NodeError> {
     let display_address = format!("{}:{port}", if host.is_empty() { "0.0.0.0" } else { host });
     let bind_error = |source| NodeError::Bind { address: display_address.clone(), source };
-    let (mut sockets, mut first, mut last_error) = (Vec::new(), None::<SocketAddr>, None);
+    let mut sockets = Vec::new();
+    let mut first = None::<SocketAddr>;
+    let mut last_error = None;
     for mut address in resolve(host, port, env)? {
         address.set_port(first.map_or(port, |first| first.port()));
         match env.net.bind(address) {
@@ -149,7 +152,9 @@ mod tests {
 
     #[tokio::test]
     async fn the_wildcard_serves_both_families_and_shows_each_peer_in_its_own() {
-        let (clock, random, files) = (Clock::real(), Random::seeded(1), Files::Real);
+        let clock = Clock::real();
+        let random = Random::seeded(1);
+        let files = Files::Real;
         let env =
             Env { clock, random, files, net: Net::Real { backlog: 8 }, tasks: Tasks::current() };
         // Not every machine has IPv6.

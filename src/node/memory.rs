@@ -135,7 +135,8 @@ impl MemoryBudget {
 
     /// Logs the lowered limits, unless the ceiling is too high for clients to notice them.
     pub(super) fn log_limits(self, config: &BrokerConfig) {
-        let (request_bytes, connections) = (self.frame_bytes(config), self.connections_max());
+        let request_bytes = self.frame_bytes(config);
+        let connections = self.connections_max();
         if request_bytes < config.network.socket_request_max_bytes {
             let bytes = self.ceiling_bytes;
             tracing::info!(bytes, request_bytes, connections, "the memory ceiling lowers limits");

@@ -175,7 +175,8 @@ fn a_fetch_without_memory_to_wait_returns_early() {
 #[test]
 fn a_connection_over_the_memory_limit_is_closed_instead_of_queued() {
     with_node(async |node| {
-        let (mut streams, start) = (Vec::new(), node.env.clock.now());
+        let mut streams = Vec::new();
+        let start = node.env.clock.now();
         for _ in 0..=256 {
             streams.push(node.env.net.connect(&node.address.to_string()).await.unwrap());
         }

@@ -43,7 +43,8 @@ pub fn connection_limits(
         addresses.map(move |address| (address.ip(), max.max(0) as usize)).collect::<Vec<_>>()
     });
     let per_ip_overrides: HashMap<IpAddr, usize> = resolved.collect();
-    let (windows, seconds) = (network.quota_window_num, network.quota_window_size_seconds);
+    let windows = network.quota_window_num;
+    let seconds = network.quota_window_size_seconds;
     let limit = |[count, rate]: [i64; 2]| ConnectionLimit {
         count: count as usize,
         rate: quota(rate, windows, seconds),
@@ -69,7 +70,8 @@ pub fn connection_limits(
 
 pub fn directory_settings(config: &BrokerConfig) -> DirectorySettings {
     let log = &config.log;
-    let (windows, seconds) = (log.move_quota_window_num, log.move_quota_window_size_seconds);
+    let windows = log.move_quota_window_num;
+    let seconds = log.move_quota_window_size_seconds;
     DirectorySettings {
         cordoned: log.cordoned_directories().iter().map(Into::into).collect(),
         move_quota: quota(log.move_bytes_per_second, windows, seconds),

@@ -78,7 +78,8 @@ async fn connect(node: &Node, port: u16, expected: ProbeResult) -> Stream {
 
 #[test]
 fn listeners_come_and_go_and_are_there_after_a_restart() {
-    let (mut host, settings) = (TestHost::new(), [DIRS, ADVERTISED, PROTOCOLS]);
+    let mut host = TestHost::new();
+    let settings = [DIRS, ADVERTISED, PROTOCOLS];
     let first_run = async |node: &Node| {
         let mut bystander = connect(node, 9092, ProbeResult::Served).await;
         set(node, "listeners", &listeners_with(",EXTRA://:9094")).await.unwrap();
@@ -204,7 +205,8 @@ fn directories(node: &Node) -> Vec<(bool, usize)> {
 
 #[test]
 fn a_cordoned_directory_takes_no_new_replica() {
-    let (mut host, key) = (TestHost::new(), "cordoned.log.dirs");
+    let mut host = TestHost::new();
+    let key = "cordoned.log.dirs";
     let first_run = async |node: &Node| {
         set(node, key, "/a").await.unwrap();
         create(node, "u:3").await.unwrap();
@@ -256,8 +258,8 @@ fn a_log_is_synced_as_often_as_flush_ms_says() {
             ("log.flush.interval.ms", flush_ms),
         ];
         with_node(&settings, async |node| {
-            let (partition, mut syncs) =
-                (node.broker.replicas.topics.partition("t", 0).unwrap(), 0);
+            let partition = node.broker.replicas.topics.partition("t", 0).unwrap();
+            let mut syncs = 0;
             // Half-way between two rounds.
             node.env.clock.sleep(Duration::from_millis(500)).await;
             for _ in 0..60 {

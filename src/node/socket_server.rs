@@ -15,14 +15,14 @@ use crate::net::{self, ConnectionQuotas, MemoryPool, ShutdownSignal, WarningRate
 /// The open listeners, and the quotas and memory pools that their connections share.
 pub struct SocketServer {
     broker: Arc<Broker>,
-    dispatch: Arc<Dispatcher>,
+    dispatcher: Arc<Dispatcher>,
     quotas: Arc<ConnectionQuotas>,
     budget: MemoryBudget,
     frame_pool: MemoryPool,
     decoded_request_pool: MemoryPool,
     response_pool: MemoryPool,
     /// Counts the connections of all listeners.
-    stop: ShutdownSignal,
+    shutdown: ShutdownSignal,
     /// The open listeners, or `None` after shutdown has begun.
     listeners: Mutex<Option<Vec<OpenListener>>>,
 }
@@ -30,7 +30,7 @@ pub struct SocketServer {
 struct OpenListener {
     endpoint: EndPoint,
     is_controller: bool,
-    stop: ShutdownSignal,
+    shutdown: ShutdownSignal,
     acceptors: Vec<JoinHandle<()>>,
 }
 
@@ -45,7 +45,7 @@ impl SocketServer {
         let config = broker.config.load_full();
         let server = Arc::new(Self {
             broker: broker.clone(),
-            dispatch: Arc::new(Dispatcher::new(broker.clone(), None)),
+            dispatcher: Arc::new(Dispatcher::new(broker.clone(), None)),
             quotas: ConnectionQuotas::new(settings::connection_limits(
                 &config,
                 &broker.env.net,
@@ -55,7 +55,7 @@ impl SocketServer {
             frame_pool,
             decoded_request_pool: budget.decoded_request_pool(),
             response_pool: budget.response_pool(),
-            stop: ShutdownSignal::default(),
+            shutdown: ShutdownSignal::default(),
             listeners: Mutex::new(Some(Vec::new())),
         });
         for listener in bound_listeners {
@@ -76,19 +76,24 @@ impl SocketServer {
 
     /// Closes all listeners. The caller can wait on the result for their connections to finish.
     pub fn close(&self) -> &ShutdownSignal {
-        self.stop.trigger();
-        self.listeners().take().into_iter().flatten().for_each(|listener| listener.stop.trigger());
-        &self.stop
+        self.shutdown.trigger();
+        self.listeners()
+            .take()
+            .into_iter()
+            .flatten()
+            .for_each(|listener| listener.shutdown.trigger());
+        &self.shutdown
     }
 
     async fn apply_config_changes(self: Arc<Self>, changes: Arc<Notify>) {
         loop {
             tokio::select! {
                 biased;
-                () = self.stop.triggered() => return,
+                () = self.shutdown.triggered() => return,
                 () = changes.notified() => {}
             }
-            let (server, config) = (self.clone(), self.broker.config.load_full());
+            let server = self.clone();
+            let config = self.broker.config.load_full();
             for removed in self.close_removed(&config) {
                 // Another listener may be about to take its port.
                 for acceptor in removed.acceptors {
@@ -125,7 +130,7 @@ impl SocketServer {
         }
         let image = self.broker.image();
         let mut registered =
-            image.broker(self.broker.id).into_iter().flat_map(|other| &other.endpoints);
+            image.broker(self.broker.id).into_iter().flat_map(|broker| &broker.endpoints);
         let is_advertised = is_controller || registered.any(|other| *other.name == *endpoint.name);
         if is_advertised {
             tracing::warn!(
@@ -139,10 +144,10 @@ impl SocketServer {
     fn close_removed(&self, config: &BrokerConfig) -> Vec<OpenListener> {
         let mut open = self.listeners();
         let Some(open) = open.as_mut() else { return Vec::new() };
-        let removed = open.extract_if(.., |other| {
-            !self.should_stay_open(&other.endpoint, other.is_controller, config)
+        let removed = open.extract_if(.., |listener| {
+            !self.should_stay_open(&listener.endpoint, listener.is_controller, config)
         });
-        removed.inspect(|listener| listener.stop.trigger()).collect()
+        removed.inspect(|listener| listener.shutdown.trigger()).collect()
     }
 
     /// Only logs a listener that cannot be opened. The setting is already stored, and if the node
@@ -156,7 +161,7 @@ impl SocketServer {
             if self.listeners().iter().flatten().count() >= listeners_max {
                 tracing::error!(
                     listener = %endpoint,
-                    most = listeners_max,
+                    listeners_max,
                     "this listener and those after it are not opened: `ulimit -n` allows no more"
                 );
                 return;
@@ -178,8 +183,8 @@ impl SocketServer {
         let sockets: Result<Vec<_>, _> = bound.into_iter().map(|bound| bound.listen()).collect();
         let sockets =
             sockets.map_err(|source| NodeError::Bind { address: address.to_string(), source })?;
-        let stop = self.stop.for_listener();
-        let shared = Arc::new(net::NetworkContext {
+        let shutdown = self.shutdown.for_listener();
+        let context = Arc::new(net::NetworkContext {
             env: self.broker.env.clone(),
             limits: settings::per_connection_limits(config, self.budget),
             frame_memory: self.frame_pool.clone(),
@@ -187,17 +192,23 @@ impl SocketServer {
             response_memory: self.response_pool.clone(),
             metrics: self.broker.metrics.clone(),
             warn_limits: WarningRateLimits::default(),
-            shutdown: stop.clone(),
+            shutdown: shutdown.clone(),
         });
         let mut open = self.listeners();
         let Some(open) = open.as_mut() else { return Ok(()) };
         let accept = |socket| {
-            let (info, service) = (info.clone(), self.dispatch.clone());
-            let serving = net::serve(socket, info, service, shared.clone(), self.quotas.clone());
+            let info = info.clone();
+            let service = self.dispatcher.clone();
+            let serving = net::serve(socket, info, service, context.clone(), self.quotas.clone());
             self.broker.env.tasks.spawn_data(serving)
         };
         let acceptors = sockets.into_iter().map(accept).collect();
-        open.push(OpenListener { endpoint, is_controller: info.is_controller, stop, acceptors });
+        open.push(OpenListener {
+            endpoint,
+            is_controller: info.is_controller,
+            shutdown,
+            acceptors,
+        });
         Ok(())
     }
 

@@ -100,8 +100,8 @@ pub async fn produce(node: &Node, partition: i32, count: usize) {
     }
     let mut batch = BatchBuilder::new(0);
     (0..count).for_each(|_| batch.push(NOW_MS, None, Some(b"value"), &[]));
-    let (topic, records) =
-        (node.broker.replicas.topics.by_name("t").expect("there"), batch.build());
+    let topic = node.broker.replicas.topics.by_name("t").expect("there");
+    let records = batch.build();
     let append = PartitionAppend {
         topic: Ok(topic),
         partition,

@@ -30,7 +30,8 @@ impl IdleTracker {
             let snapshot = BusyTimes { at: now, busy: busy.clone() };
             self.older = std::mem::replace(&mut self.newer, snapshot);
         }
-        let (threads, mut shares) = (busy.len().max(1) as u32, 0.0);
+        let threads = busy.len().max(1) as u32;
+        let mut shares = 0.0;
         for (thread, busy) in busy.iter().enumerate() {
             let before = self.older.busy.get(thread).copied().unwrap_or_default();
             let share = idle_share(busy.saturating_sub(before), now.saturating_sub(self.older.at));
@@ -64,8 +65,9 @@ mod tests {
             (100, [55, 15], 0.75, 0.65),
             (120, [90, 60], 0.0, 0.375),
         ];
-        let (metrics, mut idleness, mut rows) =
-            (Metrics::new(), IdleTracker::default(), table.into_iter());
+        let metrics = Metrics::new();
+        let mut idleness = IdleTracker::default();
+        let mut rows = table.into_iter();
         metrics.on_scrape(move |page| {
             let (now, busy, ..) = rows.next().unwrap();
             idleness.measure(

@@ -19,7 +19,9 @@ const RUNNING: i64 = 3;
 const STOPPING: i64 = 7;
 
 pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBool>) {
-    let (metrics, id, clock) = (broker.metrics.clone(), broker.id, &broker.env.clock);
+    let metrics = broker.metrics.clone();
+    let id = broker.id;
+    let clock = &broker.env.clock;
     broker.publisher.subscribe(move |delta: &MetadataDelta| {
         // The first delta replays the existing image, so it has no changes to count.
         if delta.before.end_offset > 0 {
@@ -31,7 +33,8 @@ pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBo
     });
     let started_ms = clock.wall_ms() - clock.now().0.as_millis() as i64;
     // The broker owns the metrics, so a strong reference would be a cycle.
-    let (weak, mut idle_tracker) = (Arc::downgrade(broker), idle::IdleTracker::default());
+    let weak = Arc::downgrade(broker);
+    let mut idle_tracker = idle::IdleTracker::default();
     broker.metrics.on_scrape(move |page| {
         let Some(broker) = weak.upgrade() else { return };
         let is_stopping = draining.load(Ordering::Relaxed);
@@ -72,7 +75,8 @@ fn count_change(
 }
 
 fn measure_cluster(page: &mut MetricsPage, image: &Image, id: BrokerId) {
-    let (alive, all) = (image.alive_brokers().count(), image.brokers().count());
+    let alive = image.alive_brokers().count();
+    let all = image.brokers().count();
     page.put(ScrapedMetric::ActiveBrokers, alive);
     page.put(ScrapedMetric::FencedBrokers, all - alive);
     page.put(ScrapedMetric::Topics, image.topics().len());
