@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Broker;
 use super::error_mapping;
-use super::partition_quota::PartitionMemoryError;
+use super::partition_memory::PartitionMemoryError;
 use crate::controller::{ControllerError, CreateTopicsParams, NewTopic, check_topic_name};
 use crate::protocol::error::ErrorCode;
 

@@ -20,7 +20,7 @@ pub fn dedup_partitions<T: Hash + Eq, V>(
 }
 
 /// Whether any of `names` occurs exactly once.
-pub fn has_unique<T: Hash + Eq>(names: impl IntoIterator<Item = T>) -> bool {
+pub fn any_occurs_once<T: Hash + Eq>(names: impl IntoIterator<Item = T>) -> bool {
     let mut counts: HashMap<T, usize> = HashMap::new();
     names.into_iter().for_each(|name| *counts.entry(name).or_default() += 1);
     counts.into_values().any(|count| count == 1)
@@ -44,7 +44,7 @@ mod tests {
     #[test]
     fn a_unique_name_is_found_among_duplicates() {
         for (names, expected) in [("", false), ("a", true), ("aaa", false), ("aba", true)] {
-            assert_eq!(has_unique(names.chars()), expected, "{names}");
+            assert_eq!(any_occurs_once(names.chars()), expected, "{names}");
         }
     }
 }

@@ -11,7 +11,7 @@
 //! - `auto_create.rs`: automatic topic creation.
 //! - `txn_enrollment.rs`: the check that precedes a transactional write (KIP-890).
 //! - `txn_markers.rs`: writes transaction markers to the local partitions.
-//! - `fetch_quota.rs`, `partition_quota.rs`: limits under a memory ceiling.
+//! - `fetch_memory.rs`, `partition_memory.rs`: limits under a memory ceiling.
 //! - `loggers.rs`, `request_metrics.rs`: dynamic log levels; metrics per API key.
 //!
 //! Invariants: a handler receives only the parts of a request that the client is authorized for.
@@ -25,11 +25,11 @@ mod convert;
 mod dispatch;
 mod duplicates;
 mod error_mapping;
-mod fetch_quota;
+mod fetch_memory;
 mod handlers;
 mod leader_hints;
 mod loggers;
-mod partition_quota;
+mod partition_memory;
 mod request_metrics;
 mod txn_enrollment;
 mod txn_markers;
@@ -52,8 +52,8 @@ use crate::replica::Replicas;
 use crate::telemetry::Metrics;
 
 pub use dispatch::Dispatcher;
-pub use fetch_quota::FetchQuota;
-pub use partition_quota::PartitionQuota;
+pub use fetch_memory::FetchMemoryLimit;
+pub use partition_memory::PartitionMemoryLimit;
 pub use request_metrics::RequestCounters;
 pub use txn_markers::LocalMarkerWriter;
 
@@ -86,9 +86,9 @@ pub struct Broker {
     pub producer_ids: Arc<ProducerIdAllocator>,
     pub request_counters: RequestCounters,
     pub headroom: Headroom,
-    pub partition_quota: PartitionQuota,
+    pub partition_memory: PartitionMemoryLimit,
     /// `None` without a memory ceiling.
-    pub fetch_quota: Option<FetchQuota>,
+    pub fetch_memory: Option<FetchMemoryLimit>,
 }
 
 impl Broker {

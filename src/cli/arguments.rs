@@ -38,7 +38,7 @@ pub(super) struct Arguments {
     /// Create a topic before the broker is ready; may be given several times (OTTLA_TOPICS)
     #[arg(long, value_name = "NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]...")]
     pub topic: Vec<TopicList>,
-    /// Keep data in a new directory that is removed on exit
+    /// Keep data in a new directory that a clean shutdown removes
     #[arg(long, conflicts_with = "data_dir")]
     pub ephemeral: bool,
     /// Check the settings, print them as a file of properties, passwords included, and exit

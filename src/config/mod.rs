@@ -17,7 +17,7 @@
 //! Dynamic values come from the metadata log. `dynamic` and `changes` validate a requested change,
 //! and `stored` handles stored values that this version cannot use. Other modules see one live
 //! [`BrokerConfig`]. State that is derived from it (listeners, threads, log settings) subscribes to
-//! changes in `node/reconfigure.rs`.
+//! changes as `node/reconfigure.rs` describes.
 //!
 //! # Invariants
 //!

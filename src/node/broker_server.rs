@@ -71,8 +71,8 @@ pub async fn start(
         controller_endpoints,
         request_counters: RequestCounters::default(),
         headroom: headroom.clone(),
-        partition_quota: budget.partition_quota(),
-        fetch_quota: budget.fetch_quota(),
+        partition_memory: budget.partition_memory(),
+        fetch_memory: budget.fetch_memory(),
     });
     Ok(BrokerServer { broker, listener_changes })
 }

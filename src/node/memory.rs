@@ -1,7 +1,7 @@
 //! Derives limits from the memory ceiling (D12). Long-lived state may use half of the ceiling. The
 //! other half is for requests, responses and the cleaner, whose limits shrink to fit.
 
-use crate::broker::{FetchQuota, PartitionQuota};
+use crate::broker::{FetchMemoryLimit, PartitionMemoryLimit};
 use crate::config::{BrokerConfig, CleanerKeys, MEMORY_BYTES_MIN};
 use crate::env::{Env, Files, Headroom, container, heap};
 use crate::net::MemoryPool;
@@ -99,12 +99,12 @@ impl MemoryBudget {
 
     /// Partitions get only a third of the ceiling, so that a node full of topics still has memory
     /// for groups and producers.
-    pub(super) fn partition_quota(self) -> PartitionQuota {
-        PartitionQuota::new(self.ceiling_bytes.map(|ceiling| ceiling / 3))
+    pub(super) fn partition_memory(self) -> PartitionMemoryLimit {
+        PartitionMemoryLimit::new(self.ceiling_bytes.map(|ceiling| ceiling / 3))
     }
 
-    pub(super) fn fetch_quota(self) -> Option<FetchQuota> {
-        self.ceiling_bytes.map(|ceiling| FetchQuota::new(ceiling / 16))
+    pub(super) fn fetch_memory(self) -> Option<FetchMemoryLimit> {
+        self.ceiling_bytes.map(|ceiling| FetchMemoryLimit::new(ceiling / 16))
     }
 
     pub(super) fn crowding_threshold(self) -> Option<usize> {

@@ -1,8 +1,9 @@
 //! Applies dynamic broker settings while the node runs.
 //!
-//! Code that reads the live configuration at each use needs nothing from here. A component that
-//! copies settings or builds something from them, such as threads or open ports, is a
-//! [`Reconfigurable`] and is called when they change.
+//! To add a dynamic setting, mark its row `dynamic ClusterWide` or `dynamic PerBroker`. If a
+//! component copies the value or builds something from it (see `settings.rs`), cover it in
+//! [`Reconfigurable::is_affected`] and subscribe the component in `metadata_publisher.rs`. If the
+//! value is read from the live configuration at each use, exempt it in the test below instead.
 
 use std::sync::Arc;
 

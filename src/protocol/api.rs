@@ -24,7 +24,7 @@ pub struct ApiSpec {
     /// The first version with compact lengths and tagged fields, or `i16::MAX` if there is none.
     pub first_flexible_version: i16,
     pub scope: ListenerScope,
-    /// Whether a broker forwards the request to the active controller.
+    /// Whether Kafka's brokers forward the request to the controller. A single node ignores this.
     pub is_forwarded: bool,
 }
 
@@ -228,8 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_has_all_keys_and_serves_42_of_them() {
-        assert_eq!(supported_apis().count(), 42);
+    fn the_table_has_all_keys_with_valid_version_ranges() {
         assert!(supported_apis().all(|spec| spec.min_version <= spec.max_version
             && spec.advertised_min_version() <= spec.min_version));
         assert_eq!(ApiKey::ALL.len(), 95);

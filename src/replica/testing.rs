@@ -216,7 +216,7 @@ impl TestNode {
                 topic: self.replicas.topics.resolve_name("t"),
                 partition: *partition,
                 fetch_offset: *fetch_offset,
-                bytes_max: *bytes_max,
+                partition_max_bytes: *bytes_max,
                 current_leader_epoch: None,
                 last_fetched_epoch: None,
             };

@@ -36,6 +36,7 @@ mod batch_reader;
 mod checkpoint;
 mod clean;
 mod clean_shutdown;
+mod crc_check;
 mod dir_checkpoints;
 mod disk_reserve;
 mod error;
@@ -70,7 +71,6 @@ mod startup_cleanup;
 mod timestamp_search;
 mod truncation;
 mod txn_index;
-mod verification;
 mod view;
 
 #[cfg(test)]

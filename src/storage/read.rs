@@ -10,12 +10,12 @@ use bytes::Bytes;
 
 use super::aborted_txns::ActiveAbortedTxns;
 use super::batch_reader::{BatchLocation, PositionedHeader, find_batch};
+use super::crc_check::{CorruptBatch, SegmentBounds};
 use super::error::{DiskError, IoContext, LogClientError, StorageError};
 use super::file_names::FileKind;
 use super::log::Log;
 use super::segment::PositionHint;
 use super::segment_files::SegmentFiles;
-use super::verification::{CorruptBatch, SegmentBounds};
 use super::view::{LogView, SegmentView};
 use crate::common::Offset;
 use crate::env::{File, FileSlice};
@@ -38,11 +38,11 @@ pub struct ReadPlan {
 impl ReadPlan {
     /// Locates up to `max_bytes` within one segment, starting at the batch that contains `from`. As
     /// in Kafka, the last batch may be partial. If the first batch alone exceeds the limit, it is
-    /// returned whole when `min_one` is set; otherwise the result is empty.
+    /// returned whole when `min_one_batch` is set; otherwise the result is empty.
     ///
     /// # Errors
     /// [`DiskError`] if a file operation fails.
-    pub fn locate(&self, max_bytes: usize, min_one: bool) -> Result<LogSlices, DiskError> {
+    pub fn locate(&self, max_bytes: usize, min_one_batch: bool) -> Result<LogSlices, DiskError> {
         if self.from >= self.until {
             return Ok(LogSlices::EMPTY);
         }
@@ -52,7 +52,7 @@ impl ReadPlan {
                 if first.base_offset >= self.until {
                     return Ok(LogSlices::EMPTY);
                 }
-                let slices = self.slice(segment, first, max_bytes, min_one)?;
+                let slices = self.slice(segment, first, max_bytes, min_one_batch)?;
                 let end = first.position + slices.size_bytes() as u32;
                 return Ok(LogSlices { end: Some((index, end)), ..slices });
             }
@@ -101,7 +101,7 @@ impl ReadPlan {
         segment: SegmentView<'_>,
         first: BatchLocation,
         max_bytes: usize,
-        min_one: bool,
+        min_one_batch: bool,
     ) -> Result<LogSlices, DiskError> {
         let end = if self.until >= segment.next_base_offset {
             segment.size_bytes
@@ -113,7 +113,7 @@ impl ReadPlan {
         let available_bytes = end.saturating_sub(first.position) as usize;
         let requested_bytes = match max_bytes {
             max if max >= first_bytes => max,
-            _ if min_one => first_bytes,
+            _ if min_one_batch => first_bytes,
             _ => return Ok(LogSlices { available_bytes, ..LogSlices::EMPTY }),
         };
         let position = u64::from(first.position);
@@ -285,8 +285,8 @@ impl Log {
         from: Offset,
         until: Offset,
         max_bytes: usize,
-        min_one: bool,
+        min_one_batch: bool,
     ) -> Result<LogSlices, StorageError> {
-        Ok(self.plan_read(from, until)?.locate(max_bytes, min_one)?)
+        Ok(self.plan_read(from, until)?.locate(max_bytes, min_one_batch)?)
     }
 }

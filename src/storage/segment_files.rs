@@ -7,13 +7,13 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, TryLockError};
 
+use super::crc_check::VerifiedRanges;
 use super::error::{DiskError, IoContext};
 use super::fd_cache::FdCache;
 use super::file_names::{DELETED_SUFFIX, FileKind, LogLocation, segment_file_name};
 use super::flush::FlushPlan;
 use super::mmap::MappedIndex;
 use super::txn_index::{self, AbortedTxn};
-use super::verification::VerifiedRanges;
 use crate::common::Offset;
 use crate::env::{File, Files, OpenMode, too_many_open_files};
 

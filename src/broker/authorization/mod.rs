@@ -10,7 +10,7 @@
 //! `transactions.rs`, `configs.rs` and `cluster.rs`. Their tests need a whole node and are in
 //! `node/authorization_tests/`.
 //!
-//! Invariants:
+//! Invariants, given an authorizer:
 //!
 //! - A topic id is resolved to its name before the check. An unknown id never reaches the handler,
 //!   because its topic could appear in between.

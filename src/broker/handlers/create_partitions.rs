@@ -3,9 +3,9 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::duplicates::has_unique;
+use crate::broker::duplicates::any_occurs_once;
 use crate::broker::error_mapping;
-use crate::broker::partition_quota::PartitionMemoryError;
+use crate::broker::partition_memory::PartitionMemoryError;
 use crate::common::BrokerId;
 use crate::controller::{
     ControllerError, CreatePartitionsParams, CreatePartitionsResult, NewPartitions,
@@ -39,7 +39,7 @@ impl Handler for Api {
                     .with_error_message(Some(wire_str(&shortage.to_string())))
             }));
         }
-        let has_work = has_unique(params.topics.iter().map(|topic| &topic.name));
+        let has_work = any_occurs_once(params.topics.iter().map(|topic| &topic.name));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
         let results = match broker.call_controller(params, timeout_ms).await {
             Ok(results) => results.iter().map(topic_result).chain(over_quota).collect(),

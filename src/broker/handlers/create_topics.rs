@@ -4,9 +4,9 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::duplicates::has_unique;
+use crate::broker::duplicates::any_occurs_once;
 use crate::broker::error_mapping;
-use crate::broker::partition_quota::PartitionMemoryError;
+use crate::broker::partition_memory::PartitionMemoryError;
 use crate::common;
 use crate::config::ConfigEntry;
 use crate::controller::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
@@ -46,7 +46,7 @@ impl Handler for Api {
             }
         }
         let names = params.topics.iter().map(|topic| &*topic.name);
-        let has_work = has_unique(names.filter(|name| *name != METADATA_TOPIC));
+        let has_work = any_occurs_once(names.filter(|name| *name != METADATA_TOPIC));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
         let topics = match broker.call_controller(params, timeout_ms).await {
             Ok(results) => results.into_iter().map(topic_result).chain(over_quota).collect(),

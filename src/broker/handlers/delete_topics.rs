@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::duplicates::has_unique;
+use crate::broker::duplicates::any_occurs_once;
 use crate::broker::error_mapping;
 use crate::common::TopicId;
 use crate::controller::{ControllerError, DeleteTopicResult, DeleteTopicsParams, TopicReference};
@@ -23,7 +23,7 @@ impl Handler for Api {
         let topics = topic_references(request, version);
         let params = DeleteTopicsParams { topics: topics.clone() };
         let has_work = broker.config.load().topics.delete_topic_enable
-            && has_unique(topics.iter().filter(|topic| topic.is_well_formed()));
+            && any_occurs_once(topics.iter().filter(|topic| topic.is_well_formed()));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
         let responses = match broker.call_controller(params, timeout_ms).await {
             Ok(results) => results.iter().map(|result| topic_result(result, version)).collect(),

@@ -9,9 +9,9 @@ use std::time::Duration;
 use super::Call;
 use crate::broker::convert::wire_str;
 use crate::broker::error_mapping;
-use crate::broker::fetch_quota::FetchPermit;
+use crate::broker::fetch_memory::FetchPermit;
 use crate::broker::leader_hints::LeaderHints;
-use crate::broker::{Broker, FetchQuota};
+use crate::broker::{Broker, FetchMemoryLimit};
 use crate::common::{LeaderEpoch, TopicId};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::fetch::{
@@ -47,10 +47,11 @@ pub async fn begin<'a>(
         return Err(invalid_isolation_response(request, version));
     };
     let clock = &broker.env.clock;
-    let permit = match &broker.fetch_quota {
-        Some(quota) if partition_count(request) > FetchQuota::FREE_PARTITIONS => {
-            Some(Box::pin(quota.acquire(partition_count(request), max_wait(request), clock)).await)
-        }
+    let permit = match &broker.fetch_memory {
+        Some(memory_limit) if partition_count(request) > FetchMemoryLimit::FREE_PARTITIONS => Some(
+            Box::pin(memory_limit.acquire(partition_count(request), max_wait(request), clock))
+                .await,
+        ),
         _ => None,
     };
     let context = broker
@@ -138,7 +139,7 @@ fn session_params(broker: &Broker, request: &FetchRequest, version: i16) -> Fetc
             topic: topic.clone(),
             partition: partition.partition,
             fetch_offset: partition.fetch_offset,
-            bytes_max: partition.partition_max_bytes,
+            partition_max_bytes: partition.partition_max_bytes,
             current_leader_epoch: known_epoch(partition.current_leader_epoch),
             last_fetched_epoch: known_epoch(partition.last_fetched_epoch),
         }));

@@ -69,11 +69,11 @@ pub async fn handle(
         ProduceResult::Complete(outcomes) => {
             RequestProgress::Done(to_reply(broker, call, &enrollments, outcomes, denied))
         }
-        ProduceResult::Delayed(acks) => {
+        ProduceResult::Delayed(delayed) => {
             let broker = broker.clone();
             let call = call.detach();
             RequestProgress::AwaitingAcks(Box::pin(async move {
-                let outcomes = acks.wait().await;
+                let outcomes = delayed.wait().await;
                 to_reply(&broker, &call, &enrollments, outcomes, denied)
             }))
         }
@@ -209,8 +209,8 @@ pub fn has_transactional_records(request: &ProduceRequest) -> bool {
 
 /// The result of a partition's append, or the error that prevented the append.
 enum PartitionOutcome<'a> {
-    Appended(PartitionAppendResult),
-    Rejected(&'a PartitionProduceError),
+    Attempted(PartitionAppendResult),
+    EnrollmentFailed(&'a PartitionProduceError),
 }
 
 /// Merges enrollment errors and append results back into request order.
@@ -221,8 +221,8 @@ fn merge_outcomes(
     let mut enrollments = enrollments.iter();
     let mut outcomes = outcomes.into_iter();
     std::iter::from_fn(move || match enrollments.next() {
-        Some(Err(rejection)) => Some(PartitionOutcome::Rejected(rejection)),
-        Some(Ok(_)) | None => outcomes.next().map(PartitionOutcome::Appended),
+        Some(Err(rejection)) => Some(PartitionOutcome::EnrollmentFailed(rejection)),
+        Some(Ok(_)) | None => outcomes.next().map(PartitionOutcome::Attempted),
     })
 }
 
@@ -256,11 +256,11 @@ fn to_reply(
             .iter()
             .zip(&mut results)
             .map(|(entry, result)| match result {
-                PartitionOutcome::Rejected(rejection) => with_error(
+                PartitionOutcome::EnrollmentFailed(rejection) => with_error(
                     PartitionProduceResponse { index: entry.index, ..empty_partition_response() },
                     rejection,
                 ),
-                PartitionOutcome::Appended(outcome) => {
+                PartitionOutcome::Attempted(outcome) => {
                     let name = || topic_name(broker, topic, version);
                     partition_response(name, entry.index, &outcome, version, &mut leaders)
                 }

@@ -16,7 +16,7 @@ use super::decider::DeletionProgress;
 use super::delete::DeleteGroup;
 use super::describe::{DescribeClassicGroup, ListShardGroups};
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
-use super::machine::{GroupConfig, GroupEffect, GroupInputs};
+use super::machine::{GroupEffect, GroupInputs};
 use super::metrics::GroupCounts;
 use super::offsets::DeleteTopicOffsets;
 use super::state::GroupMachine;
@@ -26,7 +26,7 @@ use super::types::{
     SyncResult,
 };
 use crate::common::{BrokerId, TopicName};
-use crate::config::{IgnoredSetting, ignored_group_settings};
+use crate::config::{GroupKeys, IgnoredSetting, ignored_group_settings};
 use crate::coordinator::hash::partition_for;
 use crate::coordinator::shards::{JournalProvider, ShardMap, Shards};
 use crate::env::{Env, Headroom};
@@ -44,7 +44,7 @@ pub struct GroupCoordinator {
 
 struct GroupCoordinatorInner {
     env: Env,
-    config: Arc<ArcSwap<GroupConfig>>,
+    config: Arc<ArcSwap<GroupKeys>>,
     inputs: Arc<ArcSwap<GroupInputs>>,
     on_effect: GroupEffectHandler,
     shards: Shards<GroupMachine>,
@@ -57,7 +57,7 @@ impl GroupCoordinator {
     pub fn new(
         env: Env,
         broker_id: BrokerId,
-        config: Arc<ArcSwap<GroupConfig>>,
+        config: Arc<ArcSwap<GroupKeys>>,
         journals: JournalProvider,
         on_effect: GroupEffectHandler,
         headroom: Headroom,

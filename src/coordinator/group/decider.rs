@@ -7,12 +7,13 @@ use std::sync::atomic::Ordering;
 use super::classic::{ClassicGroup, ClassicGroups};
 use super::consumer::TopicWatches;
 use super::error::GroupError;
-use super::machine::{GroupConfig, GroupContext, GroupSoftState};
+use super::machine::{GroupContext, GroupSoftState};
 use super::record::GroupRecord;
 use super::state::GroupMachine;
 use super::timers::GroupTimers;
 use super::types::GroupId;
 use crate::common::Offset;
+use crate::config::GroupKeys;
 use crate::machine::{Decision, JournalBatch, Request, Ticket};
 use crate::metadata::Image;
 
@@ -53,7 +54,7 @@ pub struct GroupDecider<'a> {
     pub state: &'a GroupMachine,
     pub timers: &'a mut GroupTimers,
     pub topic_watches: &'a mut TopicWatches,
-    pub config: Arc<GroupConfig>,
+    pub config: Arc<GroupKeys>,
     pub image: Arc<Image>,
     pub last_topic_creation_offset: Offset,
     pub cx: &'a GroupContext<'a>,

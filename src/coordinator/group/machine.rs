@@ -14,6 +14,7 @@ use super::record::GroupRecord;
 use super::state::{GroupMachine, StoredGroup};
 use super::timers::{GroupTimer, GroupTimers, TimerFired};
 use super::types::GroupId;
+use crate::config::GroupKeys;
 use crate::env::Instant;
 use crate::machine::{Context, Decision, Machine, Position, ReplayEntry};
 use crate::metadata::Image;
@@ -21,20 +22,17 @@ use crate::metadata::Image;
 /// The maximum number of expired timers handled in one round; the next round follows immediately.
 const EXPIRED_TIMERS_MAX: usize = 256;
 
-/// The broker's group settings.
-pub use crate::config::GroupKeys as GroupConfig;
-
 /// The inputs of a decision other than the machine's own state. They are updated concurrently.
 #[derive(Debug)]
 pub struct GroupInputs {
-    pub config: Arc<ArcSwap<GroupConfig>>,
+    pub config: Arc<ArcSwap<GroupKeys>>,
     pub image: ArcSwap<Image>,
     /// The end offset of the latest image that created a topic.
     pub last_topic_creation_offset: AtomicI64,
 }
 
 impl GroupInputs {
-    pub fn new(config: Arc<ArcSwap<GroupConfig>>) -> Self {
+    pub fn new(config: Arc<ArcSwap<GroupKeys>>) -> Self {
         let image = ArcSwap::default();
         let last_topic_creation_offset = AtomicI64::new(0);
         Self { config, image, last_topic_creation_offset }

@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 
 use super::describe::DescribeTxnParams;
 use super::error::{RetriableTxnError, TxnCoordinatorError, TxnError};
-use super::machine::{TxnAttempt, TxnConfig, TxnEffect, TxnInputs, TxnRequest, validate_request};
+use super::machine::{TxnAttempt, TxnEffect, TxnInputs, TxnRequest, validate_request};
 use super::markers::{MarkerQueue, MarkerWriter};
 use super::state::TxnMachine;
 use super::types::{
@@ -18,6 +18,7 @@ use super::types::{
     TxnFilter, TxnListing, VerifyPartitionsParams,
 };
 use crate::common::{BrokerId, ProducerId, TopicPartition, TransactionalId};
+use crate::config::TxnKeys;
 use crate::coordinator::hash::partition_for;
 use crate::coordinator::shards::{JournalProvider, Shards};
 use crate::env::Env;
@@ -49,7 +50,7 @@ impl TxnCoordinator {
     pub fn new(
         env: Env,
         broker_id: BrokerId,
-        config: Arc<ArcSwap<TxnConfig>>,
+        config: Arc<ArcSwap<TxnKeys>>,
         journals: JournalProvider,
         producer_ids: ProducerIdSource,
         writer: Arc<dyn MarkerWriter>,

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use imbl::OrdSet;
 
 use super::error::TxnError;
-use super::machine::{TxnAttempt, TxnConfig, TxnDecider, TxnRequest};
+use super::machine::{TxnAttempt, TxnDecider, TxnRequest};
 use super::state::TxnMetadata;
 use super::types::{InitProducerIdParams, ProducerIdAndEpoch, TxnState};
 use crate::common::{NO_TIMESTAMP, ProducerEpoch};
+use crate::config::TxnKeys;
 
 impl TxnRequest for InitProducerIdParams {
     type Response = Result<TxnAttempt<ProducerIdAndEpoch>, TxnError>;
 
-    fn validate(&self, config: &TxnConfig) -> Result<(), TxnError> {
+    fn validate(&self, config: &TxnKeys) -> Result<(), TxnError> {
         if !(1..=config.max_timeout_ms).contains(&self.timeout_ms) {
             return Err(TxnError::InvalidTransactionTimeout);
         }

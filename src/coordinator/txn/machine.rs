@@ -13,18 +13,16 @@ use super::state::{TxnMachine, TxnMetadata};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{ProducerIdAndEpoch, TransactionVersion, TxnMarkers};
 use crate::common::{ProducerEpoch, TransactionalId};
+use crate::config::TxnKeys;
 use crate::env::Instant;
 use crate::machine::{
     Context, Decision, JournalBatch, Machine, Position, ReplayEntry, Request, Ticket,
 };
 
-/// The broker's settings for transactions.
-pub use crate::config::TxnKeys as TxnConfig;
-
 /// The inputs of a decision other than the transaction state.
 #[derive(Debug)]
 pub struct TxnInputs {
-    pub config: Arc<ArcSwap<TxnConfig>>,
+    pub config: Arc<ArcSwap<TxnKeys>>,
     /// The finalized `transaction.version`, used when the coordinator itself aborts a transaction.
     pub transaction_version: AtomicI16,
 }
@@ -35,7 +33,7 @@ pub trait TxnRequest {
     type Response: Send + 'static;
 
     /// Runs the checks that need no state; see [`validate_request`].
-    fn validate(&self, _config: &TxnConfig) -> Result<(), TxnError> {
+    fn validate(&self, _config: &TxnKeys) -> Result<(), TxnError> {
         Ok(())
     }
 
@@ -68,7 +66,7 @@ impl<R: TxnRequest> Request<TxnMachine> for R {
 pub(super) fn validate_request(
     id: &str,
     request: &impl TxnRequest,
-    config: &TxnConfig,
+    config: &TxnKeys,
 ) -> Result<(), TxnError> {
     if id.is_empty() {
         return Err(TxnError::InvalidRequest);
@@ -151,7 +149,7 @@ impl Machine for TxnMachine {
 pub struct TxnDecider<'a> {
     pub state: &'a TxnMachine,
     pub soft: &'a mut TxnSoftState,
-    pub config: Arc<TxnConfig>,
+    pub config: Arc<TxnKeys>,
     pub cx: &'a TxnContext<'a>,
     pub decision: Decision<TxnMachine>,
     /// An upper bound for the size of the decision's batch so far.

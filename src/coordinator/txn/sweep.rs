@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use super::machine::{TxnConfig, TxnDecider};
+use super::machine::TxnDecider;
 use super::state::TxnMetadata;
 use super::types::TxnState;
 use crate::common::TransactionalId;
+use crate::config::TxnKeys;
 use crate::env::Instant;
 
 /// The most transactional ids that one decision examines.
@@ -25,7 +26,7 @@ pub enum SweepKind {
 impl SweepKind {
     pub const ALL: [Self; 2] = [Self::Abort, Self::Expire];
 
-    fn interval(self, config: &TxnConfig) -> Duration {
+    fn interval(self, config: &TxnKeys) -> Duration {
         let interval_ms = match self {
             Self::Abort => config.abort_interval_ms,
             Self::Expire => config.expire_interval_ms,
@@ -44,7 +45,7 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    pub fn new(kind: SweepKind, config: &TxnConfig, now: Instant) -> Self {
+    pub fn new(kind: SweepKind, config: &TxnKeys, now: Instant) -> Self {
         Self { kind, deadline: now + kind.interval(config), resume_from: None }
     }
 }

@@ -41,7 +41,7 @@ pub struct ReplicaReader {
     metrics: Arc<Metrics>,
     topics: Arc<TopicTable>,
     log_dirs: Arc<LogDirectories>,
-    /// Runs the reads that may block on the disk, away from the threads that serve connections.
+    /// Runs CRC checks and cold copies. Locating a slice still reads on the connection's thread.
     disk_readers: Arc<DiskReaders>,
     /// `fetch.max.bytes`
     fetch_bytes_max: i32,

@@ -34,7 +34,7 @@ pub struct FetchPartition {
     pub topic: TopicRef,
     pub partition: i32,
     pub fetch_offset: Offset,
-    pub bytes_max: i32,
+    pub partition_max_bytes: i32,
     /// The leader epoch in the client's metadata, if the client sent one.
     pub current_leader_epoch: Option<LeaderEpoch>,
     /// The epoch of the record before `fetch_offset`, if the client sent one (KIP-595).
@@ -135,6 +135,7 @@ impl ReplicaReader {
     async fn wait_for_data(&self, params: &FetchParams, deadline: Instant) -> FetchResult {
         let _gauge_guard = GaugeGuard::new(&self.delayed_requests);
         let mut waiter = FetchWaiter::default();
+        // Plan again to register the waiter. Records may have arrived since the first pass.
         let mut plan = self.plan_fetch(params, Some(&mut waiter)).await;
         let initial_partitions = plan.local_partitions;
         while !plan.ends_wait(params, initial_partitions) {
@@ -172,14 +173,14 @@ impl ReplicaReader {
                 TopicRef::Id(_) => Err(ReplicaClientError::UnknownTopicId.into()),
             };
             let limit = ReadLimit {
-                bytes: request.bytes_max.min(remaining_bytes),
+                bytes: request.partition_max_bytes.min(remaining_bytes),
                 min_one_batch: plan.bytes == 0,
             };
             let result = match replica {
                 Ok(partition) => {
                     plan.local_partitions += 1;
                     let waiter = waiter.as_deref_mut();
-                    self.read_partition(&partition, params, request, limit, waiter).map(
+                    self.locate_records(&partition, params, request, limit, waiter).map(
                         |(read, backlog)| {
                             plan.backlog.bytes += backlog.bytes;
                             plan.backlog.is_behind |= backlog.is_behind;
@@ -209,7 +210,7 @@ impl ReplicaReader {
         plan
     }
 
-    fn read_partition(
+    fn locate_records(
         &self,
         partition: &Arc<Partition>,
         params: &FetchParams,
@@ -218,11 +219,11 @@ impl ReplicaReader {
         mut waiter: Option<&mut FetchWaiter>,
     ) -> Result<(LogReadInfo, FetchBacklog), ReplicaError> {
         retry_if_segment_deleted(|| {
-            self.try_read_partition(partition, params, request, limit, waiter.take())
+            self.try_locate_records(partition, params, request, limit, waiter.take())
         })
     }
 
-    fn try_read_partition(
+    fn try_locate_records(
         &self,
         partition: &Arc<Partition>,
         params: &FetchParams,
@@ -237,7 +238,7 @@ impl ReplicaReader {
             current_leader_epoch: request.current_leader_epoch,
             last_fetched_epoch: request.last_fetched_epoch,
         };
-        let (mut read, plan) = partition.plan_fetch(&read_params, waiter)?;
+        let (mut read, plan) = partition.plan_read(&read_params, waiter)?;
         let Some(plan) = plan else { return Ok((read, FetchBacklog::default())) };
         let bytes = usize::try_from(limit.bytes)
             .map_err(|_| ReplicaClientError::NegativeFetchSize(limit.bytes))?;
@@ -247,7 +248,7 @@ impl ReplicaReader {
         if let Some(aborted) = &mut read.aborted_transactions {
             *aborted = plan.aborted_txns(&slices).map_err(on_error)?;
         }
-        let partition_limit = usize::try_from(request.bytes_max).unwrap_or(0);
+        let partition_limit = usize::try_from(request.partition_max_bytes).unwrap_or(0);
         let backlog = FetchBacklog {
             bytes: slices.available_bytes().min(partition_limit),
             is_behind: plan.starts_in_older_segment(),

@@ -18,7 +18,7 @@ fn fetch_partition(partition: i32, fetch_offset: Offset) -> FetchPartition {
         topic: TopicRef::Name("t".into()),
         partition,
         fetch_offset,
-        bytes_max: 1000,
+        partition_max_bytes: 1000,
         current_leader_epoch: None,
         last_fetched_epoch: None,
     }

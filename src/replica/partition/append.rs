@@ -217,8 +217,8 @@ fn unmet_condition(
     match acks {
         RequiredAcks::None => None,
         RequiredAcks::Leader => {
-            let is_unflushed =
-                flushes_every_append(config) && state.durable_end_offset(config) <= last_offset;
+            let is_unflushed = flushes_every_append(config)
+                && state.acknowledgeable_end_offset(config) <= last_offset;
             is_unflushed.then_some(WaitCondition::Durable { above: last_offset })
         }
         RequiredAcks::All => {
@@ -239,7 +239,8 @@ impl PendingAck {
     pub fn is_waiting_for_flush(&self) -> bool {
         let partition = self.registration.partition();
         let config = partition.config();
-        partition.with_state(|state, _| state.durable_end_offset(&config) <= self.last_offset)
+        partition
+            .with_state(|state, _| state.acknowledgeable_end_offset(&config) <= self.last_offset)
     }
 
     /// Returns the result for the writer, or `None` if it has to keep waiting.

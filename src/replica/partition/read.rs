@@ -87,13 +87,13 @@ impl Partition {
     /// Plans a consumer's read. If `waiter` is given, it is registered in the same critical
     /// section, so that it is woken by any record that this read does not see.
     #[inline]
-    pub(in crate::replica) fn plan_fetch(
+    pub(in crate::replica) fn plan_read(
         self: &Arc<Self>,
         params: &PartitionReadParams,
         waiter: Option<&mut FetchWaiter>,
     ) -> Result<(LogReadInfo, Option<ReadPlan>), ReplicaError> {
         self.with_state(|state, _| {
-            let planned = plan_read(state, params)?;
+            let planned = plan_read_locked(state, params)?;
             if let Some(waiter) = waiter {
                 let (read, _) = &planned;
                 let condition = match params.isolation {
@@ -114,7 +114,7 @@ impl Partition {
 
 /// Validates the fetch position under the partition's lock. Returns the partition's offsets and, if
 /// there are records to read, a plan for locating them after the lock is released.
-fn plan_read(
+fn plan_read_locked(
     state: &mut PartitionState,
     params: &PartitionReadParams,
 ) -> Result<(LogReadInfo, Option<ReadPlan>), ReplicaError> {

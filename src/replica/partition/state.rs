@@ -262,7 +262,7 @@ impl PartitionState {
 
     /// The offset up to which the local log counts towards an acknowledgement: the flushed offset
     /// with `flush.messages=1`, and the log end offset otherwise.
-    pub fn durable_end_offset(&self, config: &TopicConfig) -> Offset {
+    pub fn acknowledgeable_end_offset(&self, config: &TopicConfig) -> Offset {
         let Some(log) = &self.log else { return self.high_watermark };
         if flushes_every_append(config) { log.durable_until() } else { log.end_offset() }
     }
@@ -273,7 +273,7 @@ impl PartitionState {
         if !self.role.is_leader || self.role.isr.len() < self.role.min_isr(config) {
             return false;
         }
-        let local_end_offset = self.durable_end_offset(config);
+        let local_end_offset = self.acknowledgeable_end_offset(config);
         let end_offset = |replica: &BrokerId| {
             if *replica == local_id {
                 return local_end_offset;
@@ -305,7 +305,7 @@ impl PartitionState {
                 .log
                 .as_mut()
                 .map_or(high_watermark, |log| last_stable_offset(log, high_watermark)),
-            durable: self.durable_end_offset(config),
+            durable: self.acknowledgeable_end_offset(config),
         };
         self.waiters.wake_satisfied(&watermarks, wakeups);
     }

@@ -21,7 +21,7 @@ pub(super) enum WaitCondition {
     LastStable {
         above: Offset,
     },
-    /// The records are durable on this broker's disk, whether or not they are replicated.
+    /// The records satisfy acks=1: they are written, and flushed if `flush.messages=1`.
     Durable {
         above: Offset,
     },

@@ -13,9 +13,9 @@ use crate::replica::gauges::GaugeGuard;
 use crate::replica::partition::{AppendError, AppendParams, AppendedBatch, Partition, PendingAck};
 use crate::storage::{LogClientError, StorageError};
 
-/// The minimum time that a request waits for a flush. The producer's timeout only applies to
+/// The lower bound of the timeout for a flush. The producer's timeout only applies to
 /// replication: Kafka flushes before it starts the timer, and a timeout would cause a resend.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
+const FLUSH_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 
 /// The result of an append to one partition.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ pub(super) fn exceeds_segment_size(error: &LogClientError) -> bool {
 pub enum ProduceResult {
     /// One result per partition, in request order.
     Complete(Vec<PartitionAppendResult>),
-    /// Some appends still await acknowledgement. The connection may start its next request.
+    /// Some appends still await acknowledgement. The connection may start its next Produce.
     Delayed(DelayedProduce),
 }
 
@@ -91,7 +91,7 @@ impl AckTracker {
     /// Appends the request's batch number `index`. A successful result is provisional if its
     /// acknowledgement is pending.
     #[inline]
-    pub fn append(
+    pub fn append_and_track(
         &mut self,
         writer: &ReplicaWriter,
         index: usize,
@@ -131,7 +131,7 @@ impl AckTracker {
             pending,
             notify,
             replication_deadline: clock.deadline_in(timeout),
-            flush_deadline: clock.deadline_in(timeout.max(FLUSH_TIMEOUT)),
+            flush_deadline: clock.deadline_in(timeout.max(FLUSH_TIMEOUT_MIN)),
             clock,
             _gauge_guard: GaugeGuard::new(&writer.delayed_requests),
         })

@@ -61,12 +61,12 @@ impl ReplicaWriter {
             params: &params,
             now_ms: self.env.clock.wall_ms(),
             budget: CheckBudget::PER_REQUEST,
-            acks: AckTracker::default(),
+            ack_tracker: AckTracker::default(),
         };
         let mut results = Vec::with_capacity(appends.len());
         for (index, append) in appends.iter().enumerate() {
             results.push(context.produce_partition(index, append));
-            if is_heavy(&results[index])
+            if exceeded_check_budget(&results[index])
                 && let Ok(topic) = &append.topic
             {
                 let checked = Box::pin(context.check_heavy_batch(topic, append)).await;
@@ -77,7 +77,7 @@ impl ReplicaWriter {
         for _ in 0..work_bytes / STEP_WORK_BYTES {
             tokio::task::coop::consume_budget().await;
         }
-        context.acks.finish(self, results, params.timeout)
+        context.ack_tracker.finish(self, results, params.timeout)
     }
 }
 
@@ -87,7 +87,7 @@ struct ProduceContext<'a> {
     params: &'a ProduceParams,
     now_ms: i64,
     budget: CheckBudget,
-    acks: AckTracker,
+    ack_tracker: AckTracker,
 }
 
 impl ProduceContext<'_> {
@@ -156,7 +156,7 @@ impl ProduceContext<'_> {
                     config: &config,
                     now_ms,
                 };
-                self.acks.append(self.writer, index, &partition, &params)
+                self.ack_tracker.append_and_track(self.writer, index, &partition, &params)
             }
             Err(BatchError::BudgetExceeded) => {
                 return PartitionAppendResult::rejected(BatchError::BudgetExceeded);
@@ -178,7 +178,7 @@ impl ProduceContext<'_> {
         let rules = batch_rules(&topic.config(), &self.writer.memory, self.now_ms);
         let mut budget = self.budget.with_unlimited_work();
         let check = move || (batch::check_with_budget(&bytes, &rules, &mut budget), budget);
-        let _permit = self.writer.heavy_checks.acquire().await;
+        let _permit = self.writer.heavy_check_permits.acquire().await;
         let joined = env.tasks.spawn_blocking(check).await;
         let (checked, budget) =
             joined.map_err(|panic| BatchError::Undecodable(panic.to_string()))?;
@@ -235,9 +235,9 @@ impl ProduceContext<'_> {
     }
 }
 
-fn is_heavy(appended: &PartitionAppendResult) -> bool {
+fn exceeded_check_budget(attempt: &PartitionAppendResult) -> bool {
     matches!(
-        appended.result,
+        attempt.result,
         Err(ReplicaError::Client(ReplicaClientError::Batch(BatchError::BudgetExceeded)))
     )
 }

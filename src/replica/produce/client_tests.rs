@@ -292,7 +292,7 @@ async fn a_heavy_batch_is_validated_on_another_thread_and_stored_as_sent() {
         batch::BatchBuilder::new(0).codec(Codec::with_default_level(Compression::Zstd));
     builder.push(NOW_MS, None, Some(&vec![0; CheckBudget::PER_REQUEST.work_bytes]), &[]);
     let sent = builder.build();
-    let semaphore = &node.replicas.writer.heavy_checks;
+    let semaphore = &node.replicas.writer.heavy_check_permits;
     let permits = semaphore.try_acquire_many(semaphore.available_permits() as u32).unwrap();
     let mut append = std::pin::pin!(node.append(sent.clone()));
     let clock = &node.env.clock;

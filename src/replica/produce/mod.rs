@@ -42,7 +42,7 @@ pub struct ReplicaWriter {
     log_dirs: Arc<LogDirectories>,
     memory: ReplicaMemoryLimits,
     /// Limits how many batches are validated on the blocking pool at once.
-    heavy_checks: Semaphore,
+    heavy_check_permits: Semaphore,
     delayed_requests: IntGauge,
     /// The last verification guard that was issued. Every verification gets a new one.
     last_guard: AtomicU64,
@@ -62,7 +62,7 @@ impl ReplicaWriter {
             topics: topics.clone(),
             log_dirs: log_dirs.clone(),
             memory,
-            heavy_checks: Semaphore::new(memory.heavy_checks),
+            heavy_check_permits: Semaphore::new(memory.heavy_checks),
             delayed_requests: metrics.delayed.with_label_values(&["Produce"]),
             last_guard: AtomicU64::default(),
         }

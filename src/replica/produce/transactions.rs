@@ -69,7 +69,7 @@ impl ReplicaWriter {
             config: &partition.config(),
             now_ms,
         };
-        acks.append(self, index, partition, &params)
+        acks.append_and_track(self, index, partition, &params)
     }
 }
 

@@ -65,7 +65,7 @@ impl ReplicaLifecycle {
         let mut new_slots: BTreeMap<TopicId, Vec<PartitionSlot>> = BTreeMap::new();
         for change in delta.changed_partitions() {
             let topic = topics.get(change.topic.id).cloned().unwrap_or_else(|| {
-                let topic = self.create_topic(change.topic, &delta.after);
+                let topic = self.new_topic_entry(change.topic, &delta.after);
                 topics.insert(topic.clone());
                 topic
             });
@@ -86,9 +86,12 @@ impl ReplicaLifecycle {
                 self.reconfigure_topic(&topic, &delta.after);
             }
         }
-        let strays = unclaimed.partition_count();
-        if is_startup && strays > 0 {
-            tracing::warn!(strays, "logs that belong to no known partition are left untouched");
+        let unclaimed_count = unclaimed.partition_count();
+        if is_startup && unclaimed_count > 0 {
+            tracing::warn!(
+                strays = unclaimed_count,
+                "logs that belong to no known partition are left untouched"
+            );
         }
         self.log_dirs.schedule_entry_sync();
         // A directory may have failed after a replica was created in it, but before that replica
@@ -162,7 +165,7 @@ impl ReplicaLifecycle {
         shutdown.finish(broker_epoch)
     }
 
-    fn create_topic(&self, topic: &TopicImage, image: &Image) -> Arc<Topic> {
+    fn new_topic_entry(&self, topic: &TopicImage, image: &Image) -> Arc<Topic> {
         let config = self.resolve_config(&topic.name, image, &[]);
         let counters = TopicCounters::new(&self.metrics, &topic.name);
         Arc::new(Topic::new(topic.name.clone(), topic.id, config, counters))

@@ -40,7 +40,7 @@ fn a_read_is_bounded_as_kip_74_says() {
     let size = log.size_bytes() as usize / 5;
     #[rustfmt::skip]
     let table = [
-        // from until max_bytes  min_one  read
+        // from until max_bytes  min_one_batch  read
         (0, 5, 10 * size,     false, 5 * size),
         (0, 5, 2 * size,      false, 2 * size),
         (0, 5, 2 * size + 7,  false, 2 * size + 7), // the last batch may be partial
@@ -52,9 +52,9 @@ fn a_read_is_bounded_as_kip_74_says() {
         (4, 3, 10 * size,     true,  0),
         (5, 5, 10 * size,     true,  0),
     ];
-    for (from, until, max_bytes, min_one, read) in table {
-        let slices = log.read(from, until, max_bytes, min_one).unwrap();
-        let row = (from, until, max_bytes, min_one);
+    for (from, until, max_bytes, min_one_batch, read) in table {
+        let slices = log.read(from, until, max_bytes, min_one_batch).unwrap();
+        let row = (from, until, max_bytes, min_one_batch);
         assert_eq!(slices.size_bytes(), read, "{row:?}");
         assert_eq!(slices.read().unwrap().len(), read, "{row:?}");
     }

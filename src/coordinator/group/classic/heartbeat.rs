@@ -13,9 +13,10 @@ impl GroupRequest for HeartbeatParams {
 
     fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
         if let Some(group) = decider.state.consumer_group(&self.group_id) {
+            // This is a classic member of a group that was upgraded to KIP-848.
             return decider.heartbeat_in_consumer_group(group, &self);
         }
-        // A group that is not loaded has no members.
+        // A group without soft state has no members.
         let group = groups.get(&self.group_id).ok_or(GroupClientError::UnknownMember)?;
         decider.heartbeat_in_classic_group(group, &self)
     }

@@ -14,11 +14,10 @@ use super::types::{
     ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH,
 };
 use crate::common::format_uuid;
-use crate::config::GroupSettings;
+use crate::config::{GroupKeys, GroupSettings};
 use crate::coordinator::group::classic::ClassicGroups;
 use crate::coordinator::group::decider::{GroupDecider, GroupRequest};
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::machine::GroupConfig;
 use crate::coordinator::group::state::GroupMachine;
 use crate::coordinator::group::timers::GroupTimer;
 use crate::coordinator::group::types::{ClassicGroupState, GroupId, InstanceId, MemberId};
@@ -37,10 +36,16 @@ pub struct SubscriptionUpdate {
 impl GroupRequest for ConsumerHeartbeatParams {
     type Response = Result<ConsumerHeartbeatResult, GroupError>;
 
-    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
+    fn handle(
+        self,
+        decider: &mut GroupDecider<'_>,
+        classic_groups: &mut ClassicGroups,
+    ) -> Self::Response {
         match self.member_epoch {
-            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => decider.handle_leave_heartbeat(groups, &self),
-            _ => decider.handle_heartbeat(groups, &self),
+            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => {
+                decider.handle_leave_heartbeat(classic_groups, &self)
+            }
+            _ => decider.handle_heartbeat(classic_groups, &self),
         }
     }
 }
@@ -50,11 +55,11 @@ impl GroupDecider<'_> {
     /// record, and only the session timer changes.
     fn handle_heartbeat(
         &mut self,
-        groups: &mut ClassicGroups,
+        classic_groups: &mut ClassicGroups,
         params: &ConsumerHeartbeatParams,
     ) -> Result<ConsumerHeartbeatResult, GroupError> {
         let mut draft =
-            self.open_draft(groups, &params.group_id, params.member_epoch == JOIN_EPOCH)?;
+            self.open_draft(classic_groups, &params.group_id, params.member_epoch == JOIN_EPOCH)?;
         self.check_capacity(&draft.group, &params.member_id, params.instance_id.as_ref())?;
         let member_id = match params.member_id.is_empty() {
             true => format_uuid(Random::seeded(self.cx.seed).uuid()).into(),
@@ -75,7 +80,7 @@ impl GroupDecider<'_> {
             update.topics_changed,
             params.owned.as_ref(),
         )?;
-        self.write_draft(groups, &mut draft)?;
+        self.write_draft(classic_groups, &mut draft)?;
 
         let settings = self.group_settings(&draft.id);
         self.arm_member_timer(
@@ -107,7 +112,7 @@ impl GroupDecider<'_> {
     /// empty classic group is replaced, and one with members is upgraded.
     fn open_draft(
         &mut self,
-        groups: &mut ClassicGroups,
+        classic_groups: &mut ClassicGroups,
         id: &GroupId,
         is_joining: bool,
     ) -> Result<GroupDraft, GroupError> {
@@ -123,8 +128,8 @@ impl GroupDecider<'_> {
         if !is_joining || self.state.unsupported_group(id).is_some() {
             return Err(not_found_error(format!("Group {id} is not a consumer group.")));
         }
-        match groups.get(id).is_some_and(|group| group.state != ClassicGroupState::Empty) {
-            true => self.upgrade_to_consumer_group(groups, id),
+        match classic_groups.get(id).is_some_and(|group| group.state != ClassicGroupState::Empty) {
+            true => self.upgrade_to_consumer_group(classic_groups, id),
             false => Ok(GroupDraft::replacing_classic(id)),
         }
     }
@@ -182,7 +187,7 @@ impl GroupDecider<'_> {
 /// [`ConsumerGroupError::InvalidRequest`] or [`ConsumerGroupError::UnsupportedAssignor`].
 pub fn validate_heartbeat(
     params: &ConsumerHeartbeatParams,
-    config: &GroupConfig,
+    config: &GroupKeys,
 ) -> Result<(), ConsumerGroupError> {
     let is_blank = |text: &str| text.trim().is_empty();
     let is_blank_option = |text: &Option<Arc<str>>| text.as_deref().is_some_and(is_blank);

@@ -31,7 +31,7 @@ pub fn image_with_topics(partitions: &[i32]) -> Arc<Image> {
 }
 
 pub fn fixture_with_topics(partitions: &[i32]) -> GroupFixture {
-    let mut fixture = GroupFixture::with_config(GroupConfig {
+    let mut fixture = GroupFixture::with_config(GroupKeys {
         consumer_assignment_interval_ms: 0,
         ..default_config()
     });

@@ -22,7 +22,7 @@ type MemoryJournals = Arc<Mutex<BTreeMap<i32, Arc<MemoryJournal>>>>;
 pub struct CoordinatorFixture {
     pub env: Env,
     pub coordinator: GroupCoordinator,
-    config: GroupConfig,
+    config: GroupKeys,
     journals: MemoryJournals,
     image: Arc<Image>,
 }
@@ -35,7 +35,7 @@ impl CoordinatorFixture {
     }
 
     /// Like [`Self::start`], with the given number of `partitions` in topic `t`.
-    pub async fn start_with(env: Env, config: GroupConfig, partitions: usize) -> Self {
+    pub async fn start_with(env: Env, config: GroupKeys, partitions: usize) -> Self {
         let journals = MemoryJournals::default();
         let coordinator = new_coordinator(&env, &config, &journals);
         let mut fixture = Self { env, coordinator, config, journals, image: Arc::default() };
@@ -106,7 +106,7 @@ pub fn topic_records(name: &str, id: u128, brokers: &[i32]) -> Vec<MetadataRecor
     std::iter::once(topic.into()).chain(partitions).collect()
 }
 
-fn new_coordinator(env: &Env, config: &GroupConfig, journals: &MemoryJournals) -> GroupCoordinator {
+fn new_coordinator(env: &Env, config: &GroupKeys, journals: &MemoryJournals) -> GroupCoordinator {
     let shared_journals = journals.clone();
     let open_journal = move |partition| {
         let mut shared_journals = shared_journals.lock().expect("the lock is not poisoned");

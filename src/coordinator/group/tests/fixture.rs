@@ -21,7 +21,7 @@ pub const START_MS: i64 = 1_700_000_000_000;
 
 /// Stands in for the runtime: submits requests and collects responses, records and effects.
 pub struct GroupFixture {
-    pub config: GroupConfig,
+    pub config: GroupKeys,
     pub image: Arc<Image>,
     pub machine: GroupMachine,
     pub soft: GroupSoftState,
@@ -38,7 +38,7 @@ impl GroupFixture {
         Self::with_config(default_config())
     }
 
-    pub fn with_config(config: GroupConfig) -> Self {
+    pub fn with_config(config: GroupKeys) -> Self {
         let mut fixture = Self {
             config,
             image: Arc::default(),
@@ -247,7 +247,7 @@ impl GroupFixture {
 }
 
 /// Kafka's default settings.
-pub fn default_config() -> GroupConfig {
+pub fn default_config() -> GroupKeys {
     BrokerConfig::default().group
 }
 

@@ -160,7 +160,7 @@ fn client_retention_overrides_broker_retention() {
 
 #[test]
 fn expiry_scans_all_groups_in_bounded_steps() {
-    let config = GroupConfig { offsets_retention_minutes: 1, ..default_config() };
+    let config = GroupKeys { offsets_retention_minutes: 1, ..default_config() };
     let mut fixture = GroupFixture::with_config(config);
     for group in 0..2_500 {
         let group_id = format!("g{group}").into();

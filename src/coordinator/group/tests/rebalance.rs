@@ -44,7 +44,7 @@ fn the_first_rebalance_waits_for_latecomers_up_to_the_rebalance_timeout() {
 
 #[test]
 fn without_an_initial_delay_the_first_member_starts_at_once() {
-    let config = GroupConfig { initial_rebalance_delay_ms: 0, ..default_config() };
+    let config = GroupKeys { initial_rebalance_delay_ms: 0, ..default_config() };
     let mut fixture = GroupFixture::with_config(config);
     let ticket = fixture.join_with_id(join_as("")).1;
     fixture.advance_ms(0);
@@ -308,7 +308,7 @@ fn members_vote_for_a_protocol_that_all_support() {
 #[test]
 fn full_group_rejects_new_members_but_accepts_rejoins() {
     let full = GroupClientError::GroupFull { size_max: 2 };
-    let config = GroupConfig { max_size: 2, ..default_config() };
+    let config = GroupKeys { max_size: 2, ..default_config() };
     let mut fixture = GroupFixture::with_config(config);
     let (_, first) = fixture.join_with_id(join_as(""));
     let (second_id, second) = fixture.join_with_id(join_as(""));

@@ -8,14 +8,12 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use super::super::end_txn::MarkersWritten;
-use super::super::machine::{
-    TxnAttempt, TxnConfig, TxnEffect, TxnInputs, TxnRequest, TxnSoftState,
-};
+use super::super::machine::{TxnAttempt, TxnEffect, TxnInputs, TxnRequest, TxnSoftState};
 use super::super::record::TxnRecord;
 use super::super::state::{TxnMachine, TxnMetadata};
 use super::super::*;
 use crate::common::{ProducerId, TopicPartition, TransactionalId};
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, TxnKeys};
 use crate::env::Instant;
 use crate::machine::testing::{Mailbox, assert_round_trip};
 use crate::machine::{Context, Decision, JournalBatch, Machine, Position, ReplayEntry, Request};
@@ -24,7 +22,7 @@ pub const START_MS: i64 = 1_700_000_000_000;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 pub const ID: &str = "payments";
 
-pub fn config() -> TxnConfig {
+pub fn config() -> TxnKeys {
     BrokerConfig::default().txn
 }
 

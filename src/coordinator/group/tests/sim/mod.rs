@@ -137,8 +137,8 @@ fn run_seed(seed: u64) -> GroupSimStats {
     })
 }
 
-fn random_config(random: &Random) -> GroupConfig {
-    GroupConfig {
+fn random_config(random: &Random) -> GroupKeys {
+    GroupKeys {
         initial_rebalance_delay_ms: [0, 3_000][random.below(2) as usize],
         consumer_assignment_interval_ms: [0, 1_000][random.below(2) as usize],
         consumer_session_timeout_ms: SESSION_TIMEOUT_MS,

@@ -1,5 +1,5 @@
 //! Keeps Fetch requests within the memory ceiling. A Fetch that waits for records holds memory for
-//! each of its partitions. When the quota is exhausted it polls instead: it sleeps briefly, reads
+//! each of its partitions. When the limit is exhausted it polls instead: it sleeps briefly, reads
 //! once and responds.
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ const PARTITION_BYTES: u64 = 512;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Limits the partitions named by concurrent Fetch requests. Fetch sessions have their own limit.
-pub struct FetchQuota {
+pub struct FetchMemoryLimit {
     partitions: Semaphore,
     polls: Semaphore,
 }
@@ -25,7 +25,7 @@ pub struct FetchPermit<'a> {
     _permit: Option<SemaphorePermit<'a>>,
 }
 
-impl FetchQuota {
+impl FetchMemoryLimit {
     /// A Fetch of up to this many partitions is covered by its connection's share of the ceiling.
     pub const FREE_PARTITIONS: usize = 32;
 

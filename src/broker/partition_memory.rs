@@ -27,14 +27,14 @@ impl PartitionMemoryError {
 }
 
 /// Limits the number of partitions on this node.
-pub struct PartitionQuota {
+pub struct PartitionMemoryLimit {
     count_max: Option<u64>,
     /// The number of partitions that are being created.
     pending: AtomicU64,
     warnings: RateLimit,
 }
 
-impl PartitionQuota {
+impl PartitionMemoryLimit {
     pub fn new(bytes_max: Option<u64>) -> Self {
         Self {
             count_max: bytes_max.map(|bytes| bytes / PARTITION_BYTES),
@@ -44,21 +44,21 @@ impl PartitionQuota {
     }
 }
 
-/// Keeps concurrent requests from claiming the same quota. Hold it until the partitions exist.
+/// Keeps concurrent requests from claiming the same limit. Hold it until the partitions exist.
 #[must_use]
 pub struct PartitionReservation<'a> {
-    quota: &'a PartitionQuota,
+    memory_limit: &'a PartitionMemoryLimit,
     count: u64,
 }
 
 impl Drop for PartitionReservation<'_> {
     fn drop(&mut self) {
-        self.quota.pending.fetch_sub(self.count, Ordering::SeqCst);
+        self.memory_limit.pending.fetch_sub(self.count, Ordering::SeqCst);
     }
 }
 
 impl Broker {
-    /// Reserves quota for the partitions of new topics.
+    /// Reserves limit for the partitions of new topics.
     ///
     /// # Errors
     /// The topics that have a [`Broker::new_partition_count`] do not fit together.
@@ -71,7 +71,7 @@ impl Broker {
         self.reserve(counts.iter().sum(), counts.len() as u64 * RESPONSE_BYTES_PER_TOPIC)
     }
 
-    /// Reserves quota for additional partitions of existing topics.
+    /// Reserves limit for additional partitions of existing topics.
     ///
     /// # Errors
     /// The topics that have a [`Broker::added_partition_count`] do not fit together.
@@ -106,14 +106,16 @@ impl Broker {
         count: u64,
         response_bytes: u64,
     ) -> Result<PartitionReservation<'_>, PartitionMemoryError> {
-        let quota = &self.partition_quota;
-        let pending = quota.pending.fetch_add(count, Ordering::SeqCst) + count;
-        let reservation = PartitionReservation { quota, count };
-        let Some(count_max) = quota.count_max.filter(|_| count > 0) else { return Ok(reservation) };
+        let memory_limit = &self.partition_memory;
+        let pending = memory_limit.pending.fetch_add(count, Ordering::SeqCst) + count;
+        let reservation = PartitionReservation { memory_limit, count };
+        let Some(count_max) = memory_limit.count_max.filter(|_| count > 0) else {
+            return Ok(reservation);
+        };
         let image = self.image();
         let present: u64 = image.topics().iter().map(|topic| topic.partition_count() as u64).sum();
         if present + pending > count_max {
-            if quota.warnings.try_acquire(self.env.clock.now().0).is_some() {
+            if memory_limit.warnings.try_acquire(self.env.clock.now().0).is_some() {
                 tracing::warn!(
                     present,
                     count_max,
