@@ -13,7 +13,7 @@ use super::authorization::{AccessContext, AccessDecision, Authorize, authorize_f
 use super::handlers::{self, Call, Handler, RepeatLimitedItem, api_versions, fetch, produce};
 use super::request_metrics::{RequestMeasurement, RequestSample};
 use crate::net::{CloseReason, IncomingRequest, Reply, RequestProgress, Service};
-use crate::protocol::api::ApiKey;
+use crate::protocol::api::{ApiKey, ListenerScope};
 use crate::protocol::header::{RequestHeader, write_response_header};
 use crate::protocol::messages::{FetchRequest, ProduceRequest};
 use crate::protocol::wire::{ResponseChunks, WireOutput as _, WireRequest, WireResponse};
@@ -125,6 +125,12 @@ impl Service for Dispatcher {
             let response = api_versions::unsupported_version_response();
             let v0_header = RequestHeader { version: 0, ..header.clone() };
             return RequestProgress::Done(encode_response(broker, &v0_header, &response));
+        }
+        if incoming.listener.is_controller
+            && header.key.spec().is_some_and(|spec| spec.scope == ListenerScope::Broker)
+        {
+            let reason = format!("{} is not served on a controller listener", header.key);
+            return RequestProgress::Done(Reply::Close(CloseReason::BadRequest(reason)));
         }
         match broker.request_counters.count(header.key, header.version, &broker.env.clock) {
             // Produce is the hottest request, so it avoids the allocation in `route`.

@@ -99,6 +99,20 @@ fn listeners_come_and_go_and_are_there_after_a_restart() {
 }
 
 #[test]
+fn only_a_broker_listener_serves_broker_apis() {
+    // Metadata v1 for the topic "u", which creates it.
+    let request = b"\0\0\0\x11\0\x03\0\x01\0\0\0\x01\xff\xff\0\0\0\x01\0\x01u";
+    with_node(&[], async |node| {
+        for (port, is_served) in [(9093, false), (9092, true)] {
+            let mut stream = connect(node, port, ProbeResult::Served).await;
+            stream.write_all(request).await.unwrap();
+            assert_eq!(stream.read_u32().await.is_ok(), is_served, "port {port}");
+            assert_eq!(node.broker.image().topic("u").is_some(), is_served, "port {port}");
+        }
+    });
+}
+
+#[test]
 fn no_change_of_listeners_locks_clients_out() {
     with_node(&[PROTOCOLS], async |node| {
         let _in_use = node.env.net.bind("127.0.0.1:9094".parse().unwrap()).unwrap();
