@@ -51,6 +51,7 @@ fn a_stopped_broker_releases_everything_and_the_next_one_continues_with_its_data
     let first = builder.clone().start().unwrap();
     run_tool(&first, "console-producer --topic orders", "one\ntwo\n");
     assert_eq!(run_tool(&first, consume, ""), "one\n");
+    assert!(builder.clone().start().is_err(), "the directory is locked");
     first.stop().unwrap();
 
     assert!(builder.clone().topic("invalid", 0).start().is_err());

@@ -1,9 +1,11 @@
 //! Lock files, which reserve a directory for one node in one process.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::fs::{FlockOperation, fcntl_lock, flock, fstatfs};
 use rustix::io::Errno;
@@ -14,6 +16,25 @@ use super::files_sim::SimLock;
 /// The `statfs` magic numbers of NFS, CIFS and SMB2. Their servers treat `flock` and POSIX locks as
 /// the same lock, so taking the second would fail.
 const UNIFIED_LOCK_FILE_SYSTEMS: [u32; 3] = [0x6969, 0xff53_4d42, 0xfe53_4d42];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct FileId {
+    device: u64,
+    inode: u64,
+}
+
+impl From<fs::Metadata> for FileId {
+    fn from(metadata: fs::Metadata) -> Self {
+        Self { device: metadata.dev(), inode: metadata.ino() }
+    }
+}
+
+/// The files that this process has locked. A second node must not even open one of them, because
+/// closing any descriptor of a file releases the process's POSIX lock on it.
+fn locked_files() -> MutexGuard<'static, BTreeMap<FileId, fs::File>> {
+    static LOCKED_FILES: Mutex<BTreeMap<FileId, fs::File>> = Mutex::new(BTreeMap::new());
+    LOCKED_FILES.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// An exclusive lock on a file, released on drop.
 ///
@@ -27,7 +48,7 @@ pub struct FileLock {
 }
 
 enum LockHandle {
-    Real(#[expect(dead_code, reason = "held only to keep the lock")] fs::File),
+    Real(FileId),
     Sim(SimLock),
 }
 
@@ -50,6 +71,9 @@ impl Drop for FileLock {
             // Remove the file while the lock is still held. A failure only leaves an empty file.
             let _ = self.files.remove_file(&self.path);
         }
+        if let LockHandle::Real(id) = &self.handle {
+            drop(locked_files().remove(id));
+        }
     }
 }
 
@@ -66,12 +90,18 @@ impl Files {
                 (LockHandle::Sim(sim.lock(path)?), is_new)
             }
             Self::Real => loop {
+                let mut locked = locked_files();
+                let id_at_path = || fs::metadata(path).map(FileId::from).ok();
+                if id_at_path().is_some_and(|id| locked.contains_key(&id)) {
+                    return Err(Errno::WOULDBLOCK.into());
+                }
                 let (file, is_new) = open_or_create(path)?;
                 let file = lock_exclusive(file)?;
+                let id = FileId::from(file.metadata()?);
                 // The previous holder may have removed the file between the open and the lock.
-                let path_inode = fs::metadata(path).map(|metadata| metadata.ino()).ok();
-                if path_inode == Some(file.metadata()?.ino()) {
-                    break (LockHandle::Real(file), is_new);
+                if id_at_path() == Some(id) {
+                    locked.insert(id, file);
+                    break (LockHandle::Real(id), is_new);
                 }
             },
         };
@@ -92,16 +122,9 @@ fn open_or_create(path: &Path) -> io::Result<(fs::File, bool)> {
 }
 
 /// Takes two locks. The POSIX lock on the whole file excludes a JVM, which does not see `flock`.
-/// The `flock` excludes other nodes in this process.
+/// The `flock` excludes earlier builds of Ottla, which take no POSIX lock.
 fn lock_exclusive(file: fs::File) -> Result<fs::File, Errno> {
-    if let Err(errno) = flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        if errno == Errno::WOULDBLOCK {
-            // Leak the descriptor. The holder may be in this process, and closing any descriptor of
-            // a file releases the process's POSIX lock on it.
-            std::mem::forget(file);
-        }
-        return Err(errno);
-    }
+    flock(&file, FlockOperation::NonBlockingLockExclusive)?;
     if fstatfs(&file).is_ok_and(|stats| UNIFIED_LOCK_FILE_SYSTEMS.contains(&(stats.f_type as u32)))
     {
         return Ok(file);
