@@ -28,7 +28,7 @@ impl Error {
 
 /// The settings of an [`EmbeddedBroker`].
 ///
-/// Three defaults differ from the binary's, so that any number of brokers can run side by side:
+/// Three defaults differ from the binary's, so that several brokers can run side by side:
 /// - without `listeners`, the broker listens on a free port of localhost;
 /// - without `log.dirs`, its data is in a temporary directory that is removed when it stops;
 /// - without `ottla.http.port`, it serves no HTTP.
@@ -87,7 +87,14 @@ impl Builder {
         let sources =
             StartupSources { arguments, port, files: Files::Real, ..StartupSources::default() };
         let (config, notices) = config::load(&sources).map_err(Error::new)?;
-        Ok(NodeOptions { config, notices, topics, is_ephemeral, is_image: false })
+        Ok(NodeOptions {
+            config,
+            notices,
+            topics,
+            is_ephemeral,
+            is_image: false,
+            is_embedded: true,
+        })
     }
 }
 

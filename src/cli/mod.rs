@@ -53,6 +53,8 @@ pub struct NodeOptions {
     pub is_ephemeral: bool,
     /// Whether the node runs in Ottla's container image.
     pub is_image: bool,
+    /// Whether the node shares its process with another program.
+    pub is_embedded: bool,
 }
 
 /// The parts of the process's environment that parsing depends on. Tests supply their own.
@@ -113,8 +115,14 @@ pub fn parse(
     if is_image {
         image::check_volumes(&config, &context.files)?;
     }
-    let options =
-        NodeOptions { config, notices, topics, is_ephemeral: arguments.ephemeral, is_image };
+    let options = NodeOptions {
+        config,
+        notices,
+        topics,
+        is_ephemeral: arguments.ephemeral,
+        is_image,
+        is_embedded: false,
+    };
     Ok(match daemon {
         _ if arguments.print_config => Command::Show(format_config(&options)),
         Some(arguments) => Command::Daemon { arguments, log },

@@ -21,13 +21,20 @@ const LISTENERS_RESERVED: usize = 4;
 const DESCRIPTORS_PER_LISTENER: usize = 4;
 /// With fewer descriptors for connections and segments, the node would mostly wait for one.
 const SHARED_MIN: usize = 24;
+/// An embedded node assumes that this many share its process, as they do in parallel tests.
+const EMBEDDED_NODES: usize = 16;
 
 /// Segments that may be open at once in each of `dirs` log directories.
-pub fn segments_max(dirs: usize) -> usize {
+pub fn segments_max(dirs: usize, is_embedded: bool) -> usize {
     if let Some(reason) = shortage_reason(dirs) {
         tracing::error!(reason, "too few file descriptors, the node may fail; raise the limit");
     }
-    (shared_count(limit(), dirs) / 4 / dirs.max(1)).max(1)
+    segments_within(shared_count(limit(), dirs), dirs, is_embedded)
+}
+
+fn segments_within(shared: usize, dirs: usize, is_embedded: bool) -> usize {
+    let nodes = if is_embedded { EMBEDDED_NODES } else { 1 };
+    ((shared / nodes).max(SHARED_MIN) / 4 / dirs.max(1)).max(1)
 }
 
 /// Connections that fit beside `dirs` log directories and the configured number of `listeners`.
@@ -83,12 +90,17 @@ mod tests {
                     continue;
                 }
                 let shared = shared_count(limit, dirs);
-                let segments = shared / 4 / dirs * dirs;
+                let segments = segments_within(shared, dirs, false) * dirs;
                 let connections = connections_within(shared, 2);
                 assert!(segments + connections + reserved_count(dirs) <= limit, "{limit}, {dirs}");
                 assert!(segments >= dirs.min(6) && connections >= 18, "{limit}, {dirs}");
             }
         }
+    }
+
+    #[test]
+    fn the_segments_of_thirty_embedded_nodes_take_less_than_half_of_the_usual_limit() {
+        assert!(30 * segments_within(shared_count(1_024, 1), 1, true) < 512);
     }
 
     #[test]

@@ -252,6 +252,7 @@ fn check_message_format(dir: &LockedDir) -> Result<(), NodeError> {
 pub fn open(
     config: &BrokerConfig,
     env: &Env,
+    is_embedded: bool,
     precondition: impl FnOnce(&Image) -> Result<(), NodeError>,
 ) -> Result<OpenedDirs, NodeError> {
     let parent = metadata_parent(config);
@@ -291,7 +292,7 @@ pub fn open(
         metadata.sync_parent(env)?;
     }
     let options = LogDirOptions {
-        open_segments_max: descriptors::segments_max(config.log.directories().len()),
+        open_segments_max: descriptors::segments_max(config.log.directories().len(), is_embedded),
         reserve_bytes: config.ottla.disk_reserve_bytes.map(i64::unsigned_abs),
         written_by_kafka: matches!(imported, Some(import::ImportedMetadata::Cluster(_))),
     };

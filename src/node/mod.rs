@@ -114,7 +114,7 @@ pub struct Node {
 impl Node {
     /// Starts a node. It serves clients by the time this returns.
     pub async fn start(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
-        let NodeOptions { config, topics, is_ephemeral, .. } = options;
+        let NodeOptions { config, topics, is_ephemeral, is_embedded, .. } = options;
         let context = NodeContext::new(&config, env.clone());
 
         let bound_listeners = listeners::bind_all(&config, &env)?;
@@ -122,7 +122,7 @@ impl Node {
         let http_port = HttpPort::reserve(&config, &env)?;
 
         let OpenedDirs { log_dirs, metadata, imported } =
-            dirs::open(&config, &env, |image| topics::check(&config, &topics, image))?;
+            dirs::open(&config, &env, is_embedded, |image| topics::check(&config, &topics, image))?;
 
         let advertised = listeners::advertised_endpoints(&config, &bound_listeners, &env);
         let registration = controller_server::registration(

@@ -91,7 +91,14 @@ fn node_options(settings: Settings<'_>, topic: &str) -> NodeOptions {
         config::load(&StartupSources { arguments, ..StartupSources::default() })
             .expect("a configuration");
     let topics = vec![topic.parse().expect("a topic")];
-    NodeOptions { config, notices, topics, is_ephemeral: false, is_image: false }
+    NodeOptions {
+        config,
+        notices,
+        topics,
+        is_ephemeral: false,
+        is_image: false,
+        is_embedded: false,
+    }
 }
 
 pub async fn produce(node: &Node, partition: i32, count: usize) {

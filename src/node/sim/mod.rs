@@ -377,5 +377,12 @@ fn node_settings(flushes_by_default: bool) -> NodeOptions {
     let (config, notices) =
         config::load(&StartupSources { arguments, ..StartupSources::default() })
             .expect("a configuration");
-    NodeOptions { config, notices, topics: Vec::new(), is_ephemeral: false, is_image: false }
+    NodeOptions {
+        config,
+        notices,
+        topics: Vec::new(),
+        is_ephemeral: false,
+        is_image: false,
+        is_embedded: false,
+    }
 }
