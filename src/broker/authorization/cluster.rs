@@ -48,7 +48,7 @@ impl Authorize for FindCoordinatorRequest {
 
 impl Authorize for DescribeClusterRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        if access.is_controller_listener
+        if access.listener.is_controller
             && let Some(code) = access.denial(Alter, Cluster)
         {
             let response = Self::Response::default().with_error_code(code);

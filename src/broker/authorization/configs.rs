@@ -10,7 +10,7 @@ use crate::protocol::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
     alter_configs_response, incremental_alter_configs_response,
 };
-use crate::security::AclOperation::{AlterConfigs, DescribeConfigs};
+use crate::security::AclOperation::{AlterConfigs, ClusterAction, DescribeConfigs};
 use crate::security::Resource;
 
 impl Authorize for StreamedDescribeConfigsRequest {
@@ -50,7 +50,12 @@ impl Authorize for IncrementalAlterConfigsRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         let denied = take_denied(&mut self.resources, |resource| {
             let protected = acl_resource(resource.resource_type, &resource.resource_name);
-            let code = access.denial(AlterConfigs, protected)?;
+            // Kafka's controller requires a different permission for log levels than its broker.
+            let is_controller_logger = access.listener.is_controller
+                && ConfigResourceType::from_number(resource.resource_type)
+                    == Some(ConfigResourceType::BrokerLogger);
+            let operation = if is_controller_logger { ClusterAction } else { AlterConfigs };
+            let code = access.denial(operation, protected)?;
             let result =
                 incremental_alter_configs_response::AlterConfigsResourceResponse::default()
                     .with_resource_type(resource.resource_type)

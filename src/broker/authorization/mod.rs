@@ -35,6 +35,7 @@ use super::Broker;
 use super::convert::AUTHORIZED_OPERATIONS_OMITTED;
 use super::handlers::Call;
 use crate::common::{TopicId, TopicName};
+use crate::net::ListenerInfo;
 use crate::protocol::StrBytes;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::wire::WireRequest;
@@ -108,7 +109,7 @@ pub struct AccessContext {
     client: ClientIdentity,
     /// The API version of the request.
     version: i16,
-    is_controller_listener: bool,
+    listener: Arc<ListenerInfo>,
 }
 
 impl AccessContext {
@@ -119,7 +120,7 @@ impl AccessContext {
             authorizer: authorizer.clone(),
             client: ClientIdentity { principal, host: call.peer.ip() },
             version: call.header.version,
-            is_controller_listener: call.listener.is_controller,
+            listener: call.listener.clone(),
         }
     }
 

@@ -5,6 +5,7 @@ use uuid::Uuid;
 use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
 use crate::broker::convert::wire_str;
 use crate::broker::handlers::{describe_topic_partitions, metadata};
+use crate::metadata::Image;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::protocol::messages::create_topics_response::CreatableTopicResult;
@@ -27,13 +28,16 @@ impl Authorize for MetadataRequest {
             let topics = self.topics.as_deref().unwrap_or_default();
             return AccessDecision::Deny(metadata::invalid_request_response(topics));
         }
-        let denied = take_denied_metadata_topics(self, &access);
+        let image = access.broker.image();
+        let denied = take_denied_metadata_topics(self, &image, &access);
+        let described = take_uncreatable_topics(self, &image, &access);
         let is_all_denied = !denied.is_empty() && self.topics.as_ref().is_some_and(Vec::is_empty);
         AccessDecision::amend(move |response: &mut Self::Response| {
             // In v0 the handler takes the emptied list for a request for all topics.
             if is_all_denied {
                 response.topics.clear();
             }
+            response.topics.splice(..0, described);
             response.topics.retain_mut(|topic| {
                 let Some(name) = &topic.name else { return true };
                 access.restrict_operations(&mut topic.topic_authorized_operations, Topic(name));
@@ -49,6 +53,7 @@ impl Authorize for MetadataRequest {
 /// although the client may not create them.
 fn take_denied_metadata_topics(
     request: &mut MetadataRequest,
+    image: &Image,
     access: &AccessContext,
 ) -> Vec<MetadataResponseTopic> {
     let Some(topics) = &mut request.topics else { return Vec::new() };
@@ -56,12 +61,12 @@ fn take_denied_metadata_topics(
     if topics.iter().any(|topic| !topic.topic_id.is_nil()) {
         // Names are ignored beside ids, and must not take effect once the ids are removed.
         topics.retain(|topic| !topic.topic_id.is_nil());
+        request.allow_auto_topic_creation = false;
         return take_denied(topics, |topic| {
             let code = access.topic_denial(Describe, "", Some(topic.topic_id))?;
             Some(error(code).with_name(None).with_topic_id(topic.topic_id))
         });
     }
-    let image = access.broker.image();
     let is_creation_enabled = request.allow_auto_topic_creation
         && access.broker.config.load().topics.auto_create_topics_enable;
     let mut creates_topics = false;
@@ -77,6 +82,27 @@ fn take_denied_metadata_topics(
     // A client that may create nothing must not recreate a topic that is deleted after this check.
     request.allow_auto_topic_creation = creates_topics;
     denied
+}
+
+/// If the request creates topics, removes and describes the existing ones that the client may not
+/// create. The handler would recreate such a topic if it were deleted after `image` was taken.
+fn take_uncreatable_topics(
+    request: &mut MetadataRequest,
+    image: &Image,
+    access: &AccessContext,
+) -> Vec<MetadataResponseTopic> {
+    if !request.allow_auto_topic_creation {
+        return Vec::new();
+    }
+    let options = metadata::ResponseOptions::new(request, &access.listener.name, access.version);
+    let Some(topics) = &mut request.topics else { return Vec::new() };
+    let mut existing = take_denied(topics, |topic| {
+        let name = topic.name.as_ref()?;
+        image.topic(name).filter(|_| creation_denial(name, access).is_some())
+    });
+    existing.sort_by(|a, b| a.name.cmp(&b.name));
+    existing.dedup_by_key(|topic| topic.id);
+    existing.into_iter().map(|topic| metadata::describe_topic(topic, image, &options)).collect()
 }
 
 fn creation_denial(topic: &str, access: &AccessContext) -> Option<i16> {

@@ -24,10 +24,18 @@ use crate::protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, Top
 pub struct Api;
 
 /// The properties of a request that affect how a topic is described.
-struct ResponseOptions<'a> {
+pub struct ResponseOptions<'a> {
     listener: &'a str,
     version: i16,
     topic_operations: i32,
+}
+
+impl<'a> ResponseOptions<'a> {
+    pub fn new(request: &MetadataRequest, listener: &'a str, version: i16) -> Self {
+        let topic_operations =
+            authorized_operations(request.include_topic_authorized_operations, TOPIC_OPERATIONS);
+        Self { listener, version, topic_operations }
+    }
 }
 
 impl Handler for Api {
@@ -36,14 +44,7 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<MetadataRequest>) -> MetadataResponse {
         let request = &call.request;
         let version = call.header.version;
-        let options = ResponseOptions {
-            listener: &call.listener.name,
-            version,
-            topic_operations: authorized_operations(
-                request.include_topic_authorized_operations,
-                TOPIC_OPERATIONS,
-            ),
-        };
+        let options = ResponseOptions::new(request, &call.listener.name, version);
         let requested = match &request.topics {
             Some(topics) if version > 0 || !topics.is_empty() => topics,
             _ => {
@@ -125,7 +126,7 @@ fn topic_error(
         .with_topic_authorized_operations(AUTHORIZED_OPERATIONS_OMITTED)
 }
 
-fn describe_topic(
+pub fn describe_topic(
     topic: &TopicImage,
     image: &Image,
     options: &ResponseOptions<'_>,

@@ -1,14 +1,19 @@
-//! Committed offsets, and the listings of groups and transactions, with partial permissions.
+//! Committed offsets, group descriptions, and the listings of groups and transactions, with partial
+//! permissions.
 
 use std::time::Duration;
 
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use kafka_protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{
-    FindCoordinatorRequest, GroupId, InitProducerIdRequest, ListGroupsRequest,
-    ListTransactionsRequest, OffsetCommitRequest, OffsetFetchRequest, TransactionalId,
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, GroupId,
+    InitProducerIdRequest, ListGroupsRequest, ListTransactionsRequest, OffsetCommitRequest,
+    OffsetDeleteRequest, OffsetFetchRequest, TransactionalId,
 };
 
 use super::*;
@@ -72,5 +77,44 @@ fn listings_omit_hidden_groups_and_transactions() {
         assert!(groups.iter().map(|group| group.group_id.as_str()).eq(["public"]), "{groups:?}");
         let txns = client.call(&ListTransactionsRequest::default(), 0).await.transaction_states;
         assert!(txns.iter().map(|txn| txn.transactional_id.as_str()).eq(["public"]), "{txns:?}");
+    });
+}
+
+#[test]
+fn offsets_of_a_hidden_topic_are_not_deleted() {
+    with_node(async |node| {
+        start_group_coordinator(node).await;
+        let admin = DispatchClient::unrestricted(node);
+        commit(&admin, "g").await;
+        let topic = OffsetDeleteRequestTopic::default()
+            .with_partitions(vec![OffsetDeleteRequestPartition::default()]);
+        let topics = ["secret", "t"].map(|name| topic.clone().with_name(topic_name(name)));
+        let request = OffsetDeleteRequest::default()
+            .with_group_id(GroupId("g".into()))
+            .with_topics(topics.to_vec());
+        let topics = DispatchClient::restricted(node).call(&request, 0).await.topics;
+        let codes =
+            topics.iter().map(|topic| (topic.name.as_str(), topic.partitions[0].error_code));
+        assert_eq!(codes.collect::<Vec<_>>(), [("t", 0), ("secret", TOPIC_DENIED)]);
+        assert_eq!(committed_topics(&admin).await, ["secret"]);
+    });
+}
+
+#[test]
+fn a_consumer_group_that_is_assigned_a_hidden_topic_is_not_described() {
+    with_node(async |node| {
+        start_group_coordinator(node).await;
+        for (group, topic, expected) in [("a", "t", (0, 1)), ("b", "secret", (TOPIC_DENIED, 0))] {
+            let id = GroupId(group.into());
+            let join = ConsumerGroupHeartbeatRequest::default()
+                .with_group_id(id.clone())
+                .with_rebalance_timeout_ms(5_000)
+                .with_subscribed_topic_names(Some(vec![topic_name(topic)]))
+                .with_topic_partitions(Some(Vec::new()));
+            assert_eq!(DispatchClient::unrestricted(node).call(&join, 0).await.error_code, 0);
+            let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![id]);
+            let groups = DispatchClient::restricted(node).call(&request, 0).await.groups;
+            assert_eq!((groups[0].error_code, groups[0].members.len()), expected, "{topic}");
+        }
     });
 }

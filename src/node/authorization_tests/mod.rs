@@ -1,10 +1,12 @@
 //! Tests of `broker::authorization` against a simulated node, and the client that they share.
 //! The node has the topics `t` and `secret`.
 
+mod cluster;
 mod every_api;
 mod groups;
 mod records;
 mod topics;
+mod transactions;
 
 use std::sync::Arc;
 
@@ -25,9 +27,10 @@ use crate::protocol::wire::ResponseChunk;
 use crate::security::{AclOperation, Authorizer, ClientIdentity, Resource, Session};
 
 const TOPIC_DENIED: i16 = ErrorCode::TopicAuthorizationFailed as i16;
+const CLUSTER_DENIED: i16 = ErrorCode::ClusterAuthorizationFailed as i16;
 const UNKNOWN_ID: i16 = ErrorCode::UnknownTopicId as i16;
 
-type AccessRule = fn(AclOperation, Resource<'_>) -> bool;
+type AccessRule = Box<dyn Fn(AclOperation, Resource<'_>) -> bool + Send + Sync>;
 
 struct RuleAuthorizer(AccessRule);
 
@@ -42,15 +45,30 @@ impl Authorizer for RuleAuthorizer {
 }
 
 /// Sends requests straight to a dispatcher that has its own authorizer.
-struct DispatchClient(Dispatcher);
+struct DispatchClient {
+    dispatcher: Dispatcher,
+    uses_controller_listener: bool,
+}
 
 impl DispatchClient {
-    fn unrestricted(node: &Node) -> Self {
-        Self(Dispatcher::new(node.broker.clone(), None))
+    fn new(node: &Node, authorizer: Option<Arc<dyn Authorizer>>) -> Self {
+        let dispatcher = Dispatcher::new(node.broker.clone(), authorizer);
+        Self { dispatcher, uses_controller_listener: false }
     }
 
-    fn with_rule(node: &Node, rule: AccessRule) -> Self {
-        Self(Dispatcher::new(node.broker.clone(), Some(Arc::new(RuleAuthorizer(rule)))))
+    fn on_controller_listener(self) -> Self {
+        Self { uses_controller_listener: true, ..self }
+    }
+
+    fn unrestricted(node: &Node) -> Self {
+        Self::new(node, None)
+    }
+
+    fn with_rule(
+        node: &Node,
+        rule: impl Fn(AclOperation, Resource<'_>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self::new(node, Some(Arc::new(RuleAuthorizer(Box::new(rule)))))
     }
 
     /// A client with no permissions on the cluster or on any resource named `secret`.
@@ -65,8 +83,8 @@ impl DispatchClient {
 
     async fn send_body(&self, key: ApiKey, version: i16, body: Bytes) -> Reply {
         let listener = ListenerInfo {
-            name: "PLAINTEXT".into(),
-            is_controller: false,
+            name: if self.uses_controller_listener { "CONTROLLER" } else { "PLAINTEXT" }.into(),
+            is_controller: self.uses_controller_listener,
             host: Default::default(),
         };
         let incoming = IncomingRequest {
@@ -77,7 +95,7 @@ impl DispatchClient {
             listener: Arc::new(listener),
             session: Session::anonymous(),
         };
-        match self.0.call(incoming).await {
+        match self.dispatcher.call(incoming).await {
             RequestProgress::Done(reply) => reply,
             RequestProgress::AwaitingAcks(reply) => reply.await,
         }

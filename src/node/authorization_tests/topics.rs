@@ -1,5 +1,8 @@
 //! Listing, creating, configuring and deleting topics with partial permissions.
 
+use std::pin::pin;
+use std::task::{Context, Waker};
+
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
@@ -10,6 +13,11 @@ use kafka_protocol::messages::{
 };
 
 use super::*;
+use crate::broker::Broker;
+use crate::common::TopicId;
+use crate::controller::{DeleteTopicsParams, TopicReference};
+use crate::machine::{AppendMode, JournalEntry, Position, Record};
+use crate::protocol::records::metadata::{MetadataRecord, RemoveTopicRecord};
 
 fn by_name(name: &'static str) -> MetadataRequestTopic {
     MetadataRequestTopic::default().with_name(Some(topic_name(name)))
@@ -50,6 +58,41 @@ fn auto_creation_needs_create_permission() {
         let response = client.call(&metadata_request(&["other", "mine"].map(by_name)), 12).await;
         assert_eq!(summarize(&response), [(Some("mine"), 0), (Some("other"), TOPIC_DENIED)]);
         assert!(node.broker.image().topic("other").is_none());
+    });
+}
+
+/// Deletes a topic without yielding, by publishing the controller's record ahead of its commit.
+fn delete_immediately(broker: &Broker, id: TopicId) {
+    let image = broker.image();
+    let Some(topic) = image.topics().by_id(id) else { return };
+    let params = DeleteTopicsParams { topics: vec![TopicReference { name: None, id: topic.id }] };
+    let _ = pin!(broker.controller.submit(params)).poll(&mut Context::from_waker(Waker::noop()));
+    let record = MetadataRecord::from(RemoveTopicRecord { topic_id: topic.id.0 });
+    let entry = JournalEntry {
+        position: Position(image.end_offset),
+        kind: AppendMode::default().entry_kind(),
+        record: Some(Record::encode(&record)),
+    };
+    broker.publisher.publish(&[entry]).unwrap();
+}
+
+#[test]
+fn a_topic_deleted_during_authorization_is_not_recreated_without_permission() {
+    with_node(async |node| {
+        let broker = node.broker.clone();
+        let id = TopicId(topic_id(node, "t"));
+        let client = DispatchClient::with_rule(node, move |operation, resource| {
+            if operation == AclOperation::Create {
+                delete_immediately(&broker, id);
+            }
+            operation == AclOperation::Describe || resource == Resource::Topic("mine")
+        });
+        let request = metadata_request(&["t", "mine", "t"].map(by_name))
+            .with_include_topic_authorized_operations(true);
+        let response = client.call(&request, 12).await;
+        assert_eq!(summarize(&response), [(Some("t"), 0), (Some("mine"), 0)]);
+        assert_eq!(response.topics[0].topic_authorized_operations, 1 << 8);
+        assert!(node.broker.image().topic("t").is_none(), "the topic was recreated");
     });
 }
 

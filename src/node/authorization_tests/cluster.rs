@@ -1,0 +1,40 @@
+//! The permissions that differ between a broker listener and a controller listener.
+
+use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
+use kafka_protocol::messages::{DescribeClusterRequest, IncrementalAlterConfigsRequest};
+
+use super::*;
+
+#[test]
+fn describing_the_cluster_on_a_controller_listener_needs_alter_permission() {
+    with_node(async |node| {
+        let request = DescribeClusterRequest::default().with_endpoint_type(2);
+        let table = [(AclOperation::Describe, (CLUSTER_DENIED, 0)), (AclOperation::Alter, (0, 1))];
+        for (granted, expected) in table {
+            let client = DispatchClient::with_rule(node, move |operation, _| operation == granted);
+            let response = client.on_controller_listener().call(&request, 1).await;
+            assert_eq!((response.error_code, response.brokers.len()), expected, "{granted:?}");
+        }
+    });
+}
+
+#[test]
+fn log_levels_need_alter_configs_on_a_broker_and_cluster_action_on_a_controller() {
+    with_node(async |node| {
+        let logger = AlterConfigsResource::default()
+            .with_resource_type(8)
+            .with_resource_name(node.broker.id.0.to_string().into());
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![logger]);
+        let table = [
+            (AclOperation::AlterConfigs, [0, CLUSTER_DENIED]),
+            (AclOperation::ClusterAction, [CLUSTER_DENIED, 0]),
+        ];
+        for (granted, expected) in table {
+            let client = DispatchClient::with_rule(node, move |operation, _| operation == granted);
+            let broker = client.call(&request, 1).await;
+            let controller = client.on_controller_listener().call(&request, 1).await;
+            let codes = [broker, controller].map(|response| response.responses[0].error_code);
+            assert_eq!(codes, expected, "{granted:?}");
+        }
+    });
+}
