@@ -26,7 +26,10 @@
 
 #![cfg_attr(not(feature = "internals"), warn(missing_docs))]
 // Some decoders and re-exports serve only the tools. The default build reports what is really unused.
-#![cfg_attr(not(feature = "tools"), allow(dead_code, unused_imports))]
+#![cfg_attr(
+    not(feature = "tools"),
+    allow(dead_code, unused_imports, unfulfilled_lint_expectations)
+)]
 
 // These modules are private, so `pub` inside them reaches no further than this crate and the
 // compiler reports what is unused. ARCHITECTURE.md is their map.

@@ -258,7 +258,8 @@ fn unsafe_code_and_lint_exemptions_appear_only_where_listed() {
             if keywords.iter().any(|word| code.contains(word)) && !UNSAFE_FILES.contains(&path) {
                 problems.push(format!("{path}:{number}: `unsafe` belongs in {UNSAFE_FILES:?}"));
             }
-            let is_attribute = code.trim_start().starts_with('#');
+            let is_attribute =
+                ["#", "allow("].iter().any(|start| code.trim_start().starts_with(start));
             if is_attribute && (code.contains("allow(") || code.contains("expect(clippy")) {
                 match EXEMPTIONS.iter().find(|(file, lint, _)| *file == path && code.contains(lint))
                 {
