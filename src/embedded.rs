@@ -75,9 +75,13 @@ impl Builder {
 
     fn into_options(self) -> Result<NodeOptions, Error> {
         let Self { mut settings, topics } = self;
-        let is_set = |keys: [&str; 2]| keys.iter().any(|key| settings.contains_key(*key));
-        let port = (!is_set(["listeners", "advertised.listeners"])).then_some(0);
-        let is_ephemeral = !is_set(["log.dirs", "log.dir"]);
+        if settings.contains_key("advertised.listeners") && !settings.contains_key("listeners") {
+            return Err(Error::new(
+                "`advertised.listeners` cannot refer to a free port; set `listeners` too",
+            ));
+        }
+        let port = (!settings.contains_key("listeners")).then_some(0);
+        let is_ephemeral = !settings.contains_key("log.dirs") && !settings.contains_key("log.dir");
         if is_ephemeral {
             settings.insert("log.dirs".to_owned(), cli::ephemeral_dir(&Random::Os));
         }
@@ -203,6 +207,7 @@ mod tests {
             (Builder::default().set("num.partition", "3"), "num.partition"),
             (Builder::default().set("num.partitions", "many"), "many"),
             (Builder::default().set("listeners", occupied), "cannot listen"),
+            (Builder::default().set("advertised.listeners", "PLAINTEXT://h:1"), "set `listeners`"),
             (Builder::default().topic("a b", 1), "cannot create topic `a b`"),
         ] {
             let error = builder.start().unwrap_err().to_string();

@@ -60,7 +60,7 @@ fn a_stopped_broker_releases_everything_and_the_next_one_continues_with_its_data
     assert_eq!(run_tool(&second, consume, ""), "two\n");
     drop(second);
 
-    // Helper threads notice on their own that the broker is gone.
+    // A thread that has finished its work may still be listed for a moment.
     for _ in 0..3000 {
         if resources().len() > before.len() {
             std::thread::sleep(Duration::from_millis(10));

@@ -173,7 +173,14 @@ impl Tasks {
     /// Spawns a dedicated, named thread, such as the quorum's log writer or the flusher.
     pub fn spawn_thread(&self, name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let builder = std::thread::Builder::new().name(name.to_owned()).stack_size(256 << 10);
-        builder.spawn(work).map(|_| ())
+        // The data runtime's shutdown waits for the standby job, and so for this thread to release
+        // its files and locks.
+        let standby = self.standby.clone();
+        let run = move || {
+            work();
+            drop(standby);
+        };
+        builder.spawn(run).map(|_| ())
     }
 
     /// The cumulative busy time of each worker thread of the data runtime.

@@ -50,6 +50,8 @@ pub enum NodeError {
     Register(ControllerError),
     #[error("the controller does not answer: {0}")]
     Controller(#[from] SubmitError),
+    #[error("closing the logs did not finish; the next startup recovers them: {0}")]
+    Close(tokio::task::JoinError),
     #[error("cannot create topic `{name}`: {reason}")]
     Topic { name: String, reason: String },
 }

@@ -206,9 +206,7 @@ impl Node {
         let replicas = self.broker.replicas.clone();
         let closed = self.env.tasks.spawn_blocking(move || replicas.lifecycle.close(epoch)).await;
         self.controller.quorum.shutdown().await?;
-        if let Ok(closed) = closed {
-            closed.map_err(|error| NodeError::Storage(error.into()))?;
-        }
+        closed.map_err(NodeError::Close)?.map_err(|error| NodeError::Storage(error.into()))?;
         if let Some(dir) = &self.ephemeral_dir {
             let removed = self.env.files.remove_dir_all(dir);
             let dir = dir.display().to_string();
