@@ -78,6 +78,8 @@ class KafkaTools:
         class_path = subprocess.check_output([HOME / "setup.sh"], text=True).strip()
         options = ["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dfile.encoding=UTF-8"]
         options.append(f"-Dlog4j2.configurationFile={HOME / 'log4j2.properties'}")
+        # Direct encoders share a buffer, so one tool could flush the log line of another to its own stderr.
+        options.append("-Dlog4j2.enableDirectEncoders=false")
         command = ["java", *options, "-cp", class_path, "ToolHost"]
         self.host = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.outcomes: list[Future[Outcome]] = []
