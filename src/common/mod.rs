@@ -1,5 +1,6 @@
 //! Small types and helpers that every module may use.
 //!
+//! - `address`: `host:port` as text.
 //! - `ids`: newtypes for ids and epochs, and Kafka's UUID format.
 //! - `invariant`: the `invariant!` macro.
 //! - `token_bucket`: rate limiting.
@@ -8,6 +9,7 @@
 //!
 //! I/O, clocks, and anything that interprets records or requests do not belong here.
 
+mod address;
 mod ids;
 mod invariant;
 mod token_bucket;
@@ -15,6 +17,7 @@ mod txn_end;
 pub mod varint;
 mod verification_guard;
 
+pub use address::format_address;
 pub use ids::{
     BrokerId, LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, TopicId,
     TopicName, TopicPartition, TransactionalId, format_uuid, parse_uuid,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use uuid::Uuid;
 
-use crate::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName};
+use crate::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName, format_address};
 
 /// A resource's config overrides by key. Defaults are never stored here.
 pub type Configs = crate::config::ConfigMap;
@@ -66,6 +66,13 @@ pub struct Endpoint {
     pub port: u16,
     /// Kafka's id of the security protocol: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
     pub security_protocol: i16,
+}
+
+impl Endpoint {
+    /// The `host:port` to connect to.
+    pub fn address(&self) -> String {
+        format_address(&self.host, self.port)
+    }
 }
 
 /// The inclusive range of levels that a broker supports for a feature.

@@ -6,6 +6,7 @@
 //!   `validation.rs` and calls the [`Service`], whose panics `panics.rs` catches. An invalid frame
 //!   closes the connection with a rate-limited warning.
 //! - `response_queue.rs` writes responses, and sends records straight from their files.
+//! - `peers.rs` is the other direction: the connections that this node opens to other nodes.
 //! - `memory.rs` bounds the memory of all connections (decision D11); `events.rs` has the metrics
 //!   and log lines.
 //!
@@ -28,6 +29,7 @@ mod limits;
 mod listener;
 mod memory;
 mod panics;
+mod peers;
 mod response_queue;
 mod validation;
 
@@ -49,6 +51,7 @@ pub use events::WarningRateLimits;
 pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings};
 pub use listener::{ShutdownSignal, serve};
 pub use memory::MemoryPool;
+pub use peers::{PeerError, PeerPool};
 
 /// The listener that received a request. Its name selects the endpoints in responses.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -61,6 +61,15 @@ pub fn check(
     Ok(walker.charge)
 }
 
+/// Checks the body of another node's response. Its charge is limited only by its size.
+pub(super) fn check_response(
+    message: &MessageSchema,
+    version: i16,
+    body: &[u8],
+) -> Result<(), GuardError> {
+    BodyWalker::new(message, version, body, usize::MAX).check_struct(message.schema)
+}
+
 /// Locates the strings of `body` that are not UTF-8, in order. Each is identified by the distance
 /// from its start to the end of the body. This allocates only if there are any.
 pub(super) fn find_invalid_utf8(message: &MessageSchema, version: i16, body: &[u8]) -> Vec<usize> {

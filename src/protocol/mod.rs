@@ -10,6 +10,7 @@
 //!   macros of `dsl.rs` in `messages/`, `schemas/` and `records/`.
 //! - `codec.rs`, [`text`]: the encoding of primitive types, and the handling of invalid UTF-8.
 //! - [`wire`]: the request and response traits, codec errors and output buffers.
+//! - [`peer`]: encoding requests and decoding responses, for calls to other nodes.
 //! - [`error_codes`]: finds the error codes in a response, for metrics.
 //! - [`batch`]: record batches.
 //! - [`records`]: the records of the metadata log and the internal topics.
@@ -38,6 +39,7 @@ pub mod guard;
 mod guard_tests;
 pub mod header;
 pub mod messages;
+pub mod peer;
 pub mod records;
 #[cfg(test)]
 mod sample;

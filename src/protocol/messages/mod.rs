@@ -11,6 +11,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Decodable, Encodable};
 
 use super::api::ApiKey;
+use super::peer::PeerRequest;
 use super::schema::{HasMessageSchema, MessageSchema};
 use super::text::LossyBody;
 use super::wire::{
@@ -83,6 +84,21 @@ macro_rules! api_messages {
     (@own $key:ident, $request:ident, $response:ident in $module:ident) => {
         pub use $module::{$request, $response};
 
+        impl PeerRequest for $request {
+            #[inline]
+            fn encode_request(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
+                MessageCodec::encode(self, out, version)
+            }
+
+            #[inline]
+            fn decode_guarded_response(
+                body: &mut Bytes,
+                version: i16,
+            ) -> Result<$response, DecodeError> {
+                MessageCodec::decode(body, version)
+            }
+        }
+
         impl WireRequest for $request {
             const KEY: ApiKey = ApiKey::$key;
             type Response = $response;
@@ -108,6 +124,28 @@ macro_rules! api_messages {
     };
     (@library $key:ident, $request:ident, $response:ident) => {
         pub use kafka_protocol::messages::{$request, $response};
+
+        // `inline` defers code generation to the few requests that nodes really send.
+        impl PeerRequest for $request {
+            #[inline]
+            fn encode_request(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
+                Encodable::encode(self, out, version).map_err(|error| EncodeError::Library {
+                    message: stringify!($request),
+                    reason: error.to_string(),
+                })
+            }
+
+            #[inline]
+            fn decode_guarded_response(
+                body: &mut Bytes,
+                version: i16,
+            ) -> Result<$response, DecodeError> {
+                Decodable::decode(body, version).map_err(|error| DecodeError::Library {
+                    message: stringify!($response),
+                    reason: error.to_string(),
+                })
+            }
+        }
 
         impl WireRequest for $request {
             const KEY: ApiKey = ApiKey::$key;

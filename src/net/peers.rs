@@ -1,0 +1,185 @@
+//! The connections that this node opens to other nodes.
+//!
+//! A connection serves its requests in order, so one that waits, such as a parked Fetch, would hold
+//! up all behind it. Each request in flight therefore has a connection to itself.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Waker};
+
+use bytes::{BufMut, Bytes, BytesMut};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
+use tokio::sync::Semaphore;
+
+use crate::env::{Clock, Env, Instant, Net, Stream};
+use crate::protocol::peer::{PeerRequest, read_response, write_request};
+use crate::protocol::wire::{DecodeError, EncodeError};
+
+/// No response between nodes comes near this. A larger size is the text of another protocol.
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
+/// The buffer grows in these steps as bytes arrive, whatever size the frame claims.
+const READ_STEP_BYTES: usize = 1 << 20;
+
+/// Why a request to another node got no response.
+#[derive(Debug, thiserror::Error)]
+pub enum PeerError {
+    /// The request was not sent.
+    #[error("cannot connect: {0}")]
+    Connect(#[source] io::Error),
+    /// The request was not sent.
+    #[error("the request cannot be encoded: {0}")]
+    Encode(#[from] EncodeError),
+    /// The request may have taken effect, as with all variants below.
+    #[error("the connection was lost: {0}")]
+    Disconnected(#[source] io::Error),
+    #[error("no response in time")]
+    TimedOut,
+    #[error("the response is malformed: {0}")]
+    Decode(#[from] DecodeError),
+    #[error("the response is not that of a plaintext Kafka listener")]
+    ForeignProtocol,
+}
+
+/// The connections of one purpose, such as heartbeats or forwarded requests, to any number of
+/// nodes. Purposes have separate pools so that a busy one cannot delay another.
+pub struct PeerPool {
+    net: Net,
+    clock: Clock,
+    client_id: Arc<str>,
+    connections_max: usize,
+    destinations: Mutex<BTreeMap<String, Arc<Destination>>>,
+}
+
+struct Destination {
+    /// One permit for each request in flight.
+    slots: Semaphore,
+    idle: Mutex<Vec<PeerConnection>>,
+}
+
+struct PeerConnection {
+    stream: Stream,
+    correlation_id: i32,
+}
+
+impl PeerPool {
+    /// `connections_max` applies to each address. Further requests wait for their turn.
+    pub fn new(env: &Env, client_id: &str, connections_max: usize) -> Self {
+        Self {
+            net: env.net.clone(),
+            clock: env.clock.clone(),
+            client_id: client_id.into(),
+            connections_max,
+            destinations: Mutex::default(),
+        }
+    }
+
+    /// Sends `request` to `address` (`host:port`) once, and waits for the response. Dropping the
+    /// future closes its connection, so that a late response cannot be taken for another's.
+    ///
+    /// # Errors
+    /// [`PeerError`], which says whether the request may have taken effect.
+    pub async fn call<R: PeerRequest>(
+        &self,
+        address: &str,
+        request: &R,
+        version: i16,
+        deadline: Instant,
+    ) -> Result<R::Response, PeerError> {
+        let destination = self.destination(address);
+        let exchange = async {
+            // The semaphore is never closed.
+            let _slot = destination.slots.acquire().await;
+            let mut connection = match destination.take_idle() {
+                Some(connection) => connection,
+                None => {
+                    let stream = self.net.connect(address).await.map_err(PeerError::Connect)?;
+                    PeerConnection { stream, correlation_id: 0 }
+                }
+            };
+            let response = connection.exchange(request, version, &self.client_id).await?;
+            lock(&destination.idle).push(connection);
+            Ok(response)
+        };
+        let result = self.clock.timeout_at(deadline, exchange).await;
+        // A host that has vanished closes nothing, so each idle connection would cost a timeout.
+        result.unwrap_or(Err(PeerError::TimedOut)).inspect_err(|_| lock(&destination.idle).clear())
+    }
+
+    fn destination(&self, address: &str) -> Arc<Destination> {
+        let mut destinations = lock(&self.destinations);
+        if let Some(destination) = destinations.get(address) {
+            return destination.clone();
+        }
+        // A new address often replaces an old one, whose connections nobody would look at again.
+        destinations.retain(|_, destination| {
+            let mut idle = lock(&destination.idle);
+            idle.retain_mut(PeerConnection::is_open);
+            !idle.is_empty() || Arc::strong_count(destination) > 1
+        });
+        let slots = Semaphore::new(self.connections_max);
+        let destination = Arc::new(Destination { slots, idle: Mutex::default() });
+        destinations.insert(address.to_owned(), destination.clone());
+        destination
+    }
+}
+
+impl Destination {
+    fn take_idle(&self) -> Option<PeerConnection> {
+        let mut idle = lock(&self.idle);
+        std::iter::from_fn(|| idle.pop())
+            .find_map(|mut connection| connection.is_open().then_some(connection))
+    }
+}
+
+impl PeerConnection {
+    /// An idle connection has something to read only if the peer has closed it.
+    fn is_open(&mut self) -> bool {
+        let mut cx = Context::from_waker(Waker::noop());
+        Pin::new(&mut self.stream).poll_read(&mut cx, &mut ReadBuf::new(&mut [0])).is_pending()
+    }
+
+    async fn exchange<R: PeerRequest>(
+        &mut self,
+        request: &R,
+        version: i16,
+        client_id: &str,
+    ) -> Result<R::Response, PeerError> {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let mut frame = BytesMut::with_capacity(256);
+        frame.put_u32(0); // The size is filled in below.
+        write_request(request, version, self.correlation_id, client_id, &mut frame)?;
+        let size = (frame.len() - 4) as u32;
+        frame[..4].copy_from_slice(&size.to_be_bytes());
+        self.stream.write_all(&frame).await.map_err(PeerError::Disconnected)?;
+        drop(frame);
+
+        match read_response::<R>(self.read_frame().await?, version)? {
+            (correlation_id, response) if correlation_id == self.correlation_id => Ok(response),
+            _ => Err(PeerError::ForeignProtocol),
+        }
+    }
+
+    async fn read_frame(&mut self) -> Result<Bytes, PeerError> {
+        let size = self.stream.read_u32().await.map_err(PeerError::Disconnected)? as usize;
+        if size > RESPONSE_BYTES_MAX {
+            return Err(PeerError::ForeignProtocol);
+        }
+        let mut frame = Vec::new();
+        while frame.len() < size {
+            let start = frame.len();
+            frame.resize(size.min(start + READ_STEP_BYTES), 0);
+            self.stream.read_exact(&mut frame[start..]).await.map_err(PeerError::Disconnected)?;
+        }
+        Ok(frame.into())
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+#[path = "peers_tests.rs"]
+mod tests;
