@@ -2,6 +2,8 @@
 
 use std::future::Future;
 use std::ops::{Add, Sub};
+#[cfg(test)]
+use std::sync::{Arc, atomic::AtomicI64, atomic::Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Monotonic time since the clock was created. Instants of different clocks are not comparable.
@@ -36,7 +38,7 @@ enum WallClock {
     System,
     #[cfg(test)]
     Simulated {
-        base_ms: i64,
+        base_ms: Arc<AtomicI64>,
     },
 }
 
@@ -48,7 +50,16 @@ impl Clock {
     /// Creates a clock whose wall time starts at `base_ms` and advances only with tokio's clock.
     #[cfg(test)]
     pub fn simulated(base_ms: i64) -> Self {
+        let base_ms = Arc::new(AtomicI64::new(base_ms));
         Self { base: tokio::time::Instant::now(), wall: WallClock::Simulated { base_ms } }
+    }
+
+    /// Sets a simulated wall clock forward or back. Monotonic time is not affected.
+    #[cfg(test)]
+    pub fn step_wall(&self, step_ms: i64) {
+        if let WallClock::Simulated { base_ms } = &self.wall {
+            base_ms.fetch_add(step_ms, Ordering::Relaxed);
+        }
     }
 
     pub fn now(&self) -> Instant {
@@ -57,13 +68,15 @@ impl Clock {
 
     /// Milliseconds since the Unix epoch.
     pub fn wall_ms(&self) -> i64 {
-        match self.wall {
+        match &self.wall {
             WallClock::System => {
                 let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
             }
             #[cfg(test)]
-            WallClock::Simulated { base_ms } => base_ms + self.now().0.as_millis() as i64,
+            WallClock::Simulated { base_ms } => {
+                base_ms.load(Ordering::Relaxed) + self.now().0.as_millis() as i64
+            }
         }
     }
 

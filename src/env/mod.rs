@@ -11,7 +11,8 @@
 //! - Memory: `heap` (the allocator), `headroom` (the memory ceiling).
 //! - The process: `process`, `signals`, `descriptors`, `container`, and `background_writer` for
 //!   stdout and stderr.
-//! - Simulation: `files_sim`, `faults`, `net_sim`, `seeds`, `trace_hash`.
+//! - Simulation: `files_sim`, `faults`, `net_sim`, `seeds`, `trace_hash`, and for several nodes
+//!   `net_links` and `scheduler`.
 //! - Documentation tests: `generated_docs`.
 //!
 //! Code that interprets the contents of a file or a connection does not belong here.
@@ -32,9 +33,13 @@ mod headroom;
 pub mod heap;
 mod lock;
 mod net;
+#[cfg(test)]
+mod net_links;
 mod net_sim;
 pub mod process;
 mod random;
+#[cfg(test)]
+mod scheduler;
 #[cfg(test)]
 pub(crate) mod seeds;
 mod shortage;
@@ -54,11 +59,15 @@ pub use headroom::Headroom;
 pub use lock::FileLock;
 pub use net::{BoundSocket, Listener, Net, Stream};
 #[cfg(test)]
+pub use net_links::{LinkState, SimNetwork};
+#[cfg(test)]
 pub use net_sim::SimNet;
 pub use random::Random;
+#[cfg(test)]
+pub use scheduler::{Scheduler, SimProcess};
 pub use shortage::{is_resource_shortage, too_many_open_files};
 pub use signals::{Signals, TerminationSignal};
-pub use tasks::{Tasks, try_map_parallel};
+pub use tasks::{Tasks, spawn_from_library, try_map_parallel};
 #[cfg(test)]
 pub use trace_hash::TraceHash;
 

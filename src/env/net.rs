@@ -12,7 +12,7 @@ use std::task::{Context, Poll, ready};
 use rustix::fs::sendfile;
 use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, Interest, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::FileSlice;
@@ -71,7 +71,7 @@ impl Net {
     /// Returns the error of the last address tried.
     pub async fn connect(&self, address: &str) -> io::Result<Stream> {
         if let Self::Sim(sim) = self {
-            return sim.connect(address);
+            return sim.connect(address).await;
         }
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
@@ -152,14 +152,19 @@ impl Listener {
 /// The byte stream of a connection.
 pub enum Stream {
     Tcp(TcpStream),
-    Simulated(DuplexStream),
+    Simulated(Box<dyn SimStream>),
 }
+
+/// An in-memory byte stream.
+pub trait SimStream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> SimStream for S {}
 
 impl Stream {
     /// Creates both ends of an in-memory connection that buffers `buffer_bytes` in each direction.
     pub fn pair(buffer_bytes: usize) -> (Self, Self) {
         let (a, b) = tokio::io::duplex(buffer_bytes);
-        (Self::Simulated(a), Self::Simulated(b))
+        (Self::Simulated(Box::new(a)), Self::Simulated(Box::new(b)))
     }
 
     /// The local address that the peer connected to. A simulated stream has none.

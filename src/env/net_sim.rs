@@ -1,15 +1,18 @@
 //! A simulated network: the ports of a single host, connected by in-memory streams.
 //!
-//! Data is never lost or reordered. A node's streams close when the node dies.
+//! Data is never lost or reordered. A node's streams close when the node dies. `net_links.rs`
+//! joins several such hosts.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::mpsc;
 
 use super::net::Stream;
+#[cfg(test)]
+use super::net_links::Uplink;
 
 /// The buffer size of a stream in each direction.
 const STREAM_BUFFER_BYTES: usize = 1 << 16;
@@ -19,7 +22,12 @@ type AcceptQueue = mpsc::UnboundedSender<(Stream, SocketAddr)>;
 
 /// A simulated host's ports. Clones share the same network.
 #[derive(Clone, Default)]
-pub struct SimNet(Arc<Mutex<SimPorts>>);
+pub struct SimNet {
+    ports: Arc<Mutex<SimPorts>>,
+    /// Without an uplink, every address is one of this host's.
+    #[cfg(test)]
+    uplink: Option<Uplink>,
+}
 
 #[derive(Default)]
 struct SimPorts {
@@ -48,23 +56,42 @@ impl SimNet {
         Ok(SimBoundSocket { net: self.clone(), address })
     }
 
-    pub(super) fn connect(&self, address: &str) -> io::Result<Stream> {
-        let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-        let port: u16 = port.ok_or(io::ErrorKind::InvalidInput)?;
-        let mut ports = self.ports();
-        let client_port = ports.last_client_port.wrapping_add(1);
-        let Some(Some(accept_queue)) = ports.bound.get(&port) else {
-            return Err(io::ErrorKind::ConnectionRefused.into());
-        };
+    pub(super) async fn connect(&self, address: &str) -> io::Result<Stream> {
+        let (host, port) = address.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
+        let address = Self::address(host, port.parse().map_err(|_| io::ErrorKind::InvalidInput)?);
+        #[cfg(test)]
+        if let Some(uplink) = &self.uplink {
+            return uplink.connect(address).await;
+        }
         let (client, server) = Stream::pair(STREAM_BUFFER_BYTES);
-        let peer = Self::address("", client_port);
-        accept_queue.send((server, peer)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
-        ports.last_client_port = client_port;
+        self.enqueue_connection(address.port(), server, Ipv4Addr::LOCALHOST.into())?;
         Ok(client)
     }
 
+    /// Passes the accepting end of a new connection to the listener on `port`.
+    pub(super) fn enqueue_connection(
+        &self,
+        port: u16,
+        stream: Stream,
+        peer_ip: IpAddr,
+    ) -> io::Result<()> {
+        let mut ports = self.ports();
+        let peer = SocketAddr::new(peer_ip, ports.last_client_port.wrapping_add(1));
+        let Some(Some(accept_queue)) = ports.bound.get(&port) else {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        };
+        accept_queue.send((stream, peer)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
+        ports.last_client_port = peer.port();
+        Ok(())
+    }
+
+    #[cfg(test)]
+    pub(super) fn with_uplink(self, uplink: Uplink) -> Self {
+        Self { uplink: Some(uplink), ..self }
+    }
+
     fn ports(&self) -> MutexGuard<'_, SimPorts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

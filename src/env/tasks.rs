@@ -14,6 +14,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::random::Random;
+#[cfg(test)]
+use super::scheduler::{SimProcess, SimThread};
 use super::standby_thread::StandbyThread;
 
 const BLOCKING_DELAY_US_MAX: u64 = 3_000;
@@ -30,6 +32,9 @@ pub struct Tasks {
     process: ProcessMode,
     /// Keeps blocking work running when the system cannot spawn threads. `None` in tests and tools.
     standby: Option<Arc<StandbyThread>>,
+    /// The owner of the tasks, if several simulated nodes share the runtime.
+    #[cfg(test)]
+    owner: Option<SimProcess>,
 }
 
 #[derive(Default)]
@@ -61,17 +66,23 @@ impl Tasks {
     /// Creates the spawner of a real node.
     pub fn new(data: Handle, control: Handle) -> Self {
         let standby = Some(Arc::new(StandbyThread::start(&data)));
-        Self { data, control, counts: Arc::default(), process: ProcessMode::Real, standby }
+        Self { standby, ..Self::on_runtimes(data, control) }
     }
 
     /// Runs data and control tasks on the current runtime. Meant for tests and tools.
     pub fn current() -> Self {
+        Self::on_runtimes(Handle::current(), Handle::current())
+    }
+
+    fn on_runtimes(data: Handle, control: Handle) -> Self {
         Self {
-            data: Handle::current(),
-            control: Handle::current(),
+            data,
+            control,
             counts: Arc::default(),
             process: ProcessMode::Real,
             standby: None,
+            #[cfg(test)]
+            owner: None,
         }
     }
 
@@ -81,6 +92,12 @@ impl Tasks {
     pub fn simulated(random: Random) -> Self {
         let process = ProcessMode::Simulated(Arc::new(watch::Sender::new(false)), random);
         Self { process, ..Self::current() }
+    }
+
+    /// Like [`Tasks::simulated`], but the tasks are paused and killed with `process`.
+    #[cfg(test)]
+    pub fn in_process(process: SimProcess, random: Random) -> Self {
+        Self { owner: Some(process), ..Self::simulated(random) }
     }
 
     /// Whether threads may be used. In simulation they may not, because virtual time would race
@@ -123,6 +140,10 @@ impl Tasks {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
+        #[cfg(test)]
+        if let Some(owner) = &self.owner {
+            return owner.spawn(SimThread::Pool, Box::pin(work));
+        }
         self.spawn_on(&self.data, work)
     }
 
@@ -130,6 +151,10 @@ impl Tasks {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
+        #[cfg(test)]
+        if let Some(owner) = &self.owner {
+            return owner.spawn(SimThread::Control, Box::pin(work));
+        }
         self.spawn_on(&self.control, work)
     }
 
@@ -202,6 +227,19 @@ impl Tasks {
     pub fn panicked_count(&self) -> usize {
         self.counts.panicked.load(Ordering::Relaxed)
     }
+}
+
+/// Spawns a task for a library that cannot be given a [`Tasks`]. It runs on the caller's runtime,
+/// and in simulation it belongs to the caller's process.
+pub fn spawn_from_library<F>(work: F) -> JoinHandle<F::Output>
+where
+    F: Future<Output: Send + 'static> + Send + 'static,
+{
+    #[cfg(test)]
+    if let Some((process, thread)) = SimProcess::current() {
+        return process.spawn(thread, Box::pin(work));
+    }
+    tokio::spawn(work)
 }
 
 /// Maps `items` on up to `threads` threads, including the calling one, and returns the results in

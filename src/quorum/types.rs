@@ -10,7 +10,7 @@ use openraft::{AsyncRuntime, BasicNode, OptionalSend, TokioRuntime};
 use uuid::Uuid;
 
 use crate::common::Offset;
-use crate::env::Random;
+use crate::env::{Random, spawn_from_library};
 
 /// Identifies a quorum member. The directory id makes a node with a wiped disk a new member.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -65,7 +65,8 @@ pub(super) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(openraft::CommittedLeaderId::new(term, ReplicaKey::default()), index)
 }
 
-/// openraft's Tokio runtime with a fixed random sequence, which keeps simulations deterministic.
+/// openraft's Tokio runtime with `env`'s tasks and a fixed random sequence, which keep simulations
+/// deterministic.
 ///
 /// openraft uses random numbers only for its election timer, and that timer is disabled in favour
 /// of the monitor's.
@@ -118,7 +119,7 @@ impl AsyncRuntime for RaftRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        Tokio::spawn(future)
+        spawn_from_library(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use super::{FileChange, FileOpCounts, Inode, SimDisk, SimFiles, apply_dir_change};
 use crate::env::Random;
@@ -45,6 +46,20 @@ impl SimFiles {
     /// call fails, possibly half done, and all later calls fail too.
     pub fn lose_power_after(&self, calls_to_skip: u64) {
         self.state().calls_until_power_loss = Some(calls_to_skip);
+    }
+
+    /// Makes all calls fail until the next [`SimFiles::crash`] or [`SimFiles::kill`], so that the
+    /// destructors of a dead process change nothing.
+    pub fn power_off(&self) {
+        let mut state = self.state();
+        state.generation += 1;
+        state.powered_off.send_replace(true);
+    }
+
+    /// Makes each write, sync and directory change block its thread for `duration`. This affects
+    /// only the tasks of a `Scheduler`.
+    pub fn set_call_duration(&self, duration: Duration) {
+        self.state().call_duration = duration;
     }
 
     pub fn has_power(&self) -> bool {

@@ -55,6 +55,9 @@ struct SimDisk {
     powered_off: watch::Sender<bool>,
     is_full: bool,
     trace: TraceHash,
+    /// How long each mutating call blocks its thread.
+    #[cfg(test)]
+    call_duration: std::time::Duration,
 }
 
 enum Inode {
@@ -116,6 +119,8 @@ impl Default for SimFiles {
             powered_off: watch::Sender::new(false),
             is_full: false,
             trace: TraceHash::default(),
+            #[cfg(test)]
+            call_duration: std::time::Duration::ZERO,
         })))
     }
 }
@@ -136,6 +141,8 @@ impl SimDisk {
     /// Counts a mutating call, and fails it on power loss, a full disk or an injected fault.
     fn begin_op(&mut self, op: FileOp, needs_space: bool) -> io::Result<()> {
         self.check_power()?;
+        #[cfg(test)]
+        super::scheduler::block_thread(self.call_duration);
         match self.calls_until_power_loss {
             None => {}
             Some(0) => {

@@ -10,7 +10,7 @@
 //! image does not assign to this broker are left untouched.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -34,7 +34,8 @@ pub(super) struct UnclaimedLog {
     pub high_watermark: Offset,
 }
 
-pub(super) type LogsByPartition = HashMap<TopicPartition, Vec<UnclaimedLog>>;
+/// Ordered, so that a shutdown closes the logs in the same order in every run of a simulation.
+pub(super) type LogsByPartition = BTreeMap<TopicPartition, Vec<UnclaimedLog>>;
 
 /// The logs and the directory preferences of partitions that have no replica on this broker yet.
 pub struct UnclaimedLogs {
