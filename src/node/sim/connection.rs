@@ -33,12 +33,8 @@ impl SimConnection {
     /// which case the request may or may not have taken effect.
     pub async fn call<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
         self.send(request, version).await?;
-        let mut frame = self.read_response(R::KEY).await?;
-        let header = ResponseHeader::decode(&mut frame, R::Response::header_version(version));
-        assert_eq!(header.expect("a header").correlation_id, self.correlation_id);
-        let response = R::Response::decode(&mut frame, version);
-        assert!(frame.is_empty(), "key {}: bytes after the response", R::KEY);
-        Some(response.expect("a valid response"))
+        let frame = self.read_response(R::KEY).await?;
+        Some(decode_response::<R>(frame, version, self.correlation_id))
     }
 
     /// Sends a Produce request with `acks=0`.
@@ -53,27 +49,12 @@ impl SimConnection {
 
     async fn send<R: Request>(&mut self, request: &R, version: i16) -> Option<()> {
         self.correlation_id += 1;
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
-            .with_correlation_id(self.correlation_id)
-            .with_client_id(Some(StrBytes::from_static_str("client")));
-        let mut body = BytesMut::new();
-        header.encode(&mut body, R::header_version(version)).expect("encoded");
-        request.encode(&mut body, version).expect("encoded");
-        self.stream.write_all(&(body.len() as u32).to_be_bytes()).await.ok()?;
-        self.stream.write_all(&body).await.ok()
+        write_request(&mut self.stream, request, version, self.correlation_id).await
     }
 
     async fn read_response(&mut self, key: i16) -> Option<Bytes> {
         let clock = self.context.env.clock.clone();
-        let stream = &mut self.stream;
-        let read = async {
-            let size = stream.read_u32().await.ok()?;
-            let mut frame = vec![0; size as usize];
-            stream.read_exact(&mut frame).await.ok()?;
-            Some(Bytes::from(frame))
-        };
+        let read = read_frame(&mut self.stream);
         let read = clock.timeout_at(clock.deadline_in(RESPONSE_TIMEOUT), read).await;
         // Discard a response that arrives after the simulated crash.
         if self.context.is_down() {
@@ -90,4 +71,41 @@ impl SimConnection {
         self.context.trace_response(&frame);
         Some(frame)
     }
+}
+
+pub async fn write_request<R: Request>(
+    stream: &mut Stream,
+    request: &R,
+    version: i16,
+    correlation_id: i32,
+) -> Option<()> {
+    let header = RequestHeader::default()
+        .with_request_api_key(R::KEY)
+        .with_request_api_version(version)
+        .with_correlation_id(correlation_id)
+        .with_client_id(Some(StrBytes::from_static_str("client")));
+    let mut body = BytesMut::new();
+    header.encode(&mut body, R::header_version(version)).expect("encoded");
+    request.encode(&mut body, version).expect("encoded");
+    stream.write_all(&(body.len() as u32).to_be_bytes()).await.ok()?;
+    stream.write_all(&body).await.ok()
+}
+
+pub async fn read_frame(stream: &mut Stream) -> Option<Bytes> {
+    let size = stream.read_u32().await.ok()?;
+    let mut frame = vec![0; size as usize];
+    stream.read_exact(&mut frame).await.ok()?;
+    Some(Bytes::from(frame))
+}
+
+pub fn decode_response<R: Request>(
+    mut frame: Bytes,
+    version: i16,
+    correlation_id: i32,
+) -> R::Response {
+    let header = ResponseHeader::decode(&mut frame, R::Response::header_version(version));
+    assert_eq!(header.expect("a header").correlation_id, correlation_id);
+    let response = R::Response::decode(&mut frame, version);
+    assert!(frame.is_empty(), "key {}: bytes after the response", R::KEY);
+    response.expect("a valid response")
 }

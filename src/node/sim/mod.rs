@@ -143,13 +143,19 @@ struct NodeSimulation {
     steps: u64,
 }
 
-/// Runs the simulation for one seed. Panics if the broker violates the model.
-fn run_seed(seed: u64, fault_mix: FaultMix) -> NodeSimResult {
-    let random = Random::seeded(seed);
+/// A disk with nothing but an empty data directory.
+fn empty_disk() -> SimFiles {
     let disk = SimFiles::default();
     let files = Files::Sim(disk.clone());
     files.create_dir_all(DATA_DIR.as_ref()).expect("created");
     files.sync_dir("/".as_ref()).expect("synced");
+    disk
+}
+
+/// Runs the simulation for one seed. Panics if the broker violates the model.
+fn run_seed(seed: u64, fault_mix: FaultMix) -> NodeSimResult {
+    let random = Random::seeded(seed);
+    let disk = empty_disk();
     let flushes_by_default = random.below(3) == 0;
     let mut simulation = NodeSimulation {
         fault_mix,
@@ -359,7 +365,7 @@ async fn run_node(
 
 fn node_settings(flushes_by_default: bool) -> NodeOptions {
     let flush = if flushes_by_default { "1" } else { "9223372036854775807" };
-    let keys = [
+    node_options(&[
         ("listeners", "PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093"),
         ("log.dirs", DATA_DIR),
         ("ottla.http.port", "-1"),
@@ -371,9 +377,12 @@ fn node_settings(flushes_by_default: bool) -> NodeOptions {
         ("log.flush.interval.messages", flush),
         ("log.retention.check.interval.ms", "900"),
         ("replica.high.watermark.checkpoint.interval.ms", "700"),
-    ];
+    ])
+}
+
+fn node_options(keys: &[(&str, &str)]) -> NodeOptions {
     let argument = |(key, value): (&str, &str)| (key.to_owned(), key.to_owned(), value.to_owned());
-    let arguments = keys.into_iter().map(argument).collect();
+    let arguments = keys.iter().copied().map(argument).collect();
     let (config, notices) =
         config::load(&StartupSources { arguments, ..StartupSources::default() })
             .expect("a configuration");
