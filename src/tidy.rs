@@ -277,7 +277,9 @@ fn unsafe_code_and_lint_exemptions_appear_only_where_listed() {
 /// the default of a topic or group setting.
 #[rustfmt::skip]
 const READ_AS: &[(&str, &[&str])] = &[
-    ("client",                   &["process.roles", "listener.security.protocol.map", "controller.listener.names"]),
+    ("has_broker_role",          &["process.roles"]),
+    ("voters",                   &["controller.quorum.voters"]),
+    ("client",                   &["listener.security.protocol.map", "controller.listener.names"]),
     ("advertised_for",           &["advertised.listeners"]),
     ("connection_overrides",     &["max.connections.per.ip.overrides"]),
     ("directories",              &["log.dir", "log.dirs"]),
@@ -293,9 +295,9 @@ const READ_AS: &[(&str, &[&str])] = &[
     ("assignment_interval_ms",   &["group.consumer.assignment.interval.ms", "group.consumer.min.assignment.interval.ms", "group.consumer.max.assignment.interval.ms"]),
 ];
 
-/// Whether a setting is validated and stored, but has no effect on a single node.
+/// Whether a setting is validated and stored, but has no effect yet.
 fn is_unused_setting(key: &str) -> bool {
-    key == "controller.quorum.voters" || crate::config::UNUSED_TOPIC_KEYS.contains(&key)
+    crate::config::UNUSED_TOPIC_KEYS.contains(&key)
 }
 
 #[test]

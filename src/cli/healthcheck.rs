@@ -1,5 +1,5 @@
-//! `ottla healthcheck` sends ApiVersions and Metadata. It encodes them by hand, independently of
-//! the broker's codec.
+//! `ottla healthcheck` sends ApiVersions and Metadata, or DescribeCluster to a controller listener.
+//! It encodes them by hand, independently of the broker's codec.
 
 use std::io;
 use std::time::Duration;
@@ -17,6 +17,7 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 const METADATA: i16 = 3;
 const API_VERSIONS: i16 = 18;
+const DESCRIBE_CLUSTER: i16 = 60;
 
 /// Checks that the broker at `bootstrap` (`host:port`) responds, and returns a one-line summary.
 pub async fn healthcheck(env: &Env, bootstrap: &str) -> Result<String, Failure> {
@@ -40,6 +41,15 @@ async fn probe(stream: &mut Stream) -> io::Result<String> {
         Ok(0) => {}
         Ok(code) => return Err(invalid_response(&format!("ApiVersions answered error {code}"))),
         Err(_) => return Err(invalid_response("the ApiVersions response is truncated")),
+    }
+    // The list follows the error code and its length, with a key and two versions in each entry.
+    let keys = versions.get(6..).unwrap_or_default().chunks_exact(6).map(|mut api| api.get_i16());
+    let keys: Vec<_> = keys.collect();
+    if keys.contains(&DESCRIBE_CLUSTER) && !keys.contains(&METADATA) {
+        // The header's tagged fields precede a body that asks for controllers, without operations.
+        let cluster = call(stream, DESCRIBE_CLUSTER, 1, &[0, 0, 2, 0]).await?;
+        let summary = read_controllers(&cluster);
+        return summary.ok_or_else(|| invalid_response("DescribeCluster did not succeed"));
     }
     // The body has an empty topic list and disallows auto-creation.
     let metadata = call(stream, METADATA, 4, &[0, 0, 0, 0, 0]).await?;
@@ -81,6 +91,15 @@ fn read_metadata(mut response: &[u8]) -> Option<String> {
     }
     let cluster = read_nullable_string(&mut response)?.unwrap_or_default();
     Some(format!("healthy: cluster {cluster}, brokers {brokers}"))
+}
+
+/// DescribeCluster v1: the header's tagged fields, throttle time, error code and message, endpoint
+/// type, cluster id, controller, and more. Without an error, each length fits in one byte.
+fn read_controllers(response: &[u8]) -> Option<String> {
+    let [0, _, _, _, _, 0, 0, 0 | 1, _, size, rest @ ..] = response else { return None };
+    let (cluster, mut rest) = rest.split_at_checked(usize::from(*size).checked_sub(1)?)?;
+    let (cluster, controller) = (String::from_utf8_lossy(cluster), rest.try_get_i32().ok()?);
+    Some(format!("healthy: cluster {cluster}, active controller {controller}"))
 }
 
 /// Returns `None` if the input is truncated, and `Some(None)` for a null string.
@@ -131,8 +150,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_broker_is_healthy_when_both_responses_are_valid() {
+        let controller = vec![0, 0, 0, 0, 0, 1, 0, 60, 0, 0, 0, 2];
+        let cluster = |error| vec![0, 0, 0, 0, 0, 0, error, 0, 2, 3, b'X', b'y', 0, 0, 0, 7];
         #[rustfmt::skip]
         let table = [
+            (controller.clone(), cluster(0), "healthy: cluster Xy, active controller 7"),
+            (controller,  cluster(41), "DescribeCluster did not succeed"),
             (vec![0, 0],  metadata(1), "healthy: cluster Xy, brokers 1"),
             (vec![0, 0],  metadata(3), "healthy: cluster Xy, brokers 3"),
             (vec![0, 0],  metadata(0), "the Metadata response is malformed"),

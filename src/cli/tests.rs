@@ -134,7 +134,7 @@ fn invalid_settings_are_reported_with_their_origin_and_a_hint() {
         "--set advertised.listeners=PLAINTEXT://0.0.0.0:9092",
         "--set listeners=A://h:1 --set listener.security.protocol.map=A:PLAINTEXT",
         "--set process.roles=broker",
-        "--set controller.quorum.voters=1@a:1,2@b:1",
+        "--set controller.quorum.voters=1@a:1,2@a:1",
         "--set node.id=2 --set broker.id=3",
         "--set log.dirs=a,",
         "--set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",

@@ -6,10 +6,11 @@
 
 use std::path::Path;
 
-use super::broker::LogKeys;
+use super::broker::{LogKeys, NodeKeys};
 use super::error::ConfigError;
 use super::legacy::read_meta_properties;
 use super::load::StartupSources;
+use super::roles::HostAndPort;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
 use super::variables::{BITNAMI_PREFIX, derive_listeners, strip_quotes};
@@ -114,6 +115,7 @@ fn keeps_default_port(statics: &StaticConfig) -> bool {
 
 /// Sets defaults that make the node reachable from outside its container.
 pub(super) fn expose_listeners(statics: &mut StaticConfig, client_port: Option<u16>) {
+    let has_own_listeners = statics.contains("listeners");
     if client_port.is_none() && !keeps_default_port(statics) {
         derive_listeners(statics);
     }
@@ -124,13 +126,25 @@ pub(super) fn expose_listeners(statics: &mut StaticConfig, client_port: Option<u
     let names = statics.raw_value("controller.listener.names").unwrap_or("CONTROLLER");
     let controller = names.split(',').next().unwrap_or(names).trim().to_owned();
     let map = statics.raw_value("listener.security.protocol.map");
-    let controller_port = if client_port == Some(9093) { 9094 } else { 9093 };
-    let listeners = match map.is_none_or(|map| map.contains(&format!("{controller}:"))) {
-        true => format!("PLAINTEXT://:9092,{controller}://:{controller_port}"),
-        false => "PLAINTEXT://:9092".to_owned(),
+    let is_mapped = map.is_none_or(|map| map.contains(&format!("{controller}:")));
+    let cluster_node = statics.preview_node().filter(NodeKeys::needs_other_nodes);
+    let voter = cluster_node.as_ref().and_then(NodeKeys::own_voter);
+    let voter_port = voter.and_then(|voter| Some(HostAndPort::parse(&voter.address)?.port));
+    let controller_port = voter_port.unwrap_or(if client_port == Some(9093) { 9094 } else { 9093 });
+    let controller_listener = format!("{controller}://:{controller_port}");
+    let default = match &cluster_node {
+        Some(node) if !node.has_broker_role() => controller_listener.clone(),
+        None if is_mapped => format!("PLAINTEXT://:9092,{controller_listener}"),
+        _ => "PLAINTEXT://:9092".to_owned(),
     };
     let (mut listeners, origin) =
-        statics.remove("listeners").unwrap_or((listeners, ConfigOrigin::OttlaDefault));
+        statics.remove("listeners").unwrap_or((default, ConfigOrigin::OttlaDefault));
+    if cluster_node.is_some_and(|node| node.has_controller_role())
+        && !has_own_listeners
+        && !listeners.contains(&format!("{controller}://"))
+    {
+        listeners = format!("{listeners},{controller_listener}");
+    }
     if !statics.contains("advertised.listeners") {
         // An empty host also binds every address, but leaves the advertised host unspecified.
         listeners = listeners.replace("://0.0.0.0:", "://:").replace("://[::]:", "://:");

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use super::broker::LogKeys;
 use super::load::StartupSources;
 use super::properties::{self, PropertyLine};
+use super::roles::BOOTSTRAP_SERVERS_KEY;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
 use super::variables::{BITNAMI_PREFIX, OTTLA_PREFIX, key_for_variable};
@@ -59,6 +60,20 @@ pub(super) fn preserve_identity(
         differing.push(cordoned_key);
     }
     differing
+}
+
+/// Returns the settings without the bootstrap servers, if they may be those of a single node from
+/// the releases that ignored this key: it has run before, or it names only one server.
+pub(super) fn without_bootstrap_servers(
+    statics: &StaticConfig,
+    sources: &StartupSources,
+) -> Option<StaticConfig> {
+    let node = statics.preview_node().filter(|node| !node.needs_other_nodes())?;
+    let is_single_node = node.controller_quorum_bootstrap_servers.len() == 1
+        || existing_metadata_dir(statics, sources).is_some();
+    let mut statics = statics.clone();
+    statics.remove(BOOTSTRAP_SERVERS_KEY)?;
+    is_single_node.then_some(statics)
 }
 
 fn parse_as_first_release(sources: &StartupSources) -> StaticConfig {

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use super::broker::NodeKeys;
 use super::error::ConfigError;
+use super::roles::{HostAndPort, is_wildcard};
 
 /// A listener's security protocol. The discriminant is Kafka's id, as used in registration records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +46,23 @@ pub struct EndPoint {
     pub protocol: SecurityProtocol,
 }
 
+impl EndPoint {
+    /// The error for advertising a wildcard address.
+    pub(super) fn nonroutable_error(&self) -> ConfigError {
+        let Self { name, host, port, .. } = self;
+        ConfigError::rule_with_hint(
+            format!(
+                "advertised.listeners cannot use the nonroutable meta-address {host}. Use a \
+                 routable IP address."
+            ),
+            format!(
+                "set `advertised.listeners` to what clients can reach, such as \
+                 {name}://localhost:{port}"
+            ),
+        )
+    }
+}
+
 impl fmt::Display for EndPoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.host.contains(':') {
@@ -58,14 +76,16 @@ impl fmt::Display for EndPoint {
 /// The listeners of the node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listeners {
-    /// The listeners for clients and brokers, in configured order; never empty.
+    /// The listeners for clients and brokers, in configured order. Only a node without the broker
+    /// role has none.
     pub client: Vec<EndPoint>,
     /// The controller listeners, in configured order. A single-node quorum may have none.
     pub controller: Vec<EndPoint>,
     /// The advertised addresses of some or all client listeners. Host and port may be unspecified;
     /// [`Listeners::advertised_for`] fills them in.
     pub advertised: Vec<EndPoint>,
-    /// The advertised address of each controller listener, which defaults to its bind address.
+    /// The advertised address of each controller listener, which defaults to its bind address, or
+    /// to the node's address among the voters if that is a wildcard.
     pub controller_advertised: Vec<EndPoint>,
     /// The name of the advertised listener that other brokers use.
     pub inter_broker: String,
@@ -92,11 +112,12 @@ impl Listeners {
             Some(entries) => parse_endpoints(entries, &protocols)?,
             None => client.clone(),
         };
-        let (controller_overrides, advertised): (Vec<_>, Vec<_>) =
+        let (controller_overrides, mut advertised): (Vec<_>, Vec<_>) =
             advertised.into_iter().partition(|listener| is_controller(&listener.name, node));
+        advertised.retain(|_| node.has_broker_role());
         let advertised_address = |listener: &EndPoint| {
             let explicit = controller_overrides.iter().find(|other| other.name == listener.name);
-            explicit.unwrap_or(listener).clone()
+            explicit.cloned().unwrap_or_else(|| default_controller_address(listener, node))
         };
         let controller_advertised = controller.iter().map(advertised_address).collect();
         let inter_broker = match &node.inter_broker_listener_name {
@@ -107,7 +128,12 @@ impl Listeners {
         let listeners =
             Self { client, controller, advertised, controller_advertised, inter_broker };
         listeners.check_protocols()?;
-        listeners.check_advertised(&all)?;
+        if node.has_broker_role() {
+            listeners.check_advertised(&all)?;
+        }
+        if !node.has_controller_role() {
+            check_remote_controller_protocols(node, &protocols)?;
+        }
         Ok(listeners)
     }
 
@@ -163,24 +189,10 @@ impl Listeners {
                 names(all)
             )));
         }
-        for endpoint in &self.advertised {
-            if endpoint.host.parse().is_ok_and(|address: IpAddr| address.is_unspecified()) {
-                let name = &endpoint.name;
-                let port = endpoint.port;
-                return Err(ConfigError::rule_with_hint(
-                    format!(
-                        "advertised.listeners cannot use the nonroutable meta-address {}. Use a \
-                         routable IP address.",
-                        endpoint.host
-                    ),
-                    format!(
-                        "set `advertised.listeners` to what clients can reach, such as \
-                         {name}://localhost:{port}"
-                    ),
-                ));
-            }
+        match self.advertised.iter().find(|endpoint| is_wildcard(&endpoint.host)) {
+            Some(endpoint) => Err(endpoint.nonroutable_error()),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     fn check_protocols(&self) -> Result<(), ConfigError> {
@@ -199,6 +211,43 @@ pub(super) fn is_controller(name: &str, node: &NodeKeys) -> bool {
     node.controller_listener_names
         .iter()
         .any(|controller_name| controller_name.eq_ignore_ascii_case(name))
+}
+
+/// What a controller listener advertises if `advertised.listeners` does not mention it.
+fn default_controller_address(listener: &EndPoint, node: &NodeKeys) -> EndPoint {
+    // A single node leaves an empty host as it is, so that it can be chosen for each client.
+    if !is_wildcard(&listener.host) && !(listener.host.is_empty() && node.needs_other_nodes()) {
+        return listener.clone();
+    }
+    let first_name = node.controller_listener_names.first();
+    let is_first = first_name.is_some_and(|name| name.eq_ignore_ascii_case(&listener.name));
+    let voter = node.own_voter().filter(|_| is_first);
+    match voter.as_ref().and_then(|voter| HostAndPort::parse(&voter.address)) {
+        Some(HostAndPort { host, port }) if !is_wildcard(host) => {
+            EndPoint { host: host.to_owned(), port, ..listener.clone() }
+        }
+        _ => EndPoint { host: String::new(), ..listener.clone() },
+    }
+}
+
+/// A node without the controller role takes the protocol for reaching the controllers from the map.
+fn check_remote_controller_protocols(
+    node: &NodeKeys,
+    protocols: &SecurityProtocolMap,
+) -> Result<(), ConfigError> {
+    for name in node.controller_listener_names.iter().map(|name| name.to_uppercase()) {
+        let reason = match protocols.iter().find(|(known, _)| *known == name) {
+            Some((_, SecurityProtocol::Plaintext)) => continue,
+            Some((_, other)) => format!("listener {name}: {} is not built yet", other.as_str()),
+            None => format!(
+                "Controller listener with name {name} defined in controller.listener.names not \
+                 found in listener.security.protocol.map"
+            ),
+        };
+        let hint = format!("write `{name}:PLAINTEXT` in `listener.security.protocol.map`");
+        return Err(ConfigError::rule_with_hint(reason, hint));
+    }
+    Ok(())
 }
 
 fn is_plaintext_or_controller(text: &str, node: &NodeKeys) -> bool {

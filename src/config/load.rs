@@ -8,7 +8,7 @@ use super::listeners::is_controller;
 use super::providers::PROVIDERS_KEY;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::warnings::ConfigWarnings;
-use super::{container_image, encoding, known, legacy, properties, providers, variables};
+use super::{container_image, encoding, known, legacy, properties, providers, roles, variables};
 use crate::env::{Files, SimFiles};
 
 /// The inputs of a node's static configuration.
@@ -101,7 +101,7 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         legacy_overrides = legacy::preserve_identity(&mut statics, sources);
     }
     check_identity_is_resolved(&statics, &unresolved, sources)?;
-    let warnings = ConfigWarnings {
+    let mut warnings = ConfigWarnings {
         unresolved,
         legacy_overrides,
         container,
@@ -116,14 +116,26 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         set_port(&mut statics, port)?;
     }
     statics.apply_ottla_defaults();
-    let config = BrokerConfig::from_statics(statics.clone()).map_err(|error| {
-        let key = offending_key(&error, &statics);
+    let config = validate(&statics).or_else(|error| {
+        let single_node = legacy::without_bootstrap_servers(&statics, sources);
+        let Some(Ok(config)) = single_node.map(BrokerConfig::from_statics) else {
+            return Err(error);
+        };
+        warnings.cluster.push(format!("ignoring {}: {error}", roles::BOOTSTRAP_SERVERS_KEY));
+        Ok(config)
+    })?;
+    warnings.cluster.extend(roles::warnings(&config));
+    Ok((config, warnings))
+}
+
+fn validate(statics: &StaticConfig) -> Result<BrokerConfig, ConfigError> {
+    BrokerConfig::from_statics(statics.clone()).map_err(|error| {
+        let key = offending_key(&error, statics);
         match key.and_then(|name| statics.origin(&name)) {
             Some(origin) => error.with_origin(origin),
             None => error,
         }
-    })?;
-    Ok((config, warnings))
+    })
 }
 
 /// Rejects unresolved variables in the identity keys. Otherwise the node would start empty in a

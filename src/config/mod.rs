@@ -12,7 +12,7 @@
 //!
 //! At startup, [`load()`] merges the file (`encoding`, `properties`), the environment (`variables`)
 //! and the arguments into a `static_config`. It resolves `providers`, applies `container_image`
-//! conventions, validates the result (`rules`, `listeners`) and collects `warnings`.
+//! conventions, validates the result (`rules`, `roles`, `listeners`) and collects `warnings`.
 //!
 //! Dynamic values come from the metadata log. `dynamic` and `changes` validate a requested change,
 //! and `stored` handles stored values that this version cannot use. Other modules see one live
@@ -52,6 +52,7 @@ mod properties;
 mod providers;
 #[cfg(test)]
 mod reference;
+mod roles;
 mod rules;
 mod static_config;
 mod stored;
@@ -81,6 +82,7 @@ pub use listeners::EndPoint;
 pub use load::{StartupSources, load};
 #[cfg(test)]
 pub(crate) use reference::UNUSED_TOPIC_KEYS;
+pub use roles::Voter;
 pub use rules::MEMORY_BYTES_MIN;
 pub use static_config::ConfigOrigin;
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 use super::broker::BrokerConfig;
 use super::error::ConfigError;
+use super::roles;
 
 /// The lowest memory ceiling. Below it, a node could not hold its own state plus the largest
 /// request of a producer with default settings.
@@ -106,60 +107,7 @@ fn check_identity(config: &BrokerConfig) -> Result<(), ConfigError> {
              set.",
         );
     }
-    for role in ["broker", "controller"] {
-        if !node.process_roles.iter().any(|configured| configured == role) {
-            return Err(ConfigError::rule_with_hint(
-                format!(
-                    "process.roles={} is not built yet: a node is broker and controller",
-                    node.process_roles.join(",")
-                ),
-                "set `process.roles=broker,controller`",
-            ));
-        }
-    }
-    check_voters(config)
-}
-
-fn check_voters(config: &BrokerConfig) -> Result<(), ConfigError> {
-    let mut ids = Vec::new();
-    for entry in &config.node.controller_quorum_voters {
-        let (id, address) = entry.split_once('@').unwrap_or(("", entry));
-        let Ok(id) = id.trim().parse::<i32>() else {
-            return reject(&format!(
-                "Failed to parse voter ID as an integer from {id} in controller.quorum.voters"
-            ));
-        };
-        let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
-        if port.is_none() {
-            return reject(&format!(
-                "Failed to parse host name from entry {entry} for the configuration \
-                 controller.quorum.voters. Each entry should be in the form \
-                 `{{id}}@{{host}}:{{port}}`."
-            ));
-        }
-        ids.push(id);
-    }
-    let node_id = config.node.node_id;
-    if !ids.is_empty() && !ids.contains(&node_id) {
-        let voters = ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
-        return reject(&format!(
-            "If process.roles contains the 'controller' role, the node id {node_id} must be \
-             included in the set of voters controller.quorum.voters=Set({voters})"
-        ));
-    }
-    if ids.len() > 1 {
-        return Err(ConfigError::rule_with_hint(
-            format!(
-                "controller.quorum.voters names {} controllers: several nodes are not built yet",
-                ids.len()
-            ),
-            format!(
-                "start one node with `controller.quorum.voters={}`",
-                config.node.controller_quorum_voters[0]
-            ),
-        ));
-    }
-    Ok(())
+    roles::check(config)
 }
 
 fn check_logs(config: &BrokerConfig) -> Result<(), ConfigError> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::broker::NodeKeys;
 use super::table::RawConfig;
 
 /// Where a static value was set. Error messages show this to the operator.
@@ -30,13 +31,12 @@ impl fmt::Display for ConfigOrigin {
     }
 }
 
-/// See [`StaticConfig::apply_ottla_defaults`]. The internal topics get one replica, which is all
-/// that a single node can hold.
+/// See [`StaticConfig::apply_ottla_defaults`]. The internal topics get one replica, because
+/// replication is not built yet.
 const OTTLA_DEFAULTS: &[(&str, &str)] = &[
     ("node.id", "1"),
     ("process.roles", "broker,controller"),
     ("controller.listener.names", "CONTROLLER"),
-    ("listeners", "PLAINTEXT://localhost:9092"),
     ("offsets.topic.replication.factor", "1"),
     ("transaction.state.log.replication.factor", "1"),
     ("transaction.state.log.min.isr", "1"),
@@ -63,14 +63,45 @@ impl StaticConfig {
     /// DescribeConfigs reports them as static values, as Kafka does for the settings file in its
     /// image.
     pub fn apply_ottla_defaults(&mut self) {
-        self.sync_aliases("node.id", "broker.id");
-        for (name, value) in OTTLA_DEFAULTS {
-            self.set_if_absent(name, value, ConfigOrigin::OttlaDefault);
+        self.apply_constant_defaults();
+        if !self.contains("listeners") {
+            self.set("listeners", self.default_listeners(), ConfigOrigin::OttlaDefault);
         }
         if !self.contains("log.dirs") && !self.contains("log.dir") {
             self.set("log.dirs", "data", ConfigOrigin::OttlaDefault);
         }
         self.sync_aliases("node.id", "broker.id");
+    }
+
+    fn apply_constant_defaults(&mut self) {
+        self.sync_aliases("node.id", "broker.id");
+        for (name, value) in OTTLA_DEFAULTS {
+            self.set_if_absent(name, value, ConfigOrigin::OttlaDefault);
+        }
+    }
+
+    /// The node's roles and quorum, for deriving other defaults from them. Returns `None` if they
+    /// are invalid, which validation reports later.
+    pub(super) fn preview_node(&self) -> Option<NodeKeys> {
+        let mut statics = self.clone();
+        statics.apply_constant_defaults();
+        NodeKeys::read(&statics).ok()
+    }
+
+    /// A controller gets a listener only if other nodes must reach it, at its address as a voter.
+    fn default_listeners(&self) -> String {
+        const CLIENT: &str = "PLAINTEXT://localhost:9092";
+        let node = self.preview_node();
+        let Some(node) = node.filter(|node| node.has_controller_role() && node.needs_other_nodes())
+        else {
+            return CLIENT.to_owned();
+        };
+        let name = node.controller_listener_names.first().map_or("CONTROLLER", String::as_str);
+        let address = node.own_voter().map_or("localhost:9093".to_owned(), |voter| voter.address);
+        match node.has_broker_role() {
+            true => format!("{CLIENT},{name}://{address}"),
+            false => format!("{name}://{address}"),
+        }
     }
 
     /// If only one of two equivalent keys is set, copies its value to the other.

@@ -21,6 +21,8 @@ pub struct ConfigWarnings {
     pub legacy_overrides: Vec<&'static str>,
     /// Warnings about the data directories found in the container.
     pub container: Vec<String>,
+    /// Warnings about the settings that concern other nodes.
+    pub cluster: Vec<String>,
 }
 
 impl ConfigWarnings {
@@ -48,7 +50,7 @@ impl ConfigWarnings {
 
     /// Logs one line for each category that has warnings.
     pub fn log(&self) {
-        self.container.iter().for_each(|warning| tracing::warn!(warning));
+        self.container.iter().chain(&self.cluster).for_each(|warning| tracing::warn!(warning));
         if !self.no_effect.is_empty() {
             let groups = self.no_effect.iter();
             let groups = groups.map(|(reason, names)| format!("{reason}: {}", names.join(", ")));

@@ -155,7 +155,8 @@ impl BrokerConfig {
     }
 
     fn from_layers(layers: ConfigLayers) -> Result<Self, ConfigError> {
-        let node = NodeKeys::read(&layers)?;
+        let mut node = NodeKeys::read(&layers)?;
+        node.normalize_bootstrap_servers()?;
         let log = LogKeys::read(&layers)?;
         let mut group = GroupKeys::read(&layers)?;
         group.normalize_assignor_names();

@@ -12,7 +12,7 @@ config_keys! {
     /// Old name of `node.id`; the two must not differ.
     broker_id: i32 = "-1", Any;
         key "broker.id", dynamic ReadOnly;
-    /// Roles of this node. Ottla requires both `broker` and `controller`.
+    /// Roles of this node: `broker`, `controller` or both.
     process_roles: Vec<String> = required, SomeOf(&["broker", "controller"]);
         key "process.roles", dynamic ReadOnly;
     /// Rack of this broker, which lets consumers prefer replicas in their own rack.
@@ -42,10 +42,23 @@ config_keys! {
     /// Controllers of the quorum, `id@host:port` separated by commas.
     controller_quorum_voters: Vec<String> = "", Any;
         key "controller.quorum.voters", dynamic ReadOnly;
+    /// Controllers to ask for the quorum when `controller.quorum.voters` is empty, `host:port`
+    /// separated by commas.
+    controller_quorum_bootstrap_servers: Vec<String> = "", Any;
+        key "controller.quorum.bootstrap.servers", dynamic ReadOnly;
+    /// Whether a controller that finds a quorum through the bootstrap servers makes itself a voter.
+    controller_quorum_auto_join_enable: bool = "false", Any;
+        key "controller.quorum.auto.join.enable", dynamic ReadOnly;
     /// Directory of the metadata log. Defaults to the first of `log.dirs`.
     metadata_log_dir: Option<String> = null, Any;
         key "metadata.log.dir", dynamic ReadOnly;
     /// How long a broker may go without a heartbeat before it is fenced.
     broker_session_timeout_ms: i32 = "9000", Any;
         key "broker.session.timeout.ms", dynamic ReadOnly;
+    /// Time between a broker's heartbeats to the active controller.
+    broker_heartbeat_interval_ms: i32 = "2000", Any;
+        key "broker.heartbeat.interval.ms", dynamic ReadOnly;
+    /// How long a starting broker tries to register before it gives up.
+    initial_broker_registration_timeout_ms: i32 = "60000", Any;
+        key "initial.broker.registration.timeout.ms", dynamic ReadOnly;
 }

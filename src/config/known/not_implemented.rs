@@ -1,5 +1,5 @@
 //! Keys of features that Ottla does not implement yet: two-phase commit, share and streams groups,
-//! quotas, tiered storage and multi-node clusters.
+//! quotas, tiered storage and replication.
 
 use super::untyped_keys;
 
@@ -125,7 +125,7 @@ untyped_keys! {
 }
 
 untyped_keys! {
-    /// A single node has no replication to throttle.
+    /// There is no replication to throttle yet.
     THROTTLES, NotImplemented;
 
     "follower.replication.throttled.rate": Long =
@@ -135,14 +135,11 @@ untyped_keys! {
 }
 
 untyped_keys! {
-    /// A single node has no others to wait for or to copy from.
+    /// Replication is not built yet, and the quorum has its own timeouts and sizes.
     CLUSTER, NotImplemented;
 
     "auto.leader.rebalance.enable": Boolean = "true", Any, ReadOnly;
-    "broker.heartbeat.interval.ms": Int = "2000", Any, ReadOnly;
     "controlled.shutdown.enable": Boolean = "true", Any, ReadOnly;
-    "controller.quorum.auto.join.enable": Boolean = "false", Any, ReadOnly;
-    "controller.quorum.bootstrap.servers": List = "", Any, ReadOnly;
     "controller.quorum.election.backoff.max.ms": Int = "1000", AtLeast(0), ReadOnly;
     "controller.quorum.election.timeout.ms": Int = "1000", AtLeast(0), ReadOnly;
     "controller.quorum.fetch.max.bytes": Int = "1048576", AtLeast(1), ReadOnly;
@@ -151,7 +148,6 @@ untyped_keys! {
     "controller.quorum.request.timeout.ms": Int = "2000", AtLeast(0), ReadOnly;
     "controller.quorum.retry.backoff.ms": Int = "20", AtLeast(0), ReadOnly;
     "controller.socket.timeout.ms": Int = "30000", Any, ReadOnly;
-    "initial.broker.registration.timeout.ms": Int = "60000", Any, ReadOnly;
     "leader.imbalance.check.interval.seconds": Long = "300", AtLeast(1), ReadOnly;
     "log.dir.failure.timeout.ms": Long = "30000", AtLeast(1), ReadOnly;
     "num.replica.fetchers": Int = "1", AtLeast(1), ClusterWide;

@@ -152,3 +152,38 @@ fn default_controller_listener_avoids_the_client_port() {
     let sources = StartupSources { port: Some(9093), ..environment(&[("OTTLA_IMAGE", "1")]) };
     assert_eq!(load(&sources).unwrap().0.listeners.client[0].port, 9093);
 }
+
+#[test]
+fn the_nodes_of_the_vendors_three_node_files_start() {
+    let map = "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT";
+    let voters = "1@k1:9093,2@k2:29093,3@k3:9093";
+    #[rustfmt::skip]
+    let table: [(Pairs<'_>, &str); 7] = [
+        (&[("KAFKA_NODE_ID", "2"), ("KAFKA_PROCESS_ROLES", "broker,controller"), ("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", map),
+           ("KAFKA_LISTENERS", "PLAINTEXT://:19092,CONTROLLER://:29093,PLAINTEXT_HOST://:9092"),
+           ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://k2:19092,PLAINTEXT_HOST://localhost:39092")],
+         "PLAINTEXT://:19092,PLAINTEXT_HOST://:9092,CONTROLLER://:29093"),
+        (&[("KAFKA_NODE_ID", "2"), ("KAFKA_PROCESS_ROLES", "controller"), ("KAFKA_LISTENERS", "CONTROLLER://0.0.0.0:29093"),
+           ("KAFKA_INTER_BROKER_LISTENER_NAME", "PLAINTEXT")],
+         "CONTROLLER://:29093"),
+        (&[("KAFKA_NODE_ID", "4"), ("KAFKA_PROCESS_ROLES", "broker"), ("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", map),
+           ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://k4:19092,PLAINTEXT_HOST://localhost:9092")],
+         "PLAINTEXT://0.0.0.0:19092,PLAINTEXT_HOST://0.0.0.0:9092"),
+        (&[("KAFKA_CFG_NODE_ID", "2"), ("KAFKA_CFG_PROCESS_ROLES", "controller,broker"), ("KAFKA_CFG_ADVERTISED_LISTENERS", "PLAINTEXT://:9092")],
+         "PLAINTEXT://:9092,CONTROLLER://:29093"),
+        (&[("KAFKA_NODE_ID", "2"), ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://k2:19092")],
+         "PLAINTEXT://0.0.0.0:19092,CONTROLLER://:29093"),
+        (&[("KAFKA_CFG_NODE_ID", "2"), ("KAFKA_CFG_PROCESS_ROLES", "controller")],
+         "CONTROLLER://:29093"),
+        (&[("KAFKA_CFG_NODE_ID", "4"), ("KAFKA_CFG_PROCESS_ROLES", "broker")],
+         "PLAINTEXT://:9092"),
+    ];
+    for (variables, listeners) in table {
+        let variables = [variables, &[("KAFKA_CONTROLLER_QUORUM_VOTERS", voters)]].concat();
+        let (config, warnings) = load_in_image(&variables, &[]).unwrap();
+        assert_eq!(super::roles::format_listeners(&config), listeners, "{variables:?}");
+        assert_eq!(warnings, ConfigWarnings::default(), "{variables:?}");
+        let controller = config.listeners.advertised_for("CONTROLLER", 29093, "machine");
+        assert_eq!(controller, config.node.has_controller_role().then(|| ("k2".into(), 29093)));
+    }
+}

@@ -59,7 +59,7 @@ fn the_environment_of_testcontainers_starts_a_node() {
     let resolved = |name| listeners.advertised_for(name, 1, "machine");
     assert_eq!(resolved("PLAINTEXT"), Some(("h".to_owned(), 32768)));
     assert_eq!(resolved("TC-0"), Some(("kafka".to_owned(), 19092)));
-    assert_eq!(resolved("CONTROLLER"), Some(("0.0.0.0".to_owned(), 9094)));
+    assert_eq!(resolved("CONTROLLER"), Some(("localhost".to_owned(), 9094)));
     assert_eq!(resolved("OTHER"), None);
     assert_eq!(config.ottla.cluster_id.as_deref(), Some("4L6g3nShT-eMCtK--X86sw"));
     assert_eq!(config.group.initial_rebalance_delay_ms, 0);
