@@ -51,7 +51,8 @@ impl ApiSpec {
 macro_rules! api_keys {
     ($($key:literal $name:ident
         $($min:literal ..= $max:literal $flexible:tt $scope:ident $routing:ident)?;)*) => {
-        /// An API of Kafka 4.4, supported or not. `as i16` gives its number on the wire.
+        /// An API of Kafka 4.4, supported or not, or Ottla's private one. `as i16` gives its number on
+        /// the wire.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
         pub enum ApiKey {
@@ -59,8 +60,8 @@ macro_rules! api_keys {
         }
 
         impl ApiKey {
-            /// All keys in ascending order.
-            pub const ALL: &[Self] = &[$(Self::$name,)*];
+            /// All keys of Kafka in ascending order, which leaves out the private last one.
+            pub const ALL: &[Self] = [$(Self::$name,)*].split_last().unwrap().1;
 
             /// Returns `None` if this API is not supported.
             pub const fn spec(self) -> Option<&'static ApiSpec> {
@@ -221,6 +222,7 @@ api_keys! {
     92  DeleteShareGroupOffsets;
     93  StreamsGroupTopologyDescriptionUpdate;
     94  UnregisterController;
+    20000 OttlaQuorum;
 }
 
 #[cfg(test)]

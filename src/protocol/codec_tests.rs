@@ -107,6 +107,11 @@ fn samples_round_trip_through_our_codecs() {
         FenceBrokerRecord, UnfenceBrokerRecord, RemoveTopicRecord, FeatureLevelRecord,
         ProducerIdsRecord, BrokerRegistrationChangeRecord, NoOpRecord,
     }
+    assert_round_trips! {
+        EnvelopeRequest, EnvelopeResponse, FetchSnapshotRequest, FetchSnapshotResponse,
+        BrokerRegistrationRequest, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
+        AssignReplicasToDirsRequest, UpdateRaftVoterRequest, UpdateRaftVoterResponse,
+    }
 }
 
 #[test]

@@ -18,14 +18,21 @@ use super::wire::{
     DecodeError, EncodeError, MessageCodec, ResponseChunks, WireRequest, WireResponse,
 };
 
+pub mod allocate_producer_ids;
 pub mod api_versions;
+pub mod assign_replicas_to_dirs;
 pub mod delete_groups;
 pub mod describe_configs;
 pub mod describe_log_dirs;
+pub mod envelope;
 pub mod fetch;
+pub mod fetch_snapshot;
 pub mod list_offsets;
 pub mod offsets;
+pub mod ottla_quorum;
 pub mod produce;
+pub mod raft_voters;
+pub mod registration;
 pub mod transactions;
 
 /// kafka-protocol's newtypes for names and ids.
@@ -206,12 +213,25 @@ api_messages! {
     OffsetDelete: library OffsetDeleteRequest, OffsetDeleteResponse;
     DescribeQuorum: library DescribeQuorumRequest, DescribeQuorumResponse;
     UpdateFeatures: library UpdateFeaturesRequest, UpdateFeaturesResponse;
+    Envelope: own EnvelopeRequest, EnvelopeResponse in envelope;
+    FetchSnapshot: own FetchSnapshotRequest, FetchSnapshotResponse in fetch_snapshot;
     DescribeCluster: library DescribeClusterRequest, DescribeClusterResponse;
     DescribeProducers: library DescribeProducersRequest, DescribeProducersResponse;
+    BrokerRegistration: own BrokerRegistrationRequest, BrokerRegistrationResponse in registration;
+    BrokerHeartbeat: own BrokerHeartbeatRequest, BrokerHeartbeatResponse in registration;
+    UnregisterBroker: own UnregisterBrokerRequest, UnregisterBrokerResponse in registration;
     DescribeTransactions: library DescribeTransactionsRequest, DescribeTransactionsResponse;
     ListTransactions: library ListTransactionsRequest, ListTransactionsResponse;
+    AllocateProducerIds: own AllocateProducerIdsRequest, AllocateProducerIdsResponse in allocate_producer_ids;
     ConsumerGroupHeartbeat: library ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
     ConsumerGroupDescribe: library ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
+    ControllerRegistration: own ControllerRegistrationRequest, ControllerRegistrationResponse in registration;
+    AssignReplicasToDirs: own AssignReplicasToDirsRequest, AssignReplicasToDirsResponse in assign_replicas_to_dirs;
     ListConfigResources: library ListConfigResourcesRequest, ListConfigResourcesResponse;
     DescribeTopicPartitions: library DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
+    AddRaftVoter: own AddRaftVoterRequest, AddRaftVoterResponse in raft_voters;
+    RemoveRaftVoter: own RemoveRaftVoterRequest, RemoveRaftVoterResponse in raft_voters;
+    UpdateRaftVoter: own UpdateRaftVoterRequest, UpdateRaftVoterResponse in raft_voters;
+    UnregisterController: own UnregisterControllerRequest, UnregisterControllerResponse in registration;
+    OttlaQuorum: own OttlaQuorumRequest, OttlaQuorumResponse in ottla_quorum;
 }

@@ -1,0 +1,92 @@
+//! The messages by which nodes join, stay in and leave the cluster: BrokerRegistration (key 62),
+//! BrokerHeartbeat (63), UnregisterBroker (64), ControllerRegistration (70) and
+//! UnregisterController (94). See KIP-631 and KIP-919.
+
+use crate::protocol::dsl::messages;
+
+messages! {
+    struct BrokerRegistrationRequest "0-4" flexible "0+" {
+        broker_id: int32, "0+";
+        cluster_id: string, "0+";
+        incarnation_id: uuid, "0+";
+        listeners: [Listener], "0+";
+        features: [Feature], "0+";
+        rack: string, "0+", null "0+";
+        is_migrating_zk_broker: bool, "1+";
+        log_dirs: [uuid], "2+";
+        previous_broker_epoch: int64, "3+" = -1;
+    }
+
+    struct Listener {
+        name: string, "0+";
+        host: string, "0+";
+        port: uint16, "0+";
+        security_protocol: int16, "0+";
+    }
+
+    struct Feature {
+        name: string, "0+";
+        min_supported_version: int16, "0+";
+        max_supported_version: int16, "0+";
+    }
+
+    struct BrokerRegistrationResponse "0-4" flexible "0+" {
+        throttle_time_ms: int32, "0+";
+        error_code: int16, "0+";
+        broker_epoch: int64, "0+" = -1;
+    }
+
+    /// `current_metadata_offset` is the offset of the last record that the broker has applied.
+    /// `cordoned_log_dirs` is null until the broker knows its dynamic configuration.
+    struct BrokerHeartbeatRequest "0-2" flexible "0+" {
+        broker_id: int32, "0+";
+        broker_epoch: int64, "0+" = -1;
+        current_metadata_offset: int64, "0+";
+        want_fence: bool, "0+";
+        want_shut_down: bool, "0+";
+        offline_log_dirs: [uuid], "1+", tag 0;
+        cordoned_log_dirs: [uuid], "2+", null "2+", tag 1 = None;
+    }
+
+    struct BrokerHeartbeatResponse "0-2" flexible "0+" {
+        throttle_time_ms: int32, "0+";
+        error_code: int16, "0+";
+        is_caught_up: bool, "0+";
+        is_fenced: bool, "0+" = true;
+        should_shut_down: bool, "0+";
+    }
+
+    struct UnregisterBrokerRequest "0" flexible "0+" {
+        broker_id: int32, "0+";
+    }
+
+    struct UnregisterBrokerResponse "0" flexible "0+" {
+        throttle_time_ms: int32, "0+";
+        error_code: int16, "0+";
+        error_message: string, "0+", null "0+";
+    }
+
+    struct ControllerRegistrationRequest "0" flexible "0+" {
+        controller_id: int32, "0+";
+        incarnation_id: uuid, "0+";
+        zk_migration_ready: bool, "0+";
+        listeners: [Listener], "0+";
+        features: [Feature], "0+";
+    }
+
+    struct ControllerRegistrationResponse "0" flexible "0+" {
+        throttle_time_ms: int32, "0+";
+        error_code: int16, "0+";
+        error_message: string, "0+", null "0+";
+    }
+
+    struct UnregisterControllerRequest "0" flexible "0+" {
+        controller_id: int32, "0+";
+    }
+
+    struct UnregisterControllerResponse "0" flexible "0+" {
+        throttle_time_ms: int32, "0+";
+        error_code: int16, "0+";
+        error_message: string, "0+", null "0+";
+    }
+}
