@@ -236,10 +236,11 @@ pub async fn start(
     // An existing log records the directory id of its voter.
     let directory_id = log.owner().map(|(_, id)| id).or(directory_id);
     let min_isr = config.topic_defaults.min_insync_replicas;
+    let first_records = |levels| bootstrap(registration, min_isr, &levels);
     let records = match imported {
         Some(ImportedMetadata::Cluster(records)) => records,
-        Some(ImportedMetadata::Formatted(levels)) => bootstrap(registration, min_isr, &levels),
-        None => bootstrap(registration, min_isr, &default_feature_levels()),
+        Some(ImportedMetadata::Formatted { levels, .. }) => first_records(levels),
+        None => first_records(default_feature_levels()),
     };
     let now_ms = env.clock.wall_ms();
     let fresh_end = records.len() as Offset;
@@ -276,14 +277,13 @@ pub async fn start(
     env.tasks.spawn_control(abort_on_unreadable_record(publisher.clone()));
     controller.wait_until_leading().await?;
     let handle = ControllerHandle::new(controller.clone(), publisher.clone());
-    let _parent_lock = dedicated_parent.and_then(LockedDir::into_lock);
     Ok(ControllerServer {
         quorum,
         runtime: controller,
         handle,
         publisher,
         is_fresh,
-        _parent_lock,
+        _parent_lock: dedicated_parent.and_then(LockedDir::into_lock),
         _import_rollback,
     })
 }

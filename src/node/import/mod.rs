@@ -2,11 +2,14 @@
 //!
 //! Kafka's `__cluster_metadata-0` is converted into the first records of Ottla's own metadata log.
 //! A directory that `kafka-storage format` created and no broker has used provides only the initial
-//! feature levels (`--feature`, `--release-version`). That is the only way to choose them;
-//! otherwise a cluster starts with the levels of a new Kafka 4.4.
+//! voters and feature levels (`--feature`, `--release-version`). That is the only way to choose the
+//! levels; otherwise a cluster starts with those of a new Kafka 4.4.
 //!
-//! This file finds and reads Kafka's files, `replay.rs` replays their records, and `unsupported.rs`
-//! tracks the metadata that prevents an import.
+//! Only a Kafka that ran as a single node is imported. One node of several cannot tell how much of
+//! its copy of the log was committed, nor whether the other nodes have stopped.
+//!
+//! This file finds and reads Kafka's files, `replay.rs` replays their records, `voters.rs` follows
+//! the quorum, and `unsupported.rs` tracks the metadata that prevents an import.
 //!
 //! This module never writes: Kafka's log stays unchanged, and a directory that cannot be imported
 //! is rejected before anything is modified.
@@ -16,6 +19,7 @@ mod replay;
 #[cfg(test)]
 mod tests;
 mod unsupported;
+mod voters;
 
 use std::path::{Path, PathBuf};
 
@@ -23,12 +27,14 @@ use bytes::Bytes;
 
 use super::error::NodeError;
 use crate::common::BrokerId;
+use crate::config::METADATA_DIR_NAME;
 use crate::controller::FeatureLevels;
 use crate::env::Files;
 use crate::protocol::records::metadata::MetadataRecord;
 use crate::storage::LogDirSummary;
 
 pub use lost_replicas::mark_lost_replicas;
+pub use voters::{InitialVoter, InitialVoters};
 
 use replay::KafkaLogReplay;
 
@@ -36,14 +42,17 @@ const KAFKA_METADATA_DIR: &str = "__cluster_metadata-0";
 const CHECKPOINT_SUFFIX: &str = ".checkpoint";
 /// Before Kafka 4.4, `kafka-storage format` writes the initial records to this file.
 const BOOTSTRAP_FILE_NAME: &str = "bootstrap.checkpoint";
+const QUORUM_STATE_FILE_NAME: &str = "quorum-state";
+const CLUSTER_ADVICE: &str = "only a single node that is both broker and controller can be \
+    imported, so start Ottla on empty directories and copy the topics, for example with MirrorMaker";
 
 /// The initial metadata taken from a Kafka directory.
 #[derive(Debug, PartialEq)]
 pub enum ImportedMetadata {
     /// The complete metadata of a node that has been running.
     Cluster(Vec<MetadataRecord>),
-    /// The finalized feature levels of a directory that was formatted but never used.
-    Formatted(FeatureLevels),
+    /// The choices made when a directory was formatted. No broker has used it since.
+    Formatted { levels: FeatureLevels, voters: InitialVoters },
 }
 
 /// Reads Kafka's metadata from `parent`, for a node that has no metadata log of its own. Returns
@@ -70,7 +79,7 @@ pub fn read_kafka_metadata(
         };
         return reject(dir, "it has partition logs but no metadata log".to_owned());
     }
-    match read_log_or_bootstrap(files, &log, &bootstrap, node_id)
+    match read_log_or_bootstrap(files, &log, &bootstrap)
         .and_then(|replay| replay.into_imported(node_id))
     {
         Ok(imported) => {
@@ -85,6 +94,25 @@ pub fn read_kafka_metadata(
     }
 }
 
+/// Checks `parent` for a node without the controller role. Such a node imports nothing, and its
+/// controllers would not know the partitions that Kafka kept here.
+///
+/// # Errors
+/// [`NodeError::Import`] if Kafka has used the directory. One that is only formatted passes.
+pub fn check_unused_by_kafka(files: &Files, parent: &Path) -> Result<(), NodeError> {
+    let log = parent.join(KAFKA_METADATA_DIR);
+    // Ottla's own log shows that Kafka's was imported earlier.
+    if !files.exists(&log) || files.exists(&parent.join(METADATA_DIR_NAME)) {
+        return Ok(());
+    }
+    let reason = match read_log(files, &log) {
+        Ok(replay) if !replay.is_used() => return Ok(()),
+        Ok(_) => format!("Kafka has used it, and this node is only a broker; {CLUSTER_ADVICE}"),
+        Err(reason) => reason,
+    };
+    Err(NodeError::Import { dir: log.display().to_string(), reason })
+}
+
 fn error_with_path(path: &Path, error: &dyn std::fmt::Display) -> String {
     format!("`{}`: {error}", path.display())
 }
@@ -93,21 +121,20 @@ fn read_log_or_bootstrap(
     files: &Files,
     log: &Path,
     bootstrap: &Path,
-    node_id: BrokerId,
 ) -> Result<KafkaLogReplay, String> {
     let mut replay = match files.exists(log) {
-        true => read_log(files, log, node_id)?,
+        true => read_log(files, log)?,
         false => KafkaLogReplay::default(),
     };
     // Before a broker has run, the log may exist but contain only the voters.
     if replay.is_empty() && files.exists(bootstrap) {
-        read_snapshot(&mut replay, files, bootstrap, node_id)?;
+        read_snapshot(&mut replay, files, bootstrap)?;
     }
     Ok(replay)
 }
 
 /// Replays the latest snapshot and the segments after it, up to a torn tail if there is one.
-fn read_log(files: &Files, dir: &Path, node_id: BrokerId) -> Result<KafkaLogReplay, String> {
+fn read_log(files: &Files, dir: &Path) -> Result<KafkaLogReplay, String> {
     let entries = files.list(dir).map_err(|error| error_with_path(dir, &error))?;
     let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
     let snapshot = names.iter().rev().find_map(|name| {
@@ -117,33 +144,30 @@ fn read_log(files: &Files, dir: &Path, node_id: BrokerId) -> Result<KafkaLogRepl
     let mut replay = KafkaLogReplay::default();
     let mut next_offset = 0;
     if let Some((path, end)) = snapshot {
-        read_snapshot(&mut replay, files, &path, node_id)?;
+        read_snapshot(&mut replay, files, &path)?;
         next_offset = end;
     }
     let segments: Vec<PathBuf> =
         names.iter().filter(|name| name.ends_with(".log")).map(|name| dir.join(name)).collect();
     for (index, path) in segments.iter().enumerate() {
         let content = Bytes::from(files.read(path).map_err(|error| error_with_path(path, &error))?);
-        let valid_bytes = replay.replay_file(&content, Some(&mut next_offset), node_id);
+        let valid_bytes = replay.replay_file(&content, Some(&mut next_offset));
         let valid_bytes = valid_bytes.map_err(|error| error_with_path(path, &error))?;
         // A crash can only tear the last segment.
         if valid_bytes < content.len() && index + 1 < segments.len() {
             return Err(error_with_path(path, &format!("corrupt at byte {valid_bytes}")));
         }
     }
+    if let Ok(content) = files.read(&dir.join(QUORUM_STATE_FILE_NAME)) {
+        replay.quorum.apply_quorum_state(&content);
+    }
     Ok(replay)
 }
 
-fn read_snapshot(
-    replay: &mut KafkaLogReplay,
-    files: &Files,
-    path: &Path,
-    node_id: BrokerId,
-) -> Result<(), String> {
+fn read_snapshot(replay: &mut KafkaLogReplay, files: &Files, path: &Path) -> Result<(), String> {
     let content = Bytes::from(files.read(path).map_err(|error| error_with_path(path, &error))?);
-    let valid_bytes = replay
-        .replay_file(&content, None, node_id)
-        .map_err(|error| error_with_path(path, &error))?;
+    let valid_bytes =
+        replay.replay_file(&content, None).map_err(|error| error_with_path(path, &error))?;
     if valid_bytes < content.len() {
         return Err(error_with_path(path, &format!("corrupt at byte {valid_bytes}")));
     }

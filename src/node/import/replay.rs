@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use super::ImportedMetadata;
 use super::unsupported::UnsupportedMetadata;
-use crate::common::{BrokerId, Offset, varint};
+use super::voters::KafkaQuorum;
+use super::{CLUSTER_ADVICE, ImportedMetadata};
+use crate::common::{BrokerId, Offset};
 use crate::controller::{FEATURES, FeatureLevels, METADATA_FEATURE};
 use crate::metadata::{ConfigResourceType, Image};
 use crate::protocol::batch::{self, BatchHeader, compute_crc, records};
-use crate::protocol::records::control::{KRAFT_VOTERS, LEADER_CHANGE, control_type};
 use crate::protocol::records::metadata::{KafkaOnlyRecord, MetadataRecord};
 use crate::protocol::wire::DecodeError;
 
@@ -19,6 +19,7 @@ const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 #[derive(Default)]
 pub struct KafkaLogReplay {
     image: Image,
+    pub quorum: KafkaQuorum,
     unsupported: UnsupportedMetadata,
     /// The buffered records of a metadata transaction that has not ended yet (KIP-868).
     open_transaction: Option<Vec<KafkaLogRecord>>,
@@ -40,7 +41,6 @@ impl KafkaLogReplay {
         &mut self,
         content: &Bytes,
         mut next_offset: Option<&mut Offset>,
-        node_id: BrokerId,
     ) -> Result<usize, String> {
         let mut valid_bytes = 0;
         let mut batches = batch::batches(content);
@@ -59,7 +59,7 @@ impl KafkaLogReplay {
                 }
                 **next_offset = header.next_offset();
             }
-            self.replay_batch(&header, &bytes, node_id)?;
+            self.replay_batch(&header, &bytes)?;
         }
         // A valid batch after a bad one means corruption rather than a torn tail. The bad batch's
         // length may itself be corrupt, so search at every byte.
@@ -69,17 +69,13 @@ impl KafkaLogReplay {
         Ok(valid_bytes)
     }
 
-    fn replay_batch(
-        &mut self,
-        header: &BatchHeader,
-        bytes: &Bytes,
-        node_id: BrokerId,
-    ) -> Result<(), String> {
+    fn replay_batch(&mut self, header: &BatchHeader, bytes: &Bytes) -> Result<(), String> {
         for record in records(bytes) {
             let record = record.map_err(|error| error.to_string())?;
             let value = record.value.unwrap_or_default();
             if header.is_control() {
-                check_voters(&record.key.unwrap_or_default(), &value, node_id)?;
+                let applied = self.quorum.apply(&record.key.unwrap_or_default(), value);
+                applied.map_err(|error| error.to_string())?;
             } else {
                 self.replay_record(&value)?;
             }
@@ -125,23 +121,39 @@ impl KafkaLogReplay {
         self.image.features().next().is_none() && self.image.brokers().next().is_none()
     }
 
+    /// Whether Kafka has run on this log, as opposed to only formatting it.
+    pub fn is_used(&self) -> bool {
+        self.quorum.has_had_leader() || self.has_brokers_or_topics()
+    }
+
+    fn has_brokers_or_topics(&self) -> bool {
+        self.image.brokers().next().is_some() || !self.image.topics().is_empty()
+    }
+
+    /// Describes how the log shows that Kafka ran on other nodes than `node_id`, if it did.
+    fn describe_other_nodes(&self, node_id: BrokerId) -> Option<String> {
+        let other_broker = self.image.brokers().find(|broker| broker.id != node_id);
+        let other_voters = self.quorum.describe_other_voters(node_id).filter(|_| self.is_used());
+        other_voters.or_else(|| {
+            Some(format!("its cluster has other brokers, such as {}", other_broker?.id))
+        })
+    }
+
     /// Converts the replayed state into Ottla's initial metadata, or explains why it cannot.
     pub fn into_imported(self, node_id: BrokerId) -> Result<ImportedMetadata, String> {
+        if let Some(other_nodes) = self.describe_other_nodes(node_id) {
+            return Err(format!("{other_nodes}; {CLUSTER_ADVICE}"));
+        }
         if let Some(unsupported) = self.unsupported.describe_active(self.last_timestamp_ms) {
             return Err(format!("it has {unsupported}, which this version does not support"));
         }
         let levels = self.supported_feature_levels()?;
-        let is_formatted = levels.contains_key(METADATA_FEATURE);
-        if is_formatted && self.image.brokers().next().is_none() && self.image.topics().is_empty() {
-            return Ok(ImportedMetadata::Formatted(levels));
+        if levels.contains_key(METADATA_FEATURE) && !self.has_brokers_or_topics() {
+            let voters = self.quorum.into_initial_voters();
+            return Ok(ImportedMetadata::Formatted { levels, voters });
         }
         if self.image.broker(node_id).is_none() {
-            return Err(format!(
-                "no broker {node_id} is registered; it belongs to a controller-only node"
-            ));
-        }
-        if let Some(other) = self.image.brokers().find(|broker| broker.id != node_id) {
-            return Err(format!("its cluster has other brokers, such as {}", other.id));
+            return Err(format!("no broker {node_id} is registered; {CLUSTER_ADVICE}"));
         }
         self.check_configs()?;
         self.warn_about_unsupported_features(&levels);
@@ -213,28 +225,4 @@ fn starts_with_valid_batch(bytes: &[u8]) -> bool {
     BatchHeader::parse(bytes).is_ok_and(|header| {
         bytes.get(..header.size_bytes()).is_some_and(|batch| compute_crc(batch) == header.crc)
     })
-}
-
-/// Fails if a LeaderChange or Voters record lists any voter other than this node.
-///
-/// Both records start with a version, followed in LeaderChange by the leader id. Then comes the
-/// array of voters, each starting with its id.
-fn check_voters(key: &[u8], value: &[u8], node_id: BrokerId) -> Result<(), String> {
-    let prefix_bytes = match control_type(key) {
-        Some(LEADER_CHANGE) => 6,
-        Some(KRAFT_VOTERS) => 2,
-        _ => return Ok(()),
-    };
-    let mut rest = value.get(prefix_bytes..).unwrap_or_default();
-    let compact_length = varint::read_u32(&mut rest).unwrap_or_default();
-    let first_voter = rest.first_chunk().map(|id| i32::from_be_bytes(*id));
-    match (compact_length, first_voter) {
-        // A compact array length is the element count plus one.
-        (2, Some(id)) if id == node_id.0 => Ok(()),
-        (2, Some(id)) => Err(format!("its only controller is node {id}, this is node {node_id}")),
-        (compact_length, _) => {
-            let voters = compact_length.saturating_sub(1);
-            Err(format!("its quorum has {voters} controllers; only a single node can be imported"))
-        }
-    }
 }

@@ -5,7 +5,11 @@ use crate::common::Offset;
 use crate::env::SimFiles;
 use crate::machine::Record;
 use crate::protocol::batch::BatchBuilder;
+use crate::protocol::records::control::{
+    self, KRaftVersionRecord, LeaderChangeMessage, Voter, VoterKey, VotersRecord,
+};
 use crate::protocol::records::metadata::*;
+use crate::protocol::wire::MessageCodec;
 
 fn broker(id: i32) -> Vec<u8> {
     let record = RegisterBrokerRecord { broker_id: id, ..Default::default() };
@@ -58,10 +62,33 @@ fn config(kind: i8, resource: &str, name: &str, value: Option<&str>) -> Vec<u8> 
     encode(record.into())
 }
 
-fn control(kind: u8, body: &[u8]) -> Bytes {
+fn control(kind: i16, message: &impl MessageCodec) -> Bytes {
+    let mut value = bytes::BytesMut::new();
+    message.encode(&mut value, 0).unwrap();
     let mut builder = BatchBuilder::new(0).control();
-    builder.push(0, Some(&[0, 0, 0, kind]), Some(body), &[]);
+    builder.push(0, Some(&control::control_key(kind)), Some(&value), &[]);
     builder.build()
+}
+
+fn dynamic_quorum() -> Bytes {
+    control(control::KRAFT_VERSION, &KRaftVersionRecord { version: 0, k_raft_version: 1 })
+}
+
+/// A Voters record in which node `id` has directory `id` and listens on port 9093 of its host.
+fn voters(hosts: &[(i32, &str)]) -> Bytes {
+    let voter = |(id, host): &(i32, &str)| Voter {
+        voter_id: *id,
+        voter_directory_id: uuid::Uuid::from_u128(*id as u128),
+        endpoints: vec![control::Endpoint { name: "C".into(), host: (*host).into(), port: 9093 }],
+        ..Default::default()
+    };
+    let record = VotersRecord { version: 0, voters: hosts.iter().map(voter).collect() };
+    control(control::KRAFT_VOTERS, &record)
+}
+
+fn leader_change(ids: &[i32]) -> Bytes {
+    let voters = ids.iter().map(|id| VoterKey { voter_id: *id, ..Default::default() }).collect();
+    control(control::LEADER_CHANGE, &LeaderChangeMessage { voters, ..Default::default() })
 }
 
 fn batch(base: Offset, values: &[Vec<u8>]) -> Bytes {
@@ -76,9 +103,10 @@ fn import_log(log: &[u8]) -> Result<ImportedMetadata, String> {
     let dir = Path::new("/m");
     files.create_dir_all(dir).unwrap();
     files.write(&dir.join("00000000000000000000.log"), log).unwrap();
-    let replay = read_log(&files, dir, BrokerId(1));
+    let replay = read_log(&files, dir);
     let result = replay.and_then(|it| it.into_imported(BrokerId(1)));
-    result.map_err(|message| message.replace("`/m/00000000000000000000.log`: ", ""))
+    let shorten = |message: String| message.replace(CLUSTER_ADVICE, "advice");
+    result.map_err(|message| shorten(message).replace("`/m/00000000000000000000.log`: ", ""))
 }
 
 fn import_topic_names(log: &[u8]) -> Result<Vec<String>, String> {
@@ -118,8 +146,8 @@ fn unsupported_metadata_is_rejected_with_the_reason() {
         (vec![feature("metadata.version", 99)],                             Err("its metadata.version is 99; only 7 to 33 are supported")),
         (vec![feature("metadata.version", 30), password("a", 1)],           Err("it has 1 SCRAM credentials, which this version does not support")),
         (vec![broker(1), feature("metadata.version", 99)],                  Err("its metadata.version is 99; only 7 to 33 are supported")),
-        (vec![topic("t", 1)],                                               Err("no broker 1 is registered; it belongs to a controller-only node")),
-        (vec![broker(1), broker(2)],                                        Err("its cluster has other brokers, such as 2")),
+        (vec![topic("t", 1)],                                               Err("no broker 1 is registered; advice")),
+        (vec![broker(1), broker(2)],                                        Err("its cluster has other brokers, such as 2; advice")),
         (vec![broker(1), vec![1, 99, 0]],                                   Err("metadata record type 99 is not known")),
         // Unsupported metadata, still active or since removed.
         (vec![broker(1), acl(7)],                                           Err("it has 1 ACLs, which this version does not support")),
@@ -170,42 +198,76 @@ fn a_formatted_but_unused_directory_provides_the_feature_levels() {
     ];
     for (records, levels) in table {
         let actual = import_log(&batch(0, &records));
-        assert_eq!(actual, Ok(ImportedMetadata::Formatted(levels)), "{records:?}");
+        let voters = InitialVoters::Unspecified;
+        assert_eq!(actual, Ok(ImportedMetadata::Formatted { levels, voters }), "{records:?}");
     }
 }
 
 /// File names with their contents.
 type FileContents<'a> = &'a [(&'a str, &'a [u8])];
 
+const FIRST_CHECKPOINT: &str = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
+const FIRST_SEGMENT: &str = "__cluster_metadata-0/00000000000000000000.log";
+
+/// A file system with `contents` in the directory `/m`.
+fn files_with(contents: FileContents<'_>) -> Files {
+    let files = Files::Sim(SimFiles::default());
+    for (name, content) in contents {
+        let path = Path::new("/m").join(name);
+        files.create_dir_all(path.parent().unwrap()).unwrap();
+        files.write(&path, content).unwrap();
+    }
+    files
+}
+
+fn import_files(contents: FileContents<'_>) -> Result<Option<ImportedMetadata>, NodeError> {
+    let dirs = [("/m".into(), LogDirSummary::default())];
+    read_kafka_metadata(BrokerId(1), &files_with(contents), Path::new("/m"), &dirs)
+}
+
 #[test]
-fn the_bootstrap_checkpoint_of_any_kafka_version_is_found() {
-    let content = batch(0, &[feature("metadata.version", 30)]);
-    let levels: FeatureLevels = [("metadata.version", 30)].into();
-    let parent = Path::new("/m");
-    let first = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
-    // With `--standalone` before Kafka 4.4, the voters and the features are in separate files.
-    let voters = control(6, &[0, 0, 2, 0, 0, 0, 1, 0]);
-    let table: [(FileContents<'_>, bool); 4] = [
-        (&[("bootstrap.checkpoint", &content)], true),
-        (&[(first, &content)], true),
-        (&[(first, &voters), ("bootstrap.checkpoint", &content)], true),
-        (&[("other.checkpoint", &content)], false),
+fn the_formatting_of_any_kafka_version_tells_the_levels_and_the_voters() {
+    let features = batch(0, &[feature("metadata.version", 30)]);
+    let standalone = [dynamic_quorum(), voters(&[(1, "a")])].concat();
+    let pair = [dynamic_quorum(), voters(&[(1, "a"), (2, "::1")]), features.clone()].concat();
+    let joining = [dynamic_quorum(), features.clone()].concat();
+    let voter = |node_id: i32, address: &str| {
+        let directory_id = uuid::Uuid::from_u128(node_id as u128);
+        InitialVoter { node_id, directory_id, address: address.into() }
+    };
+    let listed = |voters| Some(InitialVoters::Listed(voters));
+    #[rustfmt::skip] // columns
+    let table: [(FileContents<'_>, Option<InitialVoters>); 6] = [
+        (&[("bootstrap.checkpoint", &features)], Some(InitialVoters::Unspecified)),
+        (&[(FIRST_CHECKPOINT, &features)],       Some(InitialVoters::Unspecified)),
+        (&[(FIRST_CHECKPOINT, &pair)],           listed(vec![voter(1, "a:9093"), voter(2, "[::1]:9093")])),
+        (&[(FIRST_CHECKPOINT, &joining)],        Some(InitialVoters::None)),
+        // Before Kafka 4.4, the voters and the features are in separate files.
+        (&[(FIRST_CHECKPOINT, &standalone), ("bootstrap.checkpoint", &features)], listed(vec![voter(1, "a:9093")])),
+        (&[("other.checkpoint", &features)],     None),
     ];
-    for (contents, is_found) in table {
-        let files = Files::Sim(SimFiles::default());
-        for (name, content) in contents {
-            let path = parent.join(name);
-            files.create_dir_all(path.parent().unwrap()).unwrap();
-            files.write(&path, content).unwrap();
-        }
-        let dirs = [(parent.to_owned(), LogDirSummary::default())];
-        let actual = read_kafka_metadata(BrokerId(1), &files, parent, &dirs).unwrap();
-        assert_eq!(
-            actual,
-            is_found.then(|| ImportedMetadata::Formatted(levels.clone())),
-            "{}",
-            contents[0].0
-        );
+    for (contents, voters) in table {
+        let levels: FeatureLevels = [("metadata.version", 30)].into();
+        let expected = voters.map(|voters| ImportedMetadata::Formatted { levels, voters });
+        assert_eq!(import_files(contents).unwrap(), expected);
+    }
+}
+
+#[test]
+fn a_broker_only_node_accepts_a_directory_that_kafka_only_formatted() {
+    let features = batch(0, &[feature("metadata.version", 30)]);
+    let used = [leader_change(&[9]), batch(1, &[broker(1)])].concat();
+    #[rustfmt::skip] // columns
+    let table: [(FileContents<'_>, bool); 5] = [
+        (&[("meta.properties", b"")],                                     true),
+        (&[("bootstrap.checkpoint", &features)],                          true),
+        (&[(FIRST_CHECKPOINT, &features), (FIRST_SEGMENT, b"")],          true),
+        (&[(FIRST_SEGMENT, &used)],                                       false),
+        (&[(FIRST_SEGMENT, &used), ("__ottla_metadata/quorum.log", b"")], true),
+    ];
+    for (index, (contents, is_accepted)) in table.into_iter().enumerate() {
+        let result = check_unused_by_kafka(&files_with(contents), Path::new("/m"));
+        assert_eq!(result.is_ok(), is_accepted, "row {index}: {result:?}");
     }
 }
 
@@ -243,18 +305,31 @@ fn corruption_in_the_middle_of_the_log_is_never_mistaken_for_its_end() {
 
 #[test]
 fn only_a_quorum_with_this_node_as_sole_voter_is_imported() {
-    let leader_change = |voters: &[u8]| control(2, &[&[0, 0, 0, 0, 0, 1], voters].concat());
-    let rest = batch(1, &[broker(1)]);
+    let metadata_version = feature("metadata.version", 30);
     #[rustfmt::skip] // columns
-    let table: [(&[u8], Option<&str>); 3] = [
-        (&[2, 0, 0, 0, 1, 0],                None),
-        (&[2, 0, 0, 0, 9, 0],                Some("its only controller is node 9, this is node 1")),
-        (&[3, 0, 0, 0, 1, 0, 0, 0, 0, 2, 0], Some("its quorum has 2 controllers; only a single node can be imported")),
+    let table = [
+        (leader_change(&[1]),           broker(1),        None),
+        (leader_change(&[9]),           broker(1),        Some("its only controller is node 9, this is node 1; advice")),
+        (leader_change(&[1, 2]),        broker(1),        Some("its quorum has 2 controllers; advice")),
+        (voters(&[(1, "a"), (2, "b")]), broker(1),        Some("its quorum has 2 controllers; advice")),
+        (leader_change(&[1, 2]),        metadata_version, Some("its quorum has 2 controllers; advice")),
     ];
-    for (voters, expected_error) in table {
-        let result = import_topic_names(&[&leader_change(voters)[..], &rest[..]].concat());
-        assert_eq!(result.err().as_deref(), expected_error, "{voters:?}");
+    for (quorum, record, expected_error) in table {
+        let result = import_log(&[quorum, batch(1, &[record])].concat());
+        assert_eq!(result.err().as_deref(), expected_error);
     }
+}
+
+#[test]
+fn a_snapshot_does_not_hide_the_other_voters_of_a_static_quorum() {
+    let snapshot = batch(0, &[broker(1)]);
+    let state = br#"{"leaderId":2,"leaderEpoch":4,"currentVoters":[{"voterId":1},{"voterId":2}]}"#;
+    let result = import_files(&[
+        ("__cluster_metadata-0/00000000000000000077-0000000004.checkpoint", &snapshot),
+        ("__cluster_metadata-0/quorum-state", state),
+    ]);
+    let message = result.unwrap_err().to_string();
+    assert!(message.contains("its quorum has 2 controllers; only a single node"), "{message}");
 }
 
 /// The fixtures are metadata logs of real nodes. They include a deleted topic, transactions,

@@ -1,0 +1,125 @@
+//! What Kafka's files say about the voters of its quorum.
+
+use bytes::Bytes;
+use serde::Deserialize;
+use uuid::Uuid;
+
+use crate::common::{BrokerId, format_address};
+use crate::protocol::records::control::{
+    self, KRaftVersionRecord, LeaderChangeMessage, Voter, VotersRecord,
+};
+use crate::protocol::wire::{DecodeError, MessageCodec};
+
+/// The first voters of a cluster, as chosen by the options of `kafka-storage format`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum InitialVoters {
+    /// The configuration names the voters. `--no-initial-controllers` also looks like this before
+    /// Kafka 4.4, where it leaves no trace.
+    Unspecified,
+    /// `--initial-controllers`, or `--standalone` for a list of one.
+    Listed(Vec<InitialVoter>),
+    /// `--no-initial-controllers`: the node is to join a cluster that others have founded.
+    None,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InitialVoter {
+    pub node_id: i32,
+    pub directory_id: Uuid,
+    /// The `host:port` of its first controller listener, or empty if it has none.
+    pub address: String,
+}
+
+impl From<&Voter> for InitialVoter {
+    fn from(voter: &Voter) -> Self {
+        let address = voter.endpoints.first().map(|it| format_address(&it.host, it.port));
+        Self {
+            node_id: voter.voter_id,
+            directory_id: voter.voter_directory_id,
+            address: address.unwrap_or_default(),
+        }
+    }
+}
+
+/// The file `quorum-state`, in which Kafka's node keeps the outcome of the last election.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct QuorumState {
+    leader_id: i32,
+    /// Only a static quorum lists its voters here.
+    #[serde(default)]
+    current_voters: Vec<QuorumStateVoter>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct QuorumStateVoter {
+    voter_id: i32,
+}
+
+/// The state built from the control records replayed so far.
+#[derive(Default)]
+pub struct KafkaQuorum {
+    is_dynamic: bool,
+    /// The voters of the latest Voters record, which only a dynamic quorum writes.
+    listed: Vec<InitialVoter>,
+    /// The latest voters that any source has named.
+    voter_ids: Vec<i32>,
+    has_had_leader: bool,
+}
+
+impl KafkaQuorum {
+    pub fn apply(&mut self, key: &[u8], mut value: Bytes) -> Result<(), DecodeError> {
+        let version = value.first_chunk().map_or(0, |bytes| i16::from_be_bytes(*bytes));
+        match control::control_type(key) {
+            Some(control::LEADER_CHANGE) => {
+                let voters = LeaderChangeMessage::decode(&mut value, version)?.voters;
+                self.voter_ids = voters.iter().map(|voter| voter.voter_id).collect();
+                self.has_had_leader = true;
+            }
+            Some(control::KRAFT_VERSION) => {
+                let record = KRaftVersionRecord::decode(&mut value, version)?;
+                self.is_dynamic = record.k_raft_version > 0;
+            }
+            Some(control::KRAFT_VOTERS) => {
+                let voters = VotersRecord::decode(&mut value, version)?.voters;
+                self.voter_ids = voters.iter().map(|voter| voter.voter_id).collect();
+                self.listed = voters.iter().map(InitialVoter::from).collect();
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Falls back on the content of `quorum-state` if no record has named the voters. That happens
+    /// in a static quorum whose last election is older than its last snapshot.
+    pub fn apply_quorum_state(&mut self, content: &[u8]) {
+        let Ok(state) = serde_json::from_slice::<QuorumState>(content) else { return };
+        if self.voter_ids.is_empty() {
+            self.voter_ids = state.current_voters.iter().map(|voter| voter.voter_id).collect();
+        }
+        self.has_had_leader |= state.leader_id >= 0;
+    }
+
+    pub fn has_had_leader(&self) -> bool {
+        self.has_had_leader
+    }
+
+    /// Describes the quorum if it has any voter other than `node_id`.
+    pub fn describe_other_voters(&self, node_id: BrokerId) -> Option<String> {
+        match self.voter_ids[..] {
+            [] => None,
+            [id] if id == node_id.0 => None,
+            [id] => Some(format!("its only controller is node {id}, this is node {node_id}")),
+            _ => Some(format!("its quorum has {} controllers", self.voter_ids.len())),
+        }
+    }
+
+    pub fn into_initial_voters(self) -> InitialVoters {
+        match (self.listed.is_empty(), self.is_dynamic) {
+            (false, _) => InitialVoters::Listed(self.listed),
+            (true, true) => InitialVoters::None,
+            (true, false) => InitialVoters::Unspecified,
+        }
+    }
+}
