@@ -29,6 +29,7 @@ type Levels<'a> = BTreeMap<&'a str, i16>;
 pub struct BootstrapMetadata {
     pub version: MetadataVersion,
     pub voters: Vec<Voter>,
+    /// Whether one of the options for a dynamic quorum applies.
     is_dynamic_quorum: bool,
     records: Vec<FeatureLevelRecord>,
 }
@@ -40,12 +41,14 @@ impl BootstrapMetadata {
         let release = options.release_version.as_deref();
         let version = metadata_version(release, levels.remove(METADATA_VERSION))?;
         let voters = voters(options, config)?;
-        let is_dynamic_quorum = config.node.controller_quorum_voters.is_empty();
+        let is_static = !config.node.controller_quorum_voters.is_empty();
+        let is_dynamic_quorum =
+            !voters.is_empty() || (options.no_initial_controllers && !is_static);
         check_levels(&levels, version)?;
         for feature in FEATURES.iter().filter(|feature| feature.name != KRAFT_VERSION) {
             levels.entry(feature.name).or_insert(feature.default_level(version));
         }
-        check_kraft_version(levels.remove(KRAFT_VERSION), is_dynamic_quorum)?;
+        check_kraft_version(levels.remove(KRAFT_VERSION), !is_static)?;
         levels.retain(|_, level| *level > 0);
         let records = std::iter::once((METADATA_VERSION, version.level()))
             .chain(levels)
@@ -179,7 +182,9 @@ fn voters(options: &FormatOptions, config: &BrokerConfig) -> ToolResult<Vec<Vote
         });
         return Ok(vec![voter(config.node.node_id, random_uuid(), endpoint)]);
     }
-    let is_kafka_controller = listener.is_some() && config.is_explicit("process.roles");
+    let is_kafka_controller = config.node.has_controller_role()
+        && listener.is_some()
+        && config.is_explicit("process.roles");
     if is_kafka_controller && !is_static && !options.no_initial_controllers {
         return Err(ToolError::message(
             "Because controller.quorum.voters is not set on this controller, you must specify one \

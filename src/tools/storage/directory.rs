@@ -72,7 +72,7 @@ impl Directory {
     pub fn format(
         &self,
         meta: &MetaProperties,
-        checkpoint: &BootstrapCheckpoint,
+        checkpoint: Option<&BootstrapCheckpoint>,
     ) -> io::Result<()> {
         let files = Files::Real;
         files.create_dir_all(&self.path)?;
@@ -80,7 +80,7 @@ impl Directory {
         if self.content()? != DirectoryContent::Empty {
             return Err(io::Error::other("another process has begun to use the directory"));
         }
-        if self.has_metadata {
+        if let Some(checkpoint) = checkpoint {
             let log = self.path.join("__cluster_metadata-0");
             let content = checkpoint.encode(jiff::Timestamp::now().as_millisecond());
             files.create_dir_all(&log)?;

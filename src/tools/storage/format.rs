@@ -75,7 +75,9 @@ pub fn run(options: &FormatOptions, config: &BrokerConfig, out: &mut Output) -> 
         let version = bootstrap.version;
         writeln!(out, "Formatting {kind} directory {directory} with metadata.version {version}.")?;
         let meta = MetaProperties { directory_id: Some(id), ..identity.clone() };
-        directory.format(&meta, &checkpoint).map_err(|error| {
+        let checkpoint =
+            (directory.has_metadata && config.node.has_controller_role()).then_some(&checkpoint);
+        directory.format(&meta, checkpoint).map_err(|error| {
             ToolError::message(format!(
                 "Error while writing meta.properties file {directory}: {error}"
             ))
