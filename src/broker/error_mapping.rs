@@ -193,11 +193,19 @@ pub fn controller_code(error: &ControllerError) -> ErrorCode {
         ControllerError::Request(_) => ErrorCode::InvalidRequest,
         ControllerError::TooLarge(_) => ErrorCode::PolicyViolation,
         ControllerError::Feature(_) => ErrorCode::InvalidUpdateVersion,
+        ControllerError::Registration(_) => ErrorCode::InvalidRegistration,
         ControllerError::Broker(error) => match error {
             BrokerRequestError::DuplicateRegistration => ErrorCode::DuplicateBrokerRegistration,
-            BrokerRequestError::UnsupportedFeature { .. } => ErrorCode::UnsupportedVersion,
-            BrokerRequestError::StaleEpoch { .. } => ErrorCode::StaleBrokerEpoch,
-            BrokerRequestError::NotRegistered(_) => ErrorCode::BrokerIdNotRegistered,
+            BrokerRequestError::UnsupportedFeature { .. }
+            | BrokerRequestError::MetadataVersionTooOld(_) => ErrorCode::UnsupportedVersion,
+            BrokerRequestError::StaleEpoch { .. } | BrokerRequestError::NotRegistered(_) => {
+                ErrorCode::StaleBrokerEpoch
+            }
+            BrokerRequestError::UnknownBroker(_) | BrokerRequestError::UnknownNode(_) => {
+                ErrorCode::BrokerIdNotRegistered
+            }
+            BrokerRequestError::UnknownController(_) => ErrorCode::ControllerIdNotRegistered,
+            BrokerRequestError::RegistrationInProgress => ErrorCode::RequestTimedOut,
             BrokerRequestError::ProducerIdsExhausted => ErrorCode::UnknownServerError,
         },
     }

@@ -4,16 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::bootstrap::{ELR_FEATURE, MIN_ISR};
 use super::brokers::ControllerSoftState;
-use super::config::ProposedConfigs;
+use super::config::{ConfigRules, ProposedConfigs};
+use super::config_rules::KafkaConfigRules;
 use super::cordon::{self, CORDONED_LOG_DIRS, supports_cordons};
 use super::create_topics::CONFIG_VALUE_BYTES_MAX;
-use super::error::{ControllerError, InvalidConfigError, InvalidRequestError, SizeLimitError};
+use super::error::{
+    BrokerRequestError, ControllerError, InvalidConfigError, InvalidRequestError, SizeLimitError,
+};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::{
     AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, NewConfigs, Recipient,
     ReplaceConfigsParams,
 };
 use super::topic_name::check_topic_name;
+use crate::common::BrokerId;
+use crate::config::BrokerConfig;
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord};
 
@@ -56,8 +61,9 @@ impl ControllerRequest for AlterConfigsParams {
         _soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
-        let build_records =
-            |resource: &ConfigEdits| incremental_records(image, resource, self.recipient, cx);
+        let build_records = |resource: &ConfigEdits| {
+            incremental_records(image, resource, self.recipient, &*cx.inputs.rules)
+        };
         plan_resources(&self.resources, build_records, self.validate_only, cx)
     }
 }
@@ -71,22 +77,10 @@ impl ControllerRequest for ReplaceConfigsParams {
         _soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
-        let to_edits = |resource: &NewConfigs| ConfigEdits {
-            kind: resource.kind,
-            name: resource.name.clone(),
-            edits: resource
-                .configs
-                .iter()
-                .map(|(key, value)| ConfigEdit {
-                    key: key.clone(),
-                    operation: 0,
-                    value: value.clone(),
-                })
-                .collect(),
+        let resources: Vec<_> = self.resources.iter().map(NewConfigs::to_edits).collect();
+        let build_records = |resource: &ConfigEdits| {
+            replacement_records(image, resource, self.recipient, &*cx.inputs.rules)
         };
-        let resources: Vec<_> = self.resources.iter().map(to_edits).collect();
-        let build_records =
-            |resource: &ConfigEdits| replacement_records(image, resource, self.recipient, cx);
         plan_resources(&resources, build_records, self.validate_only, cx)
     }
 }
@@ -131,39 +125,88 @@ fn incremental_records(
     image: &Image,
     request: &ConfigEdits,
     recipient: Recipient,
-    cx: &ControllerContext<'_>,
+    rules: &dyn ConfigRules,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
     let operations = request.parse_operations()?;
-    let resource = resolve_resource(request, recipient)?;
+    let resource = resolve_resource(image, request, recipient)?;
     let overrides =
         image.configs(&resource).map(|overrides| (**overrides).clone()).unwrap_or_default();
     let mut draft = ConfigDraft { overrides: overrides.clone(), ..ConfigDraft::default() };
     for (edit, operation) in request.edits.iter().zip(operations) {
-        draft.apply(&resource, edit, operation, cx)?;
+        draft.apply(&resource, edit, operation, rules)?;
     }
-    draft.into_records(image, &resource, &overrides, recipient, cx)
+    draft.into_records(image, &resource, &overrides, recipient, rules)
 }
 
 fn replacement_records(
     image: &Image,
     request: &ConfigEdits,
     recipient: Recipient,
-    cx: &ControllerContext<'_>,
+    rules: &dyn ConfigRules,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
     request.parse_operations()?;
-    let resource = resolve_resource(request, recipient)?;
+    let resource = resolve_resource(image, request, recipient)?;
     let overrides =
         image.configs(&resource).map(|overrides| (**overrides).clone()).unwrap_or_default();
     let mut draft = ConfigDraft::default();
     for edit in &request.edits {
-        draft.apply(&resource, edit, ConfigOperation::Set, cx)?;
+        draft.apply(&resource, edit, ConfigOperation::Set, rules)?;
     }
     let removed_keys = overrides.keys().filter(|key| !draft.overrides.contains_key(*key)).cloned();
     draft.deleted_keys = removed_keys.collect();
-    draft.into_records(image, &resource, &overrides, recipient, cx)
+    draft.into_records(image, &resource, &overrides, recipient, rules)
+}
+
+impl NewConfigs {
+    /// See [`ConfigEdits::check_on_broker`].
+    ///
+    /// # Errors
+    /// What the controller would respond if it ran on this broker.
+    pub fn check_on_broker(
+        &self,
+        image: &Image,
+        config: &BrokerConfig,
+    ) -> Result<(), ControllerError> {
+        check_on_broker(&self.to_edits(), image, config, replacement_records)
+    }
+
+    fn to_edits(&self) -> ConfigEdits {
+        let edits = self.configs.iter().map(|(key, value)| ConfigEdit {
+            key: key.clone(),
+            operation: 0,
+            value: value.clone(),
+        });
+        ConfigEdits { kind: self.kind, name: self.name.clone(), edits: edits.collect() }
+    }
+}
+
+fn check_on_broker<T>(
+    request: &ConfigEdits,
+    image: &Image,
+    config: &BrokerConfig,
+    plan: impl Fn(&Image, &ConfigEdits, Recipient, &dyn ConfigRules) -> Result<T, ControllerError>,
+) -> Result<(), ControllerError> {
+    if request.kind != ConfigResourceType::Broker as i8 {
+        return Ok(());
+    }
+    let recipient = Recipient::Broker(BrokerId(config.node.node_id));
+    plan(image, request, recipient, &KafkaConfigRules::new(config.clone())).map(drop)
 }
 
 impl ConfigEdits {
+    /// Validates a change of broker settings against the `config` of the broker that is about to
+    /// forward it, which the controller does not know. Other resources always pass.
+    ///
+    /// # Errors
+    /// What the controller would respond if it ran on this broker.
+    pub fn check_on_broker(
+        &self,
+        image: &Image,
+        config: &BrokerConfig,
+    ) -> Result<(), ControllerError> {
+        check_on_broker(self, image, config, incremental_records)
+    }
+
     /// Returns the operation of each edit.
     ///
     /// # Errors
@@ -193,21 +236,30 @@ impl ConfigEdits {
 
 /// Resolves the resource that `request` names and checks that it can be altered via `recipient`.
 fn resolve_resource(
+    image: &Image,
     request: &ConfigEdits,
     recipient: Recipient,
 ) -> Result<ConfigResource, ControllerError> {
-    let (Recipient::Broker(recipient) | Recipient::Controller(recipient)) = recipient;
     let name = request.name.as_str();
     let kind = ConfigResourceType::from_number(request.kind)
         .ok_or(InvalidRequestError::UnknownResource(request.kind))?;
     match kind {
-        ConfigResourceType::Broker if !name.is_empty() => match parse_node_id(name)? {
-            received if received == recipient.0 => Ok(ConfigResource::broker(recipient)),
-            received => {
-                Err(InvalidRequestError::UnexpectedBrokerId { expected: recipient, received }
-                    .into())
+        ConfigResourceType::Broker if !name.is_empty() => {
+            let id = BrokerId(parse_node_id(name)?);
+            let is_registered = image.broker(id).is_some() || image.controller(id).is_some();
+            match recipient {
+                Recipient::Broker(own) | Recipient::Controller(own) if own == id => {}
+                Recipient::Broker(expected) => {
+                    let received = id.0;
+                    return Err(
+                        InvalidRequestError::UnexpectedBrokerId { expected, received }.into()
+                    );
+                }
+                _ if is_registered => {}
+                _ => return Err(BrokerRequestError::UnknownNode(id).into()),
             }
-        },
+            Ok(ConfigResource::broker(id))
+        }
         // Log levels are not metadata; only the broker that received the request can change them.
         ConfigResourceType::BrokerLogger => {
             Err(InvalidRequestError::UnknownResource(request.kind).into())
@@ -247,7 +299,7 @@ impl ConfigDraft {
         resource: &ConfigResource,
         edit: &ConfigEdit,
         operation: ConfigOperation,
-        cx: &ControllerContext<'_>,
+        rules: &dyn ConfigRules,
     ) -> Result<(), ControllerError> {
         let key = edit.key.clone();
         let Some(operand) = edit.value.as_deref().filter(|_| operation != ConfigOperation::Delete)
@@ -259,7 +311,7 @@ impl ConfigDraft {
         let value = match operation {
             ConfigOperation::Set | ConfigOperation::Delete => operand.to_owned(),
             ConfigOperation::Append | ConfigOperation::Subtract => {
-                let default = cx.inputs.rules.list_default(resource.kind, &key);
+                let default = rules.list_default(resource.kind, &key);
                 let default = default.ok_or_else(|| not_a_list_error(resource, edit, operation))?;
                 let current = self.overrides.get(&key).unwrap_or(&default);
                 edit_list(current, operand, operation)
@@ -280,7 +332,7 @@ impl ConfigDraft {
         resource: &ConfigResource,
         before: &Configs,
         recipient: Recipient,
-        cx: &ControllerContext<'_>,
+        rules: &dyn ConfigRules,
     ) -> Result<Vec<MetadataRecord>, ControllerError> {
         if resource.kind == ConfigResourceType::Topic {
             if resource.name.is_empty() {
@@ -299,9 +351,20 @@ impl ConfigDraft {
                 cordon::check_direct_change(before, &self.overrides)?;
             }
         }
-        let proposed =
-            ProposedConfigs { settings: &self.overrides, set_keys: &self.set_keys, image };
-        cx.inputs.rules.validate(resource, &proposed)?;
+        let is_for_other_node = match recipient {
+            Recipient::Broker(_) => false,
+            Recipient::Controller(id) => {
+                !resource.name.is_empty() && *resource != ConfigResource::broker(id)
+            }
+            Recipient::Forwarded => true,
+        };
+        let proposed = ProposedConfigs {
+            settings: &self.overrides,
+            set_keys: &self.set_keys,
+            image,
+            is_for_other_node,
+        };
+        rules.validate(resource, &proposed)?;
         self.check_min_isr(image, resource)?;
         if resource.kind == ConfigResourceType::Topic && image.topic(&resource.name).is_none() {
             return Err(ControllerError::NoTopicToConfigure(resource.name.clone()));

@@ -4,9 +4,10 @@ use uuid::Uuid;
 
 use super::brokers::{ControllerSoftState, check_broker_epoch};
 use super::election::LeaderElection;
-use super::error::ControllerError;
-use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
+use super::error::{ControllerError, SizeLimitError};
+use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
 use super::request::AssignDirectoriesParams;
+use crate::machine::Decision;
 use crate::metadata::{Image, PartitionRegistration};
 use crate::protocol::records::metadata::PartitionChangeRecord;
 
@@ -21,12 +22,14 @@ impl ControllerRequest for AssignDirectoriesParams {
         _soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
-        if let Err(error) = check_broker_epoch(image, self.broker, self.broker_epoch) {
-            return ControllerResult::from_error(error);
+        let registered_dirs = match check_broker_epoch(image, self.broker, self.broker_epoch) {
+            Ok(broker) => &broker.log_dirs,
+            Err(error) => return ControllerResult::from_error(error),
+        };
+        if self.replicas.len() > Decision::<Controller>::RECORDS_MAX {
+            return ControllerResult::from_error(SizeLimitError::Batch);
         }
-        let registered_dirs =
-            image.broker(self.broker).map_or(&[] as &[Uuid], |broker| &broker.log_dirs);
-        let election = LeaderElection { image, rules: &*cx.inputs.rules };
+        let election = LeaderElection::new(image, cx);
         let mut records = Vec::new();
         let mut assigned_count = 0;
         for (topic, index, directory) in &self.replicas {

@@ -62,12 +62,13 @@ pub fn default_feature_levels() -> FeatureLevels {
     FEATURES.iter().map(|feature| (feature.name, feature.default_level)).collect()
 }
 
-/// Returns the first records of a new single-node cluster, starting at offset 0. The last one
-/// registers `broker`, already unfenced.
+/// Returns the first records of a new cluster, starting at offset 0.
+/// - `broker`: the founder's own broker, if it is the whole cluster. The last record registers it,
+///   already unfenced.
 /// - `min_insync_replicas`: the static value. With eligible leader replicas (KIP-966) all brokers
 ///   must agree on it, so it becomes the cluster-wide dynamic default, as in Kafka.
 pub fn bootstrap(
-    broker: &RegisterBrokerParams,
+    broker: Option<&RegisterBrokerParams>,
     min_insync_replicas: i32,
     levels: &FeatureLevels,
 ) -> Vec<MetadataRecord> {
@@ -81,19 +82,10 @@ pub fn bootstrap(
     if levels.get(ELR_FEATURE).is_some_and(|level| *level > 0) {
         records.push(min_isr_record("", Some(min_insync_replicas.to_string())));
     }
-    let registration = BrokerRegistration {
-        id: broker.id,
-        epoch: records.len() as Offset,
-        incarnation_id: broker.incarnation_id,
-        endpoints: broker.endpoints.clone(),
-        features: broker.features.clone(),
-        rack: broker.rack.as_deref().map(Into::into),
-        is_fenced: false,
-        in_controlled_shutdown: false,
-        log_dirs: broker.log_dirs.clone(),
-        cordoned_log_dirs: Some(Vec::new()),
-    };
-    records.push(registration.to_record().into());
+    if let Some(broker) = broker {
+        let registration = broker.to_registration(records.len() as Offset);
+        records.push(BrokerRegistration { is_fenced: false, ..registration }.to_record().into());
+    }
     records
 }
 

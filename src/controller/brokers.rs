@@ -1,359 +1,199 @@
-//! The broker lifecycle: registration, heartbeats, fencing, controlled shutdown and unregistration.
+//! The life of a registered broker: heartbeats, fencing, controlled shutdown and unregistration.
+//!
+//! Each event writes the broker's own record first. What follows from it for the partitions is a
+//! function of the image ([`LeaderElection::pending_changes`]), so the changes that exceed the
+//! batch are left to a timer, and a new active controller finds them by itself.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-
-use super::election::{LeaderElection, is_reserved_directory};
-use super::error::{BrokerRequestError, ControllerError, InvalidRequestError};
+use super::election::LeaderElection;
+use super::error::{BrokerRequestError, ControllerError};
 use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
-use super::request::{
-    BrokerHeartbeatParams, BrokerHeartbeatResult, RegisterBrokerParams, RegisterBrokerResult,
-    UnregisterBrokerParams,
-};
-use crate::common::BrokerId;
-use crate::env::Instant;
+use super::request::{BrokerHeartbeatParams, BrokerHeartbeatResult, UnregisterBrokerParams};
+use super::sessions::BrokerSessions;
+use crate::common::{BrokerId, Offset};
 use crate::machine::Decision;
 use crate::metadata::{BrokerRegistration, Image};
 use crate::protocol::records::metadata::{
-    BrokerRegistrationChangeRecord, FenceBrokerRecord, MetadataRecord, UnfenceBrokerRecord,
-    UnregisterBrokerRecord,
+    BrokerRegistrationChangeRecord, FenceBrokerRecord, MetadataRecord, PartitionChangeRecord,
+    UnfenceBrokerRecord, UnregisterBrokerRecord,
 };
 
 /// The most partition changes in one decision, leaving space for the accompanying broker records.
-pub(super) const PARTITION_CHANGES_MAX: usize = Decision::<Controller>::RECORDS_MAX - 10;
+const PARTITION_CHANGES_MAX: usize = Decision::<Controller>::RECORDS_MAX - 10;
 
-/// Broker sessions. They are not replicated: a new leader restarts every session timeout.
+/// What the active controller knows beyond the metadata log.
 #[derive(Debug, Default)]
 pub struct ControllerSoftState {
-    sessions: BTreeMap<BrokerId, BrokerSession>,
-    /// Brokers that are down and may still have partitions to hand over, which can take several
-    /// decisions.
-    pending_handover: BTreeSet<BrokerId>,
-    /// The latest value of `broker.session.timeout.ms`, or `None` if sessions never expire.
-    session_timeout: Option<Duration>,
+    pub(super) sessions: BrokerSessions,
+    /// Whether the image may have pending partition changes.
+    pub(super) is_unsettled: bool,
 }
 
-#[derive(Debug, Clone, Copy)]
-struct BrokerSession {
-    broker_epoch: i64,
-    deadline: Instant,
-    /// The highest metadata offset that the broker has reported as applied.
-    metadata_offset: i64,
-    /// During controlled shutdown, the end offset of the records that moved the broker's
-    /// leaderships.
-    shutdown_offset: Option<i64>,
+/// As many partition changes as fit in one decision.
+pub(super) struct ChangeBatch {
+    pub records: Vec<MetadataRecord>,
+    pub has_more: bool,
+}
+
+impl ChangeBatch {
+    pub fn take_from(mut changes: impl Iterator<Item = PartitionChangeRecord>) -> Self {
+        let records = changes.by_ref().take(PARTITION_CHANGES_MAX).map(Into::into).collect();
+        Self { records, has_more: changes.next().is_some() }
+    }
 }
 
 impl ControllerSoftState {
     pub(super) fn new(image: &Image, cx: &ControllerContext<'_>) -> Self {
-        let mut soft = Self { session_timeout: cx.inputs.session_timeout, ..Self::default() };
-        for broker in image.alive_brokers() {
-            soft.renew_session(broker.id, broker.epoch, cx);
-        }
-        soft
+        Self { sessions: BrokerSessions::new(image, cx), is_unsettled: true }
     }
 
-    fn renew_session(
+    /// Returns `record`, which changes a broker, and the first partition changes that it causes.
+    pub(super) fn change_broker(
         &mut self,
-        id: BrokerId,
-        broker_epoch: i64,
+        image: &Image,
+        record: impl Into<MetadataRecord>,
         cx: &ControllerContext<'_>,
-    ) -> &mut BrokerSession {
-        self.session_timeout = cx.inputs.session_timeout;
-        let new_session = BrokerSession {
-            broker_epoch,
-            deadline: cx.now,
-            metadata_offset: -1,
-            shutdown_offset: None,
+    ) -> Vec<MetadataRecord> {
+        let record = record.into();
+        let mut after = image.clone();
+        after.apply_record(&record);
+        let changes = ChangeBatch::take_from(LeaderElection::new(&after, cx).pending_changes());
+        self.is_unsettled |= changes.has_more;
+        std::iter::once(record).chain(changes.records).collect()
+    }
+
+    /// Returns the next pending partition changes. A partition can need several in turn, so the
+    /// image is settled only when there are none.
+    pub(super) fn settle(
+        &mut self,
+        image: &Image,
+        cx: &ControllerContext<'_>,
+    ) -> Vec<MetadataRecord> {
+        let changes = ChangeBatch::take_from(LeaderElection::new(image, cx).pending_changes());
+        self.is_unsettled = !changes.records.is_empty();
+        changes.records
+    }
+
+    /// Fences a broker whose session has expired.
+    pub(super) fn fence_stale_broker(
+        &mut self,
+        image: &Image,
+        id: BrokerId,
+        cx: &ControllerContext<'_>,
+    ) -> Vec<MetadataRecord> {
+        let Some(broker) = image.broker(id).filter(|broker| !broker.is_fenced) else {
+            return Vec::new();
         };
-        let session = self.sessions.entry(id).or_insert(new_session);
-        if session.broker_epoch != broker_epoch {
-            *session = new_session;
-        }
-        session.deadline = cx.now + self.session_timeout.unwrap_or_default();
-        session
-    }
-
-    fn has_valid_session(&self, broker: &BrokerRegistration, cx: &ControllerContext<'_>) -> bool {
-        let session = self.sessions.get(&broker.id);
-        cx.inputs.session_timeout.is_some()
-            && session.is_some_and(|session| {
-                session.broker_epoch == broker.epoch && cx.now < session.deadline
-            })
-    }
-
-    /// Removes expired sessions. Returns the brokers that must be fenced or still have partitions
-    /// to hand over.
-    pub(super) fn expire_sessions(&mut self, image: &Image, now: Instant) -> Vec<BrokerId> {
-        if self.session_timeout.is_some() {
-            let is_expired = |id: &BrokerId| {
-                self.sessions.get(id).is_some_and(|session| session.deadline <= now)
-            };
-            let expired = image.alive_brokers().map(|broker| broker.id).filter(is_expired);
-            self.pending_handover.extend(expired);
-            self.sessions.retain(|_, session| now < session.deadline);
-        }
-        self.pending_handover.iter().copied().collect()
-    }
-
-    /// When the next session expires, or a time in the past while a handover is pending.
-    pub(super) fn next_deadline(&self) -> Option<Instant> {
-        if !self.pending_handover.is_empty() {
-            return Some(Instant::default());
-        }
-        self.session_timeout
-            .and_then(|_| self.sessions.values().map(|session| session.deadline).min())
+        let timeout = cx.inputs.session_timeout;
+        tracing::warn!(broker = id.0, ?timeout, "fencing a broker that sends no heartbeats");
+        self.change_broker(image, fence_record(broker), cx)
     }
 }
 
-/// Checks that `broker_epoch` is the epoch of the broker's current registration.
+pub(super) fn fence_record(broker: &BrokerRegistration) -> MetadataRecord {
+    FenceBrokerRecord { id: broker.id.0, epoch: broker.epoch }.into()
+}
+
+/// Returns the broker's current registration if `broker_epoch` is its epoch.
 pub(super) fn check_broker_epoch(
     image: &Image,
     id: BrokerId,
     broker_epoch: i64,
-) -> Result<(), BrokerRequestError> {
-    match image.broker(id).map(|broker| broker.epoch) {
+) -> Result<&BrokerRegistration, BrokerRequestError> {
+    match image.broker(id) {
         None => Err(BrokerRequestError::NotRegistered(id)),
-        Some(expected) if expected != broker_epoch => {
-            Err(BrokerRequestError::StaleEpoch { expected, actual: broker_epoch })
+        Some(broker) if broker.epoch != broker_epoch => {
+            Err(BrokerRequestError::StaleEpoch { expected: broker.epoch, actual: broker_epoch })
         }
-        Some(_) => Ok(()),
+        Some(broker) => Ok(broker),
     }
-}
-
-impl ControllerRequest for RegisterBrokerParams {
-    type Response = Result<RegisterBrokerResult, ControllerError>;
-
-    fn plan(
-        &self,
-        image: &Image,
-        soft: &mut ControllerSoftState,
-        cx: &ControllerContext<'_>,
-    ) -> ControllerResult<Self::Response> {
-        if let Err(error) = check_registration(image, soft, self, cx) {
-            return ControllerResult::from_error(error);
-        }
-        let previous = image.broker(self.id);
-        let same_incarnation =
-            previous.filter(|existing| existing.incarnation_id == self.incarnation_id);
-        let broker = BrokerRegistration {
-            id: self.id,
-            epoch: same_incarnation.map_or(cx.position.0, |existing| existing.epoch),
-            incarnation_id: self.incarnation_id,
-            endpoints: self.endpoints.clone(),
-            features: self.features.clone(),
-            rack: self.rack.as_deref().map(Into::into),
-            is_fenced: !self.is_caught_up
-                && same_incarnation.is_none_or(|existing| existing.is_fenced),
-            in_controlled_shutdown: same_incarnation
-                .is_some_and(|existing| existing.in_controlled_shutdown),
-            log_dirs: self.log_dirs.clone(),
-            cordoned_log_dirs: self.is_caught_up.then(Vec::new),
-        };
-        let mut records = vec![MetadataRecord::from(broker.to_record())];
-        if let (None, Some(previous)) = (same_incarnation, previous) {
-            let is_unclean = self.previous_broker_epoch != previous.epoch;
-            let election = LeaderElection { image, rules: &*cx.inputs.rules };
-            if !self.is_caught_up {
-                let changes =
-                    election.on_broker_down(self.id, is_unclean).take(PARTITION_CHANGES_MAX);
-                records.extend(changes.map(MetadataRecord::from));
-                soft.pending_handover.insert(self.id);
-            } else {
-                let changes = election
-                    .on_broker_restarted(self.id, &self.log_dirs)
-                    .take(PARTITION_CHANGES_MAX);
-                records.extend(changes.map(MetadataRecord::from));
-            }
-        }
-        soft.renew_session(self.id, broker.epoch, cx);
-        ControllerResult {
-            records,
-            response: Ok(RegisterBrokerResult { broker_epoch: broker.epoch }),
-        }
-    }
-}
-
-fn check_registration(
-    image: &Image,
-    soft: &ControllerSoftState,
-    request: &RegisterBrokerParams,
-    cx: &ControllerContext<'_>,
-) -> Result<(), ControllerError> {
-    if let Some(previous) = image.broker(request.id)
-        && previous.incarnation_id != request.incarnation_id
-        && !previous.in_controlled_shutdown
-        && soft.has_valid_session(previous, cx)
-    {
-        return Err(BrokerRequestError::DuplicateRegistration.into());
-    }
-    if request.log_dirs.is_empty() {
-        return Err(InvalidRequestError::NoDirectories.into());
-    }
-    for (index, dir) in request.log_dirs.iter().enumerate() {
-        if is_reserved_directory(*dir) {
-            return Err(InvalidRequestError::ReservedDirectory.into());
-        }
-        if request.log_dirs[..index].contains(dir) {
-            return Err(InvalidRequestError::DuplicateDirectory.into());
-        }
-    }
-    for (name, level) in image.features() {
-        let range = request.features.iter().find(|range| range.name == *name);
-        let (min, max) = range.map_or((0, 0), |range| (range.min, range.max));
-        if !(min..=max).contains(&level) {
-            let feature = name.to_string();
-            return Err(BrokerRequestError::UnsupportedFeature { feature, level, min, max }.into());
-        }
-    }
-    Ok(())
 }
 
 impl ControllerRequest for BrokerHeartbeatParams {
     type Response = Result<BrokerHeartbeatResult, ControllerError>;
 
+    /// Only a heartbeat that changes the broker's state looks at the partitions.
     fn plan(
         &self,
         image: &Image,
         soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
-        if let Err(error) = check_broker_epoch(image, self.id, self.broker_epoch) {
-            return ControllerResult::from_error(error);
-        }
-        let Some(broker) = image.broker(self.id) else {
-            return ControllerResult::from_error(BrokerRequestError::NotRegistered(self.id));
+        let broker = match check_broker_epoch(image, self.id, self.broker_epoch) {
+            Ok(broker) => broker,
+            Err(error) => return ControllerResult::from_error(error),
         };
-        let session = soft.renew_session(self.id, self.broker_epoch, cx);
-        session.metadata_offset = session.metadata_offset.max(self.metadata_offset);
+        soft.sessions.renew(self.id, self.metadata_offset, cx);
         // A broker is caught up once it has applied its own registration record, whose offset is
         // the broker epoch.
         let is_caught_up = self.metadata_offset >= broker.epoch;
-        let election = LeaderElection { image, rules: &*cx.inputs.rules };
-        let mut records = Vec::new();
-        let mut result = BrokerHeartbeatResult {
-            is_caught_up,
-            is_fenced: broker.is_fenced,
-            should_shut_down: false,
-        };
-        if broker.is_fenced {
-            if self.wants_shutdown {
-                result.should_shut_down = true;
-            } else if !self.wants_fence && is_caught_up && !soft.pending_handover.contains(&self.id)
-            {
-                let unfence = UnfenceBrokerRecord { id: self.id.0, epoch: broker.epoch };
-                records.push(unfence.into());
-                let changes = election.on_broker_unfenced(self.id).take(PARTITION_CHANGES_MAX);
-                records.extend(changes.map(MetadataRecord::from));
-                result.is_fenced = false;
+        let is_leaving = self.wants_shutdown || broker.in_controlled_shutdown;
+        let is_fenced = if broker.is_fenced {
+            is_leaving || self.wants_fence || !is_caught_up
+        } else if broker.in_controlled_shutdown {
+            self.wants_fence || is_handover_complete(image, soft, self.id, cx)
+        } else if self.wants_shutdown && !self.wants_fence {
+            if LeaderElection::new(image, cx).has_leaderships(self.id) {
+                let records = begin_controlled_shutdown(image, soft, broker, cx);
+                let result = BrokerHeartbeatResult { is_caught_up, ..Default::default() };
+                return ControllerResult { records, response: Ok(result) };
             }
-        } else if self.wants_fence {
-            records = fence(&election, soft, broker);
-            result = BrokerHeartbeatResult {
-                is_fenced: true,
-                should_shut_down: self.wants_shutdown,
-                ..result
-            };
-        } else if self.wants_shutdown
-            && !broker.in_controlled_shutdown
-            && election.has_leaderships(self.id)
-        {
-            records = begin_controlled_shutdown(&election, broker);
-            session_mut(soft, self.id).shutdown_offset = Some(cx.position.0 + records.len() as i64);
-        } else if self.wants_shutdown
-            && !election.has_leaderships(self.id)
-            && is_handover_propagated(image, soft, self.id)
-        {
-            records = fence(&election, soft, broker);
-            result = BrokerHeartbeatResult { is_fenced: true, should_shut_down: true, ..result };
+            true
+        } else {
+            self.wants_fence
+        };
+        let records = match (broker.is_fenced, is_fenced) {
+            (false, true) => soft.change_broker(image, fence_record(broker), cx),
+            (true, false) => {
+                tracing::info!(broker = self.id.0, epoch = broker.epoch, "unfencing a broker");
+                let record = UnfenceBrokerRecord { id: self.id.0, epoch: broker.epoch };
+                soft.change_broker(image, record, cx)
+            }
+            _ => Vec::new(),
+        };
+        let should_shut_down = is_fenced && is_leaving;
+        if should_shut_down {
+            // The next process with this id need not wait for the session to expire.
+            soft.sessions.remove(self.id);
         }
+        let result = BrokerHeartbeatResult { is_caught_up, is_fenced, should_shut_down };
         ControllerResult { records, response: Ok(result) }
     }
 }
 
-#[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
-fn session_mut(soft: &mut ControllerSoftState, id: BrokerId) -> &mut BrokerSession {
-    match soft.sessions.get_mut(&id) {
-        Some(session) => session,
-        None => crate::common::broken_invariant(
-            concat!(file!(), ":", line!()),
-            "a heartbeat has a session",
-            &format!("broker {id}"),
-        ),
-    }
-}
-
-#[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
 fn begin_controlled_shutdown(
-    election: &LeaderElection<'_>,
+    image: &Image,
+    soft: &mut ControllerSoftState,
     broker: &BrokerRegistration,
+    cx: &ControllerContext<'_>,
 ) -> Vec<MetadataRecord> {
+    tracing::info!(broker = broker.id.0, "moving the leaderships of a broker that shuts down");
     let record = BrokerRegistrationChangeRecord {
         broker_id: broker.id.0,
         broker_epoch: broker.epoch,
         in_controlled_shutdown: 1,
         ..BrokerRegistrationChangeRecord::default()
     };
-    let changes = election
-        .on_broker_down(broker.id, false)
-        .take(PARTITION_CHANGES_MAX)
-        .map(MetadataRecord::from);
-    std::iter::once(record.into()).chain(changes).collect()
-}
-
-/// Whether every other unfenced broker has applied the records that moved the leaderships of `id`.
-#[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
-fn is_handover_propagated(image: &Image, soft: &ControllerSoftState, id: BrokerId) -> bool {
-    let Some(offset) = soft.sessions.get(&id).and_then(|session| session.shutdown_offset) else {
-        return true; // The broker had no leaderships to hand over.
-    };
-    image.alive_brokers().filter(|broker| broker.id != id).all(|broker| {
-        soft.sessions.get(&broker.id).is_some_and(|session| session.metadata_offset >= offset)
-    })
-}
-
-/// Hands over the broker's partitions and then fences it. If the changes exceed one batch, later
-/// decisions continue the handover and write the fence record.
-fn fence(
-    election: &LeaderElection<'_>,
-    soft: &mut ControllerSoftState,
-    broker: &BrokerRegistration,
-) -> Vec<MetadataRecord> {
-    let mut changes = election.on_broker_down(broker.id, false).map(MetadataRecord::from);
-    let mut records: Vec<_> = changes.by_ref().take(PARTITION_CHANGES_MAX).collect();
-    if changes.next().is_some() {
-        soft.pending_handover.insert(broker.id);
-    } else {
-        soft.pending_handover.remove(&broker.id);
-        records.push(FenceBrokerRecord { id: broker.id.0, epoch: broker.epoch }.into());
+    let records = soft.change_broker(image, record, cx);
+    if let Some(session) = soft.sessions.get_mut(broker.id).filter(|_| !soft.is_unsettled) {
+        session.shutdown_offset = Some(cx.position.0 + records.len() as Offset - 1);
     }
     records
 }
 
-/// Fences a broker whose session has expired, or continues the handover of one that is down.
-pub(super) fn fence_stale_broker(
+/// Whether the leaderships of a broker in controlled shutdown have moved, and every active broker
+/// knows where to.
+fn is_handover_complete(
     image: &Image,
     soft: &mut ControllerSoftState,
     id: BrokerId,
     cx: &ControllerContext<'_>,
-) -> Vec<MetadataRecord> {
-    let election = LeaderElection { image, rules: &*cx.inputs.rules };
-    match image.broker(id) {
-        // The broker has sent a heartbeat in the meantime.
-        Some(broker) if !broker.is_fenced && soft.has_valid_session(broker, cx) => {
-            soft.pending_handover.remove(&id);
-            Vec::new()
-        }
-        Some(broker) if !broker.is_fenced => fence(&election, soft, broker),
-        Some(_) | None => {
-            let mut changes = election.on_broker_down(id, false).map(MetadataRecord::from);
-            let records = changes.by_ref().take(PARTITION_CHANGES_MAX).collect();
-            if changes.next().is_none() {
-                soft.pending_handover.remove(&id);
-            }
-            records
-        }
-    }
+) -> bool {
+    let Some(session) = soft.sessions.get_mut(id).filter(|_| !soft.is_unsettled) else {
+        return false;
+    };
+    // If the handover took several batches, or began under another controller, it has ended by now.
+    let offset = *session.shutdown_offset.get_or_insert(cx.position.0 - 1);
+    soft.sessions.have_all_applied(image, offset)
 }
 
 impl ControllerRequest for UnregisterBrokerParams {
@@ -366,18 +206,10 @@ impl ControllerRequest for UnregisterBrokerParams {
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         let Some(broker) = image.broker(self.id) else {
-            return ControllerResult::from_error(BrokerRequestError::NotRegistered(self.id));
+            return ControllerResult::from_error(BrokerRequestError::UnknownBroker(self.id));
         };
-        let election = LeaderElection { image, rules: &*cx.inputs.rules };
-        let mut records: Vec<_> = election
-            .on_broker_down(self.id, true)
-            .take(PARTITION_CHANGES_MAX)
-            .map(MetadataRecord::from)
-            .collect();
+        soft.sessions.remove(self.id);
         let record = UnregisterBrokerRecord { broker_id: self.id.0, broker_epoch: broker.epoch };
-        records.push(record.into());
-        soft.sessions.remove(&self.id);
-        soft.pending_handover.insert(self.id);
-        ControllerResult { records, response: Ok(()) }
+        ControllerResult { records: soft.change_broker(image, record, cx), response: Ok(()) }
     }
 }

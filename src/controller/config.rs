@@ -19,23 +19,29 @@ pub struct ControllerConfig {
     pub default_replication_factor: i32,
     /// `delete.topic.enable`.
     pub is_deletion_enabled: bool,
-    /// `broker.session.timeout.ms`, or `None` if the only broker runs in this process. Such a
-    /// broker sends no heartbeats, and its session never expires.
-    pub session_timeout: Option<Duration>,
+    /// The most replicas that a new partition may have.
+    pub replication_factor_max: usize,
+    /// `broker.session.timeout.ms`.
+    pub session_timeout: Duration,
+    /// The broker in this process, if this node is the only voter. Its session cannot expire before
+    /// its first heartbeat, so it need not send any.
+    pub local_broker: Option<BrokerId>,
     pub rules: Arc<dyn ConfigRules>,
 }
 
 impl ControllerConfig {
-    /// - `config`: the static configuration; dynamic values come from the image.
-    /// - `is_single_node`: this node is the whole cluster, so there are no heartbeats.
-    pub fn new(config: &BrokerConfig, is_single_node: bool) -> Self {
+    /// `config` is the static configuration; dynamic values come from the image.
+    pub fn new(config: &BrokerConfig, local_broker: Option<BrokerId>) -> Self {
         let timeout = Duration::from_millis(config.node.broker_session_timeout_ms.max(0) as u64);
         Self {
             node_id: BrokerId(config.node.node_id),
             num_partitions: config.topics.num_partitions,
             default_replication_factor: config.topics.default_replication_factor,
             is_deletion_enabled: config.topics.delete_topic_enable,
-            session_timeout: (!is_single_node).then_some(timeout),
+            // Followers do not fetch, so a second replica would promise a copy that is not made.
+            replication_factor_max: 1,
+            session_timeout: timeout,
+            local_broker,
             rules: Arc::new(KafkaConfigRules::new(config.clone())),
         }
     }
@@ -77,4 +83,7 @@ pub struct ProposedConfigs<'a> {
     /// The keys that the request sets, in request order.
     pub set_keys: &'a [String],
     pub image: &'a Image,
+    /// These are broker settings that need not fit this node's static configuration, so each can
+    /// only be checked by itself.
+    pub is_for_other_node: bool,
 }

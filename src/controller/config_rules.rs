@@ -150,6 +150,13 @@ impl ConfigRules for KafkaConfigRules {
             ConfigResourceType::Topic => self
                 .validate_topic(proposed.image, &settings)
                 .map_err(|error| InvalidConfigError::Value(error.to_string()).into()),
+            ConfigResourceType::Broker if proposed.is_for_other_node => {
+                let scope = dynamic_scope(resource);
+                let checked = settings
+                    .iter()
+                    .try_for_each(|(key, value)| scope.check_stored_value(key, value));
+                checked.map_err(|error| InvalidRequestError::BrokerConfig(error.to_string()).into())
+            }
             ConfigResourceType::Broker => validate_broker(dynamic_scope(resource)),
             // Client metrics are not implemented, so every key is unknown.
             ConfigResourceType::ClientMetrics => first_key.map_or(Ok(()), |key| {

@@ -4,6 +4,7 @@ use super::bootstrap::METADATA_FEATURE;
 use super::brokers::{ControllerSoftState, check_broker_epoch};
 use super::error::{ControllerError, InvalidConfigError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
+use super::registration::{DIRECTORIES_MAX, check_count};
 use super::request::CordonDirectoriesParams;
 use crate::metadata::{Configs, Image};
 use crate::protocol::records::metadata::BrokerRegistrationChangeRecord;
@@ -24,8 +25,17 @@ impl ControllerRequest for CordonDirectoriesParams {
         _soft: &mut ControllerSoftState,
         _cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
-        if let Err(error) = check_broker_epoch(image, self.broker, self.broker_epoch) {
+        let broker = match check_broker_epoch(image, self.broker, self.broker_epoch) {
+            Ok(broker) => broker,
+            Err(error) => return ControllerResult::from_error(error),
+        };
+        let count_max = DIRECTORIES_MAX.max(broker.log_dirs.len());
+        if let Err(error) = check_count("log directories", self.cordoned_dirs.len(), count_max) {
             return ControllerResult::from_error(error);
+        }
+        let is_known = broker.cordoned_log_dirs.as_ref() == Some(&self.cordoned_dirs);
+        if is_known || !supports_cordons(image) {
+            return ControllerResult::without_records(Ok(()));
         }
         let change = BrokerRegistrationChangeRecord {
             broker_id: self.broker.0,

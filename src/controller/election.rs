@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use super::bootstrap::ELR_FEATURE;
 use super::config::ConfigRules;
+use super::machine::ControllerContext;
 use super::placement::is_active;
 use crate::common::{BrokerId, TopicId};
 use crate::metadata::{Image, PartitionRegistration, TopicImage};
@@ -18,8 +19,8 @@ const RECOVERY_UNCHANGED: i8 = -1;
 
 /// Computes the partition changes that an event causes in `image`.
 pub(super) struct LeaderElection<'a> {
-    pub image: &'a Image,
-    pub rules: &'a dyn ConfigRules,
+    image: &'a Image,
+    rules: &'a dyn ConfigRules,
 }
 
 /// The target state of a partition. The record is its difference from the current state.
@@ -93,7 +94,30 @@ fn empty_change(topic: TopicId, index: i32) -> PartitionChangeRecord {
     }
 }
 
-impl LeaderElection<'_> {
+impl<'a> LeaderElection<'a> {
+    pub fn new(image: &'a Image, cx: &'a ControllerContext<'_>) -> Self {
+        Self { image, rules: &*cx.inputs.rules }
+    }
+
+    /// The changes that bring the partitions in line with the registrations: replicas that are
+    /// offline or leaving drop out of the ISRs, and leaderless partitions get a leader if they can.
+    /// There is at most one change per partition, computed lazily.
+    pub fn pending_changes(&self) -> impl Iterator<Item = PartitionChangeRecord> {
+        self.partitions().filter_map(move |(topic, index, partition)| {
+            let members = partition.isr.iter().chain(&partition.elr).copied();
+            let mut offline = members.filter(|id| !self.is_acceptable_leader(partition, *id));
+            let change = offline.find_map(|id| {
+                let is_unregistered = self.image.broker(id).is_none();
+                self.take_replica_offline(topic, index, partition, id, is_unregistered)
+            });
+            if change.is_some() || partition.leader.is_some() {
+                return change;
+            }
+            let election = self.elect_if_leaderless(topic, index, partition);
+            (election.leader != LEADER_UNCHANGED).then_some(election)
+        })
+    }
+
     /// Removes `broker` from ISRs and moves its leaderships. The changes are ordered by topic name
     /// and partition, and are computed lazily so that the caller can take a prefix.
     /// - `is_unclean`: the broker may have lost unflushed records, so it is removed from ELRs too.
@@ -104,20 +128,6 @@ impl LeaderElection<'_> {
     ) -> impl Iterator<Item = PartitionChangeRecord> {
         self.partitions().filter_map(move |(topic, index, partition)| {
             self.take_replica_offline(topic, index, partition, broker, is_unclean)
-        })
-    }
-
-    /// Like a clean [`Self::on_broker_down`], but only for the replicas in `failed_dirs`.
-    pub fn on_directories_failed(
-        &self,
-        broker: BrokerId,
-        failed_dirs: &[Uuid],
-    ) -> impl Iterator<Item = PartitionChangeRecord> {
-        self.partitions().filter_map(move |(topic, index, partition)| {
-            let is_lost = failed_dirs.contains(&partition.replica_directory(broker));
-            is_lost
-                .then(|| self.take_replica_offline(topic, index, partition, broker, false))
-                .flatten()
         })
     }
 
@@ -166,28 +176,6 @@ impl LeaderElection<'_> {
         is_active(self.image, broker) && self.image.has_online_replica(partition, broker)
     }
 
-    /// Elects leaders for the leaderless partitions that have a replica on the returning `broker`.
-    #[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
-    pub fn on_broker_unfenced(
-        &self,
-        broker: BrokerId,
-    ) -> impl Iterator<Item = PartitionChangeRecord> {
-        self.partitions().filter_map(move |(topic, index, partition)| {
-            if partition.leader.is_some() || !partition.replicas.contains(&broker) {
-                return None;
-            }
-            let mut target = PartitionChangeBuilder::from_partition(partition);
-            let online_dirs =
-                self.image.broker(broker).map_or(&[] as &[Uuid], |node| &node.log_dirs);
-            let is_acceptable = |id: &BrokerId| match *id == broker {
-                true => partition.is_in_online_directory(broker, online_dirs),
-                false => self.is_acceptable_leader(partition, *id),
-            };
-            self.elect_leader(&mut target, topic, partition, is_acceptable);
-            target.build(topic.id, index, partition)
-        })
-    }
-
     /// Handles a broker that restarts with `online_dirs` and is unfenced immediately. The
     /// partitions that it leads get a new leader epoch, as after any return, so that consumers can
     /// detect records lost in an unclean shutdown (KIP-320).
@@ -221,7 +209,6 @@ impl LeaderElection<'_> {
     }
 
     /// Whether `broker` leads any partition.
-    #[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
     pub fn has_leaderships(&self, broker: BrokerId) -> bool {
         self.partitions().any(|(_, _, partition)| partition.leader == Some(broker))
     }
@@ -283,6 +270,14 @@ impl LeaderElection<'_> {
         current: &PartitionRegistration,
         is_acceptable: impl Fn(&BrokerId) -> bool,
     ) {
+        // A sole replica has all the records that are left, whatever happened to it, and no
+        // follower can have diverged from it. So there is nothing to recover.
+        if let [only] = current.replicas[..] {
+            return match is_acceptable(&only) {
+                true => target.set_leader(only, false),
+                false => target.leader = None,
+            };
+        }
         let first_acceptable = |candidates: &[BrokerId]| {
             current.replicas.iter().copied().find(|id| candidates.contains(id) && is_acceptable(id))
         };
@@ -306,9 +301,4 @@ impl LeaderElection<'_> {
             None => target.leader = None,
         }
     }
-}
-
-/// Whether `id` is reserved for a special meaning (see Kafka's `DirectoryId`).
-pub(super) fn is_reserved_directory(id: Uuid) -> bool {
-    id.as_u128() < 100
 }

@@ -46,6 +46,9 @@ pub enum ControllerError {
     /// INVALID_UPDATE_VERSION.
     #[error(transparent)]
     Feature(#[from] FeatureUpdateError),
+    /// INVALID_REGISTRATION.
+    #[error(transparent)]
+    Registration(#[from] RegistrationError),
     /// The error code depends on the nested variant.
     #[error(transparent)]
     Broker(#[from] BrokerRequestError),
@@ -95,6 +98,11 @@ pub enum PlacementError {
          brokers have all their log directories cordoned."
     )]
     TooFewBrokers { requested: i32, brokers: usize },
+    #[error(
+        "Unable to replicate the partition {requested} time(s): This version of Ottla keeps at \
+         most {max} replica(s) of a partition. Use a replication factor of {max}."
+    )]
+    AboveLimit { requested: i32, max: usize },
     /// No broker is available; the operator must start one.
     #[error(
         "Unable to replicate the partition {0} time(s): All brokers are currently fenced, or have \
@@ -134,6 +142,11 @@ pub enum ReplicaAssignmentError {
          is not consistent with previous partitions, which have {expected} replica(s)."
     )]
     Uneven { actual: usize, expected: usize },
+    #[error(
+        "The manual partition assignment includes a partition with {actual} replicas, but this \
+         version of Ottla keeps at most {max} replica(s) of a partition."
+    )]
+    AboveLimit { actual: usize, max: usize },
     #[error(
         "All brokers specified in the manual partition assignment for partition {0} are fenced or \
          in controlled shutdown."
@@ -234,12 +247,29 @@ pub enum InvalidRequestError {
     /// A broker config failed validation in the `config` module. The message is Kafka's.
     #[error("{0}")]
     BrokerConfig(String),
+    #[error("Controller cannot unregister itself while it is active.")]
+    ActiveController,
+}
+
+/// An invalid registration of a broker or a controller.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RegistrationError {
     #[error("No directories specified in request")]
     NoDirectories,
     #[error("Reserved directory ID in request")]
     ReservedDirectory,
     #[error("Duplicate directory ID in request")]
     DuplicateDirectory,
+    #[error("Broker {owner} is already registered with directory {directory}")]
+    ForeignDirectory { owner: BrokerId, directory: String },
+    #[error("Node id {0} is negative.")]
+    NegativeId(BrokerId),
+    #[error("Unknown security protocol {0}")]
+    UnknownSecurityProtocol(i16),
+    #[error("There may be at most {count_max} {items}.")]
+    TooMany { items: &'static str, count_max: usize },
+    #[error("A {field} may have at most {bytes_max} bytes.")]
+    TooLong { field: &'static str, bytes_max: usize },
 }
 
 /// A request whose records would not fit in one batch.
@@ -282,6 +312,8 @@ pub enum FeatureLevelError {
     NotSupported { role: &'static str, id: i32 },
     #[error("{role} {id} only supports versions {min}-{max}")]
     OutOfRange { role: &'static str, id: i32, min: i16, max: i16 },
+    #[error("controller {0} has not registered, and may not support this feature")]
+    UnregisteredVoter(BrokerId),
     #[error(
         "Can't downgrade the version of this feature without setting the upgrade type to either \
          safe or unsafe downgrade."
@@ -298,7 +330,7 @@ pub enum FeatureLevelError {
     MetadataVersionTooLow { feature: &'static str, level: i16, metadata: i16 },
 }
 
-/// Why a request from or about a broker was rejected.
+/// Why a request from or about a node was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BrokerRequestError {
     /// DUPLICATE_BROKER_REGISTRATION: two brokers have the same id, or a restarted broker must wait
@@ -317,10 +349,24 @@ pub enum BrokerRequestError {
     /// STALE_BROKER_EPOCH: the broker must register again.
     #[error("Expected broker epoch {expected}, but got broker epoch {actual}")]
     StaleEpoch { expected: i64, actual: i64 },
-    /// STALE_BROKER_EPOCH for a broker's own request, BROKER_ID_NOT_REGISTERED for
-    /// UnregisterBroker.
+    /// STALE_BROKER_EPOCH, for a broker's own request.
     #[error("No broker registration found for broker id {0}")]
     NotRegistered(BrokerId),
+    /// BROKER_ID_NOT_REGISTERED, for UnregisterBroker.
+    #[error("Broker ID {0} is not currently registered")]
+    UnknownBroker(BrokerId),
+    /// BROKER_ID_NOT_REGISTERED, in a request that alters configs.
+    #[error("No node with id {0} found.")]
+    UnknownNode(BrokerId),
+    /// CONTROLLER_ID_NOT_REGISTERED.
+    #[error("Controller ID {0} is not currently registered.")]
+    UnknownController(BrokerId),
+    /// UNSUPPORTED_VERSION: the operator must upgrade `metadata.version`.
+    #[error("The current MetadataVersion is too old to support {0}.")]
+    MetadataVersionTooOld(&'static str),
+    /// REQUEST_TIMED_OUT: the same registration continues the work. The handle repeats it itself.
+    #[error("The partitions of the broker's previous process are still being updated.")]
+    RegistrationInProgress,
     /// UNKNOWN_SERVER_ERROR: there is no remedy.
     #[error(
         "Exhausted all producerIds as the next block's end producerId has exceeded the int64 type \

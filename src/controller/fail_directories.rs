@@ -2,13 +2,12 @@
 
 use uuid::Uuid;
 
-use super::brokers::{ControllerSoftState, PARTITION_CHANGES_MAX, check_broker_epoch};
-use super::election::LeaderElection;
+use super::brokers::{ControllerSoftState, check_broker_epoch};
 use super::error::ControllerError;
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::FailDirectoriesParams;
 use crate::metadata::Image;
-use crate::protocol::records::metadata::{BrokerRegistrationChangeRecord, MetadataRecord};
+use crate::protocol::records::metadata::BrokerRegistrationChangeRecord;
 
 impl ControllerRequest for FailDirectoriesParams {
     type Response = Result<bool, ControllerError>;
@@ -19,34 +18,32 @@ impl ControllerRequest for FailDirectoriesParams {
     fn plan(
         &self,
         image: &Image,
-        _soft: &mut ControllerSoftState,
+        soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
-        if let Err(error) = check_broker_epoch(image, self.broker, self.broker_epoch) {
-            return ControllerResult::from_error(error);
-        }
-        let registered_dirs =
-            image.broker(self.broker).map_or(&[] as &[Uuid], |broker| &broker.log_dirs);
+        let registered_dirs = match check_broker_epoch(image, self.broker, self.broker_epoch) {
+            Ok(broker) => &broker.log_dirs,
+            Err(error) => return ControllerResult::from_error(error),
+        };
         let remaining_dirs: Vec<Uuid> =
             registered_dirs.iter().filter(|dir| !self.failed_dirs.contains(dir)).copied().collect();
-        let mut records = Vec::new();
-        if remaining_dirs.is_empty() {
-            return ControllerResult { records, response: Ok(true) };
-        }
-        if remaining_dirs.len() < registered_dirs.len() {
+        let records = if (1..registered_dirs.len()).contains(&remaining_dirs.len()) {
             let change = BrokerRegistrationChangeRecord {
                 broker_id: self.broker.0,
                 broker_epoch: self.broker_epoch,
                 log_dirs: remaining_dirs,
                 ..BrokerRegistrationChangeRecord::default()
             };
-            records.push(MetadataRecord::from(change));
-        }
-        let election = LeaderElection { image, rules: &*cx.inputs.rules };
-        let mut changes = election
-            .on_directories_failed(self.broker, &self.failed_dirs)
-            .map(MetadataRecord::from);
-        records.extend(changes.by_ref().take(PARTITION_CHANGES_MAX));
-        ControllerResult { records, response: Ok(changes.next().is_none()) }
+            soft.change_broker(image, change, cx)
+        } else if soft.is_unsettled {
+            soft.settle(image, cx)
+        } else {
+            Vec::new()
+        };
+        ControllerResult { records, response: Ok(!soft.is_unsettled) }
+    }
+
+    fn is_in_progress(response: &Self::Response) -> bool {
+        *response == Ok(false)
     }
 }

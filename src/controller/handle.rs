@@ -1,5 +1,5 @@
-//! The controller's in-process client. It returns a response only after this broker's image
-//! includes the change, so that a topic can be used as soon as it is created.
+//! The controller's in-process client. It returns a response only after its publisher's image
+//! includes the change.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 
 use super::config::ControllerConfig;
 use super::machine::{Controller, ControllerRequest};
+use crate::common::Offset;
 use crate::env::Env;
 use crate::machine::{Journal, Runtime, SubmitError};
 use crate::metadata::{Image, Publisher};
@@ -42,7 +43,7 @@ impl ControllerHandle {
     }
 
     /// Submits `request` and returns its response once the change is committed and applied on this
-    /// broker. Dropping the future after its first poll discards the response but does not undo the
+    /// node. Dropping the future after its first poll discards the response but does not undo the
     /// change.
     ///
     /// # Errors
@@ -52,14 +53,31 @@ impl ControllerHandle {
         &self,
         request: R,
     ) -> Result<R::Response, SubmitError> {
-        let (response, end_offset) = self.runtime.submit(request).await?;
-        let mut applied = self.publisher.applied_offset();
-        let reached = applied.wait_for(|offset| *offset >= end_offset).await;
-        reached.map_err(|_| SubmitError::Interrupted)?;
-        Ok(response)
+        self.submit_with_offset(request).await.map(|(response, _)| response)
     }
 
-    /// This broker's current image.
+    /// Like [`Self::submit`], and also returns the end offset of the metadata that the response
+    /// reflects. Another image agrees with the response once it has reached that offset.
+    ///
+    /// # Errors
+    /// As for [`Self::submit`].
+    pub async fn submit_with_offset<R: ControllerRequest>(
+        &self,
+        request: R,
+    ) -> Result<(R::Response, Offset), SubmitError> {
+        loop {
+            let decided = self.runtime.submit(&request);
+            let (response, end_offset) = decided.await?;
+            let mut applied = self.publisher.applied_offset();
+            let reached = applied.wait_for(|offset| *offset >= end_offset).await;
+            reached.map_err(|_| SubmitError::Interrupted)?;
+            if !R::is_in_progress(&response) {
+                return Ok((response, end_offset));
+            }
+        }
+    }
+
+    /// The committed image.
     pub fn image(&self) -> Arc<Image> {
         self.publisher.image()
     }

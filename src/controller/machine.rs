@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 
 use super::bootstrap::encode_metadata_batch;
-use super::brokers::{ControllerSoftState, fence_stale_broker};
+use super::brokers::ControllerSoftState;
 use super::config::ControllerConfig;
 use super::error::ControllerError;
 use crate::common::BrokerId;
@@ -33,6 +33,12 @@ pub trait ControllerRequest {
         soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response>;
+
+    /// Whether `response` says that the work took a whole batch and is not finished. The
+    /// [`ControllerHandle`](super::ControllerHandle) then submits the request again.
+    fn is_in_progress(_response: &Self::Response) -> bool {
+        false
+    }
 }
 
 /// Records to append atomically, and the response to send once they are committed.
@@ -64,7 +70,7 @@ impl<T> ControllerResult<Result<T, ControllerError>> {
     }
 }
 
-impl<R: ControllerRequest> Request<Controller> for R {
+impl<R: ControllerRequest> Request<Controller> for &R {
     type Response = R::Response;
 
     fn decide(
@@ -79,13 +85,19 @@ impl<R: ControllerRequest> Request<Controller> for R {
     }
 }
 
+#[derive(Debug, Clone, Copy)]
+pub enum ControllerTimer {
+    SessionExpired(BrokerId),
+    /// The image may have pending partition changes.
+    Settle,
+}
+
 impl Machine for Controller {
     type Inputs = ControllerConfig;
     type Record = MetadataRecord;
     type Effect = Infallible;
     type SoftState = ControllerSoftState;
-    /// A broker whose session has expired or whose partitions are still being handed over.
-    type Timer = BrokerId;
+    type Timer = ControllerTimer;
 
     fn on_elected(&self, cx: &ControllerContext<'_>) -> (ControllerSoftState, Decision<Self>) {
         (ControllerSoftState::new(&self.image, cx), Decision::default())
@@ -99,21 +111,26 @@ impl Machine for Controller {
         &self,
         soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
-    ) -> Vec<BrokerId> {
-        soft.expire_sessions(&self.image, cx.now)
+    ) -> Vec<ControllerTimer> {
+        let expired = soft.sessions.take_expired(cx).into_iter();
+        let settle = soft.is_unsettled.then_some(ControllerTimer::Settle);
+        expired.map(ControllerTimer::SessionExpired).chain(settle).collect()
     }
 
     fn on_timer(
         &self,
         soft: &mut ControllerSoftState,
-        broker: BrokerId,
+        timer: ControllerTimer,
         cx: &ControllerContext<'_>,
     ) -> Decision<Self> {
-        let records = fence_stale_broker(&self.image, soft, broker, cx);
+        let records = match timer {
+            ControllerTimer::SessionExpired(id) => soft.fence_stale_broker(&self.image, id, cx),
+            ControllerTimer::Settle => soft.settle(&self.image, cx),
+        };
         Decision { records, ..Decision::default() }
     }
 
     fn next_deadline(&self, soft: &ControllerSoftState) -> Option<Instant> {
-        soft.next_deadline()
+        if soft.is_unsettled { Some(Instant::default()) } else { soft.sessions.next_deadline() }
     }
 }

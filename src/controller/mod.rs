@@ -3,7 +3,7 @@
 //!
 //! A handler submits a typed request to the [`ControllerHandle`]. The request's
 //! [`ControllerRequest::plan`] turns it into metadata records and a response. The runtime appends
-//! the records to the quorum, and the handle returns the response once this broker has applied
+//! the records to the quorum, and the handle returns the response once this node has applied
 //! them.
 //!
 //! # Files
@@ -13,7 +13,7 @@
 //! - Topics: `create_topics.rs`, `create_partitions.rs`, `delete_topics.rs`, `auto_create.rs`,
 //!   `topic_name.rs`, `placement.rs`.
 //! - Configs: `alter_configs.rs`, `config_rules.rs`; `config.rs` has the controller's own settings.
-//! - Brokers: `brokers.rs`, `election.rs`, `producer_ids.rs`.
+//! - Nodes: `registration.rs`, `brokers.rs`, `sessions.rs`, `election.rs`, `producer_ids.rs`.
 //! - Log directories: `assign_directories.rs`, `fail_directories.rs`, `cordon.rs`.
 //! - Features and new clusters: `update_features.rs`, `bootstrap.rs`.
 //!
@@ -22,6 +22,9 @@
 //! # Invariants
 //! Each topic or resource in a request is validated independently, and a rejected one produces no
 //! records.
+//!
+//! A change of a broker may affect more partitions than fit in one batch. What is left of it can
+//! always be derived from the image, so that it survives a change of the active controller.
 //!
 //! Wire types, Kafka error codes (`broker` maps [`ControllerError`] to them), the definition of
 //! valid config values (`config`, reached through `ConfigRules`), sockets and the clock do not
@@ -45,7 +48,9 @@ mod handle;
 mod machine;
 mod placement;
 mod producer_ids;
+mod registration;
 mod request;
+mod sessions;
 #[cfg(test)]
 mod tests;
 mod topic_name;
@@ -66,5 +71,6 @@ pub use error::{
 pub use handle::{ControllerHandle, new_runtime};
 pub use machine::{Controller, ControllerRequest};
 pub use producer_ids::{ProducerIdAllocator, ProducerIdError};
+pub use registration::supports_controller_registration;
 pub use request::*;
 pub use topic_name::check_topic_name;

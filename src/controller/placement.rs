@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::config::ControllerConfig;
 use super::error::{PlacementError, ReplicaAssignmentError};
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::env::Random;
@@ -15,25 +16,32 @@ use crate::protocol::records::metadata::MetadataRecord;
 ///
 /// Replicas are spread over racks first, then over the brokers of each rack. The leader (the first
 /// replica) rotates. A fenced broker is used only when its rack has no other left, and never as the
-/// leader.
+/// leader. A broker in controlled shutdown is not used.
 pub(super) fn place_replicas(
     image: &Image,
+    config: &ControllerConfig,
     start: i32,
     count: i32,
     replication_factor: i32,
     random: &Random,
 ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
     let requested = replication_factor;
-    let usable: Vec<_> = image.brokers().filter(|broker| !is_cordoned(broker)).collect();
+    let is_usable = |broker: &&Arc<BrokerRegistration>| {
+        !is_cordoned(broker) && (broker.is_fenced || !broker.in_controlled_shutdown)
+    };
+    let usable: Vec<_> = image.brokers().filter(is_usable).collect();
     let replica_count = match usize::try_from(requested) {
         Ok(replica_count) if replica_count > 0 => replica_count,
         _ => return Err(PlacementError::NotPositive),
     };
+    if usable.iter().all(|broker| broker.is_fenced) {
+        return Err(PlacementError::AllFenced(requested));
+    }
     if replica_count > usable.len() {
         return Err(PlacementError::TooFewBrokers { requested, brokers: usable.len() });
     }
-    if usable.iter().all(|broker| broker.is_fenced) {
-        return Err(PlacementError::AllFenced(requested));
+    if replica_count > config.replication_factor_max {
+        return Err(PlacementError::AboveLimit { requested, max: config.replication_factor_max });
     }
     let racks = RackList::from_brokers(&usable, random);
     Ok((start..start + count)
@@ -43,6 +51,8 @@ pub(super) fn place_replicas(
 
 struct RackList {
     racks: Vec<Rack>,
+    /// The indexes of the racks that have an unfenced broker. There is at least one.
+    leading_racks: Vec<usize>,
     /// The rotation of partition 0. It is random so that single-partition topics are spread too.
     start_index: usize,
 }
@@ -63,19 +73,18 @@ impl RackList {
             list.insert(index, broker.id);
         }
         let racks: Vec<_> = by_name.into_values().collect();
-        Self { racks, start_index: random.below(brokers.len() as u64 * 16) as usize }
+        let can_lead = |index: &usize| !racks[*index].unfenced.is_empty();
+        let leading_racks = (0..racks.len()).filter(can_lead).collect();
+        Self { racks, leading_racks, start_index: random.below(1 << 30) as usize }
     }
 
     fn place_partition(&self, partition: usize, replica_count: usize) -> Vec<BrokerId> {
         let rotation = self.start_index + partition;
         let count = self.racks.len();
-        let can_lead = |step: &usize| !self.racks[(rotation + step) % count].unfenced.is_empty();
-        // `place_replicas` checked that there is an unfenced broker, so some rack has one.
-        let start = rotation + (0..count).find(can_lead).unwrap_or(0);
+        let start = self.leading_racks[rotation % self.leading_racks.len()];
+        let round = rotation / self.leading_racks.len();
         let mut lists: Vec<_> = (0..count)
-            .map(|step| {
-                self.racks[(start + step) % count].rotated_brokers(rotation / count).into_iter()
-            })
+            .map(|step| self.racks[(start + step) % count].rotated_brokers(round).into_iter())
             .collect();
         let mut replicas = Vec::with_capacity(replica_count);
         while replicas.len() < replica_count {
@@ -113,6 +122,7 @@ impl Rack {
 /// factor of the topic's other partitions.
 pub(super) fn validate_manual_assignment(
     image: &Image,
+    config: &ControllerConfig,
     replicas: &[BrokerId],
     expected: Option<usize>,
 ) -> Result<(), ReplicaAssignmentError> {
@@ -136,6 +146,10 @@ pub(super) fn validate_manual_assignment(
     match expected {
         Some(expected) if expected != replicas.len() => {
             Err(ReplicaAssignmentError::Uneven { actual: replicas.len(), expected })
+        }
+        _ if replicas.len() > config.replication_factor_max => {
+            let max = config.replication_factor_max;
+            Err(ReplicaAssignmentError::AboveLimit { actual: replicas.len(), max })
         }
         _ => Ok(()),
     }

@@ -104,7 +104,7 @@ pub struct CreatePartitionsResult {
 /// Edits individual config keys, atomically per resource. Source: IncrementalAlterConfigs (key 44).
 #[derive(Debug, Clone)]
 pub struct AlterConfigsParams {
-    /// The node that received the request. Per-broker configs can be altered only via that broker.
+    /// The node that received the request. A broker alters no other broker's configs.
     pub recipient: Recipient,
     pub resources: Vec<ConfigEdits>,
     pub validate_only: bool,
@@ -141,6 +141,8 @@ pub struct ReplaceConfigsParams {
 pub enum Recipient {
     Broker(BrokerId),
     Controller(BrokerId),
+    /// A broker on another node, which has called `check_on_broker` for each resource.
+    Forwarded,
 }
 
 #[derive(Debug, Clone)]
@@ -184,7 +186,6 @@ pub struct RegisterBrokerResult {
 
 /// Renews a broker's session. Source: BrokerHeartbeat (key 63).
 #[derive(Debug, Clone, Copy)]
-#[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
 pub struct BrokerHeartbeatParams {
     pub id: BrokerId,
     pub broker_epoch: i64,
@@ -196,7 +197,6 @@ pub struct BrokerHeartbeatParams {
 
 /// The broker's state after a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[cfg_attr(not(test), expect(dead_code, reason = "a single node sends no heartbeats"))]
 pub struct BrokerHeartbeatResult {
     pub is_caught_up: bool,
     pub is_fenced: bool,
@@ -206,8 +206,24 @@ pub struct BrokerHeartbeatResult {
 
 /// Removes a broker permanently, on an operator's request. Source: UnregisterBroker (key 64).
 #[derive(Debug, Clone, Copy)]
-#[cfg_attr(not(test), expect(dead_code, reason = "a single node does not serve UnregisterBroker"))]
 pub struct UnregisterBrokerParams {
+    pub id: BrokerId,
+}
+
+/// Registers a controller process. Source: ControllerRegistration (key 70).
+#[derive(Debug, Clone)]
+pub struct RegisterControllerParams {
+    pub id: BrokerId,
+    /// Generated anew each time the process starts.
+    pub incarnation_id: Uuid,
+    pub endpoints: Vec<Endpoint>,
+    pub features: Vec<FeatureRange>,
+}
+
+/// Removes a controller's registration, on an operator's request. Source: UnregisterController (key
+/// 94).
+#[derive(Debug, Clone, Copy)]
+pub struct UnregisterControllerParams {
     pub id: BrokerId,
 }
 
@@ -222,8 +238,7 @@ pub struct AssignDirectoriesParams {
 }
 
 /// Reports a broker's failed log directories. The response is `true` once all affected partitions
-/// are updated; until then the caller must repeat the request. Source: `OfflineLogDirs` of
-/// BrokerHeartbeat (key 63).
+/// are updated, which the handle waits for. Source: `OfflineLogDirs` of BrokerHeartbeat (key 63).
 #[derive(Debug, Clone)]
 pub struct FailDirectoriesParams {
     pub broker: BrokerId,
@@ -244,6 +259,8 @@ pub struct CordonDirectoriesParams {
 #[derive(Debug, Clone, Default)]
 pub struct UpdateFeaturesParams {
     pub updates: Vec<FeatureUpdate>,
+    /// The quorum's voters. One that has not registered may not support a new level.
+    pub voters: Vec<BrokerId>,
     pub validate_only: bool,
 }
 

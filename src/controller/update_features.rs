@@ -4,8 +4,10 @@ use super::bootstrap::{ELR_FEATURE, FEATURES, METADATA_FEATURE, MIN_ISR, min_isr
 use super::brokers::ControllerSoftState;
 use super::error::{ControllerError, FeatureLevelError, FeatureUpdateError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
+use super::registration::supports_controller_registration;
 use super::request::UpdateFeaturesParams;
-use crate::metadata::{ConfigResourceType, Image};
+use crate::common::BrokerId;
+use crate::metadata::{ConfigResourceType, FeatureRange, Image};
 use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
 /// Kafka 4.4's remaining features. They are at level 0, and setting them to 0 succeeds.
@@ -61,7 +63,9 @@ impl ControllerRequest for UpdateFeaturesParams {
         };
         let mut records = Vec::new();
         for &(feature, level, upgrade_type) in &updates {
-            if let Err(error) = validate_update(image, feature, level, upgrade_type, cx) {
+            if let Err(error) =
+                validate_update(image, &self.voters, feature, level, upgrade_type, cx)
+            {
                 return ControllerResult::from_error(error);
             }
             if feature == ELR_FEATURE
@@ -90,6 +94,7 @@ impl ControllerRequest for UpdateFeaturesParams {
 
 fn validate_update(
     image: &Image,
+    voters: &[BrokerId],
     feature: &str,
     level: i16,
     upgrade_type: i8,
@@ -103,7 +108,7 @@ fn validate_update(
     if level < 0 {
         return fail(FeatureLevelError::Negative);
     }
-    check_support(image, feature, level, cx).or_else(fail)?;
+    check_support(image, voters, feature, level, cx).or_else(fail)?;
     if level < current && upgrade_type == UpgradeType::Upgrade {
         return fail(FeatureLevelError::DowngradeNotAllowed);
     }
@@ -129,10 +134,11 @@ fn validate_update(
     Ok(())
 }
 
-/// Checks that this controller and every registered broker support `level`. A node that does not
-/// know the feature supports only level 0.
+/// Checks that this controller and every registered node support `level`, and that every voter has
+/// registered. A node that does not know the feature supports only level 0.
 fn check_support(
     image: &Image,
+    voters: &[BrokerId],
     feature: &str,
     level: i16,
     cx: &ControllerContext<'_>,
@@ -140,18 +146,26 @@ fn check_support(
     let local_range = FEATURES.iter().find(|known| known.name == feature);
     let local_range = local_range.map_or((0, 0), |known| (known.min, known.max));
     let local = ("Local controller", cx.inputs.node_id.0, local_range);
-    let brokers = image.brokers().map(|broker| {
-        let range = broker.features.iter().find(|range| *range.name == *feature);
-        ("Broker", broker.id.0, range.map_or((0, 0), |range| (range.min, range.max)))
-    });
-    for (role, id, (min, max)) in std::iter::once(local).chain(brokers) {
+    let range_in = |ranges: &[FeatureRange]| {
+        let range = ranges.iter().find(|range| *range.name == *feature);
+        range.map_or((0, 0), |range| (range.min, range.max))
+    };
+    let brokers = image.brokers().map(|node| ("Broker", node.id.0, range_in(&node.features)));
+    let controllers = image.controllers().filter(|node| node.id != cx.inputs.node_id);
+    let controllers = controllers.map(|node| ("Controller", node.id.0, range_in(&node.features)));
+    for (role, id, (min, max)) in std::iter::once(local).chain(brokers).chain(controllers) {
         match (min..=max).contains(&level) {
             true => {}
             false if max == 0 => return Err(FeatureLevelError::NotSupported { role, id }),
             false => return Err(FeatureLevelError::OutOfRange { role, id, min, max }),
         }
     }
-    Ok(())
+    let is_unregistered =
+        |id: &&BrokerId| **id != cx.inputs.node_id && image.controller(**id).is_none();
+    match voters.iter().find(is_unregistered).filter(|_| supports_controller_registration(image)) {
+        Some(id) => Err(FeatureLevelError::UnregisteredVoter(*id)),
+        None => Ok(()),
+    }
 }
 
 fn invalid_level(feature: &str, level: i16, reason: FeatureLevelError) -> FeatureUpdateError {

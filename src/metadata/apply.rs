@@ -6,8 +6,8 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::image::{
-    BrokerRegistration, ConfigResource, ConfigResourceType, Endpoint, FeatureRange, Image,
-    PartitionRegistration, ProducerIdsImage, TopicImage,
+    BrokerRegistration, ConfigResource, ConfigResourceType, ControllerRegistration, Endpoint,
+    FeatureRange, Image, PartitionRegistration, ProducerIdsImage, TopicImage,
 };
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::machine::Position;
@@ -48,6 +48,10 @@ impl Image {
                 self.broker_mut(record.id, record.epoch).is_fenced = false;
             }
             MetadataRecord::BrokerRegistrationChange(record) => self.change_registration(record),
+            MetadataRecord::RegisterController(record) => self.register_controller(record),
+            MetadataRecord::UnregisterController(record) => {
+                self.controllers.remove(&BrokerId(record.controller_id));
+            }
             MetadataRecord::Topic(record) => self.add_topic(record),
             MetadataRecord::RemoveTopic(record) => self.remove_topic(TopicId(record.topic_id)),
             MetadataRecord::Partition(record) => {
@@ -108,6 +112,28 @@ impl Image {
             cordoned_log_dirs: record.cordoned_log_dirs.clone(),
         };
         self.brokers.insert(id, Arc::new(broker));
+    }
+
+    fn register_controller(&mut self, record: &records::RegisterControllerRecord) {
+        let id = BrokerId(record.controller_id);
+        let endpoint = |endpoint: &records::ControllerEndpoint| Endpoint {
+            name: endpoint.name.clone(),
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            security_protocol: endpoint.security_protocol,
+        };
+        let feature = |feature: &records::ControllerFeature| FeatureRange {
+            name: feature.name.clone(),
+            min: feature.min_supported_version,
+            max: feature.max_supported_version,
+        };
+        let controller = ControllerRegistration {
+            id,
+            incarnation_id: record.incarnation_id,
+            endpoints: record.end_points.iter().map(endpoint).collect(),
+            features: record.features.iter().map(feature).collect(),
+        };
+        self.controllers.insert(id, Arc::new(controller));
     }
 
     fn change_registration(&mut self, record: &records::BrokerRegistrationChangeRecord) {

@@ -17,6 +17,7 @@ pub struct Image {
     /// The first offset of the metadata log that this image does not include.
     pub end_offset: Offset,
     pub(super) brokers: OrdMap<BrokerId, Arc<BrokerRegistration>>,
+    pub(super) controllers: OrdMap<BrokerId, Arc<ControllerRegistration>>,
     pub(super) topics: TopicsImage,
     pub(super) configs: OrdMap<ConfigResource, Arc<Configs>>,
     pub(super) features: OrdMap<Arc<str>, i16>,
@@ -57,7 +58,18 @@ pub struct BrokerRegistration {
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
-/// The advertised address of one of a broker's listeners.
+/// A registered controller. Whether it votes is the quorum's business, and a sole voter that is also
+/// a broker does not register.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ControllerRegistration {
+    pub id: BrokerId,
+    /// Generated anew each time the controller's process starts.
+    pub incarnation_id: Uuid,
+    pub endpoints: Vec<Endpoint>,
+    pub features: Vec<FeatureRange>,
+}
+
+/// The advertised address of one of a node's listeners.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     /// The listener's name.
@@ -75,7 +87,7 @@ impl Endpoint {
     }
 }
 
-/// The inclusive range of levels that a broker supports for a feature.
+/// The inclusive range of levels that a node supports for a feature.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeatureRange {
     pub name: Arc<str>,
@@ -187,6 +199,15 @@ impl Image {
 
     pub fn broker(&self, id: BrokerId) -> Option<&Arc<BrokerRegistration>> {
         self.brokers.get(&id)
+    }
+
+    /// Registered controllers, by ascending id.
+    pub fn controllers(&self) -> impl Iterator<Item = &Arc<ControllerRegistration>> {
+        self.controllers.values()
+    }
+
+    pub fn controller(&self, id: BrokerId) -> Option<&Arc<ControllerRegistration>> {
+        self.controllers.get(&id)
     }
 
     /// Whether `broker` is unfenced and its replica of `partition` is in an online directory.

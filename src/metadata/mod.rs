@@ -1,7 +1,7 @@
 //! The cluster's metadata as an immutable [`Image`], and its publication to the rest of the broker.
 //!
 //! # Files
-//! - `image.rs`: the [`Image`] of brokers, topics, configs and features, and its lookups.
+//! - `image.rs`: the [`Image`] of nodes, topics, configs and features, and its lookups.
 //! - `apply.rs`: how each metadata record changes an image.
 //! - `record.rs`: the reverse conversion, from an image to snapshot records, and record encoding.
 //! - `delta.rs`: [`MetadataDelta`], the difference between two images.
@@ -24,8 +24,8 @@ mod tests;
 
 pub use delta::{MetadataDelta, PartitionChange};
 pub use image::{
-    BrokerRegistration, ConfigResource, ConfigResourceType, Configs, Endpoint, FeatureRange,
-    GROUP_TOPIC, Image, METADATA_TOPIC, PartitionRegistration, TXN_FEATURE, TXN_TOPIC, TopicImage,
-    TopicsImage, is_internal_topic,
+    BrokerRegistration, ConfigResource, ConfigResourceType, Configs, ControllerRegistration,
+    Endpoint, FeatureRange, GROUP_TOPIC, Image, METADATA_TOPIC, PartitionRegistration, TXN_FEATURE,
+    TXN_TOPIC, TopicImage, TopicsImage, is_internal_topic,
 };
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};

@@ -101,7 +101,7 @@ impl Publisher {
                 Some(Ok(None)) | None => after.end_offset = entry.position.0 + 1,
             }
         }
-        self.notify_and_store(&subscribers, before, after);
+        self.notify_and_store(&subscribers, before, Arc::new(after));
         Ok(())
     }
 
@@ -123,8 +123,18 @@ impl Publisher {
             }
         }
         after.end_offset = end_offset;
-        self.notify_and_store(&subscribers, self.image.load_full(), after);
+        self.notify_and_store(&subscribers, self.image.load_full(), Arc::new(after));
         Ok(())
+    }
+
+    /// Adopts the image of another publisher of the same log, and shares its memory. An image that
+    /// is not newer than the current one is ignored.
+    pub fn publish_image(&self, image: Arc<Image>) {
+        let subscribers = self.subscribers.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = self.image.load_full();
+        if image.end_offset > before.end_offset {
+            self.notify_and_store(&subscribers, before, image);
+        }
     }
 
     /// The current image.
@@ -162,12 +172,12 @@ impl Publisher {
         &self,
         subscribers: &[Box<dyn MetadataSubscriber>],
         before: Arc<Image>,
-        after: Image,
+        after: Arc<Image>,
     ) {
         if before.end_offset == after.end_offset {
             return;
         }
-        let delta = MetadataDelta::between(before, Arc::new(after));
+        let delta = MetadataDelta::between(before, after);
         subscribers.iter().for_each(|subscriber| subscriber.on_metadata_update(&delta));
         let end_offset = delta.after.end_offset;
         self.image.store(delta.after);

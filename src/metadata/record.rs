@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::apply::NO_LEADER;
 use super::image::{
-    BrokerRegistration, Endpoint, FeatureRange, Image, PartitionRegistration, TopicImage,
+    BrokerRegistration, ControllerRegistration, Endpoint, FeatureRange, Image,
+    PartitionRegistration, TopicImage,
 };
 use crate::common::BrokerId;
 use crate::machine::{JournalRecord, Record};
@@ -16,8 +17,8 @@ const METADATA_VERSION: &str = "metadata.version";
 
 impl Image {
     /// Returns records that rebuild this image, except for `end_offset`, from an empty one. The
-    /// order is features (`metadata.version` first), brokers, topics with their partitions,
-    /// configs, producer ids.
+    /// order is features (`metadata.version` first), brokers, controllers, topics with their
+    /// partitions, configs, producer ids.
     pub fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
         let level = |(name, level): (&std::sync::Arc<str>, i16)| {
             MetadataRecord::FeatureLevel(records::FeatureLevelRecord {
@@ -29,6 +30,7 @@ impl Image {
         let others = self.features().filter(|(name, _)| ***name != *METADATA_VERSION).map(level);
         let brokers =
             self.brokers().map(|broker| MetadataRecord::RegisterBroker(broker.to_record()));
+        let nodes = brokers.chain(self.controllers().map(|node| node.to_record().into()));
         let topics = self.topics().iter().flat_map(|topic| topic.to_records());
         let configs = self.all_configs().flat_map(|(resource, entries)| {
             entries.iter().map(|(name, value)| {
@@ -47,7 +49,7 @@ impl Image {
                 next_producer_id: block.next_producer_id,
             })
         });
-        first.chain(others).chain(brokers).chain(topics).chain(configs).chain(producer_ids)
+        first.chain(others).chain(nodes).chain(topics).chain(configs).chain(producer_ids)
     }
 }
 
@@ -77,6 +79,29 @@ impl BrokerRegistration {
             in_controlled_shutdown: self.in_controlled_shutdown,
             log_dirs: self.log_dirs.clone(),
             cordoned_log_dirs: self.cordoned_log_dirs.clone(),
+        }
+    }
+}
+
+impl ControllerRegistration {
+    pub fn to_record(&self) -> records::RegisterControllerRecord {
+        let endpoint = |endpoint: &Endpoint| records::ControllerEndpoint {
+            name: endpoint.name.clone(),
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            security_protocol: endpoint.security_protocol,
+        };
+        let feature = |feature: &FeatureRange| records::ControllerFeature {
+            name: feature.name.clone(),
+            min_supported_version: feature.min,
+            max_supported_version: feature.max,
+        };
+        records::RegisterControllerRecord {
+            controller_id: self.id.0,
+            incarnation_id: self.incarnation_id,
+            zk_migration_ready: false,
+            end_points: self.endpoints.iter().map(endpoint).collect(),
+            features: self.features.iter().map(feature).collect(),
         }
     }
 }

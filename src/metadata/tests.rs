@@ -31,6 +31,21 @@ pub(crate) fn broker(id: i32, epoch: i64) -> MetadataRecord {
     })
 }
 
+fn controller(id: i32) -> MetadataRecord {
+    let registration = ControllerRegistration {
+        id: BrokerId(id),
+        incarnation_id: Uuid::from_u128(id as u128 + 200),
+        endpoints: vec![Endpoint {
+            name: "CONTROLLER".into(),
+            host: "localhost".into(),
+            port: 9093,
+            security_protocol: 1,
+        }],
+        features: vec![FeatureRange { name: "metadata.version".into(), min: 7, max: 33 }],
+    };
+    registration.to_record().into()
+}
+
 pub(crate) fn topic(name: &str, id: u128) -> MetadataRecord {
     MetadataRecord::Topic(records::TopicRecord { name: name.into(), topic_id: Uuid::from_u128(id) })
 }
@@ -78,6 +93,7 @@ pub(crate) fn config(
 enum HistoryStep {
     Register(i32),
     Fence(i32, bool),
+    Controller(i32, bool),
     Topic(usize, i32),
     Remove(usize),
     Shrink(usize, i32),
@@ -90,6 +106,7 @@ fn any_step() -> impl Strategy<Value = HistoryStep> {
     prop_oneof![
         (0..4).prop_map(HistoryStep::Register),
         (0..4, any::<bool>()).prop_map(|(id, is_fenced)| HistoryStep::Fence(id, is_fenced)),
+        (0..4, any::<bool>()).prop_map(|(id, joins)| HistoryStep::Controller(id, joins)),
         (0..20usize, 1..70).prop_map(|(name, partitions)| HistoryStep::Topic(name, partitions)),
         (0..20usize).prop_map(HistoryStep::Remove),
         (0..20usize, 0..70).prop_map(|(name, index)| HistoryStep::Shrink(name, index)),
@@ -118,6 +135,10 @@ fn step_records(image: &Image, step: &HistoryStep) -> Vec<MetadataRecord> {
             })],
             None => Vec::new(),
         },
+        HistoryStep::Controller(id, true) => vec![controller(*id)],
+        HistoryStep::Controller(id, false) => {
+            vec![records::UnregisterControllerRecord { controller_id: *id }.into()]
+        }
         HistoryStep::Topic(name, partitions) if find_topic(name).is_none() => {
             let id = (offset as u128 + 1) << 32;
             let partitions = (0..*partitions).map(|index| partition(id, index, &[1, 2, 3]));
@@ -343,6 +364,25 @@ fn a_snapshot_is_published_as_a_delta_and_a_late_subscriber_catches_up() {
     assert_eq!(*notifications.lock().unwrap(), expected);
     assert_eq!(publisher.snapshot(), records);
     assert_eq!(publisher.image().end_offset, 10);
+}
+
+#[test]
+fn a_publisher_adopts_only_newer_images_of_another() {
+    let (source, publisher) = (Publisher::new(), Publisher::new());
+    let created = Arc::new(Mutex::new(Vec::new()));
+    let sink = created.clone();
+    publisher.subscribe(move |delta: &MetadataDelta| {
+        sink.lock().unwrap().push(delta.created_topics().count());
+    });
+    source.publish(&entries(0, &[topic("a", 1)])).unwrap();
+    let older = source.image();
+    source.publish(&entries(1, &[topic("b", 2)])).unwrap();
+    for image in [source.image(), older, source.image()] {
+        publisher.publish_image(image);
+    }
+    assert_eq!(*created.lock().unwrap(), [2]);
+    assert!(Arc::ptr_eq(&publisher.image(), &source.image()));
+    assert_eq!(*publisher.applied_offset().borrow(), 2);
 }
 
 #[test]

@@ -235,13 +235,7 @@ pub async fn start(
     } = metadata_dir;
     // An existing log records the directory id of its voter.
     let directory_id = log.owner().map(|(_, id)| id).or(directory_id);
-    let min_isr = config.topic_defaults.min_insync_replicas;
-    let first_records = |levels| bootstrap(registration, min_isr, &levels);
-    let records = match imported {
-        Some(ImportedMetadata::Cluster(records)) => records,
-        Some(ImportedMetadata::Formatted { levels, .. }) => first_records(levels),
-        None => first_records(default_feature_levels()),
-    };
+    let records = first_records(config, registration, imported);
     let now_ms = env.clock.wall_ms();
     let fresh_end = records.len() as Offset;
     let tasks = env.tasks.clone();
@@ -270,7 +264,8 @@ pub async fn start(
         |node: &Arc<BrokerRegistration>| node.incarnation_id == registration.incarnation_id;
     let is_fresh =
         image.end_offset == fresh_end && image.broker(registration.id).is_some_and(is_this_start);
-    let settings = Arc::new(ArcSwap::from_pointee(ControllerConfig::new(config, true)));
+    let settings = ControllerConfig::new(config, Some(registration.id));
+    let settings = Arc::new(ArcSwap::from_pointee(settings));
     let runtime = controller::new_runtime(quorum.clone(), publisher.clone(), env.clone(), settings);
     let controller = Arc::new(runtime);
     env.tasks.spawn_control(controller.run());
@@ -286,6 +281,19 @@ pub async fn start(
         _parent_lock: dedicated_parent.and_then(LockedDir::into_lock),
         _import_rollback,
     })
+}
+
+fn first_records(
+    config: &BrokerConfig,
+    registration: &RegisterBrokerParams,
+    imported: Option<ImportedMetadata>,
+) -> Vec<crate::protocol::records::metadata::MetadataRecord> {
+    let levels = match imported {
+        Some(ImportedMetadata::Cluster(records)) => return records,
+        Some(ImportedMetadata::Formatted { levels, .. }) => levels,
+        None => default_feature_levels(),
+    };
+    bootstrap(Some(registration), config.topic_defaults.min_insync_replicas, &levels)
 }
 
 /// Aborts the process if a record that is committed later cannot be decoded.

@@ -19,6 +19,7 @@ impl Handler for Api {
         let request = &call.request;
         let params = UpdateFeaturesParams {
             updates: request.feature_updates.iter().map(to_feature_update).collect(),
+            voters: Vec::new(),
             validate_only: request.validate_only,
         };
         let response = UpdateFeaturesResponse::default();

@@ -1,7 +1,6 @@
-//! Tests of registration, heartbeats, fencing, elections and producer ids.
+//! Tests of heartbeats, fencing, elections and producer ids.
 
 use super::*;
-use crate::machine::Decision;
 
 fn heartbeat(id: i32, broker_epoch: i64, metadata_offset: i64) -> BrokerHeartbeatParams {
     BrokerHeartbeatParams {
@@ -11,10 +10,6 @@ fn heartbeat(id: i32, broker_epoch: i64, metadata_offset: i64) -> BrokerHeartbea
         wants_fence: false,
         wants_shutdown: false,
     }
-}
-
-fn current_epoch(fixture: &ControllerFixture, id: i32) -> i64 {
-    fixture.image().broker(BrokerId(id)).unwrap().epoch
 }
 
 /// Creates topic `one` on broker 1, `two` on brokers 1 and 2, and `three` on brokers 1 to 3. Broker
@@ -27,57 +22,6 @@ fn with_topics(mut fixture: ControllerFixture) -> ControllerFixture {
     let topics = vec![topic("one", &[1]), topic("two", &[1, 2]), topic("three", &[1, 2, 3])];
     fixture.submit(CreateTopicsParams { topics, validate_only: false });
     fixture
-}
-
-fn keep_alive(fixture: &mut ControllerFixture, ids: &[i32]) {
-    for id in ids {
-        let epoch = current_epoch(fixture, *id);
-        let end = fixture.end_offset();
-        fixture.submit(heartbeat(*id, epoch, end)).unwrap();
-    }
-}
-
-#[test]
-fn a_broker_epoch_is_the_offset_of_its_registration() {
-    let mut fixture = ControllerFixture::new(2);
-    assert_eq!((current_epoch(&fixture, 1), current_epoch(&fixture, 2)), (0, 1));
-    fixture.config.session_timeout = None; // As in a single-node cluster.
-    let again = fixture.submit(registration(1, 2)).unwrap();
-    assert_eq!(again.broker_epoch, 2);
-    let amended = fixture
-        .submit(RegisterBrokerParams { rack: Some("r".into()), ..registration(1, 2) })
-        .unwrap();
-    assert_eq!(amended.broker_epoch, 2, "the same process keeps its epoch");
-    assert_eq!(fixture.image().broker(BrokerId(1)).unwrap().rack.as_deref(), Some("r"));
-}
-
-#[test]
-fn invalid_registrations_are_rejected() {
-    let duplicate = registration(1, 9);
-    let dirs = |ids: &[u128]| RegisterBrokerParams {
-        log_dirs: ids.iter().copied().map(Uuid::from_u128).collect(),
-        ..registration(3, 9)
-    };
-    #[rustfmt::skip] // columns
-    let table = [
-        (duplicate, 101, "Another broker is registered with that broker id. If the broker was recently restarted this should self-resolve once the heartbeat manager expires the broker's session."),
-        (dirs(&[]),               42, "No directories specified in request"),
-        (dirs(&[0]),              42, "Reserved directory ID in request"),
-        (dirs(&[1 << 90, 99]),    42, "Reserved directory ID in request"),
-        (dirs(&[1 << 90, 1 << 90]), 42, "Duplicate directory ID in request"),
-        (RegisterBrokerParams { features: vec![], ..registration(3, 9) }, 35, "Unable to register because the broker does not support finalized version 1 of eligible.leader.replicas.version. The broker wants a version between 0 and 0, inclusive."),
-    ];
-    let mut fixture = ControllerFixture::with_elr(2);
-    for (request, code, message) in table {
-        let case = format!("{request:?}");
-        assert_eq!(
-            code_and_message(&fixture.submit(request)),
-            (code, message.to_owned()),
-            "{case}"
-        );
-    }
-    fixture.now = Instant(Duration::from_secs(10));
-    assert!(fixture.submit(registration(1, 9)).is_ok(), "the previous session has expired");
 }
 
 #[test]
@@ -126,24 +70,21 @@ fn a_broker_without_heartbeats_is_fenced_and_loses_its_leaderships() {
     for (case, fixture, while_fenced, after_return) in table {
         let mut fixture = with_topics(fixture);
         assert_eq!(fixture.partition_summary("three", 0), "isr 123 elr  leader 1 epoch 0");
-        fixture.now = Instant(Duration::from_secs(8));
-        keep_alive(&mut fixture, &[2, 3]);
-        assert!(fixture.fire_timers().is_empty(), "{case}: too early");
-        fixture.now = Instant(Duration::from_secs(9));
-        assert!(!fixture.fire_timers().is_empty(), "{case}");
+        assert!(fixture.advance_to(8).is_empty(), "{case}: too early");
+        fixture.keep_alive(&[2, 3]);
+        assert!(!fixture.advance_to(9).is_empty(), "{case}");
         assert!(fixture.image().broker(BrokerId(1)).unwrap().is_fenced, "{case}");
         assert_eq!(fixture.partition_summary("one", 0), while_fenced, "{case}");
         assert_eq!(fixture.partition_summary("two", 0), "isr 2 elr  leader 2 epoch 1", "{case}");
         assert_eq!(fixture.partition_summary("three", 0), "isr 23 elr  leader 2 epoch 1", "{case}");
-        keep_alive(&mut fixture, &[1, 2, 3]); // unfences 1
+        fixture.keep_alive(&[1, 2, 3]); // unfences 1
         assert_eq!(fixture.partition_summary("one", 0), after_return, "{case}");
         assert_eq!(
             fixture.partition_summary("two", 0),
             "isr 2 elr  leader 2 epoch 1",
             "{case}: unfencing does not restore ISR membership"
         );
-        fixture.now = Instant(Duration::from_secs(17));
-        assert!(fixture.fire_timers().is_empty(), "{case}: no session has expired");
+        assert!(fixture.advance_to(17).is_empty(), "{case}: no session has expired");
     }
 }
 
@@ -158,15 +99,14 @@ fn below_min_isr_the_last_members_stay_eligible() {
         resources,
         validate_only: false,
     });
-    fixture.now = Instant(Duration::from_secs(9));
-    keep_alive(&mut fixture, &[2, 3]);
-    fixture.fire_timers();
+    fixture.advance_to(8);
+    fixture.keep_alive(&[2, 3]);
+    fixture.advance_to(9);
     assert_eq!(fixture.partition_summary("two", 0), "isr 2 elr 1 leader 2 epoch 1");
-    fixture.now = Instant(Duration::from_secs(18));
-    keep_alive(&mut fixture, &[3]);
-    fixture.fire_timers();
+    fixture.keep_alive(&[3]);
+    fixture.advance_to(17);
     assert_eq!(fixture.partition_summary("two", 0), "isr  elr 12 leader none epoch 2");
-    keep_alive(&mut fixture, &[1]);
+    fixture.keep_alive(&[1]);
     assert_eq!(fixture.partition_summary("two", 0), "isr 1 elr 2 leader 1 epoch 3");
 }
 
@@ -183,9 +123,7 @@ fn leadership_after_a_restart_depends_on_whether_the_shutdown_was_clean() {
     ];
     for (fixture, is_caught_up, is_clean, one, two) in table {
         let mut fixture = with_topics(fixture);
-        fixture.now = Instant(Duration::from_secs(20));
-        keep_alive(&mut fixture, &[2, 3]);
-        let previous_broker_epoch = if is_clean { current_epoch(&fixture, 1) } else { -1 };
+        let previous_broker_epoch = if is_clean { fixture.broker(1).epoch } else { -1 };
         let request =
             RegisterBrokerParams { is_caught_up, previous_broker_epoch, ..registration(1, 2) };
         fixture.submit(request).unwrap();
@@ -193,17 +131,36 @@ fn leadership_after_a_restart_depends_on_whether_the_shutdown_was_clean() {
         assert_eq!(fixture.partition_summary("one", 0), one, "{case}");
         assert_eq!(fixture.partition_summary("two", 0), two, "{case}");
         fixture.fire_timers();
-        keep_alive(&mut fixture, &[1]);
-        let recovers = !is_clean && !is_caught_up;
-        assert_eq!(fixture.partition_summary("one", 0).contains("recovering"), recovers, "{case}");
-        assert!(fixture.partition_summary("one", 0).contains("leader 1"), "{case}");
+        fixture.keep_alive(&[1]);
+        let epoch = if is_caught_up { 1 } else { 2 };
+        let leads_again = format!("isr 1 elr  leader 1 epoch {epoch}");
+        assert_eq!(fixture.partition_summary("one", 0), leads_again, "{case}");
     }
+}
+
+#[test]
+fn the_last_leader_of_several_replicas_recovers_after_an_unclean_shutdown() {
+    let mut fixture = with_topics(ControllerFixture::with_elr(3));
+    fixture.submit(BrokerHeartbeatParams { wants_fence: true, ..fixture.heartbeat(2) }).unwrap();
+    fixture.submit(remote_registration(1, 2)).unwrap();
+    fixture.keep_alive(&[1]);
+    assert_eq!(fixture.partition_summary("two", 0), "isr 1 elr  leader 1 epoch 2 recovering");
+}
+
+#[test]
+fn a_sole_replica_leads_again_even_if_elr_was_enabled_while_it_was_down() {
+    let mut fixture = with_topics(ControllerFixture::new(3));
+    fixture.advance_to(9);
+    fixture.set_feature("eligible.leader.replicas.version", 1);
+    fixture.submit(remote_registration(1, 2)).unwrap();
+    fixture.keep_alive(&[1]);
+    assert_eq!(fixture.partition_summary("one", 0), "isr 1 elr  leader 1 epoch 2");
 }
 
 #[test]
 fn controlled_shutdown_moves_leaderships_before_the_broker_may_stop() {
     let mut fixture = with_topics(ControllerFixture::new(3));
-    let epoch = current_epoch(&fixture, 1);
+    let epoch = fixture.broker(1).epoch;
     let stop = BrokerHeartbeatParams { wants_shutdown: true, ..heartbeat(1, epoch, 99) };
     let must_wait =
         BrokerHeartbeatResult { is_caught_up: true, is_fenced: false, should_shut_down: false };
@@ -211,26 +168,55 @@ fn controlled_shutdown_moves_leaderships_before_the_broker_may_stop() {
     assert_eq!(fixture.partition_summary("two", 0), "isr 2 elr  leader 2 epoch 1");
     assert_eq!(fixture.partition_summary("one", 0), "isr 1 elr  leader none epoch 1");
     assert_eq!(fixture.submit(stop), Ok(must_wait), "the other brokers have not caught up");
-    keep_alive(&mut fixture, &[2, 3]);
+    let last_offset = fixture.end_offset() - 1;
+    fixture.keep_alive(&[2]);
+    fixture.submit(heartbeat(3, fixture.broker(3).epoch, last_offset - 1)).unwrap();
+    assert_eq!(fixture.submit(stop), Ok(must_wait), "broker 3 lacks the last record");
+    fixture.keep_alive(&[3]);
     let may_stop = BrokerHeartbeatResult { is_fenced: true, should_shut_down: true, ..must_wait };
     assert_eq!(fixture.submit(stop), Ok(may_stop));
-    assert!(fixture.submit(registration(1, 2)).is_ok(), "the old session is no obstacle");
+    let log_dirs = vec![Uuid::from_u128(1 << 90)];
+    let successor = RegisterBrokerParams { log_dirs, ..remote_registration(1, 2) };
+    assert!(fixture.submit(successor).is_ok(), "the old session is no obstacle");
 }
 
 #[test]
-fn more_partitions_than_one_batch_holds_move_in_steps() {
+fn a_leaving_broker_waits_neither_for_other_leaving_ones_nor_for_one_without_heartbeats() {
     let mut fixture = ControllerFixture::new(2);
-    for number in 0..3 {
-        let assignments = (0..9_000).map(|index| (index, vec![BrokerId(1), BrokerId(2)])).collect();
-        let topic = NewTopic { assignments, ..NewTopic::with_defaults(format!("t{number}")) };
-        fixture.submit(CreateTopicsParams { topics: vec![topic], validate_only: false });
+    fixture.submit(registration(3, 1)).unwrap();
+    fixture.create_topic("t", 3, 1);
+    assert_eq!([1, 2, 2, 1].map(|id| fixture.ask_to_shut_down(id)), [false, false, true, true]);
+}
+
+#[test]
+fn a_paused_controller_counts_sessions_anew() {
+    // The second pause ends just after the sessions would have, so no expiry is very late.
+    for (pause_end, is_heartbeat_first) in [(30, false), (30, true), (10, false)] {
+        let mut fixture = ControllerFixture::new(2);
+        fixture.advance_to(2);
+        fixture.now = Instant(Duration::from_secs(pause_end));
+        if is_heartbeat_first {
+            fixture.keep_alive(&[1]);
+        }
+        assert_eq!(fixture.advance_to(pause_end + 8), []);
+        fixture.keep_alive(&[1]);
+        fixture.advance_to(pause_end + 9);
+        assert_eq!([1, 2].map(|id| fixture.broker(id).is_fenced), [false, true]);
     }
-    fixture.now = Instant(Duration::from_secs(9));
-    keep_alive(&mut fixture, &[2]);
-    let written = fixture.fire_timers();
-    assert_eq!(written.len(), 27_001);
-    assert!(matches!(written.last(), Some(MetadataRecord::FenceBroker(_))));
-    assert!(written.len() > 2 * Decision::<Controller>::RECORDS_MAX);
+}
+
+#[test]
+fn the_session_of_a_broker_in_this_process_cannot_expire_before_its_first_heartbeat() {
+    let mut fixture = ControllerFixture::new(0);
+    fixture.config.local_broker = Some(BrokerId(1));
+    fixture.submit(registration(1, 1)).unwrap();
+    assert_eq!(fixture.advance_to(100), []);
+    fixture.replace_controller();
+    assert_eq!(fixture.advance_to(200), []);
+    assert_eq!(fixture.controller.next_deadline(&fixture.soft), None, "an idle node has no timer");
+    fixture.keep_alive(&[1]);
+    fixture.advance_to(209);
+    assert!(fixture.broker(1).is_fenced);
 }
 
 #[test]
@@ -241,7 +227,7 @@ fn an_unregistered_broker_leaves_its_partitions() {
     assert!(fixture.image().broker(BrokerId(1)).is_none());
     assert_eq!(fixture.partition_summary("two", 0), "isr 2 elr  leader 2 epoch 1");
     let again = fixture.submit(UnregisterBrokerParams { id: BrokerId(1) });
-    assert_eq!(code_and_message(&again).1, "No broker registration found for broker id 1");
+    assert_eq!(code_and_message(&again), (102, "Broker ID 1 is not currently registered".into()));
 }
 
 #[test]
@@ -249,7 +235,7 @@ fn producer_ids_come_in_blocks_of_a_thousand() {
     let mut fixture = ControllerFixture::new(2);
     let request_for = |fixture: &ControllerFixture, id| AllocateProducerIdsParams {
         broker: BrokerId(id),
-        broker_epoch: current_epoch(fixture, id),
+        broker_epoch: fixture.broker(id).epoch,
     };
     for (id, first) in [(1, 0), (2, 1_000), (1, 2_000)] {
         let request = request_for(&fixture, id);
@@ -273,18 +259,15 @@ fn producer_ids_come_in_blocks_of_a_thousand() {
 #[test]
 fn a_new_leader_restarts_all_session_timeouts() {
     let mut fixture = ControllerFixture::new(2);
-    fixture.now = Instant(Duration::from_secs(100));
-    let (soft, decision) = fixture.with_context(|controller, _, cx| controller.on_elected(cx));
-    assert!(decision.records.is_empty() && decision.responses.is_empty());
-    fixture.soft = soft;
-    assert!(fixture.fire_timers().is_empty());
-    fixture.now = Instant(Duration::from_secs(109));
-    assert_eq!(fixture.fire_timers().len(), 2);
+    fixture.advance_to(8);
+    fixture.replace_controller();
+    assert_eq!(fixture.advance_to(16), []);
+    assert_eq!(fixture.advance_to(17).len(), 2);
 }
 
 #[test]
 fn bootstrap_records_match_those_of_a_new_kafka_cluster() {
-    let records = bootstrap(&registration(1, 1), 1, &default_feature_levels());
+    let records = bootstrap(Some(&registration(1, 1)), 1, &default_feature_levels());
     let mut fixture = ControllerFixture::new(0);
     fixture.replay(&records);
     let image = fixture.image();
@@ -309,7 +292,7 @@ fn bootstrap_records_match_those_of_a_new_kafka_cluster() {
 fn a_formatted_cluster_begins_at_the_levels_it_was_given() {
     let levels = [("metadata.version", 30), ("eligible.leader.replicas.version", 0)].into();
     let mut fixture = ControllerFixture::new(0);
-    fixture.replay(&bootstrap(&registration(1, 1), 1, &levels));
+    fixture.replay(&bootstrap(Some(&registration(1, 1)), 1, &levels));
     let image = fixture.image();
     let features: Vec<_> = image.features().map(|(name, level)| (&**name, level)).collect();
     assert_eq!(features, [("metadata.version", 30)]);
@@ -325,11 +308,8 @@ fn replicas_in_a_failed_directory_cannot_lead_until_it_is_back() {
         log_dirs: log_dirs.to_vec(),
         ..registration(id, incarnation)
     };
-    let mut fixture = ControllerFixture::new(1);
-    fixture.config.session_timeout = None;
-    for id in 1..=3 {
-        fixture.submit(register_with(id, 2, &dirs)).unwrap();
-    }
+    let mut fixture = ControllerFixture::new(3);
+    fixture.submit(register_with(1, 2, &dirs)).unwrap();
     let mut fixture = with_topics(fixture);
     fixture.create_topic("new", 1, 3);
     let broker = BrokerId(1);
@@ -338,11 +318,11 @@ fn replicas_in_a_failed_directory_cannot_lead_until_it_is_back() {
     let second = id(&fixture, "two");
     let replicas =
         vec![(first, 0, dirs[0]), (second, 0, dirs[0]), (id(&fixture, "three"), 0, dirs[1])];
-    let broker_epoch = current_epoch(&fixture, 1);
+    let broker_epoch = fixture.broker(1).epoch;
     assert_eq!(fixture.submit(AssignDirectoriesParams { broker, broker_epoch, replicas }), Ok(3));
     let fail = |fixture: &ControllerFixture, failed: &[Uuid]| FailDirectoriesParams {
         broker,
-        broker_epoch: current_epoch(fixture, 1),
+        broker_epoch: fixture.broker(1).epoch,
         failed_dirs: failed.to_vec(),
     };
     let before = fixture.partition_summary("new", 0);
@@ -387,12 +367,11 @@ fn replicas_in_a_failed_directory_cannot_lead_until_it_is_back() {
 fn a_replica_reassigned_to_an_online_directory_leads_again() {
     let dirs = [1_u128 << 70, 1 << 71].map(Uuid::from_u128);
     let mut fixture = ControllerFixture::new(1);
-    fixture.config.session_timeout = None;
     fixture.submit(RegisterBrokerParams { log_dirs: dirs.to_vec(), ..registration(1, 2) }).unwrap();
     fixture.create_topic("one", 1, 1);
     let broker = BrokerId(1);
     let topic = fixture.image().topic("one").unwrap().id;
-    let broker_epoch = current_epoch(&fixture, 1);
+    let broker_epoch = fixture.broker(1).epoch;
     let assign = |dir: Uuid| AssignDirectoriesParams {
         broker,
         broker_epoch,

@@ -8,8 +8,9 @@ const TAGS: &str = "streams.rack.aware.assignment.tags";
 
 fn bootstrapped_fixture() -> ControllerFixture {
     let mut fixture = ControllerFixture::new(0);
-    fixture.config = ControllerConfig::new(&BrokerConfig::default(), true);
-    fixture.replay(&bootstrap(&registration(fixture.node_id(), 1), 1, &default_feature_levels()));
+    fixture.config = ControllerConfig::new(&BrokerConfig::default(), None);
+    let broker = registration(fixture.node_id(), 1);
+    fixture.replay(&bootstrap(Some(&broker), 1, &default_feature_levels()));
     fixture
 }
 
@@ -163,3 +164,37 @@ fn the_offsets_topic_is_created_with_its_own_settings() {
 }
 
 const CONSUMER_OFFSETS: &str = "__consumer_offsets";
+
+#[test]
+fn a_brokers_settings_are_checked_against_its_own_configuration_only() {
+    let mut fixture = bootstrapped_fixture();
+    fixture.submit(registration(7, 1)).unwrap();
+    let edits = |name: &str, key: &str, value: &str| ConfigEdits {
+        kind: 4,
+        name: name.into(),
+        edits: vec![ConfigEdit { key: key.into(), operation: 0, value: Some(value.into()) }],
+    };
+    let own = fixture.node_id().to_string();
+    let controller = Recipient::Controller(BrokerId(fixture.node_id()));
+    let cordon = |name: &str| edits(name, "cordoned.log.dirs", "/only/on/7");
+    #[rustfmt::skip] // columns
+    let table = [
+        (controller,           cordon("7"),                           40),
+        (Recipient::Forwarded, cordon("7"),                           0),
+        (Recipient::Forwarded, cordon("8"),                           102),
+        (Recipient::Forwarded, edits("7", "log.retention.ms", "abc"), 42),
+        (controller,           edits("7", "log.retention.ms", "1"),   0),
+    ];
+    for (recipient, edits, code) in table {
+        let case = format!("{recipient:?} {edits:?}");
+        let request =
+            AlterConfigsParams { recipient, resources: vec![edits], validate_only: false };
+        assert_eq!(code_and_message(&fixture.submit(request)[0].result).0, code, "{case}");
+    }
+    let on_broker = |edits: ConfigEdits| {
+        code_and_message(&edits.check_on_broker(fixture.image(), &BrokerConfig::default())).0
+    };
+    assert_eq!(on_broker(cordon(&own)), 42, "this broker has no such directory");
+    assert_eq!(on_broker(edits("7", "log.retention.ms", "1")), 42, "another broker");
+    assert_eq!(on_broker(edits(&own, "log.retention.ms", "1")), 0);
+}

@@ -14,13 +14,8 @@ type UpdateRow = (&'static str, i16, i8);
 
 fn fixture_at_levels(metadata: i16, elr: i16) -> ControllerFixture {
     let mut fixture = ControllerFixture::new(1);
-    for (name, level) in [(MV, metadata), (ELR, elr)] {
-        let record = crate::protocol::records::metadata::FeatureLevelRecord {
-            name: name.into(),
-            feature_level: level,
-        };
-        fixture.replay(&[record.into()]);
-    }
+    fixture.set_feature(MV, metadata);
+    fixture.set_feature(ELR, elr);
     fixture
 }
 
@@ -30,7 +25,11 @@ fn update_request(updates: &[UpdateRow], validate_only: bool) -> UpdateFeaturesP
         level: *level,
         upgrade_type: *upgrade_type,
     };
-    UpdateFeaturesParams { updates: updates.iter().map(update).collect(), validate_only }
+    UpdateFeaturesParams {
+        updates: updates.iter().map(update).collect(),
+        voters: Vec::new(),
+        validate_only,
+    }
 }
 
 #[test]
@@ -124,6 +123,24 @@ fn every_registered_broker_must_support_the_level() {
          support this feature."
     );
     assert_eq!(error_message(&[(MV, 30, UP)]), "");
+}
+
+#[test]
+fn every_voter_must_be_registered_and_every_controller_must_support_the_level() {
+    let mut fixture = fixture_at_levels(29, 0);
+    let reason = |fixture: &mut ControllerFixture, level| {
+        let voters = vec![BrokerId(1), BrokerId(2)];
+        let request = UpdateFeaturesParams { voters, ..update_request(&[(MV, level, UP)], true) };
+        let (_, message) = code_and_message(&fixture.submit(request));
+        message.split_once(". ").map(|(_, reason)| reason.to_owned()).unwrap_or_default()
+    };
+    let unregistered = "controller 2 has not registered, and may not support this feature";
+    assert_eq!(reason(&mut fixture, 30), unregistered);
+    let features = vec![FeatureRange { name: MV.into(), min: 7, max: 30 }];
+    fixture.submit(RegisterControllerParams { features, ..controller_registration(2) }).unwrap();
+    assert_eq!(reason(&mut fixture, 30), "");
+    assert_eq!(reason(&mut fixture, 31), "Controller 2 only supports versions 7-30");
+    assert_eq!(reason(&mut fixture_at_levels(14, 0), 15), "", "controllers cannot register yet");
 }
 
 #[test]

@@ -18,8 +18,7 @@ async fn start_controller() -> HandleFixture {
     let env = simulated_env(1);
     let journal = MemoryJournal::new();
     let publisher = Arc::new(Publisher::new());
-    let config = ControllerConfig { session_timeout: None, ..controller_config() };
-    let config = Arc::new(ArcSwap::from_pointee(config));
+    let config = Arc::new(ArcSwap::from_pointee(controller_config()));
     let runtime = Arc::new(new_runtime(journal.clone(), publisher.clone(), env.clone(), config));
     env.tasks.spawn_control(runtime.run());
     runtime.wait_until_leading().await.unwrap();

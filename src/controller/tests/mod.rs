@@ -6,6 +6,9 @@ mod config_rules;
 mod configs;
 mod features;
 mod handle;
+mod large_brokers;
+mod placement;
+mod registration;
 mod topics;
 
 use std::sync::Arc;
@@ -21,9 +24,11 @@ use crate::common::{BrokerId, Offset};
 use crate::config::{ConfigEntry, ConfigSource};
 use crate::env::Instant;
 use crate::machine::testing::Mailbox;
-use crate::machine::{Context, Machine, Position, ReplayEntry, Request};
-use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Endpoint, Image};
-use crate::protocol::records::metadata::MetadataRecord;
+use crate::machine::{Context, Decision, Machine, Position, ReplayEntry, Request};
+use crate::metadata::{
+    BrokerRegistration, ConfigResource, ConfigResourceType, Configs, Endpoint, Image,
+};
+use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
 /// Drives a controller directly, with a clock that the test sets.
 pub(super) struct ControllerFixture {
@@ -36,8 +41,8 @@ pub(super) struct ControllerFixture {
 }
 
 impl ControllerFixture {
-    /// Registers `brokers` unfenced brokers, numbered from 1 and each in its own rack. ELR is
-    /// disabled.
+    /// Registers `brokers` unfenced brokers, numbered from 1 and each in its own rack. Their
+    /// sessions last until second 9. ELR is disabled.
     pub fn new(brokers: i32) -> Self {
         let mut fixture = Self {
             controller: Controller::default(),
@@ -51,6 +56,7 @@ impl ControllerFixture {
             let rack = Some(format!("rack{id}"));
             let registered = fixture.submit(RegisterBrokerParams { rack, ..registration(id, 1) });
             assert!(registered.is_ok(), "{registered:?}");
+            fixture.keep_alive(&[id]);
         }
         fixture
     }
@@ -58,26 +64,39 @@ impl ControllerFixture {
     /// Like [`Self::new`], with eligible leader replicas enabled.
     pub fn with_elr(brokers: i32) -> Self {
         let mut fixture = Self::new(brokers);
-        let feature = crate::protocol::records::metadata::FeatureLevelRecord {
-            name: "eligible.leader.replicas.version".into(),
-            feature_level: 1,
-        };
-        fixture.replay(&[feature.into()]);
+        fixture.set_feature("eligible.leader.replicas.version", 1);
         fixture
+    }
+
+    pub fn set_feature(&mut self, name: &str, feature_level: i16) {
+        self.replay(&[FeatureLevelRecord { name: name.into(), feature_level }.into()]);
     }
 
     pub fn image(&self) -> &Image {
         &self.controller.image
     }
 
-    /// Decides `request`, replays its records and returns its response.
+    /// Decides `request` until it is finished, as the handle does, and returns its response.
     pub fn submit<R: ControllerRequest>(&mut self, request: R) -> R::Response {
-        self.submit_with_records(request).0
+        loop {
+            let (response, _) = self.decide(&request);
+            if !R::is_in_progress(&response) {
+                return response;
+            }
+        }
     }
 
     pub fn submit_with_records<R: ControllerRequest>(
         &mut self,
         request: R,
+    ) -> (R::Response, Vec<MetadataRecord>) {
+        self.decide(&request)
+    }
+
+    /// Runs one decision and replays its records.
+    pub fn decide<R: ControllerRequest>(
+        &mut self,
+        request: &R,
     ) -> (R::Response, Vec<MetadataRecord>) {
         let mut mailbox = Mailbox::default();
         let ticket = mailbox.new_ticket();
@@ -122,7 +141,53 @@ impl ControllerFixture {
         written
     }
 
+    /// Lets the time pass until `second`, with every timer on time. Returns the records written.
+    pub fn advance_to(&mut self, second: u64) -> Vec<MetadataRecord> {
+        let end = Instant(Duration::from_secs(second));
+        let mut written = self.fire_timers();
+        while self.now < end {
+            self.now = self.controller.next_deadline(&self.soft).map_or(end, |due| due.min(end));
+            written.extend(self.fire_timers());
+        }
+        written
+    }
+
+    /// Lets another controller take over, which knows nothing but the image.
+    pub fn replace_controller(&mut self) {
+        let (soft, decision) = self.with_context(|controller, _, cx| controller.on_elected(cx));
+        assert!(decision.records.is_empty() && decision.responses.is_empty());
+        self.soft = soft;
+    }
+
+    pub fn broker(&self, id: i32) -> &BrokerRegistration {
+        self.image().broker(BrokerId(id)).unwrap()
+    }
+
+    /// The heartbeat of a broker that has applied all metadata.
+    pub fn heartbeat(&self, id: i32) -> BrokerHeartbeatParams {
+        BrokerHeartbeatParams {
+            id: BrokerId(id),
+            broker_epoch: self.broker(id).epoch,
+            metadata_offset: self.end_offset() - 1,
+            wants_fence: false,
+            wants_shutdown: false,
+        }
+    }
+
+    pub fn keep_alive(&mut self, ids: &[i32]) {
+        for id in ids {
+            self.submit(self.heartbeat(*id)).unwrap();
+        }
+    }
+
+    /// Sends a heartbeat that asks to shut down, and returns whether the broker may.
+    pub fn ask_to_shut_down(&mut self, id: i32) -> bool {
+        let request = BrokerHeartbeatParams { wants_shutdown: true, ..self.heartbeat(id) };
+        self.submit(request).unwrap().should_shut_down
+    }
+
     pub fn replay(&mut self, records: &[MetadataRecord]) {
+        assert!(records.len() <= Decision::<Controller>::RECORDS_MAX);
         for record in records {
             let position = Position(self.image().end_offset);
             self.controller.replay(ReplayEntry::from_record(record), position);
@@ -160,7 +225,9 @@ pub(super) fn controller_config() -> ControllerConfig {
         num_partitions: 4,
         default_replication_factor: 1,
         is_deletion_enabled: true,
-        session_timeout: Some(Duration::from_secs(9)),
+        replication_factor_max: usize::MAX,
+        session_timeout: Duration::from_secs(9),
+        local_broker: None,
         rules: Arc::new(StubConfigRules),
     }
 }
@@ -177,10 +244,20 @@ pub(super) fn registration(id: i32, incarnation: u128) -> RegisterBrokerParams {
         }],
         features: FEATURES.iter().map(SupportedFeature::range).collect(),
         rack: None,
-        log_dirs: vec![Uuid::from_u128(1_000 + id as u128)],
+        log_dirs: vec![Uuid::from_u128((1_000 + id) as u128)],
         previous_broker_epoch: -1,
         is_caught_up: true,
     }
+}
+
+/// The registration of a broker in another process.
+pub(super) fn remote_registration(id: i32, incarnation: u128) -> RegisterBrokerParams {
+    RegisterBrokerParams { is_caught_up: false, ..registration(id, incarnation) }
+}
+
+pub(super) fn controller_registration(id: i32) -> RegisterControllerParams {
+    let RegisterBrokerParams { id, incarnation_id, endpoints, features, .. } = registration(id, 1);
+    RegisterControllerParams { id, incarnation_id, endpoints, features }
 }
 
 /// Kafka's error code and message for `result`. The broker's code mapping is duplicated here on
@@ -200,12 +277,17 @@ pub(super) fn code_and_message<T>(result: &Result<T, ControllerError>) -> (i16, 
         ControllerError::Request(_) => 42,
         ControllerError::TooLarge(_) => 44,
         ControllerError::Feature(_) => 95,
-        ControllerError::Broker(BrokerRequestError::DuplicateRegistration) => 101,
-        ControllerError::Broker(BrokerRequestError::UnsupportedFeature { .. }) => 35,
-        ControllerError::Broker(
-            BrokerRequestError::StaleEpoch { .. } | BrokerRequestError::NotRegistered(_),
-        ) => 77,
-        ControllerError::Broker(BrokerRequestError::ProducerIdsExhausted) => -1,
+        ControllerError::Registration(_) => 119,
+        ControllerError::Broker(error) => match error {
+            BrokerRequestError::DuplicateRegistration => 101,
+            BrokerRequestError::UnsupportedFeature { .. }
+            | BrokerRequestError::MetadataVersionTooOld(_) => 35,
+            BrokerRequestError::StaleEpoch { .. } | BrokerRequestError::NotRegistered(_) => 77,
+            BrokerRequestError::UnknownBroker(_) | BrokerRequestError::UnknownNode(_) => 102,
+            BrokerRequestError::UnknownController(_) => 136,
+            BrokerRequestError::RegistrationInProgress => 7,
+            BrokerRequestError::ProducerIdsExhausted => -1,
+        },
     };
     (code, error.to_string())
 }

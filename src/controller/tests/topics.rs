@@ -1,15 +1,11 @@
 //! CreateTopics, CreatePartitions and DeleteTopics, compared with the responses of Kafka 4.4.0.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use uuid::Uuid;
 
 use super::*;
 use crate::common::{TopicId, format_uuid};
-use crate::controller::placement;
-use crate::env::Random;
 
 fn topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
     NewTopic { partitions, replication_factor, ..NewTopic::with_defaults(name) }
@@ -373,57 +369,4 @@ fn fenced_brokers_hold_replicas_but_do_not_lead() {
                         previous partitions, which have 1 replica(s)."
     );
     assert_eq!(code_and_message(&created[2].result), (39, message));
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(128) })]
-
-    /// A partition's replicas are distinct and span as many racks as possible, and its leader is
-    /// never fenced. With one broker per rack, or a single rack, leader counts differ by at most
-    /// one.
-    #[test]
-    fn replicas_are_spread(
-        racks in prop::collection::vec((0..4u8, prop::bool::weighted(0.2)), 1..8),
-        partitions in 1..40i32,
-        replication_factor in 1..5usize,
-        seed in any::<u64>(),
-    ) {
-        let mut fixture = ControllerFixture::new(0);
-        for ((rack, is_fenced), id) in racks.iter().zip(1..) {
-            let request = RegisterBrokerParams {
-                rack: Some(rack.to_string()),
-                is_caught_up: !is_fenced,
-                ..registration(id, 1)
-            };
-            fixture.submit(request).unwrap();
-        }
-        let replication_factor = replication_factor.min(racks.len());
-        let random = Random::seeded(seed);
-        let image = fixture.image();
-        let placed =
-            placement::place_replicas(image, 0, partitions, replication_factor as i32, &random);
-        if racks.iter().all(|(_, is_fenced)| *is_fenced) {
-            prop_assert!(placed.is_err());
-            return Ok(());
-        }
-        let placed = placed.unwrap();
-        prop_assert_eq!(placed.len(), partitions as usize);
-        let rack_of = |id: &BrokerId| racks[id.0 as usize - 1].0;
-        let all_racks: BTreeSet<_> = racks.iter().map(|(rack, _)| *rack).collect();
-        let mut leaders: BTreeMap<BrokerId, i32> = BTreeMap::new();
-        for replicas in &placed {
-            prop_assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), replication_factor);
-            prop_assert!(!racks[replicas[0].0 as usize - 1].1, "a fenced broker leads");
-            let used: BTreeSet<_> = replicas.iter().map(rack_of).collect();
-            prop_assert_eq!(used.len(), replication_factor.min(all_racks.len()));
-            *leaders.entry(replicas[0]).or_default() += 1;
-        }
-        let even = all_racks.len() == racks.len() || all_racks.len() == 1;
-        if even && racks.iter().all(|(_, is_fenced)| !is_fenced) {
-            let has_enough_partitions = racks.len() as i32 <= partitions;
-            let (low, high) = (leaders.values().min().unwrap(), leaders.values().max().unwrap());
-            prop_assert!(high - low <= 1, "{leaders:?}");
-            prop_assert!(!has_enough_partitions || leaders.len() == racks.len());
-        }
-    }
 }

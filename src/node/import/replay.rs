@@ -159,6 +159,8 @@ impl KafkaLogReplay {
         self.warn_about_unsupported_features(&levels);
         let is_supported = |record: &MetadataRecord| match record {
             MetadataRecord::FeatureLevel(record) => levels.contains_key(&*record.name),
+            // A controller registers anew when it starts, if it has to.
+            MetadataRecord::RegisterController(_) => false,
             _ => true,
         };
         Ok(ImportedMetadata::Cluster(self.image.to_records().filter(is_supported).collect()))

@@ -168,7 +168,7 @@ fn unsupported_metadata_is_rejected_with_the_reason() {
         (vec![broker(1), topic("t", 1), config(2, "t", "remote.storage.enable", Some("false"))],   Ok(&["t"])),
         // Records that have no effect on a single node.
         (vec![broker(1), topic("t", 1), clear_elr],                          Ok(&["t"])),
-        (vec![broker(1), kafka_only(RegisterControllerRecord::default()), kafka_only(UnregisterControllerRecord::default())], Ok(&[])),
+        (vec![broker(1), encode(RegisterControllerRecord::default().into()), encode(UnregisterControllerRecord::default().into())], Ok(&[])),
         (vec![broker(1), kafka_only(ZkMigrationStateRecord::default())],         Ok(&[])),
         // Transactions of the metadata log.
         (vec![broker(1), begin.clone(), topic("t", 1), end.clone()],        Ok(&["t"])),

@@ -40,11 +40,8 @@ impl UnsupportedMetadata {
             KafkaOnlyRecord::RemoveDelegationToken(token) => {
                 self.remove(TOKENS, token.token_id.as_bytes());
             }
-            // These are irrelevant: a single node is its own controller, and metadata migrated from
-            // ZooKeeper is in ordinary records.
-            KafkaOnlyRecord::RegisterController(_)
-            | KafkaOnlyRecord::UnregisterController(_)
-            | KafkaOnlyRecord::ZkMigrationState(_) => {}
+            // Metadata that was migrated from ZooKeeper is in ordinary records.
+            KafkaOnlyRecord::ZkMigrationState(_) => {}
             // `KafkaLogReplay` handles transaction boundaries.
             KafkaOnlyRecord::BeginTransaction(_)
             | KafkaOnlyRecord::EndTransaction(_)

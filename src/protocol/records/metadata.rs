@@ -119,7 +119,9 @@ metadata_records! {
         15 ProducerIds               ProducerIdsRecord              0;
         17 BrokerRegistrationChange  BrokerRegistrationChangeRecord 3;
         20 NoOp                      NoOpRecord                     0;
+        27 RegisterController        RegisterControllerRecord       0;
         28 ClearElr                  ClearElrRecord                 0;
+        29 UnregisterController      UnregisterControllerRecord     0;
     }
 
     /// A metadata record that Kafka writes but Ottla's controller does not. Together with
@@ -136,8 +138,6 @@ metadata_records! {
         24 EndTransaction            EndTransactionRecord            0;
         25 AbortTransaction          AbortTransactionRecord          0;
         26 RemoveDelegationToken     RemoveDelegationTokenRecord     0;
-        27 RegisterController        RegisterControllerRecord        0;
-        29 UnregisterController      UnregisterControllerRecord      0;
     }
 }
 
@@ -370,6 +370,7 @@ messages! {
         max_supported_version: int16, "0+";
     }
 
+    /// A controller was permanently removed from the cluster.
     struct UnregisterControllerRecord "0" flexible "0+" {
         controller_id: int32, "0+";
     }
