@@ -6,6 +6,7 @@
 //! recorded results) and `context` (paths).
 
 mod broker;
+mod cluster;
 mod compaction;
 mod containers;
 mod context;

@@ -13,7 +13,8 @@ use crate::verdict::{TestResult, Verdict};
 use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;
 use crate::{
-    compaction, containers, differential, formats, metrics, restart, retention, tools, torture,
+    cluster, compaction, containers, differential, formats, metrics, restart, retention, tools,
+    torture,
 };
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -68,6 +69,9 @@ pub fn run(context: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<Repo
         }
         SuiteKind::SingleBroker(_) if suite.dir.name == "compaction" => {
             vec![TestResult::new("planted anomalies are named", compaction::self_check())]
+        }
+        SuiteKind::SingleBroker(_) if suite.dir.name == "cluster" => {
+            cluster::self_check(context, &suite.dir, kind)?
         }
         SuiteKind::Standalone(_) if suite.dir.name == "formats" => {
             vec![TestResult::new("what is not as it was is told", formats::self_check(context))]

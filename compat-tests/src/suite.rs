@@ -7,8 +7,8 @@ use crate::suite_dir::SuiteDir;
 use crate::suite_dir::script::Script;
 use crate::verdict::TestResult;
 use crate::{
-    compaction, containers, differential, faults, formats, from_kafka, fuzz, hostile, install,
-    jbod, kafka_tests, metrics, restart, retention, simulation, tables, tools, torture,
+    cluster, compaction, containers, differential, faults, formats, from_kafka, fuzz, hostile,
+    install, jbod, kafka_tests, metrics, restart, retention, simulation, tables, tools, torture,
 };
 use std::path::Path;
 use std::time::Duration;
@@ -66,6 +66,8 @@ const BUILT_IN: &[(&str, Tier, SuiteKind)] = &[
     ("faults", Tier::Ci, SuiteKind::SingleBroker(faults::run)),
     ("torture", Tier::Ci, SuiteKind::SingleBroker(torture::run)),
     ("jbod", Tier::Ci, SuiteKind::SingleBroker(jbod::run)),
+    ("cluster", Tier::All, SuiteKind::SingleBroker(cluster::run)),
+    ("cluster-more", Tier::All, SuiteKind::SingleBroker(cluster::run)),
     ("from-kafka", Tier::Ci, SuiteKind::SingleBroker(from_kafka::run)),
     ("kafka-tests", Tier::Ci, SuiteKind::SingleBroker(kafka_tests::run)),
     ("kafka-tests-more", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),

@@ -1,0 +1,180 @@
+"""The suite `cluster-more`: longer outages, and clusters whose members change."""
+
+import time
+
+import ask
+import stage
+from answers import check_quorum_tool, cluster_ids
+from cluster import COMBINED, Cluster, address_list, voters
+from faults import fault, go_on_without, wait_until_fenced
+from nodes import SESSION_SECONDS, Node, cut, start, stop, tool
+from runner import eventually, expect, main, only_on_ottla, timed
+
+
+def voter_directories(cluster: Cluster) -> dict[int, bytes]:
+    members = ask.quorum(cluster.brokers[0].external).current_voters
+    return {voter.replica_id: voter.replica_directory_id for voter in members}
+
+
+def check_not_served(node: Node, brokers: list[Node]) -> None:
+    try:
+        code = ask.create_topic(node, "without-majority", brokers)
+    except TimeoutError:
+        return
+    assert code in (ask.REQUEST_TIMED_OUT, ask.NOT_CONTROLLER), f"CreateTopics without a majority: error code {code}"
+
+
+def rolling_restart() -> None:
+    with fault() as cluster:
+        for node in cluster.nodes:
+            with timed("  stopped and fenced"):
+                stop(node)
+                wait_until_fenced(cluster, node)
+            go_on_without(cluster, node)
+            start(node)
+            cluster.wait_until_whole()
+            stage.shared_workload().work()
+
+
+def cut_calls_of_follower() -> None:
+    with fault() as cluster:
+        follower = cluster.follower()
+        cut([follower], cluster.others(follower))
+        wait_until_fenced(cluster, follower)
+        go_on_without(cluster, follower)
+        cluster.heal()
+
+
+def isolate_leader() -> None:
+    with fault() as cluster:
+        leader = cluster.leader()
+        cut([leader], cluster.others(leader))
+        cut(cluster.others(leader), [leader])
+        check_not_served(leader, cluster.brokers)
+        wait_until_fenced(cluster, leader)
+        go_on_without(cluster, leader)
+        cluster.heal()
+
+
+def lose_majority() -> None:
+    with fault() as cluster:
+        leader = cluster.leader()
+        first, second = cluster.others(leader)
+        first.kill()
+        second.kill()
+        check_not_served(leader, cluster.brokers)
+        start(first)
+        cluster.create_topic([first, leader])
+        start(second)
+
+
+def pause_follower() -> None:
+    with fault() as cluster:
+        follower = cluster.follower()
+        follower.pause()
+        wait_until_fenced(cluster, follower)
+        go_on_without(cluster, follower)
+        follower.resume()
+
+
+def unregister_broker() -> None:
+    with Cluster(COMBINED, "broker") as cluster:
+        first, second = cluster.start().nodes
+        stop(second)
+        eventually(lambda: tool("cluster", "unregister", "--bootstrap-server", cluster.bootstrap([first]), "--id", 2))
+        eventually(lambda: expect(ask.fencing(first), {1: False}, "registered brokers"))
+        start(second)
+        cluster.wait_until_whole()
+
+
+def broker_of_another_cluster() -> None:
+    with Cluster(COMBINED) as ours, Cluster(COMBINED, "broker") as theirs:
+        for node in theirs.nodes:
+            node.kafka_format_options = ["--cluster-id", "Zm9yZWlnbi1jbHVzdGVyIQ"]
+        stray = theirs.start().nodes[1]
+        topic = theirs.create_topic([stray])
+        stop(stray)
+        stray.settings |= voters(ours.start().nodes)
+        stray.launch()
+        eventually(lambda: expect("cluster" in stray.output().lower(), True, f"{stray} names the reason"))
+        time.sleep(SESSION_SECONDS)
+        assert not stray.is_ready(), f"{stray} serves another cluster than its directory's"
+        ours.wait_until_whole()
+        assert (stray.data / f"{topic}-0").is_dir(), "the stray broker's data is gone"
+
+
+def voters_change() -> None:
+    with Cluster(COMBINED, COMBINED, COMBINED) as cluster:
+        first, second, third = cluster.nodes
+        for node in cluster.nodes:
+            del node.settings["controller.quorum.voters"]
+            node.settings["controller.quorum.bootstrap.servers"] = address_list([first.controller])
+            node.kafka_format_options.append("--standalone" if node is first else "--no-initial-controllers")
+        third.settings["controller.quorum.auto.join.enable"] = "true"
+        cluster.start()
+        eventually(lambda: expect(sorted(voter_directories(cluster)), [1, 3], "voters"))
+        server = ["--bootstrap-server", cluster.bootstrap()]
+        eventually(lambda: tool("metadata-quorum", *server, "--command-config", second.config, "add-controller"))
+        eventually(lambda: check_quorum_tool(cluster, *server))
+
+        directory = (first.data / "meta.properties").read_text().partition("directory.id=")[2].split()[0]
+        removal = ["remove-controller", "--controller-id", 1, f"--controller-directory-id={directory}"]
+        eventually(lambda: tool("metadata-quorum", *server, *removal))
+        eventually(lambda: expect(sorted(voter_directories(cluster)), [2, 3], "voters"))
+        first.kill()
+        cluster.create_topic([second, third])
+
+
+@only_on_ottla
+def first_start_waits() -> None:
+    with Cluster(COMBINED, COMBINED, COMBINED) as cluster:
+        *early, late = cluster.nodes
+        for node in early:
+            node.launch()
+        eventually(lambda: expect(late.host.name in early[0].output(), True, "the log names the missing voter"))
+        time.sleep(SESSION_SECONDS)
+        assert not any(node.is_ready() for node in early), "two of three voters have founded a cluster"
+        start(late)
+        cluster.wait_until_whole()
+
+
+@only_on_ottla
+def wiped_voter_rejoins() -> None:
+    """The voter with the lowest id is the one that would found a cluster."""
+    with Cluster(COMBINED, COMBINED, COMBINED) as cluster:
+        first, *others = cluster.start().nodes
+        cluster.create_topic(others)
+        ids, old = cluster_ids(cluster), eventually(lambda: voter_directories(cluster))
+        cluster.kill()
+        first.wipe()
+        first.launch()
+        time.sleep(SESSION_SECONDS)
+        assert not first.is_ready(), "the wiped voter has founded a cluster"
+        start(*others)
+        cluster.wait_until_whole()
+        expect(cluster_ids(cluster), ids, "the cluster id")
+
+        def check_replaced() -> None:
+            members = ask.quorum(first.external).current_voters
+            changed = sorted((one.replica_id, one.replica_directory_id != old[one.replica_id]) for one in members)
+            expect(changed, [(1, True), (2, False), (3, False)], "voters, and whether their directory is new")
+
+        eventually(check_replaced)
+        others[0].kill()
+        cluster.create_topic([first, others[1]])
+
+
+TESTS = {
+    "the first start waits for all voters and says who is missing": first_start_waits,
+    "a wiped voter founds nothing and replaces its old identity": wiped_voter_rejoins,
+    "voters join, are added and are removed": voters_change,
+    "kafka-cluster unregisters a stopped broker, which may return": unregister_broker,
+    "a broker of another cluster is refused and keeps its data": broker_of_another_cluster,
+    "a rolling restart": rolling_restart,
+    "SIGSTOP of a follower": pause_follower,
+    "one-way cut: a follower can call nobody": cut_calls_of_follower,
+    "an isolated leader creates nothing": isolate_leader,
+    "nothing is created without a majority": lose_majority,
+}
+
+main(TESTS, {}, stage.discard)
