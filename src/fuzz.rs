@@ -25,6 +25,7 @@ pub const TARGETS: &[FuzzTarget] = &[
     ("small_files", crate::storage::fuzz::small_files),
     ("quorum_log", crate::quorum::fuzz::log),
     ("quorum_checkpoint", crate::quorum::fuzz::checkpoint),
+    ("quorum_message", crate::quorum::fuzz::message),
 ];
 
 #[cfg(test)]

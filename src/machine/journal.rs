@@ -174,6 +174,12 @@ pub trait Journal: Send + Sync + 'static {
     /// [`NotReadyError`], which is retriable.
     fn check_ready(&self) -> Result<(), NotReadyError>;
 
+    /// Whether this node, which [`Journal::leadership`] names as the leader, still is at this
+    /// instant. After a pause of the process, that channel is the last to know.
+    fn has_lease(&self) -> bool {
+        true
+    }
+
     /// Appends one batch at offset `expected_base` and returns the new end offset. The batch is
     /// committed only when [`Journal::committed`] reaches that offset.
     ///
@@ -186,7 +192,7 @@ pub trait Journal: Send + Sync + 'static {
         batch: JournalBatch,
     ) -> Result<Offset, JournalError>;
 
-    /// The first offset that is not committed.
+    /// The first offset that is not committed. It need not move while another node leads.
     fn committed(&self) -> watch::Receiver<Offset>;
 
     /// The next offset to be written.

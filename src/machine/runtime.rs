@@ -210,6 +210,9 @@ impl<M: Machine> Runtime<M> {
         let core = &self.core;
         let mut inner = core.lock();
         core.check_loaded(&inner)?;
+        if !core.journal.has_lease() {
+            return Err(NotReadyError::NotLeader.into());
+        }
         let MachinePhase::Leading(leading) = &inner.phase else { return Err(SubmitError::Loading) };
         let value = query(&leading.machine);
         let end_offset = leading.end_offset;

@@ -19,7 +19,10 @@ use crate::controller::{
 use crate::env::{Env, FileLock, Files};
 use crate::machine::Runtime;
 use crate::metadata::{BrokerRegistration, Endpoint, Image, Publisher};
-use crate::quorum::{Quorum, QuorumConfig, QuorumError, WalWriteMode, exit_on_fatal_error};
+use crate::quorum::{
+    Founding, MemberConfig, Quorum, QuorumConfig, QuorumError, QuorumInbox, QuorumTransport,
+    ReplicaKey, VoterSource, WalWriteMode, exit_on_fatal_error,
+};
 use crate::storage::{LockedDir, LogDirError, LogDirOwner, StorageError};
 
 /// The initial records of a new metadata log are split into batches of this size.
@@ -226,7 +229,7 @@ pub async fn start(
 ) -> Result<ControllerServer, NodeError> {
     let MetadataDir {
         dir,
-        log,
+        mut log,
         publisher,
         directory_id,
         dedicated_parent,
@@ -239,11 +242,11 @@ pub async fn start(
     let now_ms = env.clock.wall_ms();
     let fresh_end = records.len() as Offset;
     let tasks = env.tasks.clone();
+    let member = sole_member(config, dir, directory_id.unwrap_or_else(|| env.random.uuid()));
     let quorum = QuorumConfig {
-        dir,
-        node_id: registration.id,
-        directory_id: directory_id.unwrap_or_else(|| env.random.uuid()),
-        address: voter_address(config),
+        discovery: log.discover(&member, env).await?,
+        member,
+        cluster_id: String::new(),
         bootstrap_batches: records
             .chunks(BOOTSTRAP_BATCH_RECORDS_MAX)
             .map(|chunk| encode_metadata_batch(chunk, now_ms))
@@ -303,6 +306,33 @@ async fn abort_on_unreadable_record(publisher: Arc<Publisher>) {
     if let Ok(error) = failure.wait_for(Option::is_some).await {
         let error = error.as_ref().map(ToString::to_string).unwrap_or_default();
         crate::common::broken_invariant("node", "metadata can be read", &error);
+    }
+}
+
+struct NoPeers;
+
+impl QuorumTransport for NoPeers {
+    fn call<'a>(
+        &'a self,
+        _: &'a str,
+        _: bytes::Bytes,
+        _: crate::env::Instant,
+    ) -> std::pin::Pin<Box<dyn Future<Output = std::io::Result<bytes::Bytes>> + Send + 'a>> {
+        Box::pin(async { Err(std::io::ErrorKind::NotConnected.into()) })
+    }
+}
+
+fn sole_member(config: &BrokerConfig, dir: PathBuf, directory_id: Uuid) -> MemberConfig {
+    MemberConfig {
+        dir,
+        key: ReplicaKey { node_id: config.node.node_id, directory_id },
+        address: voter_address(config),
+        cluster_id: None,
+        voters: VoterSource::Static(Vec::new()),
+        founding: Founding::Alone,
+        replacement_delay: std::time::Duration::MAX,
+        transport: Arc::new(NoPeers),
+        inbox: QuorumInbox::default(),
     }
 }
 

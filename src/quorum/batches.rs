@@ -4,7 +4,9 @@ use bytes::{Bytes, BytesMut};
 
 use crate::common::{LeaderEpoch, Offset};
 use crate::machine::{EntryKind, JournalBatch, JournalEntry, JournalRecord, Position};
-use crate::protocol::batch::{self, BatchBuilder, BatchError, BatchHeader};
+use crate::protocol::batch::{
+    self, BatchBuilder, BatchError, BatchHeader, Compression, compute_crc,
+};
 
 /// Encodes `records` as one batch, stamped with the epoch and base offset they were decided for.
 pub(super) fn encode(
@@ -43,6 +45,27 @@ pub(super) fn decode(batch: &Bytes, entries: &mut Vec<JournalEntry>) -> Result<(
         entries.push(JournalEntry { position, kind: EntryKind::Plain, record: Some(record) });
     }
     Ok(())
+}
+
+/// Decodes batches that have come over the network.
+///
+/// # Errors
+/// [`BatchError`] if one is truncated, corrupt, or not of the kind that the quorum writes.
+pub fn decode_batches(bytes: &Bytes) -> Result<Vec<JournalEntry>, BatchError> {
+    let mut entries = Vec::new();
+    for (header, batch) in split(bytes)? {
+        let corrupt = BatchError::Corrupt { size_bytes: batch.len(), crc: header.crc };
+        if compute_crc(&batch) != header.crc || header.compression()? != Compression::None {
+            return Err(corrupt);
+        }
+        let first = entries.len();
+        decode(&batch, &mut entries)?;
+        let offsets = entries[first..].iter().map(|entry| entry.position.0);
+        if entries.len() == first || !offsets.eq(header.base_offset..header.next_offset()) {
+            return Err(corrupt);
+        }
+    }
+    Ok(entries)
 }
 
 /// Splits the payload of a Raft entry into its batches.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::common::{LeaderEpoch, Offset};
 use crate::machine::JournalRecord;
-use crate::protocol::batch::{self, BatchBuilder, BatchHeader, compute_crc};
+use crate::protocol::batch::{self, BatchBuilder, BatchHeader, Compression, compute_crc};
 use crate::protocol::records::control::{SNAPSHOT_FOOTER, SNAPSHOT_HEADER, control_key};
 
 /// A new batch is started once the current one reaches this size.
@@ -17,7 +17,7 @@ const BATCH_TARGET_BYTES: usize = 64 << 10;
 /// Identifies a snapshot. It covers the log up to `end_offset` (exclusive), and the last record of
 /// that range was written in `epoch`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct CheckpointId {
+pub struct CheckpointId {
     pub end_offset: Offset,
     pub epoch: i32,
 }
@@ -117,6 +117,22 @@ fn encode_with_control_records(
     out
 }
 
+/// The bytes are not a complete checkpoint file.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the snapshot is corrupt at byte {position}: {reason}")]
+pub struct CheckpointError {
+    position: usize,
+    reason: String,
+}
+
+/// Decodes a checkpoint file that has been fetched from the leader.
+///
+/// # Errors
+/// [`CheckpointError`].
+pub fn decode_checkpoint(file: &Bytes) -> Result<Vec<JournalRecord>, CheckpointError> {
+    decode(file).map_err(|(position, reason)| CheckpointError { position, reason })
+}
+
 /// Decodes the records of a checkpoint file, leaving out the control records.
 ///
 /// # Errors
@@ -129,6 +145,9 @@ pub(super) fn decode(file: &Bytes) -> Result<Vec<JournalRecord>, (usize, String)
         let (header, bytes) = item.map_err(|error| (position, error.to_string()))?;
         if compute_crc(&bytes) != header.crc {
             return Err((position, "the batch CRC does not match".into()));
+        }
+        if header.compression() != Ok(Compression::None) {
+            return Err((position, "a batch is compressed".into()));
         }
         let is_last = position + bytes.len() == file.len();
         decode_batch(&header, &bytes, &mut records, &mut control_types)

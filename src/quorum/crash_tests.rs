@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::node::{Quorum, QuorumConfig, QuorumStorage};
 use super::tests::{RecordingSink, append_all, batch, config, numbered_values, with_bootstrap};
-use super::{QuorumError, WalWriteMode};
+use super::{Quorum, QuorumConfig, QuorumError, QuorumStorage, WalWriteMode};
 use crate::env::{Env, FileOp, Files, SimFiles};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 use crate::machine::{Journal, NotReadyError};
@@ -35,7 +34,7 @@ fn env_with_disk(disk: &SimFiles) -> Env {
 async fn open(disk: &SimFiles, config: QuorumConfig) -> (Arc<Quorum>, Arc<RecordingSink>) {
     let sink = Arc::new(RecordingSink::default());
     let env = env_with_disk(disk);
-    let storage = QuorumStorage::load(&env.files, &config.dir, sink.clone()).expect("read");
+    let storage = QuorumStorage::load(&env.files, &config.member.dir, sink.clone()).expect("read");
     let quorum = Quorum::open(config, storage, env).await.expect("opened");
     (quorum, sink)
 }

@@ -28,7 +28,8 @@ use crate::env::File;
 const PREFIX_BYTES: usize = 8;
 /// The size limit of a frame. It leaves ample space for the largest payload, which is 8 MiB.
 pub(super) const FRAME_BYTES_MAX: usize = 16 << 20;
-/// Increment this when an older release could misread the file.
+/// Increment this when an older release could misread a frame. A new kind of frame does not need
+/// it, since every release refuses a file with a kind that it does not know.
 const FORMAT_VERSION: u16 = 1;
 
 /// One item in the WAL. Frames are replayed in order, and later ones override earlier ones.
@@ -57,6 +58,11 @@ pub(super) enum WalFrame {
     Snapshot(SnapshotMeta),
     /// The last frame written by a clean shutdown.
     CleanShutdown,
+    /// The directory id of the member that founded the log, or nil if there is only an identity.
+    ///
+    /// This frame precedes everything that concerns another member, and a log that never had one
+    /// lacks it. Releases that know only a single voter refuse a file with this frame.
+    Origin(Uuid),
 }
 
 /// The values of a frame's `kind` byte.
@@ -72,6 +78,7 @@ mod kind {
     pub const COMMITTED: u8 = 8;
     pub const SNAPSHOT: u8 = 9;
     pub const CLEAN_SHUTDOWN: u8 = 10;
+    pub const ORIGIN: u8 = 11;
 }
 
 impl WalFrame {
@@ -83,6 +90,11 @@ impl WalFrame {
             }
             _ => None,
         }
+    }
+
+    /// Whether `content`, the kind and body of a frame, is an entry with record batches.
+    pub fn carries_batches(content: &[u8]) -> bool {
+        content.first() == Some(&kind::NORMAL)
     }
 
     /// Appends the frame to `out`.
@@ -97,7 +109,8 @@ impl WalFrame {
         out[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());
     }
 
-    fn encode_content(&self, out: &mut Vec<u8>) {
+    /// Appends the kind and body of the frame to `out`.
+    pub fn encode_content(&self, out: &mut Vec<u8>) {
         match self {
             Self::FileHeader { member, durable_bytes } => {
                 out.put_u8(kind::FILE_HEADER);
@@ -137,12 +150,16 @@ impl WalFrame {
                 put_membership(out, meta.last_membership.membership());
             }
             Self::CleanShutdown => out.put_u8(kind::CLEAN_SHUTDOWN),
+            Self::Origin(origin) => {
+                out.put_u8(kind::ORIGIN);
+                out.put_u128_le(origin.as_u128());
+            }
         }
     }
 
     /// Decodes the kind and body of a frame whose CRC has been verified. Returns `None` if this
     /// release does not know the kind or the layout.
-    fn decode_content(mut content: Bytes) -> Option<Self> {
+    pub fn decode_content(mut content: Bytes) -> Option<Self> {
         let content = &mut content;
         Some(match content.try_get_u8().ok()? {
             kind::FILE_HEADER => {
@@ -185,6 +202,7 @@ impl WalFrame {
                 Self::Snapshot(SnapshotMeta { last_log_id, last_membership, snapshot_id })
             }
             kind::CLEAN_SHUTDOWN => Self::CleanShutdown,
+            kind::ORIGIN => Self::Origin(Uuid::from_u128(content.try_get_u128_le().ok()?)),
             _ => return None,
         })
     }
@@ -213,12 +231,12 @@ fn put_entry(out: &mut Vec<u8>, entry: &RaftEntry) {
     }
 }
 
-fn put_member(out: &mut Vec<u8>, member: ReplicaKey) {
+pub(super) fn put_member(out: &mut Vec<u8>, member: ReplicaKey) {
     out.put_i32_le(member.node_id);
     out.put_u128_le(member.directory_id.as_u128());
 }
 
-fn get_member(input: &mut Bytes) -> Option<ReplicaKey> {
+pub(super) fn get_member(input: &mut Bytes) -> Option<ReplicaKey> {
     let node_id = input.try_get_i32_le().ok()?;
     let directory_id = Uuid::from_u128(input.try_get_u128_le().ok()?);
     Some(ReplicaKey { node_id, directory_id })
@@ -234,26 +252,26 @@ fn get_log_id(input: &mut Bytes) -> Option<LogId> {
     Some(log_id(term, input.try_get_u64_le().ok()?))
 }
 
-fn put_optional_log_id(out: &mut Vec<u8>, id: Option<&LogId>) {
+pub(super) fn put_optional_log_id(out: &mut Vec<u8>, id: Option<&LogId>) {
     out.put_u8(u8::from(id.is_some()));
     if let Some(id) = id {
         put_log_id(out, id);
     }
 }
 
-fn get_optional_log_id(input: &mut Bytes) -> Option<Option<LogId>> {
+pub(super) fn get_optional_log_id(input: &mut Bytes) -> Option<Option<LogId>> {
     match input.try_get_u8().ok()? {
         0 => Some(None),
         _ => get_log_id(input).map(Some),
     }
 }
 
-fn put_string(out: &mut Vec<u8>, text: &str) {
+pub(super) fn put_string(out: &mut Vec<u8>, text: &str) {
     out.put_u32_le(text.len() as u32);
     out.extend_from_slice(text.as_bytes());
 }
 
-fn get_string(input: &mut Bytes) -> Option<String> {
+pub(super) fn get_string(input: &mut Bytes) -> Option<String> {
     let length = input.try_get_u32_le().ok()? as usize;
     if length > input.len() {
         return None;
@@ -452,6 +470,7 @@ mod tests {
                 last_membership: StoredMembership::default(),
                 snapshot_id: String::new(),
             }),
+            WalFrame::Origin(Uuid::from_u128(9)),
             WalFrame::CleanShutdown,
         ]
     }

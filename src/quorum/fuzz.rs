@@ -1,9 +1,10 @@
-//! Fuzz targets for the WAL and snapshot decoders.
+//! Fuzz targets for the decoders of the WAL, of snapshots and of messages.
 
 use bytes::Bytes;
 
 use super::frame::scan;
-use super::{batches, checkpoint};
+use super::message::{Request, Response};
+use super::{batches, checkpoint, codec};
 
 /// Scans `data` as it is, then again split into frames with a valid length and CRC, so that the
 /// input reaches the frame decoder. One input byte gives the length of each frame.
@@ -27,6 +28,15 @@ pub fn checkpoint(data: &[u8]) {
     let _ = checkpoint::decode(&bytes);
     let mut entries = Vec::new();
     let _ = batches::decode(&bytes, &mut entries);
-    let _ = batches::split(&bytes);
+    let _ = batches::decode_batches(&bytes);
     let _ = checkpoint::CheckpointId::from_file_name(&String::from_utf8_lossy(data));
+}
+
+/// Decodes `data` as a whole message, and as a bare body, which spares the fuzzer the header.
+pub fn message(data: &[u8]) {
+    let bytes = Bytes::copy_from_slice(data);
+    let _ = codec::decode::<Request>(bytes.clone());
+    let _ = codec::decode::<Response>(bytes.clone());
+    let _ = <Request as codec::MessageBody>::decode(&mut bytes.clone());
+    let _ = <Response as codec::MessageBody>::decode(&mut bytes.clone());
 }

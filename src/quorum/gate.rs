@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::{Notify, watch};
 
 use super::batches;
+use super::lease::Lease;
 use super::types::{Proposal, Raft};
 use crate::common::Offset;
 use crate::machine::{AppendMode, JournalBatch, JournalError, Leadership, NotReadyError};
@@ -28,9 +29,11 @@ pub(super) struct ProposalGate {
     state: Mutex<GateState>,
     leadership: watch::Sender<Leadership>,
     is_writer_stalled: Arc<AtomicBool>,
-    /// Notified when a batch is queued or the gate is stopped.
-    pub wake_proposer: Notify,
-    /// Notified when the gate is stopped, or has closed itself because a proposal is in doubt.
+    lease: Arc<Lease>,
+    /// Notified when a batch is queued.
+    wake_proposer: Notify,
+    /// Notified when the monitor has news that Raft's metrics do not show, as when the gate has
+    /// closed itself because a proposal is in doubt.
     pub wake_monitor: Notify,
 }
 
@@ -46,11 +49,12 @@ struct GateState {
 
 impl ProposalGate {
     /// Creates a closed gate. The WAL writer sets `is_writer_stalled` while it cannot write.
-    pub fn new(is_writer_stalled: Arc<AtomicBool>) -> Arc<Self> {
+    pub fn new(is_writer_stalled: Arc<AtomicBool>, lease: Arc<Lease>) -> Arc<Self> {
         Arc::new(Self {
             state: Mutex::default(),
             leadership: watch::channel(Leadership::default()).0,
             is_writer_stalled,
+            lease,
             wake_proposer: Notify::new(),
             wake_monitor: Notify::new(),
         })
@@ -68,9 +72,16 @@ impl ProposalGate {
         self.lock().leadership.epoch
     }
 
+    /// The epoch in which the gate is open, if the lease holds at this instant. The monitor, which
+    /// closes the gate, may not have run yet after a pause of the process.
+    pub fn leading_epoch(&self) -> Option<i32> {
+        let Leadership { epoch, is_leader } = self.lock().leadership;
+        (is_leader && self.lease.is_held()).then_some(epoch)
+    }
+
     pub fn check_ready(&self) -> Result<(), NotReadyError> {
         let state = self.lock();
-        if !state.leadership.is_leader {
+        if !state.leadership.is_leader || !self.lease.is_held() {
             Err(NotReadyError::NotLeader)
         } else if state.queued_bytes > QUEUED_BYTES_MAX
             || self.is_writer_stalled.load(Ordering::Relaxed)
@@ -153,16 +164,10 @@ impl ProposalGate {
         self.lock().leadership == Leadership { epoch, is_leader: true }
     }
 
-    /// Closes the gate permanently and lets the proposer and monitor tasks exit.
+    /// Closes the gate permanently.
     pub fn stop(&self) {
         self.lock().is_stopped = true;
         self.close(self.epoch());
-        self.wake_proposer.notify_one();
-        self.wake_monitor.notify_one();
-    }
-
-    pub fn is_stopped(&self) -> bool {
-        self.lock().is_stopped
     }
 
     /// Dequeues the batches for the next Raft entry. Returns `None` only if the queue is empty.
@@ -185,25 +190,29 @@ impl ProposalGate {
         Some(Proposal(group.freeze()))
     }
 
-    /// Proposes the queued batches, one Raft entry at a time, until the gate is stopped.
+    /// Proposes the queued batches, one Raft entry at a time.
     ///
     /// A proposal that does not succeed is *in doubt*: it may still be committed later. The gate
     /// then closes until the monitor has established where the committed log ends.
     pub async fn run_proposer(self: Arc<Self>, raft: Raft) {
-        while !self.is_stopped() {
+        let mut leadership = self.leadership();
+        loop {
+            let proposed_in = *leadership.borrow_and_update();
             let Some(proposal) = self.next_proposal() else {
                 self.wake_proposer.notified().await;
                 continue;
             };
-            let result = raft.client_write(proposal).await;
+            let result = tokio::select! {
+                biased;
+                // openraft never answers a deposed leader that catches up by a snapshot.
+                _ = leadership.wait_for(|current| *current != proposed_in) => continue,
+                result = raft.client_write(proposal) => result,
+            };
             let reason = match result {
                 Ok(response) if response.data.is_fully_applied => continue,
                 Ok(_) => "a batch had a stale epoch or base offset".to_owned(),
                 Err(error) => error.to_string(),
             };
-            if self.is_stopped() {
-                return;
-            }
             tracing::warn!(reason, "a proposal to the metadata quorum is in doubt");
             self.close(self.epoch());
             self.wake_monitor.notify_one();

@@ -44,6 +44,12 @@ pub(super) struct LogStore {
     pub writer: WalWriter,
     /// The index in the latest `Committed` frame.
     pub last_hint_index: u64,
+    /// The vote that was loaded, unless this member is to resume its leadership.
+    ///
+    /// openraft is told that its election had not been won. Otherwise a restarted leader would lead
+    /// again at once, with less applied than it had served before, and would have no way to tell
+    /// its followers that they are released.
+    pub vote_before_restart: Option<Vote>,
 }
 
 fn write_error(error: io::Error) -> RaftStorageError {
@@ -99,7 +105,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, RaftStorageError> {
-        Ok(self.log.lock().vote)
+        let undecided = self.vote_before_restart.map(|vote| Vote { committed: false, ..vote });
+        Ok(undecided.or(self.log.lock().vote))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), RaftStorageError> {
@@ -156,9 +163,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let (content, snapshot) = {
             let mut log = self.log.lock();
             log.purge(up_to);
+            let covered = log.snapshot.as_ref().and_then(|meta| meta.last_log_id);
+            if covered.is_none_or(|covered| covered.index < up_to.index) {
+                // openraft purges for a leader's snapshot before that is saved. The file must keep
+                // the entries until then, so the state machine writes the purge.
+                return Ok(());
+            }
             (log.encode_file(self.member), log.snapshot.clone())
         };
-        self.state.purge(up_to.index);
         let log = self.log.clone();
         let replacing = self.writer.run(move |file| {
             file.replace(&content)?;

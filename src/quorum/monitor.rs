@@ -1,188 +1,250 @@
-//! The task that follows Raft's status. It opens the proposal gate once leadership is confirmed,
-//! closes it when leadership or the lease is lost, and triggers elections and snapshots.
+//! The task that follows Raft's status. It begins and ends this member's leaderships, publishes who
+//! leads, and triggers snapshots and purges. It never waits for Raft, which may be waiting for a
+//! full disk.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use openraft::ServerState;
-use openraft::error::{Fatal, RaftError};
+use openraft::error::Fatal;
 
+use super::config::FatalErrorHandler;
+use super::describe::QuorumLeader;
 use super::error::QuorumError;
-use super::gate::ProposalGate;
-use super::log_store::SharedRaftLog;
-use super::node::FatalErrorHandler;
-use super::state::CommittedState;
-use super::types::{Raft, ReplicaKey};
-use crate::env::{Env, Instant};
-
-/// A leader stops accepting batches if no majority has acknowledged it for this long. The lease is
-/// longer than any fsync should take.
-pub(super) const LEADER_LEASE: Duration = Duration::from_millis(1_000);
-/// The delay before retrying an election or a failed confirmation of leadership.
-pub(super) const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+use super::leader::{Leader, ResignReason};
+use super::member::{Member, lock};
+use super::types::{ReplicaKey, StoredMembership, Vote, is_voter, term_to_epoch};
+use super::wal::payload_bytes;
+use crate::env::Instant;
 
 /// A snapshot is taken once this many payload bytes have been appended since the last one.
 const SNAPSHOT_INTERVAL_BYTES: usize = 4 << 20;
 /// A snapshot is also taken after this many entries, since startup has to replay them all.
 const SNAPSHOT_INTERVAL_ENTRIES: u64 = 10_000;
+/// This many entries are retained although a snapshot covers them, so that a member or a broker
+/// that lags can catch up without the snapshot.
+const RETAINED_ENTRIES_MAX: u64 = 10_000;
+const RETAINED_BYTES_MAX: usize = 16 << 20;
+/// The same where nobody else reads them, and they would only cost memory and startup time.
+const RETAINED_ENTRIES_WITHOUT_READERS: u64 = 100;
 
 pub(super) struct RaftMonitor {
-    pub member: ReplicaKey,
-    pub raft: Raft,
-    pub gate: Arc<ProposalGate>,
-    pub state: Arc<CommittedState>,
-    pub log: SharedRaftLog,
-    pub env: Env,
-    pub on_fatal: FatalErrorHandler,
-    /// When this node last started an election; `None` once it leads.
-    pub last_election: Option<Instant>,
-    pub last_snapshot_trigger: SnapshotTrigger,
+    member: Arc<Member>,
+    on_fatal: FatalErrorHandler,
+    leader: Option<Leader>,
+    /// What the previous run saw.
+    status: RaftStatus,
+    last_snapshot_trigger: SnapshotTrigger,
 }
 
 /// The progress of the log at the time a snapshot was triggered.
-#[derive(Default)]
-pub(super) struct SnapshotTrigger {
+struct SnapshotTrigger {
     applied_index: u64,
     appended_bytes: usize,
 }
 
-/// openraft has stopped with a fatal error.
-#[derive(Debug)]
-pub(super) struct RaftStoppedError(String);
-
-impl From<Fatal<ReplicaKey>> for RaftStoppedError {
-    fn from(fatal: Fatal<ReplicaKey>) -> Self {
-        Self(fatal.to_string())
-    }
-}
-
 /// The parts of openraft's metrics that the monitor acts on.
-struct RaftStatus {
-    epoch: i32,
-    /// Whether this node leads and its lease has not expired.
+#[derive(Default)]
+pub(super) struct RaftStatus {
+    vote: Vote,
     is_leader: bool,
-    is_voter: bool,
-    voter_count: usize,
-    last_applied_index: u64,
+    pub membership: Arc<StoredMembership>,
+    /// The last entry of the log. openraft reports it only once it is synced.
+    pub synced_index: Option<u64>,
+    pub applied_index: Option<u64>,
     snapshot_index: u64,
 }
 
+impl RaftStatus {
+    fn read(member: &Member) -> Result<Self, Fatal<ReplicaKey>> {
+        let metrics = member.raft.metrics();
+        let metrics = metrics.borrow();
+        metrics.running_state.clone()?;
+        Ok(Self {
+            vote: metrics.vote,
+            is_leader: metrics.state == ServerState::Leader
+                && metrics.vote == Vote::new_committed(metrics.current_term, member.key),
+            membership: metrics.membership_config.clone(),
+            synced_index: metrics.last_log_index,
+            applied_index: metrics.last_applied.map(|id| id.index),
+            snapshot_index: metrics.snapshot.map_or(0, |id| id.index),
+        })
+    }
+
+    pub fn epoch(&self) -> i32 {
+        term_to_epoch(self.vote.leader_id.term)
+    }
+
+    pub fn is_membership_applied(&self) -> bool {
+        self.applied_index >= self.membership.log_id().map(|id| id.index)
+    }
+}
+
 impl RaftMonitor {
-    /// Runs until the gate is stopped or Raft fails.
+    pub fn new(member: Arc<Member>, on_fatal: FatalErrorHandler) -> Self {
+        let log = member.log.lock();
+        let covered = log.snapshot.as_ref().and_then(|meta| meta.last_log_id);
+        let retained = log.entries.iter().take_while(|entry| Some(entry.log_id) <= covered);
+        let last_snapshot_trigger =
+            SnapshotTrigger { applied_index: 0, appended_bytes: retained.map(payload_bytes).sum() };
+        drop(log);
+        // What the snapshot at startup covers was purged when it was taken.
+        let snapshot_index = covered.map_or(0, |id| id.index);
+        let status = RaftStatus { snapshot_index, ..RaftStatus::default() };
+        Self { member, on_fatal, leader: None, status, last_snapshot_trigger }
+    }
+
+    /// Runs until Raft fails.
     pub async fn run(mut self) {
-        let mut metrics = self.raft.metrics();
-        loop {
+        let member = self.member.clone();
+        let mut metrics = member.raft.metrics();
+        let failure = loop {
             metrics.borrow_and_update();
-            let delay = match self.reconcile().await {
-                Ok(delay) => delay,
-                Err(_) if self.gate.is_stopped() => return,
-                Err(RaftStoppedError(reason)) => {
-                    self.gate.close(self.gate.epoch());
-                    return (self.on_fatal)(&QuorumError::Raft(reason));
-                }
+            let wake_at = match self.reconcile().await {
+                Ok(wake_at) => wake_at,
+                Err(fatal) => break fatal,
             };
-            if self.gate.is_stopped() {
-                return;
-            }
             let timer = async {
-                match delay {
-                    Some(delay) => self.env.clock.sleep(delay).await,
+                match wake_at {
+                    Some(wake_at) => member.env.clock.sleep_until(wake_at).await,
                     None => std::future::pending().await,
                 }
             };
             tokio::select! {
                 biased;
-                changed = metrics.changed() => if changed.is_err() { return },
-                () = self.gate.wake_monitor.notified() => {}
+                changed = metrics.changed() => if changed.is_err() { break Fatal::Panicked },
+                () = member.gate.wake_monitor.notified() => {}
+                () = member.lease.on_progress.notified() => {}
                 () = timer => {}
             }
+        };
+        if !member.is_stopped() {
+            member.stop();
+            (self.on_fatal)(&QuorumError::raft(failure));
         }
     }
 
-    /// Opens or closes the gate to match Raft's status, and triggers an election or a snapshot if
-    /// one is due. Returns the delay after which to run again even if nothing changes.
+    /// Acts on Raft's status. Returns when to run again even if nothing changes.
     ///
     /// # Errors
-    /// [`RaftStoppedError`] if Raft has stopped.
-    pub async fn reconcile(&mut self) -> Result<Option<Duration>, RaftStoppedError> {
-        let status = self.read_status()?;
-        if !status.is_leader {
-            self.gate.close(status.epoch);
-            return self.maybe_start_election(&status).await;
+    /// Raft has stopped.
+    pub async fn reconcile(&mut self) -> Result<Option<Instant>, Fatal<ReplicaKey>> {
+        let status = RaftStatus::read(&self.member)?;
+        let membership = status.membership.membership();
+        let has_new_membership = status.membership.log_id() != self.status.membership.log_id();
+        if has_new_membership {
+            self.member.peers.set_membership(membership);
         }
-        self.last_election = None;
-        // The committed offset passes the gate's end only if an in-doubt proposal was committed
-        // after all. The gate must then reopen at the new offset.
-        let is_overtaken = *self.state.committed().borrow() > self.gate.end_offset();
-        if is_overtaken || !self.gate.is_open_in_epoch(status.epoch) {
-            match self.raft.ensure_linearizable().await {
-                // Everything that earlier leaders committed has now reached the sink.
-                Ok(_) => self.gate.open(status.epoch, *self.state.committed().borrow()),
-                Err(RaftError::Fatal(fatal)) => return Err(fatal.into()),
-                Err(RaftError::APIError(error)) => {
-                    tracing::info!(%error, "leadership of the metadata quorum is not confirmed");
-                    return Ok(Some(ELECTION_TIMEOUT_MIN));
-                }
-            }
+        if has_new_membership || status.vote != self.status.vote {
+            self.member.promises.wake_candidate.notify_one();
+        }
+        let leader_wake_at = self.lead(&status, has_new_membership);
+        let promise_expiry = self.publish_leader(&status);
+        if self.member.leader.borrow().node_id.is_some()
+            && is_voter(membership, self.member.key)
+            && status.is_membership_applied()
+        {
+            self.member.wants_vote.store(false, Ordering::Relaxed);
         }
         self.maybe_trigger_snapshot(&status).await?;
-        // With other voters the lease has to be polled. A single voter cannot lose it.
-        Ok((status.voter_count > 1).then_some(LEADER_LEASE / 4))
+        if status.snapshot_index > self.status.snapshot_index {
+            self.purge(&status).await?;
+        }
+        self.status = status;
+        Ok(leader_wake_at.or(promise_expiry))
     }
 
-    fn read_status(&self) -> Result<RaftStatus, RaftStoppedError> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
-        metrics.running_state.clone()?;
-        let membership = metrics.membership_config.membership();
-        let voter_count = membership.voter_ids().count();
-        let since_quorum_ack = metrics.millis_since_quorum_ack.map(Duration::from_millis);
-        let has_lease =
-            voter_count == 1 || since_quorum_ack.is_some_and(|elapsed| elapsed < LEADER_LEASE);
-        Ok(RaftStatus {
-            epoch: i32::try_from(metrics.current_term).unwrap_or(i32::MAX),
-            is_leader: metrics.state == ServerState::Leader && has_lease,
-            is_voter: membership.voter_ids().any(|voter| voter == self.member),
-            voter_count,
-            last_applied_index: metrics.last_applied.map_or(0, |id| id.index),
-            snapshot_index: metrics.snapshot.map_or(0, |id| id.index),
+    /// Begins, continues or ends this member's leadership.
+    fn lead(&mut self, status: &RaftStatus, has_new_membership: bool) -> Option<Instant> {
+        let member = &self.member;
+        let term = status.vote.leader_id.term;
+        if let Some(deposed) = self.leader.take_if(|own| !status.is_leader || own.term != term) {
+            member.resign(deposed.term, ResignReason::Deposed);
+        }
+        let is_new =
+            self.leader.is_none() && status.is_leader && term > member.promises.resigned_term();
+        if is_new {
+            self.leader = Some(Leader::new(term));
+        }
+        let Some(leader) = &mut self.leader else {
+            member.gate.close(status.epoch());
+            return None;
+        };
+        if is_new || has_new_membership {
+            member.lease.set_membership(term, status.membership.membership());
+        }
+        leader.poll(member, status).unwrap_or_else(|reason| {
+            member.resign(term, reason);
+            self.leader = None;
+            None
         })
     }
 
-    /// Starts an election immediately if this node is the only voter.
-    ///
-    /// With several voters this does nothing yet. A candidate would first have to ask whether the
-    /// others have lost the leader too (pre-vote), and `network.rs` cannot reach them.
-    async fn maybe_start_election(
-        &mut self,
-        status: &RaftStatus,
-    ) -> Result<Option<Duration>, RaftStoppedError> {
-        if !status.is_voter || status.voter_count > 1 {
-            return Ok(None);
-        }
-        let now = self.env.clock.now();
-        let retry_at = self.last_election.map(|started_at| started_at + ELECTION_TIMEOUT_MIN);
-        if retry_at.is_none_or(|retry_at| retry_at <= now) {
-            self.last_election = Some(now);
-            self.raft.trigger().elect().await?;
-        }
-        Ok(Some(ELECTION_TIMEOUT_MIN))
+    /// Publishes who leads. For a follower, returns when that knowledge expires.
+    fn publish_leader(&self, status: &RaftStatus) -> Option<Instant> {
+        let member = &self.member;
+        let promise = member.promises.current_leader();
+        let key = match member.gate.is_open_in_epoch(status.epoch()) {
+            true => Some(member.key),
+            false => promise.filter(|p| p.term == status.vote.leader_id.term).map(|p| p.leader),
+        };
+        let leader = QuorumLeader {
+            epoch: status.epoch(),
+            node_id: key.map(|key| key.node_id),
+            address: key.and_then(|key| member.peers.address(key)),
+            voter_count: status.membership.membership().voter_ids().count(),
+        };
+        member.leader.send_if_modified(|published| {
+            if *published == leader {
+                return false;
+            }
+            let is_new = (published.epoch, published.node_id) != (leader.epoch, leader.node_id);
+            if let Some(node_id) = leader.node_id.filter(|_| is_new && leader.voter_count > 1) {
+                tracing::info!(epoch = leader.epoch, "node {node_id} leads the metadata quorum");
+            }
+            *published = leader;
+            true
+        });
+        promise.map(|promise| promise.expires_at)
     }
 
     async fn maybe_trigger_snapshot(
         &mut self,
         status: &RaftStatus,
-    ) -> Result<(), RaftStoppedError> {
+    ) -> Result<(), Fatal<ReplicaKey>> {
         let previous = &self.last_snapshot_trigger;
-        let applied_index = status.last_applied_index;
-        let appended_bytes = self.log.lock().appended_bytes;
+        let applied_index = status.applied_index.unwrap_or(0);
+        let appended_bytes = self.member.log.lock().appended_bytes;
         let new_entries =
             applied_index.saturating_sub(previous.applied_index.max(status.snapshot_index));
-        let new_bytes = appended_bytes - previous.appended_bytes;
-        if new_entries >= SNAPSHOT_INTERVAL_ENTRIES || new_bytes >= SNAPSHOT_INTERVAL_BYTES {
+        let has_many_bytes = appended_bytes - previous.appended_bytes >= SNAPSHOT_INTERVAL_BYTES;
+        if new_entries >= SNAPSHOT_INTERVAL_ENTRIES || (has_many_bytes && new_entries > 0) {
             self.last_snapshot_trigger = SnapshotTrigger { applied_index, appended_bytes };
-            self.raft.trigger().snapshot().await?;
+            self.member.raft.trigger().snapshot().await?;
         }
         Ok(())
+    }
+
+    /// Drops the entries that the new snapshot covers, but for those that others may still need.
+    /// Members read the log, and brokers the committed batches, which are only in memory.
+    async fn purge(&self, status: &RaftStatus) -> Result<(), Fatal<ReplicaKey>> {
+        let member = &self.member;
+        let has_members = status.membership.membership().nodes().nth(1).is_some();
+        let has_observers = lock(&member.observers).has_any(member.env.clock.now());
+        let last_purged = |has_readers: bool| {
+            let retained =
+                if has_readers { RETAINED_ENTRIES_MAX } else { RETAINED_ENTRIES_WITHOUT_READERS };
+            status.snapshot_index.checked_sub(retained)
+        };
+        let up_to = status.snapshot_index;
+        let excess = member.state.last_index_in_excess(up_to, RETAINED_BYTES_MAX);
+        if let Some(index) = last_purged(has_members || has_observers).max(excess) {
+            member.state.purge(index);
+        }
+        let excess = member.log.lock().last_index_in_excess(up_to, RETAINED_BYTES_MAX);
+        match last_purged(has_members).max(excess) {
+            Some(index) => member.raft.trigger().purge_log(index).await,
+            None => Ok(()),
+        }
     }
 }

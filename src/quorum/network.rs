@@ -1,6 +1,13 @@
-//! openraft's transport. The quorum has a single voter for now, so every RPC fails as unreachable.
+//! openraft's transport on top of `peers.rs`. Every answer also goes to the lease.
+//!
+//! openraft retries at once after a network error, and sleeps through a fixed backoff after an
+//! unreachable peer. So all failures are reported as the former, after a pause that a returning
+//! member cuts short.
 
-use openraft::error::{InstallSnapshotError, RPCError, RaftError, Unreachable};
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::error::{InstallSnapshotError, NetworkError, RPCError, RaftError};
 use openraft::network::RPCOption;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
@@ -8,60 +15,191 @@ use openraft::raft::{
 };
 use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
 
-use super::types::{ReplicaKey, TypeConfig};
+use super::leader::HEARTBEAT_INTERVAL;
+use super::lease::{FollowerAnswer, Lease};
+use super::log_store::SharedRaftLog;
+use super::message::{AppendRequest, Refusal, Request, Response, SnapshotRequest};
+use super::peers::{CallError, CallTarget, Peers, RetryBackoff};
+use super::types::{ReplicaKey, TypeConfig, Vote, vote_for_nobody};
+use super::wal::payload_bytes;
 
-/// The error that every RPC returns.
-#[derive(Debug, thiserror::Error)]
-#[error("{0} is not reachable: this version of Ottla supports only one voter")]
-struct SingleVoterError(ReplicaKey);
+/// The time that a follower has to sync a vote or a few entries.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Larger requests get more time, as if the link carried this many bytes in a millisecond.
+const SLOW_LINK_BYTES_PER_MS: usize = 1_000;
+/// The time that a follower has to take a chunk, and after the last one to install the snapshot.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(20);
+/// openraft's own limit of a call. It is above those here, so that it never cuts one short.
+pub(super) const RAFT_CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) struct QuorumNetwork;
+type RaftCallError<E = RaftError<ReplicaKey>> = RPCError<ReplicaKey, BasicNode, E>;
 
-pub(super) struct PeerClient(ReplicaKey);
+#[derive(Clone)]
+pub(super) struct QuorumNetwork {
+    pub peers: Arc<Peers>,
+    pub lease: Arc<Lease>,
+    pub log: SharedRaftLog,
+}
 
-impl PeerClient {
-    fn unreachable_error<E: std::error::Error>(&self) -> RPCError<ReplicaKey, BasicNode, E> {
-        RPCError::Unreachable(Unreachable::new(&SingleVoterError(self.0)))
-    }
+pub(super) struct PeerClient {
+    network: QuorumNetwork,
+    key: ReplicaKey,
+    /// The address in the membership, for a member so new that `Peers` does not know it yet.
+    recorded_address: String,
+    backoff: RetryBackoff,
 }
 
 impl RaftNetworkFactory<TypeConfig> for QuorumNetwork {
     type Network = PeerClient;
 
-    async fn new_client(&mut self, target: ReplicaKey, _: &BasicNode) -> PeerClient {
-        PeerClient(target)
+    async fn new_client(&mut self, key: ReplicaKey, node: &BasicNode) -> PeerClient {
+        let recorded_address = node.addr.clone();
+        PeerClient {
+            network: self.clone(),
+            key,
+            recorded_address,
+            backoff: RetryBackoff::default(),
+        }
+    }
+}
+
+fn network_error<E: std::error::Error>(error: &CallError) -> RaftCallError<E> {
+    RPCError::Network(NetworkError::new(error))
+}
+
+impl PeerClient {
+    async fn call(&self, request: Request, timeout: Duration) -> Result<Response, CallError> {
+        let peers = &self.network.peers;
+        let address = peers.address(self.key).unwrap_or_else(|| self.recorded_address.clone());
+        let target = CallTarget { address, key: Some(self.key) };
+        Ok(peers.call(&target, request, timeout).await?.body)
+    }
+
+    /// openraft lets the replication of a deposed leader run on, and by then the log may hold
+    /// entries of its successor that must not be sent in the old term.
+    fn is_current(&self, vote: Vote) -> bool {
+        self.network.log.lock().vote == Some(vote)
+    }
+
+    async fn pause(&mut self) {
+        let peers = &self.network.peers;
+        let retry_at = peers.env.clock.deadline_in(self.backoff.next_delay(HEARTBEAT_INTERVAL));
+        if peers.env.clock.timeout_at(retry_at, peers.on_member_return.notified()).await.is_some() {
+            self.backoff = RetryBackoff::default();
+        }
+    }
+
+    async fn append(
+        &self,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendEntriesResponse<ReplicaKey>, CallError> {
+        let AppendEntriesRequest { vote, prev_log_id: previous, entries, leader_commit } = request;
+        if !self.is_current(vote) {
+            return Err(Refusal::Inconsistent.into());
+        }
+        let (term, committed, lease) = (vote.leader_id.term, leader_commit, &self.network.lease);
+        let last = entries.last().map(|entry| entry.log_id).or(previous);
+        let bytes: usize = entries.iter().map(payload_bytes).sum();
+        let timeout =
+            WRITE_TIMEOUT + Duration::from_millis((bytes / SLOW_LINK_BYTES_PER_MS) as u64);
+        let asked_at = self.network.peers.env.clock.now();
+        let request = Request::Append(AppendRequest { term, previous, committed, entries });
+        let (is_matching, has_promised) = match self.call(request, timeout).await? {
+            Response::Append { is_matching, has_promised } => (is_matching, has_promised),
+            Response::HigherTerm(higher) if higher > term => {
+                return Ok(AppendEntriesResponse::HigherVote(vote_for_nobody(higher)));
+            }
+            _ => return Err(CallError::InvalidResponse),
+        };
+        let known = lease.follower(term, self.key).and_then(|follower| follower.matched);
+        if !is_matching && previous <= known {
+            // The follower has lost entries that it had synced, which openraft does not survive.
+            return Err(Refusal::Inconsistent.into());
+        }
+        let matched = last.filter(|_| is_matching);
+        let answer =
+            FollowerAnswer { term, asked_at, committed, has_promised, matched, heartbeat: None };
+        lease.record_answer(self.key, &answer);
+        Ok(if is_matching {
+            AppendEntriesResponse::Success
+        } else {
+            AppendEntriesResponse::Conflict
+        })
+    }
+
+    /// Waits for a while until the follower answers heartbeats, since every new attempt to send it
+    /// the snapshot reads the whole file.
+    async fn wait_until_alive(&mut self, vote: Vote) {
+        let clock = self.network.peers.env.clock.clone();
+        let deadline = clock.deadline_in(SNAPSHOT_TIMEOUT);
+        loop {
+            self.pause().await;
+            let follower = self.network.lease.follower(vote.leader_id.term, self.key);
+            let is_silent = follower.is_some_and(|follower| !follower.is_alive(clock.now()));
+            if !is_silent || !self.is_current(vote) || clock.now() >= deadline {
+                return;
+            }
+        }
     }
 }
 
 impl RaftNetwork<TypeConfig> for PeerClient {
     async fn append_entries(
         &mut self,
-        _: AppendEntriesRequest<TypeConfig>,
+        request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<
-        AppendEntriesResponse<ReplicaKey>,
-        RPCError<ReplicaKey, BasicNode, RaftError<ReplicaKey>>,
-    > {
-        Err(self.unreachable_error())
+    ) -> Result<AppendEntriesResponse<ReplicaKey>, RaftCallError> {
+        let result = self.append(request).await;
+        match &result {
+            Ok(_) => self.backoff = RetryBackoff::default(),
+            Err(_) => self.pause().await,
+        }
+        result.map_err(|error| network_error(&error))
     }
 
     async fn install_snapshot(
         &mut self,
-        _: InstallSnapshotRequest<TypeConfig>,
+        request: InstallSnapshotRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<
         InstallSnapshotResponse<ReplicaKey>,
-        RPCError<ReplicaKey, BasicNode, RaftError<ReplicaKey, InstallSnapshotError>>,
+        RaftCallError<RaftError<ReplicaKey, InstallSnapshotError>>,
     > {
-        Err(self.unreachable_error())
+        let InstallSnapshotRequest { vote, meta, offset: position, data, done: is_last } = request;
+        let term = vote.leader_id.term;
+        let matched = meta.last_log_id.filter(|_| is_last);
+        let chunk = SnapshotRequest { term, meta, position, bytes: data.into(), is_last };
+        let error = match self.call(Request::Snapshot(chunk), SNAPSHOT_TIMEOUT).await {
+            Ok(Response::Done) => {
+                let committed = self.network.log.lock().committed;
+                let answer = FollowerAnswer { term, committed, matched, ..Default::default() };
+                self.network.lease.record_answer(self.key, &answer);
+                return Ok(InstallSnapshotResponse { vote });
+            }
+            Ok(Response::HigherTerm(higher)) if higher > term => {
+                return Ok(InstallSnapshotResponse { vote: vote_for_nobody(higher) });
+            }
+            Ok(_) => CallError::InvalidResponse,
+            Err(error) => error,
+        };
+        self.wait_until_alive(vote).await;
+        Err(network_error(&error))
     }
 
     async fn vote(
         &mut self,
-        _: VoteRequest<ReplicaKey>,
+        request: VoteRequest<ReplicaKey>,
         _: RPCOption,
-    ) -> Result<VoteResponse<ReplicaKey>, RPCError<ReplicaKey, BasicNode, RaftError<ReplicaKey>>>
-    {
-        Err(self.unreachable_error())
+    ) -> Result<VoteResponse<ReplicaKey>, RaftCallError> {
+        let VoteRequest { vote, last_log_id } = request;
+        let request = Request::Vote { term: vote.leader_id.term, last_log_id };
+        match self.call(request, WRITE_TIMEOUT).await {
+            Ok(Response::Vote { is_granted, term, last_log_id }) => {
+                let vote = if is_granted { vote } else { vote_for_nobody(term) };
+                Ok(VoteResponse::new(vote, last_log_id, is_granted))
+            }
+            Ok(_) => Err(network_error(&CallError::InvalidResponse)),
+            Err(error) => Err(network_error(&error)),
+        }
     }
 }

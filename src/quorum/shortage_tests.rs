@@ -5,9 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::WalWriteMode;
-use super::node::{Quorum, QuorumConfig, QuorumStorage};
 use super::tests::{RecordingSink, append_all, config, numbered_values, with_bootstrap};
+use super::{Quorum, QuorumConfig, QuorumStorage, WalWriteMode};
 use crate::env::{Clock, Env, FileOp, Files, SimFiles};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 
@@ -17,7 +16,7 @@ async fn open(disk: &SimFiles, write_mode: WalWriteMode) -> (Arc<Quorum>, Arc<Re
     let sink = Arc::new(RecordingSink::default());
     let env = Env { files: Files::Sim(disk.clone()), ..simulated_env(1) };
     let config = QuorumConfig { write_mode, ..config(Path::new(DIR)) };
-    let storage = QuorumStorage::load(&env.files, &config.dir, sink.clone()).expect("read");
+    let storage = QuorumStorage::load(&env.files, &config.member.dir, sink.clone()).expect("read");
     (Quorum::open(config, storage, env).await.expect("opened"), sink)
 }
 

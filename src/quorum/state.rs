@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::batches;
 use super::checkpoint::CheckpointId;
 use super::types::{LogId, Proposal, ProposalResult, RaftEntry, StoredMembership};
+use super::wal;
 use crate::common::Offset;
 use crate::machine::{CommitSink, JournalEntry, JournalError, JournalRecord};
 use crate::protocol::batch::{BatchError, BatchHeader};
@@ -21,7 +22,10 @@ const PUBLISH_THRESHOLD_RECORDS: usize = 1_024;
 /// The committed batches and their offsets. Interpreting the records is left to the sink.
 pub(super) struct CommittedState {
     inner: Mutex<CommittedStateInner>,
-    committed: watch::Sender<Offset>,
+    /// The high watermark, as far as it has moved by this member's own batches. A machine compares
+    /// it with the offsets of its decisions, and another leader's batches at the same offsets must
+    /// not pass for those.
+    committed_in_leadership: watch::Sender<Offset>,
     sink: Arc<dyn CommitSink>,
 }
 
@@ -33,6 +37,10 @@ struct CommittedStateInner {
     batches: VecDeque<CommittedBatch>,
     start_offset: Offset,
     last_batch: LastAppliedBatch,
+    /// The end of the records that the sink has received.
+    high_watermark: Offset,
+    /// The latest epoch in which this member has led.
+    own_epoch: Option<i32>,
 }
 
 /// The header fields of the last applied batch, which are needed even after it has been purged.
@@ -61,8 +69,8 @@ pub(super) struct StateCapture {
 
 impl CommittedState {
     pub fn new(sink: Arc<dyn CommitSink>) -> Arc<Self> {
-        let committed = watch::channel(0).0;
-        Arc::new(Self { inner: Mutex::default(), committed, sink })
+        let committed_in_leadership = watch::Sender::new(0);
+        Arc::new(Self { inner: Mutex::default(), committed_in_leadership, sink })
     }
 
     /// Passes `entries`, which directly follow this state, to the sink without applying them. They
@@ -80,8 +88,23 @@ impl CommittedState {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn committed(&self) -> watch::Receiver<Offset> {
-        self.committed.subscribe()
+    pub fn committed_in_leadership(&self) -> watch::Receiver<Offset> {
+        self.committed_in_leadership.subscribe()
+    }
+
+    /// Lets the batches of `epoch` move [`CommittedState::committed_in_leadership`].
+    pub fn begin_leadership(&self, epoch: i32) {
+        let mut inner = self.lock();
+        inner.own_epoch = Some(epoch);
+        self.committed_in_leadership.send_replace(inner.high_watermark);
+    }
+
+    pub fn high_watermark(&self) -> Offset {
+        self.lock().high_watermark
+    }
+
+    pub fn last_applied(&self) -> Option<LogId> {
+        self.lock().last_applied
     }
 
     pub fn start_offset(&self) -> Offset {
@@ -160,9 +183,20 @@ impl CommittedState {
         if let Some(last) = unpublished.last() {
             let end_offset = last.position.0 + 1;
             self.sink.on_commit(unpublished);
-            self.committed.send_replace(end_offset);
+            let mut inner = self.lock();
+            inner.high_watermark = end_offset;
+            if inner.own_epoch == Some(inner.last_batch.epoch) {
+                self.committed_in_leadership.send_replace(end_offset);
+            }
             unpublished.clear();
         }
+    }
+
+    /// The last entry to purge so that the batches up to the index `up_to` fit into `bytes_max`.
+    pub fn last_index_in_excess(&self, up_to: u64, bytes_max: usize) -> Option<u64> {
+        let inner = self.lock();
+        let sizes = inner.batches.iter().map(|batch| (batch.entry_index, batch.bytes.len()));
+        wal::last_index_in_excess(sizes, up_to, bytes_max)
     }
 
     /// Drops the batches of the entries up to and including `index`.
@@ -208,32 +242,37 @@ impl CommittedState {
         };
         inner.last_applied = last_applied;
         inner.membership = membership;
-        drop(inner);
-        self.committed.send_replace(id.end_offset);
+        inner.high_watermark = id.end_offset;
     }
 
-    /// Reads the records from offset `from` on, in whole batches up to `bytes_max`. The first batch
-    /// is returned even if it exceeds the limit.
+    /// Returns the batches from the one that contains the offset `from` on, up to `bytes_max`. The
+    /// first batch is returned even if it exceeds the limit.
+    ///
+    /// # Errors
+    /// [`JournalError::Storage`] if `from` has been purged.
+    pub fn read_batches(&self, from: Offset, bytes_max: usize) -> Result<Vec<Bytes>, JournalError> {
+        let inner = self.lock();
+        if from < inner.start_offset {
+            let start = inner.start_offset;
+            let message = format!("offset {from} is below the log start offset {start}");
+            return Err(JournalError::Storage(message));
+        }
+        let first = inner.batches.partition_point(|batch| batch.end_offset <= from);
+        let mut bytes = 0;
+        let fits = |batch: &&CommittedBatch| {
+            let is_first = bytes == 0;
+            bytes += batch.bytes.len();
+            (is_first || bytes <= bytes_max) && batch.end_offset <= inner.high_watermark
+        };
+        Ok(inner.batches.range(first..).take_while(fits).map(|batch| batch.bytes.clone()).collect())
+    }
+
+    /// Like [`CommittedState::read_batches`], but returns the records from `from` on.
     ///
     /// # Errors
     /// [`JournalError::Storage`] if `from` has been purged.
     pub fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError> {
-        let selected: Vec<Bytes> = {
-            let inner = self.lock();
-            if from < inner.start_offset {
-                let start = inner.start_offset;
-                let message = format!("offset {from} is below the log start offset {start}");
-                return Err(JournalError::Storage(message));
-            }
-            let first = inner.batches.partition_point(|batch| batch.end_offset <= from);
-            let mut bytes = 0;
-            let fits = |batch: &&CommittedBatch| {
-                let is_first = bytes == 0;
-                bytes += batch.bytes.len();
-                is_first || bytes <= bytes_max
-            };
-            inner.batches.range(first..).take_while(fits).map(|batch| batch.bytes.clone()).collect()
-        };
+        let selected = self.read_batches(from, bytes_max)?;
         let mut entries = Vec::new();
         for bytes in selected {
             let decoded = batches::decode(&bytes, &mut entries);

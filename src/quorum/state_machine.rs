@@ -40,10 +40,12 @@ pub(super) struct SnapshotBuilder {
 type SavedSnapshot = (SnapshotMeta, Arc<Vec<u8>>);
 
 impl StateMachineStore {
-    /// Writes the snapshot file, points the WAL at it, and then deletes the previous snapshot.
+    /// Writes the snapshot file, points the WAL at it, and then deletes the previous snapshot. The
+    /// entries up to `purged` are dropped from the WAL in the same write.
     async fn save_snapshot(
         &self,
         meta: SnapshotMeta,
+        purged: Option<LogId>,
         encode: impl FnOnce() -> Vec<u8> + Send + 'static,
     ) -> io::Result<SavedSnapshot> {
         let id = CheckpointId::parse(&meta.snapshot_id);
@@ -52,9 +54,17 @@ impl StateMachineStore {
         let log = self.log.clone();
         let saving = self.writer.run(move |file: &mut WalFile| {
             let content = encode();
+            let latest = log.lock().snapshot.as_ref().and_then(|latest| latest.last_log_id);
+            if latest > meta.last_log_id {
+                // A leader's snapshot has overtaken this one while it was being built.
+                return Ok((meta, Arc::new(content)));
+            }
             file.write_snapshot_file(&dir.join(id.file_name()), &content)?;
             let mut frames = Vec::new();
             WalFrame::Snapshot(meta.clone()).encode(&mut frames);
+            if let Some(purged) = purged {
+                WalFrame::Purged(purged).encode(&mut frames);
+            }
             file.append(&frames, true)?;
             let previous = log.lock().snapshot.replace(meta.clone());
             let previous = previous.and_then(|meta| CheckpointId::parse(&meta.snapshot_id));
@@ -81,7 +91,7 @@ pub(super) fn restore_latest_snapshot(
     let corrupt = |path: PathBuf, position, reason: &str| {
         Err(QuorumError::Corrupt { path, position, reason: reason.to_owned() })
     };
-    match (&log.snapshot, latest_checkpoint_id(log)) {
+    match (&log.snapshot, log.checkpoint_id()) {
         (Some(meta), Some(id)) => {
             let path = dir.join(id.file_name());
             let file = Bytes::from(files.read(&path).map_err(QuorumError::io(&path))?);
@@ -99,10 +109,6 @@ pub(super) fn restore_latest_snapshot(
     }
 }
 
-fn latest_checkpoint_id(log: &RaftLog) -> Option<CheckpointId> {
-    log.snapshot.as_ref().and_then(|meta| CheckpointId::parse(&meta.snapshot_id))
-}
-
 /// Deletes the snapshot files that `log` does not point to. They have either been superseded, or a
 /// crash came before their pointer was written.
 ///
@@ -113,7 +119,7 @@ pub(super) fn remove_stale_snapshots(
     dir: &Path,
     log: &RaftLog,
 ) -> Result<(), QuorumError> {
-    let latest = latest_checkpoint_id(log);
+    let latest = log.checkpoint_id();
     for entry in files.list(dir).map_err(QuorumError::io(dir))? {
         let id = CheckpointId::from_file_name(&entry.name);
         if id.is_some() && id != latest {
@@ -136,7 +142,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             snapshot_id: id.file_stem(),
         };
         let encode = move || checkpoint::encode(id, &records, last_timestamp_ms);
-        let result = self.store.save_snapshot(meta, encode).await;
+        let result = self.store.save_snapshot(meta, None, encode).await;
         let (meta, content) =
             result.map_err(|error| StorageIOError::write_snapshot(None, &error))?;
         Ok(to_raft_snapshot(meta, &content))
@@ -186,7 +192,8 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
             .ok_or_else(|| invalid(format!("`{}` is not a valid snapshot id", meta.snapshot_id)))?;
         let records: Vec<JournalRecord> = checkpoint::decode(&content)
             .map_err(|(position, reason)| invalid(format!("{position}: {reason}")))?;
-        let result = self.save_snapshot(meta.clone(), move || content.to_vec()).await;
+        let result =
+            self.save_snapshot(meta.clone(), meta.last_log_id, move || content.to_vec()).await;
         result.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error))?;
         self.state.install_snapshot(id, meta.last_log_id, meta.last_membership.clone(), &records);
         Ok(())

@@ -1,6 +1,8 @@
 //! Black-box tests of the quorum: the journal contract, restarts, crashes and snapshots.
 
+use std::io;
 use std::path::Path;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,12 +13,15 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use super::batches;
-use super::node::{FatalErrorHandler, Quorum, QuorumConfig, QuorumStorage};
+use super::config::FatalErrorHandler;
 use super::types::{ReplicaKey, Vote};
 use super::wal::FILE_NAME;
-use super::{QuorumError, WalWriteMode};
-use crate::common::{BrokerId, Offset};
-use crate::env::Files;
+use super::{
+    Discovery, Founding, MemberConfig, Quorum, QuorumConfig, QuorumError, QuorumInbox,
+    QuorumStorage, QuorumTransport, VoterSource, WalWriteMode,
+};
+use crate::common::Offset;
+use crate::env::{Files, Instant};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 use crate::machine::tests::{Adder, AdderRequest, assert_journal_contract};
 use crate::machine::{
@@ -82,12 +87,37 @@ pub(super) fn panic_on_fatal() -> FatalErrorHandler {
     Arc::new(|error| panic!("fatal: {error}"))
 }
 
+/// A sole voter has nobody to call.
+struct ForbiddenTransport;
+
+impl QuorumTransport for ForbiddenTransport {
+    fn call<'a>(
+        &'a self,
+        address: &'a str,
+        _: Bytes,
+        _: Instant,
+    ) -> Pin<Box<dyn Future<Output = io::Result<Bytes>> + Send + 'a>> {
+        panic!("a call to {address}")
+    }
+}
+
+/// The settings of a sole voter.
 pub(super) fn config(dir: &Path) -> QuorumConfig {
+    let key = ReplicaKey { node_id: 1, directory_id: Uuid::from_u128(7) };
     QuorumConfig {
-        dir: dir.to_path_buf(),
-        node_id: BrokerId(1),
-        directory_id: Uuid::from_u128(7),
-        address: "localhost:9093".into(),
+        member: MemberConfig {
+            dir: dir.to_path_buf(),
+            key,
+            address: "localhost:9093".into(),
+            cluster_id: None,
+            voters: VoterSource::Static(Vec::new()),
+            founding: Founding::Alone,
+            replacement_delay: Duration::from_secs(9),
+            transport: Arc::new(ForbiddenTransport),
+            inbox: QuorumInbox::default(),
+        },
+        cluster_id: "cluster".into(),
+        discovery: Discovery::founder_alone(key, None),
         bootstrap_batches: vec![batch(&["first".into(), "second".into()])],
         write_mode: WalWriteMode::Inline,
         on_fatal: panic_on_fatal(),
@@ -99,7 +129,7 @@ pub(super) async fn open(
 ) -> Result<(Arc<Quorum>, Arc<RecordingSink>), QuorumError> {
     let sink = Arc::new(RecordingSink::default());
     let env = simulated_env(1);
-    let storage = QuorumStorage::load(&env.files, &config.dir, sink.clone())?;
+    let storage = QuorumStorage::load(&env.files, &config.member.dir, sink.clone())?;
     let quorum = Quorum::open(config, storage, env).await?;
     Ok((quorum, sink))
 }
@@ -259,7 +289,8 @@ fn a_locked_directory_or_one_of_another_node_is_rejected() {
         let message = open(config(dir.path())).await.err();
         assert!(matches!(message, Some(QuorumError::InUse { .. })), "{message:?}");
         quorum.shutdown().await.expect("closed");
-        let other = QuorumConfig { node_id: BrokerId(2), ..config(dir.path()) };
+        let mut other = config(dir.path());
+        other.discovery.key.node_id = 2;
         let message = open(other).await.err().map(|error| error.to_string());
         let expected = "belongs to node 1 with directory id AAAAAAAAAAAAAAAAAAAABw, \
                         this is node 2 with directory id AAAAAAAAAAAAAAAAAAAABw";

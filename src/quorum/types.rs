@@ -1,5 +1,6 @@
 //! openraft's type configuration, and aliases for its generic types.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::future::Future;
 use std::io::Cursor;
@@ -14,7 +15,7 @@ use crate::env::{Random, spawn_from_library};
 
 /// Identifies a quorum member. The directory id makes a node with a wiped disk a new member.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct ReplicaKey {
+pub struct ReplicaKey {
     pub node_id: i32,
     pub directory_id: Uuid,
 }
@@ -63,6 +64,39 @@ pub(super) type RaftStorageError = openraft::StorageError<ReplicaKey>;
 
 pub(super) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(openraft::CommittedLeaderId::new(term, ReplicaKey::default()), index)
+}
+
+pub(super) fn term_to_epoch(term: u64) -> i32 {
+    i32::try_from(term).unwrap_or(i32::MAX)
+}
+
+/// The vote of a member that knows of `term` but has not voted in it.
+pub(super) fn vote_for_nobody(term: u64) -> Vote {
+    Vote { leader_id: openraft::LeaderId { term, voted_for: None }, committed: false }
+}
+
+pub(super) fn empty_snapshot() -> openraft::Snapshot<TypeConfig> {
+    openraft::Snapshot { meta: SnapshotMeta::default(), snapshot: Box::default() }
+}
+
+pub(super) fn is_voter(membership: &Membership, key: ReplicaKey) -> bool {
+    membership.get_joint_config().iter().any(|voters| voters.contains(&key))
+}
+
+pub(super) fn has_sole_voter(membership: &Membership, key: ReplicaKey) -> bool {
+    is_majority(membership.get_joint_config(), |voter| voter == key)
+}
+
+/// Whether those for whom `agrees` holds are a majority in each set of voters. There are two sets
+/// while the voters are being changed, and none before a member has received its first entry.
+pub(super) fn is_majority(
+    voter_sets: &[BTreeSet<ReplicaKey>],
+    agrees: impl Fn(ReplicaKey) -> bool,
+) -> bool {
+    let has_majority = |voters: &BTreeSet<ReplicaKey>| {
+        voters.iter().filter(|voter| agrees(**voter)).count() * 2 > voters.len()
+    };
+    !voter_sets.is_empty() && voter_sets.iter().all(has_majority)
 }
 
 /// openraft's Tokio runtime with `env`'s tasks and a fixed random sequence, which keep simulations

@@ -1,11 +1,12 @@
 //! The in-memory Raft log, and how it is loaded from the write-ahead log (WAL), recovered after a
 //! crash, or created for a new cluster. The file format is in `frame.rs`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 
 use bytes::Bytes;
-use openraft::EntryPayload;
+use openraft::{BasicNode, EntryPayload};
+use uuid::Uuid;
 
 use super::checkpoint::CheckpointId;
 use super::error::QuorumError;
@@ -30,6 +31,8 @@ pub(super) struct RaftLog {
     pub vote: Option<Vote>,
     pub committed: Option<LogId>,
     pub snapshot: Option<SnapshotMeta>,
+    /// See [`WalFrame::Origin`].
+    pub origin: Option<Uuid>,
     /// The total payload size of the entries loaded or appended since startup. It never decreases.
     pub appended_bytes: usize,
 }
@@ -51,7 +54,14 @@ impl RaftLog {
                 WalFrame::Purged(id) => log.purge(id),
                 WalFrame::Committed(id) => log.committed = Some(id),
                 WalFrame::Snapshot(meta) => log.snapshot = Some(meta),
+                WalFrame::Origin(origin) => log.origin = Some(origin),
             }
+        }
+        // A crash may have come between the pointer to a leader's snapshot and the purge.
+        let covered = log.snapshot.as_ref().and_then(|meta| meta.last_log_id);
+        let last_index = log.last_log_id().map(|id| id.index);
+        if let Some(covered) = covered.filter(|covered| Some(covered.index) > last_index) {
+            log.purge(covered);
         }
         // The commit hint is not synced and may refer to entries that a crash has lost.
         log.committed = log.committed.min(log.last_log_id());
@@ -65,6 +75,31 @@ impl RaftLog {
 
     pub fn last_log_id(&self) -> Option<LogId> {
         self.entries.back().map(|entry| entry.log_id).or(self.last_purged)
+    }
+
+    /// The latest membership, committed or not.
+    pub fn membership(&self) -> Option<&Membership> {
+        let in_entries = self.entries.iter().rev().find_map(|entry| match &entry.payload {
+            EntryPayload::Membership(membership) => Some(membership),
+            EntryPayload::Blank | EntryPayload::Normal(_) => None,
+        });
+        in_entries.or_else(|| self.snapshot.as_ref().map(|meta| meta.last_membership.membership()))
+    }
+
+    pub fn checkpoint_id(&self) -> Option<CheckpointId> {
+        self.snapshot.as_ref().and_then(|meta| CheckpointId::parse(&meta.snapshot_id))
+    }
+
+    /// The origin of the log of `owner`, or `None` if it is empty. A log that records none has
+    /// never left the member that founded it.
+    pub fn effective_origin(&self, owner: ReplicaKey) -> Option<Uuid> {
+        self.last_log_id().map(|_| self.origin.unwrap_or(owner.directory_id))
+    }
+
+    /// The last entry to purge so that those up to the index `up_to` fit into `bytes_max`.
+    pub fn last_index_in_excess(&self, up_to: u64, bytes_max: usize) -> Option<u64> {
+        let sizes = self.entries.iter().map(|entry| (entry.log_id.index, payload_bytes(entry)));
+        last_index_in_excess(sizes, up_to, bytes_max)
     }
 
     pub fn push(&mut self, entry: RaftEntry) {
@@ -111,6 +146,7 @@ impl RaftLog {
         let mut header = WalFrame::FileHeader { member, durable_bytes: 0 };
         header.encode(&mut out);
         let frames = [
+            self.origin.map(WalFrame::Origin),
             self.last_purged.map(WalFrame::Purged),
             self.snapshot.clone().map(WalFrame::Snapshot),
             self.vote.map(WalFrame::Vote),
@@ -131,7 +167,21 @@ impl RaftLog {
     }
 }
 
-fn payload_bytes(entry: &RaftEntry) -> usize {
+/// Given the indexes and sizes of entries, returns the last one to drop so that those up to the
+/// index `up_to` fit into `bytes_max`.
+pub(super) fn last_index_in_excess(
+    sizes: impl DoubleEndedIterator<Item = (u64, usize)>,
+    up_to: u64,
+    bytes_max: usize,
+) -> Option<u64> {
+    let mut total = 0;
+    sizes.rev().filter(|(index, _)| *index <= up_to).find_map(|(index, bytes)| {
+        total += bytes;
+        (total > bytes_max).then_some(index)
+    })
+}
+
+pub(super) fn payload_bytes(entry: &RaftEntry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(Proposal(batches)) => batches.len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
@@ -188,39 +238,81 @@ pub(super) fn load(files: &Files, dir: &Path) -> Result<Option<LoadedWal>, Quoru
     Ok(Some(LoadedWal { member, log, valid_bytes, durable_bytes, torn_bytes, had_clean_shutdown }))
 }
 
-/// Prepares the `loaded` WAL for appends, or creates one if there is none.
-///
-/// A new WAL has `member` as its only voter and elected leader, and holds `bootstrap_batches`,
-/// which may be empty. Creating it takes two fsyncs, and no election is needed afterwards.
-///
-/// A WAL that was not closed cleanly is rewritten, which also takes two fsyncs: its tail may be
-/// torn, and the data that was read may exist only in the page cache.
+impl LoadedWal {
+    /// # Errors
+    /// [`QuorumError::WrongOwner`] unless the WAL in `dir` is that of `member`.
+    pub fn check_owner(&self, dir: &Path, member: ReplicaKey) -> Result<(), QuorumError> {
+        if self.member == member {
+            return Ok(());
+        }
+        let (actual, expected) = (self.member.to_string(), member.to_string());
+        Err(QuorumError::WrongOwner { path: dir.join(FILE_NAME), actual, expected })
+    }
+
+    /// Prepares the WAL for appends. One that was not closed cleanly is rewritten, which takes two
+    /// fsyncs: its tail may be torn, and the data that was read may exist only in the page cache.
+    ///
+    /// # Errors
+    /// [`QuorumError::Io`].
+    pub fn recover(self, files: &Files, dir: &Path) -> Result<RecoveredWal, QuorumError> {
+        let Self { member, log, valid_bytes, durable_bytes, torn_bytes, had_clean_shutdown } = self;
+        if had_clean_shutdown && torn_bytes == 0 {
+            return Ok(RecoveredWal { log, valid_bytes, durable_bytes });
+        }
+        tracing::info!(torn_bytes, "recovering the metadata log after an unclean shutdown");
+        rewrite(files, &dir.join(FILE_NAME), member, log)
+    }
+}
+
+/// Creates a WAL that names its owner and has no entries.
 ///
 /// # Errors
-/// [`QuorumError::WrongOwner`] or [`QuorumError::Io`].
-pub(super) fn recover_or_create(
+/// [`QuorumError::Io`].
+pub(super) fn create_identity(
     files: &Files,
     dir: &Path,
-    loaded: Option<LoadedWal>,
     member: ReplicaKey,
-    address: &str,
+) -> Result<LoadedWal, QuorumError> {
+    let log = RaftLog { origin: Some(Uuid::nil()), ..RaftLog::default() };
+    let RecoveredWal { log, valid_bytes, durable_bytes } =
+        rewrite(files, &dir.join(FILE_NAME), member, log)?;
+    Ok(LoadedWal {
+        member,
+        log,
+        valid_bytes,
+        durable_bytes,
+        torn_bytes: 0,
+        had_clean_shutdown: true,
+    })
+}
+
+/// Creates the WAL of a new cluster, with `voters` at their addresses. In it, `founder` has been
+/// elected and has appended `bootstrap_batches`, which may be empty. This takes two fsyncs, and no
+/// election is needed afterwards.
+///
+/// # Errors
+/// [`QuorumError::Io`].
+pub(super) fn found(
+    files: &Files,
+    dir: &Path,
+    founder: ReplicaKey,
+    voters: BTreeMap<ReplicaKey, String>,
     bootstrap_batches: Bytes,
 ) -> Result<RecoveredWal, QuorumError> {
-    let path = dir.join(FILE_NAME);
-    let Some(loaded) = loaded else {
-        return rewrite(files, &path, member, bootstrap_log(member, address, bootstrap_batches));
+    let mut log = RaftLog {
+        vote: Some(Vote::new_committed(FIRST_TERM, founder)),
+        origin: (voters.len() > 1).then_some(founder.directory_id),
+        ..RaftLog::default()
     };
-    if loaded.member != member {
-        let actual = loaded.member.to_string();
-        let expected = member.to_string();
-        return Err(QuorumError::WrongOwner { path, actual, expected });
+    let nodes: BTreeMap<_, _> =
+        voters.into_iter().map(|(key, addr)| (key, BasicNode { addr })).collect();
+    log.push(RaftEntry { log_id: log_id(0, 0), payload: EntryPayload::Membership(nodes.into()) });
+    log.push(RaftEntry { log_id: log_id(FIRST_TERM, 1), payload: EntryPayload::Blank });
+    if !bootstrap_batches.is_empty() {
+        let payload = EntryPayload::Normal(Proposal(bootstrap_batches));
+        log.push(RaftEntry { log_id: log_id(FIRST_TERM, 2), payload });
     }
-    let LoadedWal { log, valid_bytes, durable_bytes, torn_bytes, had_clean_shutdown, .. } = loaded;
-    if had_clean_shutdown && torn_bytes == 0 {
-        return Ok(RecoveredWal { log, valid_bytes, durable_bytes });
-    }
-    tracing::info!(torn_bytes, "recovering the metadata log after an unclean shutdown");
-    rewrite(files, &path, member, log)
+    rewrite(files, &dir.join(FILE_NAME), founder, log)
 }
 
 /// Fails if `dir` has a snapshot although the WAL is missing. The WAL has then been lost, and
@@ -261,23 +353,4 @@ fn ensure_consecutive(path: &Path, log: &RaftLog) -> Result<(), QuorumError> {
         return Err(QuorumError::Corrupt { path: path.to_path_buf(), position: 0, reason });
     }
     Ok(())
-}
-
-/// Creates the log of a single voter that has elected itself and appended `bootstrap_batches`.
-fn bootstrap_log(member: ReplicaKey, address: &str, bootstrap_batches: Bytes) -> RaftLog {
-    let nodes = [(member, openraft::BasicNode::new(address))];
-    let membership = Membership::new(
-        vec![[member].into()],
-        nodes.into_iter().collect::<std::collections::BTreeMap<_, _>>(),
-    );
-    let mut log = RaftLog::default();
-    let payload = EntryPayload::Membership(membership);
-    log.push(RaftEntry { log_id: log_id(0, 0), payload });
-    log.push(RaftEntry { log_id: log_id(FIRST_TERM, 1), payload: EntryPayload::Blank });
-    if !bootstrap_batches.is_empty() {
-        let payload = EntryPayload::Normal(Proposal(bootstrap_batches));
-        log.push(RaftEntry { log_id: log_id(FIRST_TERM, 2), payload });
-    }
-    log.vote = Some(Vote::new_committed(FIRST_TERM, member));
-    log
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::config::FatalErrorHandler;
 use super::error::QuorumError;
 use super::frame::WalFrame;
-use super::node::FatalErrorHandler;
 use super::wal::RecoveredWal;
 use crate::env::{Clock, File, FileLock, Files, OpenMode, Tasks, is_resource_shortage};
 

@@ -1,0 +1,226 @@
+//! Who founds a cluster, who waits, and how a node with an empty disk gets into one.
+
+use super::*;
+use crate::machine::testing::on_virtual_time;
+use crate::quorum::LOG_FILE_NAME;
+use crate::quorum::frame::{WalFrame, scan};
+
+/// Whether the log has the frame that makes a release with only one voter refuse it.
+fn is_marked(cluster: &mut TestCluster, id: i32) -> bool {
+    let files = Files::Sim(cluster.node(id).disk.clone());
+    let file = files.read(&Path::new(DIR).join(LOG_FILE_NAME)).expect("read");
+    let frames = scan(&file.into()).expect("readable").frames;
+    frames.iter().any(|frame| matches!(frame, WalFrame::Origin(_)))
+}
+
+async fn assert_nobody_starts(cluster: &TestCluster) {
+    cluster.sleep(ms(20_000)).await;
+    assert!(cluster.nodes.keys().all(|id| cluster.try_quorum(*id).is_none()));
+}
+
+#[test]
+fn three_empty_nodes_found_one_cluster_without_an_election_or_a_pause() {
+    for voters in [static_voters(&[1, 2, 3]), bootstrap_servers(&[1, 2, 3], false)] {
+        on_virtual_time(async {
+            let cluster = TestCluster::of_three(1, voters).await;
+            assert!(cluster.now().0 <= ms(10), "{:?}", cluster.now());
+            assert_eq!((cluster.leader(), cluster.quorum(1).term()), (Some(1), 1));
+            cluster.wait_for_voters(&[1, 2, 3]).await;
+            for id in 1..=3 {
+                assert_eq!(cluster.cluster_id(id), cluster.cluster_id(1));
+                let leader = cluster.quorum(id).leader().borrow().clone();
+                assert_eq!((leader.node_id, leader.address), (Some(1), Some(address_of(1))));
+            }
+        });
+    }
+}
+
+#[test]
+fn the_first_start_waits_for_all_voters_and_no_longer() {
+    for last in 1..=3 {
+        on_virtual_time(async {
+            let mut cluster = TestCluster::new(1);
+            (1..=3).for_each(|id| _ = cluster.add(id, static_voters(&[1, 2, 3])));
+            cluster.others(last).into_iter().for_each(|id| cluster.start(id));
+            assert_nobody_starts(&cluster).await;
+            assert!(lock(&cluster.links).calls < 500, "the waiting nodes call too often");
+            let start = cluster.now();
+            cluster.start(last);
+            cluster.commit().await;
+            cluster.converge().await;
+            assert!(cluster.now() - start <= ms(10), "{:?}", cluster.now() - start);
+        });
+    }
+}
+
+#[test]
+fn the_id_of_a_formatted_voter_is_adopted_unless_another_has_a_different_one() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::new(1);
+        for (id, cluster_id) in [(1, None), (2, Some("a")), (3, Some("b"))] {
+            let node = cluster.add(id, static_voters(&[1, 2, 3]));
+            *lock(&node.cluster_id) = cluster_id.map(String::from);
+            cluster.start(id);
+        }
+        assert_nobody_starts(&cluster).await;
+        cluster.kill(3).await;
+        cluster.add(3, static_voters(&[1, 2, 3]));
+        cluster.start(3);
+        cluster.commit().await;
+        cluster.converge().await;
+        assert!((1..=3).all(|id| cluster.cluster_id(id).as_deref() == Some("a")));
+    });
+}
+
+#[test]
+fn nobody_founds_with_a_node_that_belongs_to_an_earlier_cluster() {
+    for earlier in [1, 3] {
+        on_virtual_time(async {
+            let mut cluster = TestCluster::new(1);
+            (1..=3).for_each(|id| _ = cluster.add(id, static_voters(&[1, 2, 3])));
+            cluster.node(earlier).founding = Founding::Never;
+            (1..=3).for_each(|id| cluster.start(id));
+            assert_nobody_starts(&cluster).await;
+        });
+    }
+}
+
+#[test]
+fn a_node_recognises_itself_as_its_only_contact_and_founds_alone() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::new(1);
+        cluster.add(1, bootstrap_servers(&[1], false)).address = "another-name:9093".into();
+        cluster.start(1);
+        let listener = lock(&cluster.links).listeners["another-name:9093"].clone();
+        lock(&cluster.links).listeners.insert(address_of(1), listener);
+        cluster.commit().await;
+        cluster.wait_for_voters(&[1]).await;
+        assert!(!is_marked(&mut cluster, 1));
+    });
+}
+
+#[test]
+fn initial_controllers_found_among_themselves_and_others_only_join() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::new(1);
+        let founders = static_voters(&[2, 3]).contacts().to_vec();
+        for id in 1..=3 {
+            let node = cluster.add(id, bootstrap_servers(&[1, 2], false));
+            node.founding = Founding::Among(founders.clone());
+            cluster.start(id);
+        }
+        cluster.commit().await;
+        cluster.converge().await;
+        cluster.wait_for_voters(&[2, 3]).await;
+        assert_eq!(cluster.observer_ids(), [1]);
+    });
+}
+
+#[test]
+fn a_wiped_voter_waits_for_the_others_and_then_replaces_its_old_identity() {
+    for keeps_directory_id in [false, true] {
+        on_virtual_time(async {
+            let mut cluster = TestCluster::of_three_static(1).await;
+            let (old_key, cluster_id) = (cluster.key(1), cluster.cluster_id(1));
+            for id in 1..=3 {
+                cluster.kill(id).await;
+            }
+            let wiped = cluster.add(1, static_voters(&[1, 2, 3]));
+            if keeps_directory_id {
+                wiped.directory_id = old_key.directory_id;
+            }
+            cluster.start(1);
+            assert_nobody_starts(&cluster).await;
+
+            // One old voter and the new node would be a majority, if the new one voted.
+            cluster.start(2);
+            cluster.sleep(ms(20_000)).await;
+            assert_eq!(cluster.leader(), None);
+
+            cluster.start(3);
+            cluster.commit().await;
+            cluster.converge().await;
+            assert_ne!(cluster.key(1), old_key);
+            cluster.sleep(REPLACEMENT_DELAY - ms(2_000)).await;
+            assert_eq!(cluster.voters(), [old_key, cluster.key(2), cluster.key(3)]);
+            cluster.wait_for_voters(&[1, 2, 3]).await;
+            assert_eq!((cluster.cluster_id(1), cluster.observer_ids()), (cluster_id, vec![]));
+            cluster.kill(3).await;
+            cluster.commit().await;
+            cluster.converge().await;
+        });
+    }
+}
+
+#[test]
+fn a_replaced_voter_that_returns_with_its_old_disk_gets_in_again() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::of_three_static(1).await;
+        cluster.kill(3).await;
+        let old = cluster.nodes.remove(&3).expect("a node");
+        cluster.add(3, static_voters(&[1, 2, 3]));
+        cluster.start(3);
+        cluster.wait_for_voters(&[1, 2, 3]).await;
+        cluster.commit().await;
+        cluster.kill(3).await;
+        cluster.nodes.insert(3, old);
+        cluster.start(3);
+        cluster.converge().await;
+        cluster.wait_for_voters(&[1, 2, 3]).await;
+        assert_eq!(cluster.quorum(1).term(), 1);
+    });
+}
+
+#[test]
+fn a_single_node_grows_to_three_and_only_then_marks_its_log() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::new(1);
+        cluster.add(3, static_voters(&[3])).founding = Founding::Alone;
+        cluster.start(3);
+        cluster.commit().await;
+        cluster.quorum(3).compact().await;
+        cluster.commit().await;
+        cluster.shut_down(3).await;
+        assert_eq!((is_marked(&mut cluster, 3), lock(&cluster.links).calls), (false, 0));
+
+        for id in [1, 2] {
+            cluster.add(id, static_voters(&[1, 2, 3]));
+            cluster.start(id);
+        }
+        assert_nobody_starts(&cluster).await;
+        cluster.node(3).voters = static_voters(&[1, 2, 3]);
+        cluster.start(3);
+        cluster.wait_for_voters(&[1, 2, 3]).await;
+        cluster.converge().await;
+        cluster.kill(3).await;
+        cluster.node(3).disk.crash(1);
+        assert!((1..=3).all(|id| is_marked(&mut cluster, id)));
+        cluster.commit().await;
+        cluster.start(3);
+        cluster.converge().await;
+        cluster.quorum(3).compact().await;
+        cluster.shut_down(3).await;
+        assert!(is_marked(&mut cluster, 3), "a rewrite of the file has lost the mark");
+    });
+}
+
+#[test]
+fn two_clusters_stay_apart_even_with_the_same_cluster_id() {
+    for second_id in ["first", "second"] {
+        on_virtual_time(async {
+            let mut cluster = TestCluster::new(1);
+            for (id, cluster_id) in [(1, "first"), (2, second_id)] {
+                let node = cluster.add(id, static_voters(&[1, 2]));
+                node.founding = Founding::Alone;
+                *lock(&node.cluster_id) = Some(cluster_id.into());
+                cluster.start(id);
+            }
+            cluster.sleep(ms(5_000)).await;
+            for id in [1, 2] {
+                let description = cluster.quorum(id).describe();
+                assert_eq!((description.voters.len(), description.observers.len()), (1, 0));
+                assert!(description.is_leader && !is_marked(&mut cluster, id));
+            }
+        });
+    }
+}

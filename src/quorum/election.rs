@@ -1,0 +1,160 @@
+//! The task of a member that hears no leader. A voter stands for election, but raises the term only
+//! after a majority has said that it would vote (pre-vote), so a member that was cut off does not
+//! depose the leader when it returns. Every such member also tells the others where it is.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::error::Fatal;
+
+use super::member::Member;
+use super::message::{Message, Request, Response};
+use super::peers::{CALL_TIMEOUT, CallOutcome, CallTarget, RetryBackoff};
+use super::promise::Stance;
+use super::types::{ReplicaKey, empty_snapshot, is_majority, is_voter, vote_for_nobody};
+use crate::env::Instant;
+
+/// Followers lose their leader at the same time, and wait up to this long so that one stands first.
+const JITTER_MAX: Duration = Duration::from_millis(100);
+const PRE_VOTE_INTERVAL_MAX: Duration = Duration::from_millis(100);
+const JOIN_INTERVAL_MAX: Duration = Duration::from_millis(500);
+/// An election that has not been won after this long is repeated. The time doubles with each
+/// repetition, in case the disks are too slow for it.
+const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(150);
+const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+struct Attempts {
+    backoff: RetryBackoff,
+    election_timeout: Duration,
+    next_join_at: Instant,
+}
+
+impl Member {
+    pub async fn run_elections(self: Arc<Self>) {
+        let clock = &self.env.clock;
+        let mut attempts = Attempts::default();
+        loop {
+            let wake_at = match self.promises.stance() {
+                Stance::Lead => {
+                    attempts = Attempts::default();
+                    self.promises.wake_candidate.notified().await;
+                    continue;
+                }
+                Stance::FollowUntil(expiry) => {
+                    attempts = Attempts::default();
+                    expiry + self.jitter()
+                }
+                Stance::GiveWayUntil(deadline) => deadline + self.jitter() / 4,
+                Stance::Stand => match self.seek_leader(&mut attempts).await {
+                    Ok(delay) => clock.deadline_in(delay),
+                    // The monitor reports that Raft has stopped.
+                    Err(_) => return,
+                },
+            };
+            if clock.timeout_at(wake_at, self.promises.wake_candidate.notified()).await.is_some() {
+                attempts.backoff = RetryBackoff::default();
+            }
+        }
+    }
+
+    fn jitter(&self) -> Duration {
+        Duration::from_micros(self.env.random.below(JITTER_MAX.as_micros() as u64))
+    }
+
+    /// Makes one attempt to get a leader. Returns the delay before the next.
+    async fn seek_leader(
+        self: &Arc<Self>,
+        attempts: &mut Attempts,
+    ) -> Result<Duration, Fatal<ReplicaKey>> {
+        if !is_voter(self.membership().membership(), self.key) {
+            self.announce();
+            return Ok(attempts.backoff.next_delay(JOIN_INTERVAL_MAX));
+        }
+        if !self.is_writer_stalled() && self.win_pre_vote().await && self.stand().await? {
+            let doubled = attempts.election_timeout * 2;
+            attempts.election_timeout = doubled.clamp(ELECTION_TIMEOUT_MIN, ELECTION_TIMEOUT_MAX);
+            self.promises.defer(attempts.election_timeout + self.jitter());
+            return Ok(Duration::ZERO);
+        }
+        // The others may have moved, or may have replaced this member while it was away.
+        if self.env.clock.now() >= attempts.next_join_at {
+            attempts.next_join_at = self.env.clock.deadline_in(JOIN_INTERVAL_MAX);
+            self.announce();
+        }
+        Ok(attempts.backoff.next_delay(PRE_VOTE_INTERVAL_MAX))
+    }
+
+    async fn win_pre_vote(&self) -> bool {
+        let stored = self.membership();
+        let membership = stored.membership();
+        let last_log_id = self.log.lock().last_log_id();
+        let request =
+            Request::PreVote { last_log_id, resigned_term: self.promises.resigned_term() };
+        let mut outcomes =
+            self.peers.call_all(self.peers.targets(membership.voter_ids()), &request);
+        let mut grants = BTreeSet::from([self.key]);
+        // While this member is bound it keeps listening, because its leader may release it.
+        while !is_majority(membership.get_joint_config(), |key| grants.contains(&key))
+            || self.promises.is_bound()
+        {
+            let Some(CallOutcome { result, .. }) = outcomes.recv().await else { return false };
+            if let Ok(Message { sender, body, .. }) = result
+                && let Response::PreVote { is_granted, resigned_term } = body
+            {
+                self.promises.release(sender.key, resigned_term);
+                grants.extend(is_granted.then_some(sender.key));
+            }
+        }
+        true
+    }
+
+    /// Starts an election in the next term, unless a leader or another candidate has come first.
+    async fn stand(&self) -> Result<bool, Fatal<ReplicaKey>> {
+        let _turn = self.raft_turn.lock().await;
+        let Some(_voting) = self.promises.begin_vote(self.key) else { return Ok(false) };
+        self.raft.trigger().elect().await?;
+        // Raft works in order, so the vote is durable when this returns.
+        self.raft.with_raft_state(|_| ()).await?;
+        Ok(true)
+    }
+
+    /// Sends a Join to all contacts and voters, and to the leader that they name.
+    pub fn announce(self: &Arc<Self>) {
+        let local = self.peers.local();
+        let contacts = self.peers.voters.contacts().iter();
+        let others = contacts.filter(|contact| contact.node_id != Some(self.key.node_id));
+        let voters = self.peers.targets(self.membership().membership().voter_ids());
+        let mut addresses: BTreeSet<String> = others.map(|other| other.address.clone()).collect();
+        addresses.extend(voters.into_iter().map(|voter| voter.address));
+        addresses.remove(&local.address);
+        if addresses.is_empty() {
+            return;
+        }
+        let peers = self.peers.clone();
+        self.spawn(async move {
+            let targets = addresses.iter().map(|address| CallTarget::anybody_at(address));
+            let mut outcomes = peers.call_all(targets, &Request::Join);
+            while let Some(CallOutcome { result, .. }) = outcomes.recv().await {
+                if let Ok(Message { body: Response::Join { leader_address }, .. }) = result
+                    && let Some(address) = leader_address
+                    && addresses.insert(address.clone())
+                {
+                    let leader = CallTarget::anybody_at(&address);
+                    // If this fails, the next announcement tries again.
+                    let _ = peers.call(&leader, Request::Join, CALL_TIMEOUT).await;
+                }
+            }
+        });
+    }
+
+    /// Moves Raft to `term` without voting for anybody, which ends its leadership or its lease of
+    /// an earlier term.
+    ///
+    /// openraft 0.9 has no call for this. But it adopts the vote that comes with a snapshot before
+    /// it finds that an empty one is not worth installing.
+    pub async fn enter_term(&self, term: u64) -> Result<(), Fatal<ReplicaKey>> {
+        self.raft.install_full_snapshot(vote_for_nobody(term), empty_snapshot()).await.map(drop)
+    }
+}

@@ -1,0 +1,267 @@
+//! Calls to other members: where they are, which version they read, and whether the right one has
+//! answered.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{Notify, mpsc};
+use uuid::Uuid;
+
+use super::codec::{self, DecodeError};
+use super::config::{MemberConfig, VoterSource};
+use super::message::{Message, Refusal, Request, Response, Sender, VersionRange};
+use super::types::{Membership, ReplicaKey};
+use crate::env::{Env, Instant};
+
+/// The time limit of a call that is answered from memory.
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_millis(500);
+/// What is known about addresses is forgotten when there are this many.
+const KNOWN_ADDRESSES_MAX: usize = 256;
+
+/// Carries opaque messages to the [`super::QuorumInbox`] of another node.
+pub trait QuorumTransport: Send + Sync + 'static {
+    /// Sends `message` to `address` (`host:port`) and returns the answer, or fails by `deadline`.
+    /// The future may be dropped at any time.
+    fn call<'a>(
+        &'a self,
+        address: &'a str,
+        message: Bytes,
+        deadline: Instant,
+    ) -> Pin<Box<dyn Future<Output = io::Result<Bytes>> + Send + 'a>>;
+}
+
+/// Why a call has no usable response. The texts continue "…, because".
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CallError {
+    #[error("it is unreachable: {0}")]
+    Unreachable(#[from] io::Error),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error("it is node {node_id} of another cluster, which has the id {cluster_id}")]
+    Foreign { node_id: i32, cluster_id: String },
+    #[error("its release of Ottla reads only versions {} to {} of the messages", .0.min, .0.max)]
+    Version(VersionRange),
+    #[error("its response makes no sense")]
+    InvalidResponse,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CallTarget {
+    pub address: String,
+    /// `None` accepts an answer from whoever has the address.
+    pub key: Option<ReplicaKey>,
+}
+
+impl CallTarget {
+    pub fn anybody_at(address: &str) -> Self {
+        Self { address: address.to_owned(), key: None }
+    }
+}
+
+pub(super) struct CallOutcome {
+    pub target: CallTarget,
+    pub result: Result<Message<Response>, CallError>,
+}
+
+pub(super) struct Peers {
+    pub env: Env,
+    pub voters: VoterSource,
+    transport: Arc<dyn QuorumTransport>,
+    state: Mutex<PeersState>,
+    /// Notifies all waiters when a member calls that hears no leader, so that retries need not wait.
+    pub on_member_return: Notify,
+}
+
+struct PeersState {
+    local: Sender,
+    members: BTreeMap<ReplicaKey, MemberAddress>,
+    by_address: BTreeMap<String, AddressHistory>,
+}
+
+struct MemberAddress {
+    /// The address in the membership.
+    recorded: String,
+    /// The address in the member's latest message. When all members have moved, no leader could be
+    /// elected to record that, so this one counts first.
+    announced: Option<String>,
+}
+
+#[derive(Default)]
+struct AddressHistory {
+    version: Option<u16>,
+    has_warned: bool,
+}
+
+/// Whether `address` can be connected to. A node that let the system choose its port may have
+/// recorded port 0.
+pub(super) fn is_usable_address(address: &str) -> bool {
+    let has_port = |port: &str| port.parse::<u16>().is_ok_and(|port| port != 0);
+    address.len() <= codec::TEXT_BYTES_MAX
+        && address.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && has_port(port))
+}
+
+impl Peers {
+    pub fn new(config: &MemberConfig, local: Sender, env: Env) -> Arc<Self> {
+        let state = PeersState { local, members: BTreeMap::new(), by_address: BTreeMap::new() };
+        Arc::new(Self {
+            env,
+            voters: config.voters.clone(),
+            transport: config.transport.clone(),
+            state: Mutex::new(state),
+            on_member_return: Notify::new(),
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, PeersState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// How this member introduces itself.
+    pub fn local(&self) -> Sender {
+        self.lock().local.clone()
+    }
+
+    pub fn set_origin(&self, origin: Option<Uuid>) {
+        self.lock().local.origin = origin;
+    }
+
+    pub fn set_membership(&self, membership: &Membership) {
+        let mut state = self.lock();
+        let mut previous = std::mem::take(&mut state.members);
+        for (key, node) in membership.nodes() {
+            let unchanged = previous.remove(key).filter(|known| known.recorded == node.addr);
+            let updated = || MemberAddress { recorded: node.addr.clone(), announced: None };
+            state.members.insert(*key, unchanged.unwrap_or_else(updated));
+        }
+    }
+
+    /// Notes the address of a member that has spoken. Returns whether it is news.
+    pub fn note_address(&self, sender: &Sender) -> bool {
+        let mut state = self.lock();
+        let Some(known) = state.members.get_mut(&sender.key) else { return false };
+        let is_news = *known.announced.as_ref().unwrap_or(&known.recorded) != sender.address
+            && is_usable_address(&sender.address);
+        if is_news {
+            known.announced = Some(sender.address.clone());
+        }
+        is_news
+    }
+
+    /// The address that a member has last given for itself.
+    pub fn announced_address(&self, key: ReplicaKey) -> Option<String> {
+        let state = self.lock();
+        if key == state.local.key {
+            return Some(state.local.address.clone());
+        }
+        let known = state.members.get(&key)?;
+        Some(known.announced.as_ref().unwrap_or(&known.recorded).clone())
+    }
+
+    /// Where a member is reached: at its configured address, else at the one it has last given.
+    pub fn address(&self, key: ReplicaKey) -> Option<String> {
+        let configured = self.voters.static_voter(key.node_id).map(|voter| voter.address.clone());
+        let is_usable = |address: &String| is_usable_address(address);
+        configured.filter(is_usable).or_else(|| self.announced_address(key).filter(is_usable))
+    }
+
+    /// The targets for those of `keys` that are other members with a known address.
+    pub fn targets(&self, keys: impl IntoIterator<Item = ReplicaKey>) -> Vec<CallTarget> {
+        let local = self.lock().local.key;
+        let target = |key| Some(CallTarget { address: self.address(key)?, key: Some(key) });
+        keys.into_iter().filter(|key| *key != local).filter_map(target).collect()
+    }
+
+    /// Sends `body` and returns the response, which is never a refusal.
+    pub async fn call(
+        &self,
+        target: &CallTarget,
+        body: Request,
+        timeout: Duration,
+    ) -> Result<Message<Response>, CallError> {
+        let deadline = self.env.clock.deadline_in(timeout);
+        let request = Message { sender: self.local(), recipient: target.key, body };
+        let version = self.with_history(&target.address, |history| history.version);
+        let encoded = codec::encode(&request, version.unwrap_or(VersionRange::SUPPORTED.min));
+        let answer = self.transport.call(&target.address, encoded, deadline).await?;
+        let decoded = codec::decode::<Response>(answer);
+        let range = match &decoded {
+            Ok(decoded) => decoded.range,
+            Err(DecodeError::Version(range)) => *range,
+            Err(DecodeError::Malformed) => return Err(CallError::InvalidResponse),
+        };
+        self.with_history(&target.address, |history| history.version = range.settle());
+        let response = decoded.map_err(|_| CallError::Version(range))?.message;
+        match response.body {
+            _ if response.sender.is_foreign_to(&request.sender) => {
+                Err(self.report_foreign_node(&target.address, response.sender))
+            }
+            Response::Refused(refusal) => Err(refusal.into()),
+            _ if target.key.is_some_and(|key| key != response.sender.key) => {
+                Err(Refusal::WrongRecipient.into())
+            }
+            _ => {
+                self.note_address(&response.sender);
+                Ok(response)
+            }
+        }
+    }
+
+    /// Calls all `targets` concurrently. The channel closes after the last outcome, and the calls
+    /// go on if it is dropped.
+    pub fn call_all(
+        self: &Arc<Self>,
+        targets: impl IntoIterator<Item = CallTarget>,
+        request: &Request,
+    ) -> mpsc::UnboundedReceiver<CallOutcome> {
+        let (outcomes, receiver) = mpsc::unbounded_channel();
+        for target in targets {
+            let (peers, request, outcomes) = (self.clone(), request.clone(), outcomes.clone());
+            self.env.tasks.spawn_control(async move {
+                let result = peers.call(&target, request, CALL_TIMEOUT).await;
+                // The caller may have heard enough.
+                let _ = outcomes.send(CallOutcome { target, result });
+            });
+        }
+        receiver
+    }
+
+    fn report_foreign_node(&self, address: &str, peer: Sender) -> CallError {
+        let cluster_id = peer.cluster_id.unwrap_or_default();
+        let error = CallError::Foreign { node_id: peer.key.node_id, cluster_id };
+        if !self.with_history(address, |history| std::mem::replace(&mut history.has_warned, true)) {
+            let own_id = self.local().cluster_id.unwrap_or_default();
+            tracing::warn!(
+                "the controller at {address} is ignored, because {error}; this node belongs to a \
+                 cluster with the id {own_id}: correct the address, or empty the directories of \
+                 the node that is wrong"
+            );
+        }
+        error
+    }
+
+    fn with_history<R>(&self, address: &str, action: impl FnOnce(&mut AddressHistory) -> R) -> R {
+        let by_address = &mut self.lock().by_address;
+        if by_address.len() > KNOWN_ADDRESSES_MAX {
+            by_address.clear();
+        }
+        action(by_address.entry(address.to_owned()).or_default())
+    }
+}
+
+/// Pauses between retries that start at a millisecond, since a peer that is starting will be there
+/// in a moment, and then double.
+#[derive(Default)]
+pub(super) struct RetryBackoff {
+    previous: Duration,
+}
+
+impl RetryBackoff {
+    pub fn next_delay(&mut self, delay_max: Duration) -> Duration {
+        self.previous = (self.previous * 2).clamp(Duration::from_millis(1), delay_max);
+        self.previous
+    }
+}

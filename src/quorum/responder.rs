@@ -1,0 +1,304 @@
+//! A running member's answers to the requests of the others. The inbox has checked that the sender
+//! belongs to this cluster and means this member.
+
+use std::io::Cursor;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use openraft::Snapshot;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
+
+use super::checkpoint;
+use super::member::{Member, lock};
+use super::message::{
+    AppendRequest, HeartbeatResponse, HelloResponse, Refusal, Request, Response, Sender,
+    SnapshotRequest,
+};
+use super::peers::CALL_TIMEOUT;
+use super::types::{
+    LogId, ReplicaKey, SnapshotMeta, Vote, empty_snapshot, has_sole_voter, is_voter,
+};
+use crate::env::Instant;
+
+/// How long a request waits for Raft to finish the previous one.
+const TURN_TIMEOUT: Duration = Duration::from_secs(1);
+const SNAPSHOT_BYTES_MAX: usize = 1 << 30;
+/// The head start of the successor that a leader names, and of a candidate that has our vote.
+const SUCCESSOR_HEAD_START: Duration = Duration::from_millis(100);
+const CANDIDATE_HEAD_START: Duration = Duration::from_millis(400);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_FAILURES_MAX: u32 = 2;
+
+/// The chunks of a snapshot that have arrived so far.
+pub(super) struct IncomingSnapshot {
+    /// Two leaders' files of the same snapshot may differ, so their chunks must not be mixed.
+    term: u64,
+    meta: SnapshotMeta,
+    content: Vec<u8>,
+}
+
+/// A follower's own calls to its leader. Raft does not need them, but brokers must be able to call
+/// the leader, so one that can only call out has to give way.
+#[derive(Default)]
+pub(super) struct LeaderProbe {
+    term: u64,
+    next_at: Instant,
+    failures: u32,
+}
+
+impl Member {
+    pub async fn respond(
+        self: &Arc<Self>,
+        sender: Sender,
+        request: Request,
+    ) -> Result<Response, Refusal> {
+        if !matches!(request, Request::Hello) && self.peers.note_address(&sender) {
+            self.gate.wake_monitor.notify_one();
+        }
+        let member = self.clone();
+        match request {
+            Request::Hello => Ok(Response::Hello(self.answer_hello(sender.key))),
+            Request::Resign { term, successor } => {
+                self.accept_resignation(sender.key, term, successor);
+                Ok(Response::Done)
+            }
+            _ if self.is_stopped() => Err(Refusal::NotReady),
+            Request::Join => {
+                self.peers.on_member_return.notify_waiters();
+                self.consider_applicant(sender);
+                Ok(Response::Join { leader_address: self.leader.borrow().address.clone() })
+            }
+            Request::Heartbeat { term, committed } => {
+                Ok(Response::Heartbeat(self.answer_heartbeat(sender.key, term, committed)))
+            }
+            Request::PreVote { last_log_id, resigned_term } => {
+                self.peers.on_member_return.notify_waiters();
+                self.promises.release(sender.key, resigned_term);
+                let is_granted = self.grant_pre_vote(sender.key, last_log_id);
+                Ok(Response::PreVote { is_granted, resigned_term: self.promises.resigned_term() })
+            }
+            Request::Vote { term, last_log_id } => {
+                self.in_turn(async move { member.vote(sender.key, term, last_log_id).await }).await
+            }
+            Request::Append(append) => {
+                self.in_turn(async move { member.append(&sender, append).await }).await
+            }
+            Request::Snapshot(chunk) => {
+                self.in_turn(async move { member.receive_chunk(&sender, chunk).await }).await
+            }
+        }
+    }
+
+    /// Runs `work` when Raft has finished the previous request, and to its end even if the caller
+    /// gives up.
+    async fn in_turn(
+        &self,
+        work: impl Future<Output = Result<Response, Refusal>> + Send + 'static,
+    ) -> Result<Response, Refusal> {
+        let clock = &self.env.clock;
+        let turn = self.raft_turn.clone().lock_owned();
+        let turn = clock.timeout_at(clock.deadline_in(TURN_TIMEOUT), turn).await;
+        let turn = turn.ok_or(Refusal::NotReady)?;
+        let task = self.env.tasks.spawn_control(async move {
+            let _turn = turn;
+            work.await
+        });
+        task.await.unwrap_or(Err(Refusal::NotReady))
+    }
+
+    fn answer_hello(&self, caller: ReplicaKey) -> HelloResponse {
+        let has_log = self.log.lock().last_log_id().is_some();
+        let has_leader = self.leader.borrow().node_id.is_some();
+        let knows_caller = self.membership().membership().get_node(&caller).is_some();
+        let may_found = self.may_found;
+        HelloResponse { has_log, has_identity: true, has_leader, knows_caller, may_found }
+    }
+
+    fn accept_resignation(&self, leader: ReplicaKey, term: u64, successor: ReplicaKey) {
+        if successor == self.key {
+            self.promises.cancel_deferral();
+        } else {
+            self.promises.defer(SUCCESSOR_HEAD_START);
+        }
+        self.promises.release(leader, term);
+        self.gate.wake_monitor.notify_one();
+    }
+
+    fn promise(&self, leader: ReplicaKey, term: u64) -> bool {
+        let known_term = self.promises.current_leader().map(|promise| promise.term);
+        let has_promised = self.promises.renew(leader, term);
+        if has_promised && known_term != Some(term) {
+            self.gate.wake_monitor.notify_one();
+        }
+        has_promised
+    }
+
+    fn answer_heartbeat(
+        self: &Arc<Self>,
+        leader: ReplicaKey,
+        term: u64,
+        committed: Option<LogId>,
+    ) -> HeartbeatResponse {
+        let has_promised = self.promise(leader, term);
+        HeartbeatResponse {
+            has_promised,
+            needs_append: !has_promised || self.state.last_applied() < committed,
+            wants_vote: self.wants_vote.load(Ordering::Relaxed),
+            cannot_call_leader: has_promised && self.probe_leader(leader, term),
+            high_watermark: self.state.high_watermark(),
+        }
+    }
+
+    /// Calls the leader if that is due. Returns whether the last calls have failed.
+    fn probe_leader(self: &Arc<Self>, leader: ReplicaKey, term: u64) -> bool {
+        let now = self.env.clock.now();
+        let mut probe = lock(&self.leader_probe);
+        if probe.term != term {
+            *probe = LeaderProbe { term, next_at: now + PROBE_INTERVAL, failures: 0 };
+        }
+        if now >= probe.next_at {
+            probe.next_at = now + PROBE_INTERVAL;
+            let member = self.clone();
+            self.spawn(async move {
+                let Some(target) = member.peers.targets([leader]).pop() else { return };
+                let result = member.peers.call(&target, Request::Hello, CALL_TIMEOUT).await;
+                let mut probe = lock(&member.leader_probe);
+                if probe.term == term {
+                    probe.failures = if result.is_ok() { 0 } else { probe.failures + 1 };
+                }
+            });
+        }
+        probe.failures >= PROBE_FAILURES_MAX
+    }
+
+    /// The position by which a candidate's log is judged.
+    ///
+    /// A leader that has removed itself and left one voter may fail before it has sent that voter
+    /// the final membership. It cannot stand any more, and its longer log would keep the other from
+    /// ever winning. But nothing was committed without that voter, so its log is good enough.
+    fn judged_position(&self, candidate: ReplicaKey, claimed: Option<LogId>) -> Option<LogId> {
+        if has_sole_voter(self.membership().membership(), candidate) {
+            claimed.max(self.log.lock().last_log_id())
+        } else {
+            claimed
+        }
+    }
+
+    fn grant_pre_vote(&self, candidate: ReplicaKey, last_log_id: Option<LogId>) -> bool {
+        let position = self.judged_position(candidate, last_log_id);
+        let own_position = self.log.lock().last_log_id();
+        let is_favoured = position > own_position
+            || candidate < self.key
+            || !is_voter(self.membership().membership(), self.key);
+        position >= own_position
+            && !self.is_writer_stalled()
+            && self.promises.grant_pre_vote(is_favoured)
+    }
+
+    async fn vote(
+        &self,
+        candidate: ReplicaKey,
+        term: u64,
+        last_log_id: Option<LogId>,
+    ) -> Result<Response, Refusal> {
+        let _voting = self.promises.begin_vote(candidate).ok_or(Refusal::Promised)?;
+        let position = self.judged_position(candidate, last_log_id);
+        let ask = || self.raft.vote(VoteRequest::new(Vote::new(term, candidate), position));
+        let mut response = ask().await.map_err(|_| Refusal::NotReady)?;
+        let was_elected_meanwhile = response.vote.leader_id.voted_for == Some(self.key)
+            && response.vote.leader_id.term > self.promises.resigned_term();
+        if response.vote.leader_id.term < term
+            && position >= response.last_log_id
+            && !was_elected_meanwhile
+        {
+            // Only openraft's own lease is in the way, and that ends with its term.
+            self.enter_term(term).await.map_err(|_| Refusal::NotReady)?;
+            response = ask().await.map_err(|_| Refusal::NotReady)?;
+        }
+        if response.vote_granted {
+            self.promises.defer(CANDIDATE_HEAD_START);
+        }
+        Ok(Response::Vote {
+            is_granted: response.vote_granted,
+            term: response.vote.leader_id.term,
+            last_log_id: response.last_log_id,
+        })
+    }
+
+    /// Checks that the sender can be the leader of `term`, and makes an empty log a copy of its.
+    fn accept_leader(&self, sender: &Sender, term: u64) -> Result<Vote, Refusal> {
+        let vote = Vote::new_committed(term, sender.key);
+        let log = self.log.lock();
+        // openraft panics if it meets two leaders of one term.
+        let is_rival = |own: Vote| own.committed && own.leader_id.term == term && own != vote;
+        if log.vote.is_some_and(is_rival) {
+            return Err(Refusal::Inconsistent);
+        }
+        let is_empty = log.last_log_id().is_none();
+        drop(log);
+        if let Some(origin) = sender.origin.filter(|_| is_empty) {
+            self.record_origin(origin);
+        }
+        Ok(vote)
+    }
+
+    async fn append(&self, sender: &Sender, request: AppendRequest) -> Result<Response, Refusal> {
+        let AppendRequest { term, previous, committed, entries } = request;
+        let vote = self.accept_leader(sender, term)?;
+        // The rest of an earlier leader's snapshot will never come.
+        lock(&self.incoming_snapshot).take_if(|snapshot| snapshot.term < term);
+        let request =
+            AppendEntriesRequest { vote, prev_log_id: previous, entries, leader_commit: committed };
+        match self.raft.append_entries(request).await.map_err(|_| Refusal::NotReady)? {
+            AppendEntriesResponse::HigherVote(own) => Ok(Response::HigherTerm(own.leader_id.term)),
+            response => Ok(Response::Append {
+                is_matching: response.is_success(),
+                has_promised: self.promise(sender.key, term),
+            }),
+        }
+    }
+
+    async fn receive_chunk(
+        &self,
+        sender: &Sender,
+        chunk: SnapshotRequest,
+    ) -> Result<Response, Refusal> {
+        let term = chunk.term;
+        if self.term() > term {
+            return Ok(Response::HigherTerm(self.term()));
+        }
+        let vote = self.accept_leader(sender, term)?;
+        let snapshot = match self.add_chunk(chunk)? {
+            Some(IncomingSnapshot { meta, content, .. }) => {
+                // Raft would stop at a snapshot that it cannot install.
+                let content = Bytes::from(content);
+                checkpoint::decode(&content).map_err(|_| Refusal::Inconsistent)?;
+                Snapshot { meta, snapshot: Box::new(Cursor::new(content.into())) }
+            }
+            // Raft learns of the leader with the first chunk, so that this member can promise it.
+            None => empty_snapshot(),
+        };
+        let response = self.raft.install_full_snapshot(vote, snapshot).await;
+        let own_term = response.map_err(|_| Refusal::NotReady)?.vote.leader_id.term;
+        Ok(if own_term > term { Response::HigherTerm(own_term) } else { Response::Done })
+    }
+
+    /// Returns the snapshot once it is complete. A chunk may be repeated, but none left out.
+    fn add_chunk(&self, chunk: SnapshotRequest) -> Result<Option<IncomingSnapshot>, Refusal> {
+        let SnapshotRequest { term, meta, position, bytes, is_last } = chunk;
+        let mut incoming = lock(&self.incoming_snapshot);
+        let begun = incoming.take().filter(|begun| begun.term == term && begun.meta == meta);
+        let mut snapshot = begun.unwrap_or(IncomingSnapshot { term, meta, content: Vec::new() });
+        if position > snapshot.content.len() as u64
+            || position as usize + bytes.len() > SNAPSHOT_BYTES_MAX
+        {
+            return Err(Refusal::Inconsistent);
+        }
+        snapshot.content.truncate(position as usize);
+        snapshot.content.extend_from_slice(&bytes);
+        *incoming = Some(snapshot);
+        Ok(incoming.take_if(|_| is_last))
+    }
+}
