@@ -35,6 +35,7 @@
 // compiler reports what is unused. ARCHITECTURE.md is their map.
 mod broker;
 mod cli;
+mod cluster;
 mod common;
 mod config;
 mod controller;

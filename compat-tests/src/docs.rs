@@ -182,6 +182,7 @@ fn supported_apis_table() -> String {
         };
         let listeners = match api.scope {
             ListenerScope::Broker => "broker",
+            ListenerScope::Controller => "controller",
             ListenerScope::Both => "broker, controller",
         };
         format!("{} | {} | {versions} | {listeners}", api.key as i16, api.key)

@@ -1,13 +1,117 @@
-//! Automatic topic creation: topics named by a Metadata request (`auto.create.topics.enable`) and
-//! the coordinators' internal topics.
+//! Topics that a broker creates by itself: those named by a Metadata request
+//! (`auto.create.topics.enable`), the coordinators' internal topics, and the initial ones.
 
-use std::sync::Arc;
+use std::collections::{BTreeSet, HashMap};
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use super::Broker;
-use super::error_mapping;
+use tokio::sync::Notify;
+
+use super::convert::arc_str;
+use super::forwarding::forward_until;
+use super::handlers::{Call, create_topics};
 use super::partition_memory::PartitionMemoryError;
-use crate::controller::{ControllerError, CreateTopicsParams, NewTopic, check_topic_name};
+use super::{Broker, ControllerApis, Role};
+use crate::config::ConfigSource;
+use crate::controller::{NewTopic, check_topic_name};
+use crate::env::Instant;
+use crate::net::{AdvertisedHost, ListenerInfo};
+use crate::protocol::api::ApiKey;
 use crate::protocol::error::ErrorCode;
+use crate::protocol::header::RequestHeader;
+use crate::protocol::messages::CreateTopicsRequest;
+use crate::protocol::messages::create_topics_response::CreatableTopicResult;
+use crate::security::Session;
+use crate::telemetry::RateLimit;
+
+/// How long a request waits for a controller that may be absent. The client then retries, and
+/// meanwhile its connection is free for the topics that do exist.
+const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The last version of CreateTopics whose response does not list every topic's configs.
+const CREATE_TOPICS_VERSION: i16 = 4;
+
+/// The automatic creations in progress. A topic that many clients ask for is requested by one of
+/// them at a time.
+pub struct AutoCreations {
+    names: Mutex<BTreeSet<Arc<str>>>,
+    ended: Notify,
+    warnings: RateLimit,
+}
+
+/// The exclusive right to request some topics.
+struct CreationClaim<'a> {
+    creations: &'a AutoCreations,
+    names: Vec<Arc<str>>,
+}
+
+impl Default for AutoCreations {
+    fn default() -> Self {
+        let warnings = RateLimit::once_per(Duration::from_secs(60));
+        Self { names: Mutex::default(), ended: Notify::new(), warnings }
+    }
+}
+
+impl AutoCreations {
+    /// Waits until none of `names` is being created. They are claimed together, so that two
+    /// requests cannot wait for each other.
+    async fn claim(&self, names: Vec<Arc<str>>) -> CreationClaim<'_> {
+        loop {
+            let ended = self.ended.notified();
+            if self.try_claim(&names) {
+                return CreationClaim { creations: self, names };
+            }
+            ended.await;
+        }
+    }
+
+    fn try_claim(&self, names: &[Arc<str>]) -> bool {
+        let mut claimed = self.names();
+        let is_free = !names.iter().any(|name| claimed.contains(name));
+        if is_free {
+            claimed.extend(names.iter().cloned());
+        }
+        is_free
+    }
+
+    fn names(&self) -> MutexGuard<'_, BTreeSet<Arc<str>>> {
+        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for CreationClaim<'_> {
+    fn drop(&mut self) {
+        let mut claimed = self.creations.names();
+        self.names.iter().for_each(|name| _ = claimed.remove(name));
+        drop(claimed);
+        self.creations.ended.notify_waiters();
+    }
+}
+
+impl Broker {
+    /// Has the active controller create `topics` in this broker's own name, and returns when they
+    /// are in its image. A controller on another node is awaited until `deadline`.
+    pub async fn create_topics(
+        &self,
+        topics: &[NewTopic],
+        deadline: Instant,
+    ) -> Vec<CreatableTopicResult> {
+        let request = CreateTopicsRequest::default()
+            .with_topics(topics.iter().map(create_topics::to_creatable_topic).collect())
+            .with_timeout_ms(self.request_timeout().as_millis() as i32);
+        let header = RequestHeader {
+            key: ApiKey::CreateTopics,
+            version: CREATE_TOPICS_VERSION,
+            correlation_id: 0,
+            client_id: None,
+        };
+        let host = AdvertisedHost::Registered;
+        let listener = Arc::new(ListenerInfo { name: "".into(), is_controller: false, host });
+        let peer = (Ipv4Addr::LOCALHOST, 0).into();
+        let call = Call { header, request, peer, listener, session: Session::anonymous() };
+        forward_until::<create_topics::Api>(self, &call, deadline).await.topics
+    }
+}
 
 /// Creates the missing topics among `names` if the request and the configuration allow it. Returns
 /// one error code per name, which Metadata reports if that topic still does not exist.
@@ -16,52 +120,113 @@ pub async fn create_missing_topics(
     names: &[Arc<str>],
     may_create: bool,
 ) -> Vec<ErrorCode> {
-    let image = broker.image();
-    let missing = names.iter().filter(|name| image.topic(name).is_none());
-    let missing: Vec<&Arc<str>> = missing.collect();
     let is_enabled = may_create && broker.config.load().topics.auto_create_topics_enable;
-    let mut rejected = Vec::new();
-    if is_enabled && !missing.is_empty() {
-        let topics: Vec<_> = missing.iter().map(|name| new_topic(broker, name)).collect();
-        rejected = match broker.reserve_topics(&topics) {
-            Ok(_reservation) => create_topics(broker, topics).await,
+    let image = broker.image();
+    let is_creatable = |name: &&Arc<str>| {
+        is_enabled && image.topic(name).is_none() && check_topic_name(name).is_ok()
+    };
+    let topics: Vec<_> =
+        names.iter().filter(is_creatable).map(|name| new_topic(broker, name)).collect();
+    drop(image);
+    let mut rejected = HashMap::new();
+    if !topics.is_empty() {
+        match broker.reserve_topics(&topics) {
+            Ok(_reservation) => {
+                let rejections = create_once(broker, topics).await.into_iter();
+                rejected.extend(rejections.map(|topic| {
+                    let code = ErrorCode::try_from(topic.error_code);
+                    (arc_str(&topic.name), code.unwrap_or(ErrorCode::UnknownServerError))
+                }));
+            }
             Err(_) => {
                 let over_quota =
                     topics.into_iter().filter(|topic| broker.new_partition_count(topic).is_some());
-                over_quota.map(|topic| (topic.name, PartitionMemoryError::CODE)).collect()
+                rejected.extend(over_quota.map(|topic| (topic.name, PartitionMemoryError::CODE)));
             }
-        };
+        }
     }
-    let code = |name: &Arc<str>| {
-        let rejection = rejected.iter().find(|(topic, _)| topic == name).map(|(_, code)| *code);
-        rejection.unwrap_or_else(|| match check_topic_name(name) {
-            Ok(()) => ErrorCode::UnknownTopicOrPartition,
-            Err(_) => ErrorCode::InvalidTopicException,
-        })
+    let code = |name: &Arc<str>| match check_topic_name(name) {
+        Ok(()) => rejected.get(name).copied().unwrap_or(ErrorCode::UnknownTopicOrPartition),
+        Err(_) => ErrorCode::InvalidTopicException,
     };
     names.iter().map(code).collect()
 }
 
-/// Creates the internal topic `name` unless it exists.
+/// Creates the internal topic `name` unless it exists. Clients only learn that their coordinator is
+/// not available, so the reason for a rejection is logged.
 pub async fn ensure_internal_topic(broker: &Broker, name: &str) {
-    if broker.image().topic(name).is_none() {
-        create_topics(broker, vec![new_topic(broker, name)]).await;
+    if broker.image().topic(name).is_some() {
+        return;
+    }
+    let rejections = create_once(broker, vec![new_topic(broker, name)]).await;
+    if let Some(rejection) = rejections.first()
+        && broker.auto_creations.warnings.try_acquire(broker.env.clock.now().0).is_some()
+    {
+        tracing::warn!(
+            topic = name,
+            reason = rejection.error_message.as_deref(),
+            "cannot create an internal topic, so clients find no coordinator: check \
+             offsets.topic.replication.factor and transaction.state.log.replication.factor"
+        );
     }
 }
 
+/// As in Kafka, a default that is set on this broker takes precedence over the controller's.
 fn new_topic(broker: &Broker, name: &str) -> NewTopic {
-    NewTopic::for_auto_creation(name, &broker.config.load())
+    let config = broker.config.load();
+    let mut topic = NewTopic::for_auto_creation(name, &config);
+    if broker.active_local_controller().is_some() {
+        return topic;
+    }
+    let is_set = |key| {
+        config.describe_broker(&[key]).iter().any(|entry| entry.source != ConfigSource::Default)
+    };
+    if topic.partitions == -1 && is_set("num.partitions") {
+        topic.partitions = config.topics.num_partitions;
+    }
+    if topic.replication_factor == -1 && is_set("default.replication.factor") {
+        let factor = config.topics.default_replication_factor;
+        topic.replication_factor = factor.try_into().unwrap_or(i16::MAX);
+    }
+    topic
 }
 
-/// Returns the topics that the controller rejected. A topic that already exists is not an error.
-async fn create_topics(broker: &Broker, topics: Vec<NewTopic>) -> Vec<(Arc<str>, ErrorCode)> {
-    let params = CreateTopicsParams { topics, validate_only: false };
-    let Ok(results) = broker.call_controller(params, broker.request_timeout_ms()).await else {
-        return Vec::new();
+/// Requests the topics that are still missing once no other request is creating them. Returns those
+/// that the controller rejected for good.
+async fn create_once(broker: &Broker, mut topics: Vec<NewTopic>) -> Vec<CreatableTopicResult> {
+    let is_certain = broker.active_local_controller().is_some_and(ControllerApis::is_sole_voter);
+    let clock = &broker.env.clock;
+    let deadline =
+        clock.deadline_in(if is_certain { broker.request_timeout() } else { CONTROLLER_WAIT_MAX });
+    let creation = async {
+        let names = topics.iter().map(|topic| topic.name.clone()).collect();
+        let _claim = broker.auto_creations.claim(names).await;
+        topics.retain(|topic| broker.image().topic(&topic.name).is_none());
+        if topics.is_empty() { Vec::new() } else { broker.create_topics(&topics, deadline).await }
     };
-    let rejected = results.into_iter().filter_map(|result| match result.result {
-        Ok(_) | Err(ControllerError::TopicExists(_)) => None,
-        Err(error) => Some((result.name, error_mapping::controller_code(&error))),
-    });
-    rejected.collect()
+    let mut results = clock.timeout_at(deadline, creation).await.unwrap_or_default();
+    use ErrorCode::{NotController, RequestTimedOut, TopicAlreadyExists};
+    let harmless = [ErrorCode::None, TopicAlreadyExists, NotController, RequestTimedOut];
+    results.retain(|topic| harmless.iter().all(|code| *code as i16 != topic.error_code));
+    results
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_topic_is_requested_by_one_client_at_a_time() {
+        let creations = AutoCreations::default();
+        let first = creations.claim(vec!["a".into(), "b".into()]).await;
+        let mut second = pin!(creations.claim(vec!["c".into(), "b".into()]));
+        assert!(second.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        drop(creations.claim(vec!["c".into()]).await);
+        drop(first);
+        drop(second.await);
+        assert!(creations.names().is_empty());
+    }
 }

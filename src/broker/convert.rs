@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use crate::common::LeaderEpoch;
+use crate::metadata::{Endpoint, FeatureRange};
 use crate::protocol::StrBytes;
+use crate::protocol::messages::registration::{Feature, Listener};
 use crate::protocol::text::truncate_to_wire_limit;
 
 /// The value of an `authorized_operations` field that the client did not request (KIP-430).
@@ -41,6 +43,23 @@ pub fn current_epoch(wire_epoch: i32) -> Option<LeaderEpoch> {
 /// The value of an `authorized_operations` field, given `all` operations of the resource type.
 pub fn authorized_operations(is_requested: bool, all: i32) -> i32 {
     if is_requested { all } else { AUTHORIZED_OPERATIONS_OMITTED }
+}
+
+pub fn to_endpoint(listener: &Listener) -> Endpoint {
+    Endpoint {
+        name: arc_str(&listener.name),
+        host: arc_str(&listener.host),
+        port: listener.port,
+        security_protocol: listener.security_protocol,
+    }
+}
+
+pub fn to_feature_range(feature: &Feature) -> FeatureRange {
+    FeatureRange {
+        name: arc_str(&feature.name),
+        min: feature.min_supported_version,
+        max: feature.max_supported_version,
+    }
 }
 
 #[cfg(test)]

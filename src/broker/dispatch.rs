@@ -8,12 +8,14 @@ use std::time::Duration;
 use bytes::BufMut;
 use tracing::error;
 
-use super::Broker;
 use super::authorization::{AccessContext, AccessDecision, Authorize, authorize_fetch};
-use super::handlers::{self, Call, Handler, RepeatLimitedItem, api_versions, fetch, produce};
+use super::handlers::{
+    self, Call, Handler, RepeatLimitedItem, ResponseOf, Serving, api_versions, fetch, produce,
+};
 use super::request_metrics::{RequestMeasurement, RequestSample};
+use super::{Broker, Role};
 use crate::net::{CloseReason, IncomingRequest, Reply, RequestProgress, Service};
-use crate::protocol::api::{ApiKey, ListenerScope};
+use crate::protocol::api::ApiKey;
 use crate::protocol::header::{RequestHeader, write_response_header};
 use crate::protocol::messages::{FetchRequest, ProduceRequest};
 use crate::protocol::wire::{ResponseChunks, WireOutput as _, WireRequest, WireResponse};
@@ -22,32 +24,32 @@ use crate::security::Authorizer;
 /// How often one request may name the same item to describe (decision D10).
 const REPEATS_MAX: usize = 16;
 
-/// Serves the requests of all listeners of one broker.
-pub struct Dispatcher {
-    broker: Arc<Broker>,
+/// Serves the requests of all listeners of one role.
+pub struct Dispatcher<S = Broker> {
+    pub(super) role: Arc<S>,
     authorizer: Option<Arc<dyn Authorizer>>,
 }
 
-impl Dispatcher {
+impl<S: Role> Dispatcher<S> {
     /// Without an `authorizer` every request is allowed.
-    pub fn new(broker: Arc<Broker>, authorizer: Option<Arc<dyn Authorizer>>) -> Self {
-        Self { broker, authorizer }
+    pub fn new(role: Arc<S>, authorizer: Option<Arc<dyn Authorizer>>) -> Self {
+        Self { role, authorizer }
     }
 
     /// The authorization step of every API: applies the API's `rule` to the request.
     #[inline]
-    fn authorize<R, T: 'static>(
+    pub(super) fn authorize<R, T: 'static>(
         &self,
         call: &mut Call<R>,
         rule: impl FnOnce(&mut R, AccessContext) -> AccessDecision<T>,
     ) -> AccessDecision<T> {
         let Some(authorizer) = &self.authorizer else { return AccessDecision::allow() };
-        let access = AccessContext::new(&self.broker, authorizer, call);
+        let access = AccessContext::new(self.role.clone(), authorizer, call);
         rule(&mut call.request, access)
     }
 
-    /// Serves any API other than Produce and Fetch.
-    pub(super) async fn serve<H: Handler>(&self, incoming: IncomingRequest) -> RequestProgress {
+    /// Serves an API that has a [`Handler`].
+    pub(super) async fn serve<H: Handler<S>>(&self, incoming: IncomingRequest) -> RequestProgress {
         let mut call = match decode_request::<H::Request>(incoming) {
             Ok(call) => call,
             Err(reply) => return RequestProgress::Done(reply),
@@ -55,20 +57,76 @@ impl Dispatcher {
         if let Some(item) = find_excessive_repeat(H::repeat_limited_items(&call.request)) {
             let RequestHeader { key, version, .. } = &call.header;
             let name = item.name.escape_ascii();
-            let reason = format!("{key} v{version}: names `{name}` more than {REPEATS_MAX} times");
-            return RequestProgress::Done(Reply::Close(CloseReason::BadRequest(reason)));
+            return refuse(format!(
+                "{key} v{version}: names `{name}` more than {REPEATS_MAX} times"
+            ));
         }
-        let response = match self.authorize(&mut call, Authorize::authorize) {
+        let response = self.respond::<H>(&mut call).await;
+        RequestProgress::Done(encode_response(&*self.role, &call.header, &response))
+    }
+
+    /// Authorizes a decoded request and runs its handler.
+    pub(super) async fn respond<H: Handler<S>>(
+        &self,
+        call: &mut Call<H::Request>,
+    ) -> ResponseOf<H::Request> {
+        match self.authorize(call, Authorize::authorize) {
             AccessDecision::Proceed(amendment) => {
-                let mut response = H::handle(&self.broker, &call).await;
+                let mut response = H::handle(&self.role, call).await;
                 amendment.apply(&mut response);
                 response
             }
             AccessDecision::Deny(response) => response,
-        };
-        RequestProgress::Done(encode_response(&self.broker, &call.header, &response))
+        }
     }
 
+    /// Responds to an unsupported version of ApiVersions.
+    pub(super) fn reject_version(&self, header: &RequestHeader) -> RequestProgress {
+        let response = api_versions::unsupported_version_response();
+        let v0_header = RequestHeader { version: 0, ..header.clone() };
+        RequestProgress::Done(encode_response(&*self.role, &v0_header, &response))
+    }
+
+    /// Counts a request. Returns a sample if it should go through [`Self::serve_timed`].
+    #[inline]
+    pub(super) fn count(&self, header: &RequestHeader) -> Option<RequestSample> {
+        self.role.request_counters().count(header.key, header.version, &self.role.env().clock)
+    }
+
+    /// Serves a sampled request by `route` and records its times once the response is ready.
+    pub(super) async fn serve_timed<'a>(
+        &self,
+        incoming: IncomingRequest,
+        sample: RequestSample,
+        route: impl FnOnce(IncomingRequest) -> Serving<'a>,
+    ) -> RequestProgress {
+        let key = incoming.header.key;
+        let body_bytes = incoming.body.len();
+        let mut serving = route(incoming);
+        let mut first_poll_end = None;
+        let served = poll_fn(|cx| {
+            let progress = serving.as_mut().poll(cx);
+            let now = self.role.env().clock.now();
+            let local_end = *first_poll_end.get_or_insert(now);
+            progress
+                .map(|progress| (progress, RequestMeasurement { body_bytes, local_end, end: now }))
+        });
+        let (progress, measurement) = served.await;
+        let RequestProgress::AwaitingAcks(reply) = progress else {
+            self.role.request_counters().record(key, sample, &measurement);
+            return progress;
+        };
+        let role = self.role.clone();
+        RequestProgress::AwaitingAcks(Box::pin(async move {
+            let reply = reply.await;
+            let end = role.env().clock.now();
+            role.request_counters().record(key, sample, &RequestMeasurement { end, ..measurement });
+            reply
+        }))
+    }
+}
+
+impl Dispatcher {
     /// Serves a Produce. Its handler encodes the response, which may be deferred or not sent.
     pub(super) async fn serve_produce(&self, incoming: IncomingRequest) -> RequestProgress {
         let mut call = match decode_request::<ProduceRequest>(incoming) {
@@ -78,19 +136,15 @@ impl Dispatcher {
         let denied = match self.authorize(&mut call, Authorize::authorize) {
             AccessDecision::Proceed(amendment) => amendment,
             AccessDecision::Deny(response) => {
-                return RequestProgress::Done(produce::denial_reply(
-                    &self.broker,
-                    &call,
-                    &response,
-                ));
+                return RequestProgress::Done(produce::denial_reply(&self.role, &call, &response));
             }
         };
-        produce::handle(&self.broker, &mut call, denied).await
+        produce::handle(&self.role, &mut call, denied).await
     }
 
     /// Serves a Fetch, which is authorized once its session has supplied all partitions.
     pub(super) async fn serve_fetch(&self, incoming: IncomingRequest) -> RequestProgress {
-        let broker = &*self.broker;
+        let broker = &*self.role;
         let mut call = match decode_request::<FetchRequest>(incoming) {
             Ok(call) => call,
             Err(reply) => return RequestProgress::Done(reply),
@@ -119,57 +173,25 @@ impl Dispatcher {
 
 impl Service for Dispatcher {
     async fn call(&self, incoming: IncomingRequest) -> RequestProgress {
-        let broker = &self.broker;
         let header = &incoming.header;
         if !incoming.is_version_supported {
-            let response = api_versions::unsupported_version_response();
-            let v0_header = RequestHeader { version: 0, ..header.clone() };
-            return RequestProgress::Done(encode_response(broker, &v0_header, &response));
+            return self.reject_version(header);
         }
-        if incoming.listener.is_controller
-            && header.key.spec().is_some_and(|spec| spec.scope == ListenerScope::Broker)
-        {
-            let reason = format!("{} is not served on a controller listener", header.key);
-            return RequestProgress::Done(Reply::Close(CloseReason::BadRequest(reason)));
-        }
-        match broker.request_counters.count(header.key, header.version, &broker.env.clock) {
+        match self.count(header) {
             // Produce is the hottest request, so it avoids the allocation in `route`.
             None if header.key == ApiKey::Produce => self.serve_produce(incoming).await,
-            None => handlers::route(self, incoming).await,
-            Some(sample) => Box::pin(route_timed(self, incoming, sample)).await,
+            None => handlers::route_on_broker(self, incoming).await,
+            Some(sample) => {
+                let route = |incoming| handlers::route_on_broker(self, incoming);
+                Box::pin(self.serve_timed(incoming, sample, route)).await
+            }
         }
     }
 }
 
-/// Serves a sampled request and records its times once the response is ready.
-async fn route_timed(
-    dispatcher: &Dispatcher,
-    incoming: IncomingRequest,
-    sample: RequestSample,
-) -> RequestProgress {
-    let broker = &dispatcher.broker;
-    let key = incoming.header.key;
-    let body_bytes = incoming.body.len();
-    let mut serving = handlers::route(dispatcher, incoming);
-    let mut first_poll_end = None;
-    let served = poll_fn(|cx| {
-        let progress = serving.as_mut().poll(cx);
-        let now = broker.env.clock.now();
-        let local_end = *first_poll_end.get_or_insert(now);
-        progress.map(|progress| (progress, RequestMeasurement { body_bytes, local_end, end: now }))
-    });
-    let (progress, measurement) = served.await;
-    let RequestProgress::AwaitingAcks(reply) = progress else {
-        broker.request_counters.record(key, sample, &measurement);
-        return progress;
-    };
-    let broker = broker.clone();
-    RequestProgress::AwaitingAcks(Box::pin(async move {
-        let reply = reply.await;
-        let end = broker.env.clock.now();
-        broker.request_counters.record(key, sample, &RequestMeasurement { end, ..measurement });
-        reply
-    }))
+/// Closes the connection instead of responding.
+pub(super) fn refuse(reason: String) -> RequestProgress {
+    RequestProgress::Done(Reply::Close(CloseReason::BadRequest(reason)))
 }
 
 /// Finds an item that occurs more than [`REPEATS_MAX`] times. Real clients name an item once;
@@ -188,7 +210,7 @@ fn find_excessive_repeat<'a>(
 /// # Errors
 /// Returns a reply that closes the connection if the body is not valid for its key and version.
 #[inline]
-fn decode_request<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Reply> {
+pub(super) fn decode_request<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Reply> {
     let IncomingRequest { header, mut body, peer, listener, session, .. } = incoming;
     match R::decode(&mut body, header.version) {
         Ok(request) => Ok(Call { header, request, peer, listener, session }),
@@ -200,12 +222,17 @@ fn decode_request<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, 
 }
 
 /// Encodes a complete response frame and counts its error codes.
-pub fn encode_response<R: WireResponse>(
-    broker: &Broker,
+pub(super) fn encode_response<R: WireResponse>(
+    role: &impl Role,
     header: &RequestHeader,
     response: &R,
 ) -> Reply {
-    broker.request_counters.count_errors(header.key, header.version, response);
+    role.request_counters().count_errors(header.key, header.version, response);
+    encode_frame(header, response)
+}
+
+#[inline]
+pub(super) fn encode_frame<R: WireResponse>(header: &RequestHeader, response: &R) -> Reply {
     let mut chunks = ResponseChunks::new();
     chunks.buffer().put_i32(0); // The size is filled in below.
     write_response_header(header.key, header.version, header.correlation_id, chunks.buffer());

@@ -1,15 +1,17 @@
 //! Maps the typed errors of the lower modules to Kafka's error codes. Matches on those errors have
 //! no `_` arm, so a new variant does not compile until it has a code here.
 
-use super::ControllerCallError;
+use super::controller_apis::ControllerCallError;
 use super::txn_enrollment::PartitionEnrollment;
-use crate::controller::{BrokerRequestError, ControllerError, ProducerIdError};
+use crate::cluster::ControllerClientError;
+use crate::controller::{BrokerRequestError, ControllerError};
 use crate::coordinator::group::consumer::ConsumerGroupError;
 use crate::coordinator::group::{GroupClientError, GroupError, RetriableGroupError};
 use crate::coordinator::txn::{RetriableTxnError, TxnCoordinatorError, TxnError};
 use crate::machine::{JournalProducerError, SubmitError};
 use crate::protocol::batch::BatchError;
 use crate::protocol::error::ErrorCode;
+use crate::quorum::{FetchSnapshotError, VoterChangeError};
 use crate::replica::{FetchSessionError, ReplicaClientError, ReplicaError, RetriableReplicaError};
 use crate::storage::LogClientError;
 
@@ -211,6 +213,44 @@ pub fn controller_code(error: &ControllerError) -> ErrorCode {
     }
 }
 
+/// The outcome of a node's own request, whose response has one error code.
+pub fn node_result<T>(
+    outcome: Result<Result<T, ControllerError>, ControllerCallError>,
+) -> Result<T, ErrorCode> {
+    outcome.map_err(|error| controller_call_code(&error))?.map_err(|error| controller_code(&error))
+}
+
+/// The code for a request that could not be forwarded. As in Kafka, a client is not told why its
+/// envelope was rejected, because that is a matter between the nodes.
+pub fn forwarding_code(error: &ControllerClientError) -> ErrorCode {
+    match error {
+        ControllerClientError::Unavailable(_) => ErrorCode::RequestTimedOut,
+        ControllerClientError::Rejected(_) | ControllerClientError::Code(_) => {
+            ErrorCode::UnknownServerError
+        }
+    }
+}
+
+pub fn voter_change_code(error: &VoterChangeError) -> ErrorCode {
+    match error {
+        VoterChangeError::NotLeader => ErrorCode::NotLeaderOrFollower,
+        VoterChangeError::TimedOut(_) => ErrorCode::RequestTimedOut,
+        VoterChangeError::DuplicateVoter(_) => ErrorCode::DuplicateVoter,
+        VoterChangeError::VoterNotFound(_) => ErrorCode::VoterNotFound,
+        VoterChangeError::InvalidRequest(_) => ErrorCode::InvalidRequest,
+        VoterChangeError::StaticVoter(_) => ErrorCode::UnsupportedVersion,
+    }
+}
+
+pub fn fetch_snapshot_code(error: &FetchSnapshotError) -> ErrorCode {
+    match error {
+        FetchSnapshotError::NotLeader => ErrorCode::NotLeaderOrFollower,
+        FetchSnapshotError::NotFound => ErrorCode::SnapshotNotFound,
+        FetchSnapshotError::PositionOutOfRange => ErrorCode::PositionOutOfRange,
+        FetchSnapshotError::Io(_) => ErrorCode::KafkaStorageError,
+    }
+}
+
 /// The error code and message for one resource's config change.
 pub fn config_code_and_message(
     outcome: &Result<(), ControllerError>,
@@ -222,13 +262,15 @@ pub fn config_code_and_message(
 }
 
 /// The code for a failed producer id allocation. It is retriable unless the ids are exhausted.
-pub fn producer_ids_code(error: &ProducerIdError) -> ErrorCode {
-    match error {
-        ProducerIdError::Retriable(_) => ErrorCode::CoordinatorLoadInProgress,
-        ProducerIdError::Rejected(error) => match controller_code(error) {
-            ErrorCode::UnknownServerError => ErrorCode::UnknownServerError,
-            _ => ErrorCode::CoordinatorLoadInProgress,
-        },
+pub fn producer_ids_code(error: &ControllerClientError) -> ErrorCode {
+    let controller_code = match error {
+        ControllerClientError::Rejected(error) => controller_code(error),
+        ControllerClientError::Code(code) => *code,
+        ControllerClientError::Unavailable(_) => ErrorCode::RequestTimedOut,
+    };
+    match controller_code {
+        ErrorCode::UnknownServerError => ErrorCode::UnknownServerError,
+        _ => ErrorCode::CoordinatorLoadInProgress,
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::Broker;
 use super::convert::{optional_wire_str, wire_str};
+use super::{Broker, Role};
 use crate::common::BrokerId;
 use crate::net::ListenerInfo;
 use crate::protocol::StrBytes;

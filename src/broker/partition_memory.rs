@@ -1,10 +1,13 @@
 //! Keeps new partitions within the memory ceiling. Partitions are counted, not measured: most of
 //! their memory is allocated on the first write, which must not be rejected.
+//!
+//! A broker checks the requests that it receives, and counts only its own share of them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::Broker;
+use crate::common::BrokerId;
 use crate::controller::{NewPartitions, NewTopic, PARTITIONS_MAX, check_topic_name};
 use crate::protocol::error::ErrorCode;
 use crate::telemetry::RateLimit;
@@ -82,23 +85,36 @@ impl Broker {
         self.reserve(topics.iter().filter_map(|topic| self.added_partition_count(topic)).sum(), 0)
     }
 
-    /// Returns `None` for a topic that the controller will reject with Kafka's own error, such as
-    /// one that already exists.
+    /// The number of a new topic's partitions that this broker will host. Returns `None` if there
+    /// are none, or if the controller will reject the topic with Kafka's own error, such as one
+    /// that already exists.
     pub(super) fn new_partition_count(&self, topic: &NewTopic) -> Option<u64> {
         if self.image().topic(&topic.name).is_some() || check_topic_name(&topic.name).is_err() {
             return None;
         }
-        valid_count(match (topic.assignments.len(), topic.partitions) {
-            (0, -1) => self.config.load().topics.num_partitions.into(),
-            (0, count) => count.into(),
-            (count, _) => count as i64,
-        })
+        match (topic.assignments.is_empty(), topic.partitions) {
+            (true, -1) => self.placed_share(self.config.load().topics.num_partitions.into()),
+            (true, count) => self.placed_share(count.into()),
+            (false, _) => self.assigned_share(topic.assignments.iter().map(|(_, ids)| ids)),
+        }
     }
 
     /// Like [`Broker::new_partition_count`], for a topic that gains partitions.
     pub(super) fn added_partition_count(&self, topic: &NewPartitions) -> Option<u64> {
         let present = self.image().topic(&topic.name)?.partition_count();
-        valid_count(i64::from(topic.count) - i64::from(present))
+        let share = self.placed_share(i64::from(topic.count) - i64::from(present))?;
+        topic.assignments.as_ref().map_or(Some(share), |ids| self.assigned_share(ids.iter()))
+    }
+
+    /// This broker's share of `count` partitions that the controller spreads evenly.
+    fn placed_share(&self, count: i64) -> Option<u64> {
+        let broker_count = self.image().alive_brokers().count().max(1);
+        Some(valid_count(count)?.div_ceil(broker_count as u64))
+    }
+
+    /// This broker's share of the partitions whose replicas the client has chosen.
+    fn assigned_share<'a>(&self, replicas: impl Iterator<Item = &'a Vec<BrokerId>>) -> Option<u64> {
+        valid_count(replicas.filter(|ids| ids.contains(&self.id)).count() as i64)
     }
 
     fn reserve(
@@ -113,7 +129,8 @@ impl Broker {
             return Ok(reservation);
         };
         let image = self.image();
-        let present: u64 = image.topics().iter().map(|topic| topic.partition_count() as u64).sum();
+        let partitions = image.topics().iter().flat_map(|topic| topic.partitions.values());
+        let present = partitions.filter(|it| it.replicas.contains(&self.id)).count() as u64;
         if present + pending > count_max {
             if memory_limit.warnings.try_acquire(self.env.clock.now().0).is_some() {
                 tracing::warn!(

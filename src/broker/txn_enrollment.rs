@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Broker;
+use super::{Broker, Role};
 use crate::common::{TopicPartition, TransactionalId, VerificationGuard};
 use crate::coordinator::txn::{
     AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion, TxnCoordinatorError, TxnError,
@@ -75,8 +75,8 @@ pub async fn enroll_partitions(
         return targets.iter().map(|_| Ok(VerificationGuard::NotRequired)).collect();
     }
     let millis = |ms: i32| Duration::from_millis(ms.max(0) as u64);
-    let retry_timeout_ms = config.add_retry_backoff_max_ms.min(broker.request_timeout_ms());
-    let deadline = broker.env.clock.deadline_in(millis(retry_timeout_ms));
+    let retry_timeout = millis(config.add_retry_backoff_max_ms).min(broker.request_timeout());
+    let deadline = broker.env.clock.deadline_in(retry_timeout);
     loop {
         let results = try_enroll_partitions(broker, writer, targets).await;
         let concurrent = Err(TxnError::ConcurrentTransactions.into());

@@ -70,7 +70,6 @@ pub use error::{
 };
 pub use handle::{ControllerHandle, new_runtime};
 pub use machine::{Controller, ControllerRequest};
-pub use producer_ids::{ProducerIdAllocator, ProducerIdError};
 pub use registration::supports_controller_registration;
 pub use request::*;
 pub use topic_name::check_topic_name;

@@ -13,6 +13,13 @@ use crate::env::Clock;
 
 /// Extra connections above the memory ceiling's limit, for the health check and local tools.
 const LOCAL_RESERVE: usize = 8;
+/// Extra connections above the limits of memory and descriptors, for the controller listeners, so
+/// that clients cannot lock the other nodes out.
+const CONTROLLER_RESERVE: usize = 16;
+
+fn controller_reserve(listener: &ListenerInfo) -> usize {
+    if listener.is_controller { CONTROLLER_RESERVE } else { 0 }
+}
 
 /// The limits that apply within each connection.
 #[derive(Debug, Clone, Copy)]
@@ -101,10 +108,10 @@ impl ConnectionQuotas {
     }
 
     /// Whether the memory ceiling allows another connection.
-    pub fn has_memory(&self, is_local: bool) -> bool {
+    pub fn has_memory(&self, listener: &ListenerInfo, is_local: bool) -> bool {
         let state = self.lock_state();
-        state.total_connections()
-            < state.limits.memory.saturating_add(if is_local { LOCAL_RESERVE } else { 0 })
+        let reserve = controller_reserve(listener) + if is_local { LOCAL_RESERVE } else { 0 };
+        state.total_connections() < state.limits.memory.saturating_add(reserve)
     }
 
     /// Waits until the rates and counts allow another connection, as Kafka's acceptor does. Returns
@@ -169,7 +176,9 @@ impl ConnectionQuotaState {
 
     /// Names the setting that currently prevents another connection, if any.
     fn limit_reached(&mut self, listener: &ListenerInfo) -> Option<&'static str> {
-        if self.total_connections() >= self.limits.descriptors {
+        if self.total_connections()
+            >= self.limits.descriptors.saturating_add(controller_reserve(listener))
+        {
             return Some("ulimit -n");
         }
         let mut usages = self.usages(listener).into_iter();

@@ -88,7 +88,7 @@ pub async fn serve<S: Service>(
     loop {
         let accepted = async {
             let (stream, peer) = listener.accept().await?;
-            if !quotas.has_memory(stream.local_ip() == Some(peer.ip())) {
+            if !quotas.has_memory(&info, stream.local_ip() == Some(peer.ip())) {
                 return Ok((stream, peer, Err("the memory ceiling")));
             }
             // As in Kafka, accept before acquiring, so that an idle listener holds no slot.

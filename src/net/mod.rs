@@ -52,6 +52,7 @@ pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, Connection
 pub use listener::{ShutdownSignal, serve};
 pub use memory::MemoryPool;
 pub use peers::{PeerError, PeerPool};
+pub use validation::{ValidatedRequest, validate_frame};
 
 /// The listener that received a request. Its name selects the endpoints in responses.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,91 +1,253 @@
-//! Starts the broker side of a node (Kafka: `BrokerServer`): replicas, coordinators, registration
-//! and background tasks.
+//! The broker side of a node (Kafka: `BrokerServer`): replicas, coordinators, registration,
+//! listeners and background tasks.
 
+use std::path::Path;
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use tokio::sync::Notify;
 
-use super::controller_server::ControllerServer;
+use super::controller_link::ControllerLink;
 use super::coordinators::Coordinators;
 use super::dirs::{self, LogDirs};
+use super::listeners::BoundListener;
 use super::metadata_publisher::BrokerMetadataPublisher;
-use super::{NodeContext, NodeError, dir_reports, settings};
-use crate::broker::{Broker, RequestCounters};
-use crate::config::BrokerConfig;
-use crate::controller::RegisterBrokerParams;
-use crate::metadata::Endpoint;
-use crate::replica::LogCleaner;
+use super::socket_server::SocketServer;
+use super::task_group::TaskGroup;
+use super::{NodeContext, NodeError, dir_reports, gauges, membership, settings};
+use crate::broker::Broker;
+use crate::cluster::{self, BrokerLifecycle};
+use crate::controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
+use crate::env::{Instant, Tasks};
+use crate::metadata::{Endpoint, Image, MetadataDelta};
+use crate::replica::{LogCleaner, Replicas, ReplicasConfig};
+use crate::storage::LogDir;
 
-/// A registered broker that follows the metadata but does not listen yet.
+/// A registered broker that follows the metadata.
 pub struct BrokerServer {
     pub broker: Arc<Broker>,
+    pub lifecycle: Arc<BrokerLifecycle>,
+    context: Arc<NodeContext>,
+    link: ControllerLink,
+    socket_server: Arc<SocketServer>,
     /// Notified when the listener settings change.
-    pub listener_changes: Arc<Notify>,
+    listener_changes: Arc<Notify>,
+    /// The broker registered with the sole voter, in its process.
+    starts_alone: bool,
+    tasks: TaskGroup,
 }
 
-pub async fn start(
+/// Builds the request with which this broker registers.
+pub fn registration(
     context: &NodeContext,
-    static_config: &BrokerConfig,
-    controller: &ControllerServer,
+    endpoints: Vec<Endpoint>,
+    log_dirs: &LogDirs,
+) -> RegisterBrokerParams {
+    RegisterBrokerParams {
+        id: context.id,
+        incarnation_id: context.incarnation_id,
+        endpoints,
+        features: FEATURES.iter().map(SupportedFeature::range).collect(),
+        rack: context.config.node.rack.clone(),
+        log_dirs: log_dirs.online.iter().map(LogDir::directory_id).collect(),
+        previous_broker_epoch: -1,
+        is_caught_up: false,
+    }
+}
+
+impl BrokerServer {
+    /// Loads the logs, registers, and applies the metadata to them. `link` must have caught up.
+    pub async fn register(
+        context: &Arc<NodeContext>,
+        link: ControllerLink,
+        log_dirs: LogDirs,
+        registration: RegisterBrokerParams,
+    ) -> Result<Self, NodeError> {
+        let NodeContext { id, env, config, live_config, metrics, budget, .. } = &**context;
+        let image = link.publisher.image();
+        live_config.store(Arc::new(settings::with_dynamic(config, &image)));
+        let mut endpoints = registration.endpoints.iter();
+        if let Some(own) = endpoints.find(|it| *it.name == *config.listeners.inter_broker) {
+            membership::warn_if_unreachable(config, own, &image);
+        }
+        let starts_alone = registration.is_caught_up;
+        let (replicas, epoch) = load_and_register(context, &link, log_dirs, registration).await?;
+
+        let coordinators = Coordinators::new(context, live_config, &link, &replicas);
+        let cleaner_config = budget.cleaner_config(&live_config.load());
+        let cleaner = LogCleaner::start(env, metrics, &replicas, cleaner_config);
+        let subscriber =
+            BrokerMetadataPublisher::new(live_config, &replicas, cleaner, &coordinators, *budget);
+        let listener_changes = subscriber.listener_changes();
+        let publisher = link.publisher.clone();
+        publisher.subscribe(abort_if_replaced(context));
+        let subscribing = env.tasks.spawn_blocking(move || publisher.subscribe(subscriber));
+        subscribing.await.map_err(NodeError::Open)?;
+
+        let broker = Arc::new(Broker {
+            id: *id,
+            cluster_id: link.cluster_id.clone(),
+            env: env.clone(),
+            metrics: metrics.clone(),
+            config: live_config.clone(),
+            publisher: link.publisher.clone(),
+            replicas,
+            groups: coordinators.groups,
+            txns: coordinators.txns,
+            markers: coordinators.markers,
+            producer_ids: coordinators.producer_ids,
+            controller: link.client.clone(),
+            local_controller: link.local.clone(),
+            request_counters: context.request_counters.clone(),
+            auto_creations: Default::default(),
+            headroom: context.headroom.clone(),
+            partition_memory: budget.partition_memory(),
+            fetch_memory: budget.fetch_memory(),
+        });
+        let interval = settings::millis(config.node.broker_heartbeat_interval_ms);
+        Ok(Self {
+            lifecycle: Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval)),
+            socket_server: SocketServer::new(context, &broker),
+            context: context.clone(),
+            broker,
+            link,
+            listener_changes,
+            starts_alone,
+            tasks: TaskGroup::default(),
+        })
+    }
+
+    /// Starts the background tasks and opens the listeners. Returns once the broker is unfenced.
+    pub async fn serve(&mut self, listeners: Vec<BoundListener>) -> Result<(), NodeError> {
+        let broker = &self.broker;
+        let Broker { env, replicas, controller, .. } = &**broker;
+        let NodeContext { frame_pool, draining, .. } = &*self.context;
+        gauges::register_broker(broker, frame_pool.clone(), draining.clone());
+        replicas.log_dirs.flush_recovered_logs().await;
+        let intervals = settings::housekeeping_intervals(&broker.config.load());
+        self.tasks
+            .push(env.tasks.spawn_data(replicas.housekeeper.clone().run_housekeeping(intervals)));
+        self.tasks.push(env.tasks.spawn_data(replicas.mover.clone().run(
+            dir_reports::assignment_reporter(controller.clone(), broker.id),
+            dir_reports::failure_reporter(controller.clone(), broker.id),
+        )));
+        self.tasks.push(env.tasks.spawn_control(dir_reports::start_cordon_reports(broker).await));
+        self.socket_server.open(listeners)?;
+        self.tasks.push(env.tasks.spawn_control(self.lifecycle.clone().run(self.starts_alone)));
+        self.lifecycle.wait_until_unfenced().await;
+        Ok(())
+    }
+
+    /// See [`SocketServer::open_dynamic`].
+    pub fn open_dynamic_listeners(&mut self) {
+        let updates = self.socket_server.open_dynamic(self.listener_changes.clone());
+        self.tasks.push(self.context.env.tasks.spawn_data(updates));
+    }
+
+    /// Closes the listeners, waits until `deadline` for requests in progress, and stops the
+    /// coordinators.
+    pub async fn stop_serving(&mut self, deadline: Instant) {
+        self.socket_server.close(deadline).await;
+        self.lifecycle.stop();
+        self.broker.txns.stop();
+        self.broker.groups.stop();
+        self.link.stop();
+    }
+
+    /// Flushes and closes the logs, and marks the shutdown as clean.
+    pub async fn close_logs(&self) -> Result<(), NodeError> {
+        let (broker, epoch) = (self.broker.clone(), self.lifecycle.epoch());
+        let closed = self.context.env.tasks.spawn_blocking(move || {
+            // This waits for a change that is being applied, which could create another log.
+            broker.publisher.unsubscribe_all();
+            broker.replicas.lifecycle.close(epoch)
+        });
+        closed.await.map_err(NodeError::Close)?.map_err(|error| NodeError::Storage(error.into()))
+    }
+}
+
+/// Returns the loaded logs and the broker epoch, once the broker's image has its registration.
+async fn load_and_register(
+    context: &Arc<NodeContext>,
+    link: &ControllerLink,
     log_dirs: LogDirs,
     mut registration: RegisterBrokerParams,
-    controller_endpoints: Vec<Endpoint>,
-) -> Result<BrokerServer, NodeError> {
-    let NodeContext { env, metrics, budget, headroom, .. } = context;
-    let id = registration.id;
-    let cluster_id = log_dirs.online[0].cluster_id().into();
-    let previous_epoch = controller.previous_broker_epoch(id);
-    let image = controller.publisher.image();
-    let config = Arc::new(settings::with_dynamic(static_config, &image));
-    let live_config = Arc::new(ArcSwap::new(config.clone()));
-
-    let replicas = dirs::open_replicas(context, &config, &image, log_dirs, previous_epoch)?;
-    drop(image);
-    let coordinators = Coordinators::new(context, &live_config, controller, &replicas);
-    let cleaner = LogCleaner::start(env, metrics, &replicas, budget.cleaner_config(&config));
-    let broker_publisher =
-        BrokerMetadataPublisher::new(&live_config, &replicas, cleaner, &coordinators, *budget);
-    let listener_changes = broker_publisher.listener_changes();
-    controller.publisher.subscribe(broker_publisher);
-
-    if !controller.is_fresh {
-        registration.previous_broker_epoch =
-            previous_epoch.filter(|_| replicas.log_dirs.had_clean_shutdown()).unwrap_or(-1);
-        controller.handle.submit(registration).await?.map_err(NodeError::Register)?;
+) -> Result<(Arc<Replicas>, i64), NodeError> {
+    let image = link.publisher.image();
+    let registered = image.broker(context.id).cloned();
+    // The first records of a sole voter's cluster have registered this very process.
+    let own = registered.as_ref().filter(|broker| broker.incarnation_id == context.incarnation_id);
+    let previous_epoch = registered.as_ref().filter(|_| own.is_none()).map(|broker| broker.epoch);
+    // Recovery may take minutes, and this thread also runs the quorum.
+    let loader = context.clone();
+    let load = move || open_replicas(&loader, &image, log_dirs, previous_epoch);
+    let replicas = context.env.tasks.spawn_blocking(load).await.map_err(NodeError::Open)??;
+    if let Some(own) = own {
+        return Ok((replicas, own.epoch));
     }
-    let broker = Arc::new(Broker {
-        id,
-        cluster_id,
-        env: env.clone(),
-        metrics: metrics.clone(),
-        config: live_config,
-        publisher: controller.publisher.clone(),
-        replicas,
-        groups: coordinators.groups,
-        txns: coordinators.txns,
-        markers: coordinators.markers,
-        producer_ids: coordinators.producer_ids,
-        controller: controller.handle.clone(),
-        quorum: controller.quorum.clone(),
-        controller_endpoints,
-        request_counters: RequestCounters::default(),
-        headroom: headroom.clone(),
-        partition_memory: budget.partition_memory(),
-        fetch_memory: budget.fetch_memory(),
-    });
-    Ok(BrokerServer { broker, listener_changes })
+    registration.previous_broker_epoch =
+        previous_epoch.filter(|_| replicas.log_dirs.had_clean_shutdown()).unwrap_or(-1);
+    let patience = settings::millis(context.config.node.initial_broker_registration_timeout_ms);
+    let epoch = cluster::register_broker(&link.client, registration, patience).await;
+    Ok((replicas, epoch.map_err(NodeError::Register)?))
 }
 
-/// Flushes the logs that were recovered, then starts housekeeping and the log directories' tasks.
-pub async fn start_background_tasks(broker: &Arc<Broker>) {
-    let Broker { env, replicas, controller, .. } = &**broker;
-    replicas.log_dirs.flush_recovered_logs().await;
-    let intervals = settings::housekeeping_intervals(&broker.config.load());
-    env.tasks.spawn_data(replicas.housekeeper.clone().run_housekeeping(intervals));
-    env.tasks.spawn_data(replicas.mover.clone().run(
-        dir_reports::assignment_reporter(controller.clone(), broker.id),
-        dir_reports::failure_reporter(controller.clone(), broker.id),
-    ));
-    dir_reports::start_cordon_reports(broker).await;
+/// Opens the logs in all directories.
+fn open_replicas(
+    context: &NodeContext,
+    image: &Image,
+    log_dirs: LogDirs,
+    previous_epoch: Option<i64>,
+) -> Result<Arc<Replicas>, NodeError> {
+    let NodeContext { id, env, metrics, budget, .. } = context;
+    let config = &*context.live_config.load_full();
+    let parent = config.node.has_controller_role().then(|| dirs::metadata_parent(config));
+    let tasks = env.tasks.clone();
+    let settings = ReplicasConfig {
+        broker_id: *id,
+        topic_defaults: config.topic_defaults.clone(),
+        recovery_threads: match env.tasks.has_threads() {
+            true => usize::try_from(config.log.recovery_threads).unwrap_or(1),
+            false => 1,
+        },
+        fetch_bytes_max: config.network.fetch_max_bytes,
+        memory: budget.replica_limits(),
+        session_slots: settings::session_slots(config),
+        directories: settings::directory_settings(config),
+        unopened_dirs: log_dirs.offline,
+        on_dir_failed: Box::new(move |dir, was_last| {
+            abort_if_essential(&tasks, dir, was_last, parent.as_deref())
+        }),
+    };
+    Ok(Replicas::open(
+        settings,
+        env.clone(),
+        metrics.clone(),
+        log_dirs.online,
+        previous_epoch,
+        image,
+    )?)
+}
+
+/// Aborts the process if the failed directory was the last one or held the metadata.
+fn abort_if_essential(tasks: &Tasks, dir: &Path, was_last: bool, metadata: Option<&Path>) {
+    let which = match (was_last, Some(dir) == metadata) {
+        (true, _) => "last",
+        (false, true) => "metadata",
+        (false, false) => return,
+    };
+    tracing::error!(dir = %dir.display(), "the {which} log directory failed, stopping");
+    tasks.abort_process();
+}
+
+/// A subscriber that aborts the process once another has registered under this broker's id. Both
+/// would otherwise lead the same partitions, each on its own disk.
+fn abort_if_replaced(context: &NodeContext) -> impl Fn(&MetadataDelta) + Send + Sync + use<> {
+    let (id, incarnation_id) = (context.id, context.incarnation_id);
+    let tasks = context.env.tasks.clone();
+    move |delta| {
+        if delta.after.broker(id).is_some_and(|broker| broker.incarnation_id != incarnation_id) {
+            tracing::error!(node.id = id.0, "another broker has taken this `node.id`, stopping");
+            tasks.abort_process();
+        }
+    }
 }

@@ -1,51 +1,258 @@
-//! The controller side of a node: inspects the metadata directory, opens the quorum on it, and
-//! starts the controller.
+//! The controller side of a node (Kafka: `ControllerServer`): its listeners, its member of the
+//! quorum and the controller. It needs nothing of the broker side.
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use uuid::Uuid;
 
+use super::dirs::ControllerDirs;
 use super::error::NodeError;
 use super::import::ImportedMetadata;
-use crate::common::{BrokerId, Offset};
-use crate::config::{BrokerConfig, METADATA_DIR_NAME};
+use super::listener_group::ListenerGroup;
+use super::listeners::BoundListener;
+use super::metadata_dir::{ImportRollback, MetadataDir};
+use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
+use super::task_group::TaskGroup;
+use super::{NodeContext, membership, settings};
+use crate::broker::{ControllerApis, ControllerDispatcher};
+use crate::cluster::{self, ControllerClient, LocalController, RaftTransport};
 use crate::controller::{
-    self, BrokerRequestError, Controller, ControllerConfig, ControllerHandle, FEATURES,
-    RegisterBrokerParams, SupportedFeature, bootstrap, default_feature_levels,
+    self, Controller, ControllerConfig, ControllerHandle, FEATURES, RegisterBrokerParams,
+    RegisterControllerParams, SupportedFeature, bootstrap, default_feature_levels,
     encode_metadata_batch,
 };
-use crate::env::{Env, FileLock, Files};
-use crate::machine::Runtime;
-use crate::metadata::{BrokerRegistration, Endpoint, Image, Publisher};
+use crate::env::{FileLock, Instant};
+use crate::machine::{JournalBatch, Runtime};
+use crate::metadata::{Endpoint, Image, MetadataDelta, Publisher};
 use crate::quorum::{
-    Founding, MemberConfig, Quorum, QuorumConfig, QuorumError, QuorumInbox, QuorumTransport,
-    ReplicaKey, VoterSource, WalWriteMode, exit_on_fatal_error,
+    Discovery, MemberConfig, Quorum, QuorumConfig, QuorumError, QuorumInbox, ReplicaKey,
+    WalWriteMode, exit_on_fatal_error,
 };
-use crate::storage::{LockedDir, LogDirError, LogDirOwner, StorageError};
+use crate::storage::LockedDir;
 
 /// The initial records of a new metadata log are split into batches of this size.
 const BOOTSTRAP_BATCH_RECORDS_MAX: usize = 500;
 
-/// The running quorum member and controller, and the publisher of the metadata that they commit.
+/// A controller that listens and knows its cluster, but whose quorum member does not run yet.
+pub struct PendingController {
+    context: Arc<NodeContext>,
+    dirs: ControllerDirs,
+    member: MemberConfig,
+    discovery: Discovery,
+    listeners: ListenerGroup,
+    dispatcher: Arc<ControllerDispatcher>,
+    endpoints: Vec<Endpoint>,
+}
+
+impl PendingController {
+    /// Opens the controller listeners. Without a metadata log, this then waits for the other
+    /// controllers, until it is clear whether to found a cluster or to join one.
+    pub async fn discover(
+        context: &Arc<NodeContext>,
+        mut dirs: ControllerDirs,
+        cluster_id: Option<String>,
+        bound_listeners: Vec<BoundListener>,
+        endpoints: Vec<Endpoint>,
+    ) -> Result<Self, NodeError> {
+        let NodeContext { env, config, budget, .. } = &**context;
+        let inbox = QuorumInbox::default();
+        let dispatcher = Arc::new(ControllerDispatcher::new(env.clone(), inbox.clone(), None));
+        let listeners = ListenerGroup::new(context, budget.controller_frame_pool());
+        for listener in bound_listeners {
+            listeners.listen(listener, &dispatcher)?;
+        }
+        let own = quorum_endpoint(context, &endpoints);
+        own.inspect(|own| membership::warn_if_unreachable(config, own, &Image::default()));
+        let directory_id = dirs.metadata.member_directory_id(env);
+        let member = MemberConfig {
+            dir: dirs.metadata.dir.clone(),
+            key: ReplicaKey { node_id: context.id.0, directory_id },
+            address: own.map(Endpoint::address).unwrap_or_default(),
+            cluster_id,
+            voters: membership::voter_source(config),
+            founding: dirs.founding.clone(),
+            replacement_delay: settings::millis(config.node.broker_session_timeout_ms),
+            transport: Arc::new(RaftTransport::new(env)),
+            inbox,
+        };
+        let discovery = dirs.metadata.log.discover(&member, env).await?;
+        Ok(Self {
+            context: context.clone(),
+            dirs,
+            member,
+            discovery,
+            listeners,
+            dispatcher,
+            endpoints,
+        })
+    }
+
+    /// `None` if no directory, setting or other controller has one.
+    pub fn cluster_id(&self) -> Option<String> {
+        self.discovery.cluster_id.clone()
+    }
+
+    pub fn directory_id(&self) -> Uuid {
+        self.discovery.key.directory_id
+    }
+
+    pub fn metadata_dir(&mut self) -> &mut MetadataDir {
+        &mut self.dirs.metadata
+    }
+
+    /// Starts the quorum member and the controller. `own_broker` is given if this node is the sole
+    /// voter and a broker too: a new cluster's first records then register it, which saves an
+    /// fsync, and the controller is active when this returns.
+    pub async fn start(
+        self,
+        cluster_id: &str,
+        own_broker: Option<&RegisterBrokerParams>,
+    ) -> Result<ControllerServer, NodeError> {
+        let Self { context, dirs, member, discovery, listeners, dispatcher, endpoints } = self;
+        let NodeContext { env, config, .. } = &*context;
+        let MetadataDir { log, publisher, dedicated_parent, import_rollback, .. } = dirs.metadata;
+        let abort_tasks = env.tasks.clone();
+        let quorum_config = QuorumConfig {
+            member,
+            cluster_id: cluster_id.to_owned(),
+            discovery,
+            bootstrap_batches: bootstrap_batches(&context, dirs.imported, own_broker),
+            write_mode: match env.tasks.has_threads() {
+                true => WalWriteMode::DedicatedThread,
+                false => WalWriteMode::Inline,
+            },
+            on_fatal: Arc::new(move |error: &QuorumError| exit_on_fatal_error(error, &abort_tasks)),
+        };
+        let quorum = Quorum::open(quorum_config, log, env.clone()).await?;
+        if let Some(error) = publisher.failure().borrow().clone() {
+            return Err(error.into());
+        }
+
+        let settings = ControllerConfig::new(config, own_broker.map(|broker| broker.id));
+        let settings = Arc::new(ArcSwap::from_pointee(settings));
+        let runtime =
+            controller::new_runtime(quorum.clone(), publisher.clone(), env.clone(), settings);
+        let runtime = Arc::new(runtime);
+        let apis = Arc::new(ControllerApis {
+            id: context.id,
+            cluster_id: cluster_id.into(),
+            env: env.clone(),
+            config: context.live_config.clone(),
+            handle: ControllerHandle::new(runtime.clone(), publisher.clone()),
+            publisher,
+            quorum,
+            endpoints,
+            request_counters: context.request_counters.clone(),
+        });
+        let tasks = start_background_tasks(&context, &apis, &runtime);
+        if own_broker.is_some() {
+            runtime.wait_until_leading().await?;
+        }
+        dispatcher.activate(apis.clone());
+        Ok(ControllerServer {
+            apis,
+            runtime,
+            listeners,
+            _tasks: tasks,
+            _parent_lock: dedicated_parent.and_then(LockedDir::into_lock),
+            _import_rollback: import_rollback,
+        })
+    }
+}
+
+/// As in Kafka, the quorum uses the first of `controller.listener.names`.
+fn quorum_endpoint<'a>(context: &NodeContext, endpoints: &'a [Endpoint]) -> Option<&'a Endpoint> {
+    let mut names = context.config.node.controller_listener_names.iter();
+    names.find_map(|name| endpoints.iter().find(|it| it.name.eq_ignore_ascii_case(name)))
+}
+
+/// The first records of the cluster, in case this node founds one.
+fn bootstrap_batches(
+    context: &NodeContext,
+    imported: Option<ImportedMetadata>,
+    own_broker: Option<&RegisterBrokerParams>,
+) -> Vec<JournalBatch> {
+    let min_isr = context.config.topic_defaults.min_insync_replicas;
+    let records = match imported {
+        Some(ImportedMetadata::Cluster(records)) => records,
+        Some(ImportedMetadata::Formatted { levels, .. }) => bootstrap(own_broker, min_isr, &levels),
+        None => bootstrap(own_broker, min_isr, &default_feature_levels()),
+    };
+    let now_ms = context.env.clock.wall_ms();
+    let chunks = records.chunks(BOOTSTRAP_BATCH_RECORDS_MAX);
+    chunks.map(|chunk| encode_metadata_batch(chunk, now_ms)).collect()
+}
+
+fn start_background_tasks(
+    context: &Arc<NodeContext>,
+    apis: &ControllerApis,
+    runtime: &Runtime<Controller>,
+) -> TaskGroup {
+    let NodeContext { env, config, .. } = &**context;
+    let has_broker_role = config.node.has_broker_role();
+    let mut tasks = TaskGroup::default();
+    tasks.push(env.tasks.spawn_control(runtime.run()));
+    tasks.push(env.tasks.spawn_control(abort_on_unreadable_record(&apis.publisher)));
+    let registration = RegisterControllerParams {
+        id: context.id,
+        incarnation_id: context.incarnation_id,
+        endpoints: apis.endpoints.clone(),
+        features: FEATURES.iter().map(SupportedFeature::range).collect(),
+    };
+    let client = client_for(apis, apis.publisher.clone());
+    let registering = cluster::register_controller(client, registration, has_broker_role);
+    tasks.push(env.tasks.spawn_control(registering));
+    if !has_broker_role {
+        // On a combined node the broker keeps the live settings current.
+        let mut dynamic_config = DynamicConfigPublisher::new(context.live_config.clone());
+        let context = context.clone();
+        dynamic_config.subscribe(Reconfigurable::SocketServer, move |_| {
+            let (tasks, context) = (&context.env.tasks, context.clone());
+            tasks.spawn_blocking(move || context.configure_quotas());
+        });
+        apis.publisher
+            .subscribe(move |delta: &MetadataDelta| dynamic_config.on_metadata_update(delta));
+    }
+    tasks
+}
+
+/// A client of the controllers on the node of `apis`, whose changes show on `publisher`.
+pub fn client_for(apis: &ControllerApis, publisher: Arc<Publisher>) -> ControllerClient {
+    let ControllerApis { id, env, cluster_id, handle, quorum, .. } = apis;
+    let local = LocalController { id: *id, handle: handle.clone(), quorum: quorum.clone() };
+    ControllerClient::new(env, cluster_id.clone(), publisher, quorum.leader(), Some(local))
+}
+
+/// Aborts the process if a record that `publisher` receives later cannot be decoded.
+pub fn abort_on_unreadable_record(publisher: &Publisher) -> impl Future<Output = ()> + use<> {
+    let mut failure = publisher.failure();
+    async move {
+        if let Ok(error) = failure.wait_for(Option::is_some).await {
+            let error = error.as_ref().map(ToString::to_string).unwrap_or_default();
+            crate::common::broken_invariant("node", "metadata can be read", &error);
+        }
+    }
+}
+
+/// The running quorum member and controller.
 pub struct ControllerServer {
-    pub quorum: Arc<Quorum>,
-    pub runtime: Arc<Runtime<Controller>>,
-    pub handle: ControllerHandle,
-    pub publisher: Arc<Publisher>,
-    /// Whether this startup created the cluster, whose first records register this broker.
-    pub is_fresh: bool,
+    pub apis: Arc<ControllerApis>,
+    runtime: Arc<Runtime<Controller>>,
+    listeners: ListenerGroup,
+    _tasks: TaskGroup,
     _parent_lock: Option<FileLock>,
     _import_rollback: Option<ImportRollback>,
 }
 
 impl ControllerServer {
-    /// The epoch of the broker's registration before this startup. A fresh cluster has none.
-    pub fn previous_broker_epoch(&self, id: BrokerId) -> Option<i64> {
-        let image = self.publisher.image();
-        let node = image.broker(id).filter(|_| !self.is_fresh);
-        node.map(|node| node.epoch)
+    /// Leaves the quorum and closes its log. The listeners stay open until then, because the
+    /// successor may need this member's vote.
+    pub async fn shut_down(&self, deadline: Instant) -> Result<(), NodeError> {
+        self.runtime.stop();
+        let result = self.apis.quorum.shutdown().await;
+        self.listeners.close(deadline).await;
+        Ok(result?)
     }
 }
 
@@ -53,309 +260,7 @@ impl Drop for ControllerServer {
     /// Subscribers hold the publisher in turn. Without breaking that cycle, a node that has stopped
     /// or failed to start would keep its files and threads until the process exits.
     fn drop(&mut self) {
-        self.publisher.unsubscribe_all();
-    }
-}
-
-/// Removes Ottla's metadata directory on drop if an import from Kafka ended before this broker
-/// registered. Kafka refuses to start while that directory exists.
-struct ImportRollback {
-    files: Files,
-    dir: PathBuf,
-    publisher: Arc<Publisher>,
-    node: BrokerId,
-    /// The incarnation id in the registration that was imported from Kafka.
-    kafka_incarnation: Uuid,
-}
-
-impl Drop for ImportRollback {
-    fn drop(&mut self) {
-        let image = self.publisher.image();
-        let is_imported =
-            |node: &Arc<BrokerRegistration>| node.incarnation_id == self.kafka_incarnation;
-        // A missing registration means that this broker registered and was later unregistered.
-        if image.end_offset > 0 && !image.broker(self.node).is_some_and(is_imported) {
-            return;
-        }
-        if let Err(error) = self.files.remove_dir_all(&self.dir) {
-            let dir = self.dir.display();
-            tracing::warn!(%dir, %error, "Kafka does not start before this directory is removed");
-        }
-    }
-}
-
-/// The metadata directory, locked and read. Nothing is written before [`Self::create`].
-pub struct MetadataDir {
-    parent: PathBuf,
-    dir: PathBuf,
-    is_prepared: bool,
-    log: crate::quorum::QuorumStorage,
-    publisher: Arc<Publisher>,
-    /// The id in the parent directory's `meta.properties`, if there is one.
-    directory_id: Option<Uuid>,
-    /// A formatted `metadata.log.dir` outside `log.dirs`. It is locked as Kafka would lock it.
-    dedicated_parent: Option<LockedDir>,
-    import_rollback: Option<ImportRollback>,
-}
-
-impl MetadataDir {
-    /// Locks and replays the metadata log under `parent`. `is_dedicated` means that `parent` is not
-    /// one of the log directories.
-    ///
-    /// # Errors
-    /// The log is in use, is corrupt, belongs to another node, or has a record or feature level
-    /// that this version does not support.
-    pub fn inspect(
-        env: &Env,
-        parent: &Path,
-        identity: &LogDirOwner,
-        is_dedicated: bool,
-    ) -> Result<Self, NodeError> {
-        let dir = parent.join(METADATA_DIR_NAME);
-        let publisher = Arc::new(Publisher::new());
-        let is_formatted = is_dedicated && env.files.exists(&parent.join("meta.properties"));
-        let lock = || LockedDir::acquire(&env.files, parent, identity);
-        let dedicated_parent = is_formatted.then(lock).transpose()?;
-        let is_prepared = dedicated_parent.is_some() || env.files.exists(&dir);
-        let log =
-            crate::quorum::QuorumStorage::load_and_preview(&env.files, &dir, publisher.clone())?;
-        if let Some(error) = publisher.failure().borrow().clone() {
-            return Err(error.into());
-        }
-        if let Some((owner, _)) = log.owner()
-            && owner != identity.node_id
-        {
-            let mismatch =
-                LogDirError::NodeIdMismatch { dir, stored: owner.0, expected: identity.node_id.0 };
-            return Err(StorageError::from(mismatch).into());
-        }
-        check_features(&publisher.image())?;
-        let directory_id = dedicated_parent.as_ref().and_then(|dir| dir.summary().directory_id);
-        let parent = parent.to_path_buf();
-        Ok(Self {
-            parent,
-            dir,
-            is_prepared,
-            log,
-            publisher,
-            directory_id,
-            dedicated_parent,
-            import_rollback: None,
-        })
-    }
-
-    /// Whether no metadata log exists yet.
-    pub fn is_fresh(&self) -> bool {
-        self.log.owner().is_none()
-    }
-
-    /// Whether an interrupted startup or `kafka-storage format` chose this place for the metadata.
-    pub fn is_prepared(&self) -> bool {
-        self.is_prepared
-    }
-
-    /// Whether the dedicated parent has a `meta.properties`, whose cluster id has been checked.
-    pub fn has_cluster_id(&self) -> bool {
-        self.dedicated_parent.is_some()
-    }
-
-    /// The metadata as of the last shutdown.
-    pub fn image(&self) -> Arc<Image> {
-        self.publisher.image()
-    }
-
-    pub fn set_directory_id(&mut self, directory_id: Uuid) {
-        self.directory_id = Some(directory_id);
-    }
-
-    /// Creates the directory. During an import, `kafka_registration` is this broker's registration
-    /// in Kafka's metadata.
-    pub fn create(
-        &mut self,
-        env: &Env,
-        kafka_registration: Option<&BrokerRegistration>,
-    ) -> Result<(), NodeError> {
-        let dir = || self.dir.display().to_string();
-        if kafka_registration.is_some() {
-            // Logged in advance, because a signal ends startup without dropping `ImportRollback`.
-            tracing::warn!(
-                "taking over from Kafka, which does not start beside `{}`: if this startup is \
-                 interrupted, start again, or remove that directory to go back to Kafka",
-                dir()
-            );
-        }
-        let created = env.files.create_dir_all(&self.dir);
-        created.map_err(|source| NodeError::Directory { dir: dir(), source })?;
-        self.import_rollback = kafka_registration.map(|broker| ImportRollback {
-            files: env.files.clone(),
-            dir: self.dir.clone(),
-            publisher: self.publisher.clone(),
-            node: broker.id,
-            kafka_incarnation: broker.incarnation_id,
-        });
-        Ok(())
-    }
-
-    /// Makes the creation of the directory durable.
-    pub fn sync_parent(&self, env: &Env) -> Result<(), NodeError> {
-        let dir = || self.parent.display().to_string();
-        let synced = env.files.sync_dir(&self.parent);
-        synced.map_err(|source| NodeError::Directory { dir: dir(), source })
-    }
-}
-
-/// Fails if this version does not support a finalized feature level, since it could not register.
-fn check_features(image: &Image) -> Result<(), NodeError> {
-    for (name, level) in image.features() {
-        let known = FEATURES.iter().find(|feature| *feature.name == **name);
-        let (min, max) = known.map_or((0, 0), |feature| (feature.min, feature.max));
-        if !(min..=max).contains(&level) {
-            let feature = name.to_string();
-            let error = BrokerRequestError::UnsupportedFeature { feature, level, min, max };
-            return Err(NodeError::Register(error.into()));
-        }
-    }
-    Ok(())
-}
-
-/// Opens the quorum, creating it if the directory is fresh, and waits until the controller is
-/// active.
-pub async fn start(
-    config: &BrokerConfig,
-    env: &Env,
-    metadata_dir: MetadataDir,
-    registration: &RegisterBrokerParams,
-    imported: Option<ImportedMetadata>,
-) -> Result<ControllerServer, NodeError> {
-    let MetadataDir {
-        dir,
-        mut log,
-        publisher,
-        directory_id,
-        dedicated_parent,
-        import_rollback: _import_rollback,
-        ..
-    } = metadata_dir;
-    // An existing log records the directory id of its voter.
-    let directory_id = log.owner().map(|(_, id)| id).or(directory_id);
-    let records = first_records(config, registration, imported);
-    let now_ms = env.clock.wall_ms();
-    let fresh_end = records.len() as Offset;
-    let tasks = env.tasks.clone();
-    let member = sole_member(config, dir, directory_id.unwrap_or_else(|| env.random.uuid()));
-    let quorum = QuorumConfig {
-        discovery: log.discover(&member, env).await?,
-        member,
-        cluster_id: String::new(),
-        bootstrap_batches: records
-            .chunks(BOOTSTRAP_BATCH_RECORDS_MAX)
-            .map(|chunk| encode_metadata_batch(chunk, now_ms))
-            .collect(),
-        write_mode: if env.tasks.has_threads() {
-            WalWriteMode::DedicatedThread
-        } else {
-            WalWriteMode::Inline
-        },
-        on_fatal: Arc::new(move |error: &QuorumError| exit_on_fatal_error(error, &tasks)),
-    };
-    let quorum = Quorum::open(quorum, log, env.clone()).await?;
-    if let Some(error) = publisher.failure().borrow().clone() {
-        return Err(error.into());
-    }
-    let image = publisher.image();
-    let is_this_start =
-        |node: &Arc<BrokerRegistration>| node.incarnation_id == registration.incarnation_id;
-    let is_fresh =
-        image.end_offset == fresh_end && image.broker(registration.id).is_some_and(is_this_start);
-    let settings = ControllerConfig::new(config, Some(registration.id));
-    let settings = Arc::new(ArcSwap::from_pointee(settings));
-    let runtime = controller::new_runtime(quorum.clone(), publisher.clone(), env.clone(), settings);
-    let controller = Arc::new(runtime);
-    env.tasks.spawn_control(controller.run());
-    env.tasks.spawn_control(abort_on_unreadable_record(publisher.clone()));
-    controller.wait_until_leading().await?;
-    let handle = ControllerHandle::new(controller.clone(), publisher.clone());
-    Ok(ControllerServer {
-        quorum,
-        runtime: controller,
-        handle,
-        publisher,
-        is_fresh,
-        _parent_lock: dedicated_parent.and_then(LockedDir::into_lock),
-        _import_rollback,
-    })
-}
-
-fn first_records(
-    config: &BrokerConfig,
-    registration: &RegisterBrokerParams,
-    imported: Option<ImportedMetadata>,
-) -> Vec<crate::protocol::records::metadata::MetadataRecord> {
-    let levels = match imported {
-        Some(ImportedMetadata::Cluster(records)) => return records,
-        Some(ImportedMetadata::Formatted { levels, .. }) => levels,
-        None => default_feature_levels(),
-    };
-    bootstrap(Some(registration), config.topic_defaults.min_insync_replicas, &levels)
-}
-
-/// Aborts the process if a record that is committed later cannot be decoded.
-async fn abort_on_unreadable_record(publisher: Arc<Publisher>) {
-    let mut failure = publisher.failure();
-    drop(publisher);
-    if let Ok(error) = failure.wait_for(Option::is_some).await {
-        let error = error.as_ref().map(ToString::to_string).unwrap_or_default();
-        crate::common::broken_invariant("node", "metadata can be read", &error);
-    }
-}
-
-struct NoPeers;
-
-impl QuorumTransport for NoPeers {
-    fn call<'a>(
-        &'a self,
-        _: &'a str,
-        _: bytes::Bytes,
-        _: crate::env::Instant,
-    ) -> std::pin::Pin<Box<dyn Future<Output = std::io::Result<bytes::Bytes>> + Send + 'a>> {
-        Box::pin(async { Err(std::io::ErrorKind::NotConnected.into()) })
-    }
-}
-
-fn sole_member(config: &BrokerConfig, dir: PathBuf, directory_id: Uuid) -> MemberConfig {
-    MemberConfig {
-        dir,
-        key: ReplicaKey { node_id: config.node.node_id, directory_id },
-        address: voter_address(config),
-        cluster_id: None,
-        voters: VoterSource::Static(Vec::new()),
-        founding: Founding::Alone,
-        replacement_delay: std::time::Duration::MAX,
-        transport: Arc::new(NoPeers),
-        inbox: QuorumInbox::default(),
-    }
-}
-
-fn voter_address(config: &BrokerConfig) -> String {
-    let listener = config.listeners.controller.first().or(config.listeners.client.first());
-    listener.map(|listener| format!("{}:{}", listener.host, listener.port)).unwrap_or_default()
-}
-
-/// Builds the request with which this broker registers.
-pub fn registration(
-    config: &BrokerConfig,
-    endpoints: Vec<Endpoint>,
-    log_dirs: Vec<Uuid>,
-    incarnation: Uuid,
-) -> RegisterBrokerParams {
-    RegisterBrokerParams {
-        id: BrokerId(config.node.node_id),
-        incarnation_id: incarnation,
-        endpoints,
-        features: FEATURES.iter().map(SupportedFeature::range).collect(),
-        rack: config.node.rack.clone(),
-        log_dirs,
-        previous_broker_epoch: -1,
-        is_caught_up: true,
+        self.runtime.stop();
+        self.apis.publisher.unsubscribe_all();
     }
 }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use super::NodeContext;
-use super::controller_server::ControllerServer;
+use super::controller_link::ControllerLink;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use crate::broker::LocalMarkerWriter;
+use crate::cluster::ProducerIdAllocator;
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, GroupKeys, TxnKeys};
-use crate::controller::ProducerIdAllocator;
 use crate::coordinator::JournalProvider;
 use crate::coordinator::group::{GroupCoordinator, GroupEffectHandler};
 use crate::coordinator::txn::{ProducerIdSource, TxnCoordinator};
@@ -51,7 +51,7 @@ impl Coordinators {
     pub fn new(
         context: &NodeContext,
         config: &Arc<ArcSwap<BrokerConfig>>,
-        controller: &ControllerServer,
+        controller: &ControllerLink,
         replicas: &Arc<Replicas>,
     ) -> Self {
         let NodeContext { env, metrics, headroom, .. } = context;
@@ -76,7 +76,7 @@ impl Coordinators {
             replicas: replicas.clone(),
             groups: groups.clone(),
         };
-        let producer_ids = Arc::new(ProducerIdAllocator::new(controller.handle.clone(), id));
+        let producer_ids = Arc::new(ProducerIdAllocator::new(controller.client.clone(), id));
         let txns = Arc::new(TxnCoordinator::new(
             env.clone(),
             id,
@@ -126,7 +126,7 @@ mod tests {
         // InitProducerId v0 for the id "x", with a timeout of 4096 ms.
         let request = b"\0\0\0\x11\0\x16\0\0\0\0\0\x01\xff\xff\0\x01x\0\0\x10\0";
         let error_code = async |node: &Node| {
-            let mut stream = node.env.net.connect("127.0.0.1:9092").await.unwrap();
+            let mut stream = node.context.env.net.connect("127.0.0.1:9092").await.unwrap();
             stream.write_all(request).await.unwrap();
             // The length, the correlation id and the throttle time come first.
             stream.read_exact(&mut [0; 12]).await.unwrap();

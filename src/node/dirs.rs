@@ -6,16 +6,18 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::controller_server::MetadataDir;
 use super::error::NodeError;
-use super::{NodeContext, descriptors, import, settings};
+use super::import::ImportedMetadata;
+use super::metadata_dir::MetadataDir;
+use super::{NodeContext, descriptors, import, membership};
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, METADATA_DIR_NAME};
-use crate::env::{Env, Files, Tasks};
+use crate::env::{Env, Files};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
-use crate::replica::{Replicas, ReplicasConfig, is_assigned_directory};
-use crate::storage::{LockedDir, LogDir, LogDirOptions, LogDirOwner, StorageError};
+use crate::quorum::Founding;
+use crate::replica::is_assigned_directory;
+use crate::storage::{LockedDir, LogDir, LogDirOptions, LogDirOwner, MetaProperties, StorageError};
 
 /// The directories of `log.dirs`.
 pub struct LogDirs {
@@ -25,43 +27,62 @@ pub struct LogDirs {
     pub offline: Vec<String>,
 }
 
-/// The directories of a node, validated and opened.
-pub struct OpenedDirs {
-    pub log_dirs: LogDirs,
+/// What a node with the controller role found on its disks.
+pub struct ControllerDirs {
     pub metadata: MetadataDir,
     /// Kafka's metadata, if this is the first startup on directories that Kafka wrote or formatted.
-    pub imported: Option<import::ImportedMetadata>,
+    pub imported: Option<ImportedMetadata>,
+    /// How a cluster may be founded if there is no metadata log.
+    pub founding: Founding,
+}
+
+impl ControllerDirs {
+    /// Whether this node's own log, or the one that it is about to create, has all the metadata.
+    pub fn is_sole_voter(&self) -> bool {
+        match self.metadata.is_fresh() {
+            true => matches!(self.founding, Founding::Alone),
+            false => self.metadata.log.is_sole_voter(),
+        }
+    }
 }
 
 /// The directory that holds the metadata log. The node cannot run without it.
-fn metadata_parent(config: &BrokerConfig) -> PathBuf {
+pub fn metadata_parent(config: &BrokerConfig) -> PathBuf {
     let first = || PathBuf::from(&config.log.directories()[0]);
     config.node.metadata_log_dir.as_ref().map_or_else(first, PathBuf::from)
 }
 
-/// The log directories, locked and inspected but not yet modified.
-struct LockedDirs {
+/// The log directories, locked and inspected but not yet modified. A node without the broker role
+/// has none.
+pub struct LockedDirs {
     /// The usable directories, in the order of `log.dirs`.
     dirs: Vec<LockedDir>,
     /// The directories that failed with an I/O error.
     offline: Vec<(PathBuf, StorageError)>,
     /// The cluster and node to which all directories must belong.
     identity: LogDirOwner,
+    /// The directory of the metadata log, on a node that has one.
+    metadata_parent: Option<PathBuf>,
 }
 
 impl LockedDirs {
-    fn lock(config: &BrokerConfig, env: &Env, parent: &Path) -> Result<Self, NodeError> {
+    fn lock(config: &BrokerConfig, env: &Env) -> Result<Self, NodeError> {
         let node_id = BrokerId(config.node.node_id);
         let identity = LogDirOwner { cluster_id: config.ottla.cluster_id.clone(), node_id };
-        let mut locked = Self { dirs: Vec::new(), offline: Vec::new(), identity };
-        for path in config.log.directories().iter().map(PathBuf::from) {
+        let metadata_parent = config.node.has_controller_role().then(|| metadata_parent(config));
+        let mut locked = Self { dirs: Vec::new(), offline: Vec::new(), identity, metadata_parent };
+        let paths = config.log.directories().iter().filter(|_| config.node.has_broker_role());
+        for path in paths.map(PathBuf::from) {
             if locked.dirs.iter().any(|dir| dir.path() == path) {
                 // The same path is configured with and without a trailing slash.
                 continue;
             }
             match LockedDir::acquire(&env.files, &path, &locked.identity) {
                 Ok(dir) => locked.add(dir)?,
-                Err(error) if is_disk_failure(&error) && path != parent => {
+                Err(error)
+                    if is_disk_failure(&error)
+                        && locked.metadata_parent.as_ref() != Some(&path) =>
+                {
                     locked.offline.push((path, error));
                 }
                 Err(error) => return Err(error.into()),
@@ -92,9 +113,17 @@ impl LockedDirs {
         Ok(())
     }
 
-    /// Called when `parent` has no metadata log. Fails if a log directory has been used before,
-    /// because its metadata must then be somewhere else. For `is_prepared`, see
-    /// [`MetadataDir::is_prepared`].
+    /// The cluster id of the settings or of any formatted directory.
+    pub fn cluster_id(&self) -> Option<String> {
+        self.identity.cluster_id.clone()
+    }
+
+    fn has_logs(&self) -> bool {
+        self.dirs.iter().any(|dir| dir.summary().has_logs)
+    }
+
+    /// Called when `parent` has no metadata log. Fails if a log directory has that log, or has been
+    /// used although `parent` was never prepared (see [`MetadataDir::is_prepared`]).
     fn check_unused(
         &self,
         files: &Files,
@@ -123,17 +152,20 @@ impl LockedDirs {
         }
     }
 
-    /// Reads the metadata that Kafka or `kafka-storage format` left, if there is any.
+    /// Reads the metadata that Kafka or `kafka-storage format` left, if there is any. Logs without
+    /// any metadata are an error unless other controllers may have it.
     fn import(
         &self,
         files: &Files,
         parent: &Path,
-    ) -> Result<Option<import::ImportedMetadata>, NodeError> {
+        has_other_controllers: bool,
+    ) -> Result<Option<ImportedMetadata>, NodeError> {
         let summarize = |dir: &LockedDir| (dir.path().to_owned(), dir.summary().clone());
         let summaries: Vec<_> = self.dirs.iter().map(summarize).collect();
+        let dependent = if has_other_controllers { &[][..] } else { &summaries };
         let mut imported =
-            import::read_kafka_metadata(self.identity.node_id, files, parent, &summaries)?;
-        if let Some(import::ImportedMetadata::Cluster(records)) = &mut imported {
+            import::read_kafka_metadata(self.identity.node_id, files, parent, dependent)?;
+        if let Some(ImportedMetadata::Cluster(records)) = &mut imported {
             self.dirs.iter().try_for_each(check_message_format)?;
             import::mark_lost_replicas(records, self.identity.node_id, &summaries);
         }
@@ -187,11 +219,21 @@ impl LockedDirs {
 
     /// Opens the directories, formatting new ones. The metadata's directory comes first, so that the
     /// next startup recognises an interrupted one.
-    fn open(self, env: &Env, options: &LogDirOptions, parent: &Path) -> Result<LogDirs, NodeError> {
-        let Self { dirs, mut offline, mut identity } = self;
+    fn open(self, context: &NodeContext, written_by_kafka: bool) -> Result<LogDirs, NodeError> {
+        let NodeContext { env, config, is_embedded, .. } = context;
+        let options = &LogDirOptions {
+            open_segments_max: descriptors::segments_max(
+                config.log.directories().len(),
+                *is_embedded,
+            ),
+            reserve_bytes: config.ottla.disk_reserve_bytes.map(i64::unsigned_abs),
+            written_by_kafka,
+        };
+        let Self { dirs, mut offline, mut identity, metadata_parent } = self;
+        let parent = metadata_parent.as_deref();
         let mut opened = Vec::with_capacity(dirs.len());
         let mut in_order: Vec<_> = dirs.into_iter().enumerate().collect();
-        in_order.sort_by_key(|(_, dir)| dir.path() != parent);
+        in_order.sort_by_key(|(_, dir)| Some(dir.path()) != parent);
         for (index, dir) in in_order {
             let path = dir.path().to_owned();
             match dir.open(&env.random, &identity, options) {
@@ -199,7 +241,7 @@ impl LockedDirs {
                     identity.cluster_id = Some(dir.cluster_id().to_owned());
                     opened.push((index, dir));
                 }
-                Err(error) if is_disk_failure(&error) && path != parent => {
+                Err(error) if is_disk_failure(&error) && Some(path.as_path()) != parent => {
                     offline.push((path, error))
                 }
                 Err(error) => return Err(error.into()),
@@ -243,113 +285,154 @@ fn check_message_format(dir: &LockedDir) -> Result<(), NodeError> {
     }
 }
 
-/// Opens all log directories. One that fails stays offline, unless it is the last one or holds the
-/// metadata. `precondition` sees the metadata and may reject the startup before anything is
-/// written.
+/// Locks and validates the node's directories, and writes nothing.
 ///
 /// # Errors
-/// Nothing on disk has changed, unless the error is a disk failure.
-pub fn open(
+/// A directory is in use, is corrupt, or does not belong with the others.
+pub fn inspect(
     config: &BrokerConfig,
     env: &Env,
-    is_embedded: bool,
-    precondition: impl FnOnce(&Image) -> Result<(), NodeError>,
-) -> Result<OpenedDirs, NodeError> {
+) -> Result<(LockedDirs, Option<ControllerDirs>), NodeError> {
+    let mut locked = LockedDirs::lock(config, env)?;
     let parent = metadata_parent(config);
-    let locked = LockedDirs::lock(config, env, &parent)?;
+    if !config.node.has_controller_role() {
+        import::check_unused_by_kafka(&env.files, &parent)?;
+        return Ok((locked, None));
+    }
     let metadata_home = locked.dirs.iter().find(|dir| dir.path() == parent);
     let is_dedicated = metadata_home.is_none();
     let is_formatted = metadata_home.is_some_and(LockedDir::is_formatted);
     let mut metadata = MetadataDir::inspect(env, &parent, &locked.identity, is_dedicated)?;
+    if let Some(home) = metadata_home {
+        metadata.directory_id = home.summary().directory_id;
+    }
+    locked.identity.cluster_id = metadata.cluster_id().or(locked.cluster_id());
+
+    let has_others = !membership::other_controllers(config).is_empty();
+    let mut imported = None;
     if metadata.is_fresh() {
-        locked.check_unused(&env.files, &parent, is_formatted || metadata.is_prepared())?;
-    } else if is_dedicated && !metadata.has_cluster_id() {
+        // Among others, a replaced metadata disk is filled again from theirs.
+        let is_prepared = is_formatted || metadata.is_prepared() || has_others;
+        locked.check_unused(&env.files, &parent, is_prepared)?;
+        imported = locked.import(&env.files, &parent, has_others)?;
+    } else if is_dedicated && metadata.cluster_id().is_none() {
         locked.check_same_cluster(&metadata.image(), &parent)?;
     }
-    let node = locked.identity.node_id;
-    let imported = match metadata.is_fresh() {
-        true => locked.import(&env.files, &parent)?,
-        false => None,
-    };
-    let mut image = metadata.image();
-    if let Some(import::ImportedMetadata::Cluster(records)) = &imported {
-        let image = Arc::make_mut(&mut image);
-        records.iter().for_each(|record| image.apply_record(record));
+    let is_import = matches!(imported, Some(ImportedMetadata::Cluster(_)));
+    let founding = membership::founding(config, imported.as_ref(), locked.has_logs());
+    if is_import && has_others {
+        return Err(NodeError::Import {
+            dir: parent.display().to_string(),
+            reason:
+                "the settings name other controllers; start once as a single node, then add them"
+                    .to_owned(),
+        });
     }
-    match image.broker(node) {
-        Some(broker) => locked.check_no_disk_is_missing(&broker.log_dirs)?,
-        None if metadata.is_fresh() => locked.check_empty(&parent)?,
-        // An operator unregistered this broker. It will register again.
-        None => {}
-    }
-    precondition(&image)?;
-
-    // All checks have passed. The first write follows.
-    let kafka_registration = image.broker(node).filter(|_| imported.is_some());
-    metadata.create(env, kafka_registration.map(|broker| &**broker))?;
-    if is_dedicated || (is_formatted && metadata.is_fresh()) {
-        // Formatting a new log directory syncs it anyway, so only these cases need it here.
-        metadata.sync_parent(env)?;
-    }
-    let options = LogDirOptions {
-        open_segments_max: descriptors::segments_max(config.log.directories().len(), is_embedded),
-        reserve_bytes: config.ottla.disk_reserve_bytes.map(i64::unsigned_abs),
-        written_by_kafka: matches!(imported, Some(import::ImportedMetadata::Cluster(_))),
-    };
-    let log_dirs = locked.open(env, &options, &parent)?;
-    if let Some(metadata_home) = log_dirs.online.iter().find(|dir| dir.path() == parent) {
-        metadata.set_directory_id(metadata_home.directory_id());
-    }
-    Ok(OpenedDirs { log_dirs, metadata, imported })
+    Ok((locked, Some(ControllerDirs { metadata, imported, founding })))
 }
 
-/// Opens the logs in all directories.
-pub fn open_replicas(
-    context: &NodeContext,
-    config: &BrokerConfig,
-    image: &Image,
-    log_dirs: LogDirs,
-    previous_epoch: Option<i64>,
-) -> Result<Arc<Replicas>, NodeError> {
-    let NodeContext { env, metrics, budget, .. } = context;
-    let parent = metadata_parent(config);
-    let tasks = env.tasks.clone();
-    let settings = ReplicasConfig {
-        broker_id: BrokerId(config.node.node_id),
-        topic_defaults: config.topic_defaults.clone(),
-        recovery_threads: if env.tasks.has_threads() {
-            usize::try_from(config.log.recovery_threads).unwrap_or(1)
-        } else {
-            1
-        },
-        fetch_bytes_max: config.network.fetch_max_bytes,
-        memory: budget.replica_limits(),
-        session_slots: settings::session_slots(config),
-        directories: settings::directory_settings(config),
-        unopened_dirs: log_dirs.offline,
-        on_dir_failed: Box::new(move |dir, was_last| {
-            abort_if_essential(&tasks, dir, was_last, &parent)
-        }),
-    };
-    Ok(Replicas::open(
-        settings,
-        env.clone(),
-        metrics.clone(),
-        log_dirs.online,
-        previous_epoch,
-        image,
-    )?)
-}
+/// Opening leaves a log directory that fails offline, unless it is the last one or holds the
+/// metadata.
+impl LockedDirs {
+    /// Opens the directories of a sole voter. `precondition` sees the metadata and may reject the
+    /// startup before anything is written.
+    ///
+    /// # Errors
+    /// Nothing on disk has changed, unless the error is a disk failure.
+    pub fn open_alone(
+        self,
+        context: &NodeContext,
+        dirs: &mut ControllerDirs,
+        precondition: impl FnOnce(&Image) -> Result<(), NodeError>,
+    ) -> Result<LogDirs, NodeError> {
+        let ControllerDirs { metadata, imported, .. } = dirs;
+        let mut image = metadata.image();
+        if let Some(ImportedMetadata::Cluster(records)) = imported {
+            let image = Arc::make_mut(&mut image);
+            records.iter().for_each(|record| image.apply_record(record));
+        }
+        match image.broker(context.id) {
+            Some(broker) => self.check_no_disk_is_missing(&broker.log_dirs)?,
+            None if metadata.is_fresh() => self.check_empty(&metadata.parent)?,
+            // An operator unregistered this broker. It will register again.
+            None => {}
+        }
+        precondition(&image)?;
 
-/// Aborts the process if the failed directory was the last one or held the metadata.
-fn abort_if_essential(tasks: &Tasks, dir: &Path, was_last: bool, metadata: &Path) {
-    let which = match (was_last, dir == metadata) {
-        (true, _) => "last",
-        (false, true) => "metadata",
-        (false, false) => return,
-    };
-    tracing::error!(dir = %dir.display(), "the {which} log directory failed, stopping");
-    tasks.abort_process();
+        // All checks have passed. The first write follows.
+        let kafka_registration = image.broker(context.id).filter(|_| imported.is_some());
+        metadata.create(&context.env, kafka_registration.map(|broker| &**broker))?;
+        let home = self.dirs.iter().find(|dir| dir.path() == metadata.parent);
+        if home.is_none_or(|home| home.is_formatted() && metadata.is_fresh()) {
+            // Formatting a new log directory syncs it anyway, so only these cases need it here.
+            metadata.sync_parent(&context.env)?;
+        }
+        let log_dirs =
+            self.open(context, matches!(imported, Some(ImportedMetadata::Cluster(_))))?;
+        if let Some(home) = log_dirs.online.iter().find(|dir| dir.path() == metadata.parent) {
+            metadata.directory_id = Some(home.directory_id());
+        }
+        Ok(log_dirs)
+    }
+
+    /// Durably creates the metadata directory of a controller that has yet to find its cluster.
+    pub fn create_metadata_dir(
+        &mut self,
+        env: &Env,
+        metadata: &mut MetadataDir,
+    ) -> Result<(), NodeError> {
+        if !metadata.is_fresh() {
+            return Ok(());
+        }
+        self.metadata_home(&env.files, metadata)?.create()?;
+        metadata.create(env, None)?;
+        metadata.sync_parent(env)
+    }
+
+    /// Gives the directory around the metadata log its `meta.properties`, unless it has one. This
+    /// must precede the log, so that no log is ever without its cluster id.
+    pub fn format_metadata_parent(
+        &mut self,
+        files: &Files,
+        metadata: &mut MetadataDir,
+        meta: MetaProperties,
+    ) -> Result<(), NodeError> {
+        self.identity.cluster_id = Some(meta.cluster_id.clone());
+        Ok(self.metadata_home(files, metadata)?.format(meta)?)
+    }
+
+    fn metadata_home<'a>(
+        &'a mut self,
+        files: &Files,
+        metadata: &'a mut MetadataDir,
+    ) -> Result<&'a mut LockedDir, StorageError> {
+        if let Some(home) = self.dirs.iter_mut().find(|dir| dir.path() == metadata.parent) {
+            return Ok(home);
+        }
+        let home = match metadata.dedicated_parent.take() {
+            Some(home) => home,
+            None => LockedDir::acquire(files, &metadata.parent, &self.identity)?,
+        };
+        Ok(metadata.dedicated_parent.insert(home))
+    }
+
+    /// Opens the directories of a broker among other nodes, given the cluster's current `image`.
+    pub fn open_in_cluster(
+        mut self,
+        context: &NodeContext,
+        cluster_id: &str,
+        image: &Image,
+    ) -> Result<LogDirs, NodeError> {
+        let registered = image.broker(context.id).map_or(&[][..], |broker| &broker.log_dirs);
+        let is_registered =
+            |dir: &LockedDir| dir.summary().directory_id.is_some_and(|id| registered.contains(&id));
+        // A node that has lost all its disks may return. Its partitions stay offline, and are named.
+        if self.dirs.iter().any(is_registered) {
+            self.check_no_disk_is_missing(registered)?;
+        }
+        self.identity.cluster_id = Some(cluster_id.to_owned());
+        self.open(context, false)
+    }
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ impl TestHost {
                 produce(node, partition, 3).await;
             }
             // Wait until the directory assignments have reached the controller.
-            node.env.clock.sleep(Duration::from_secs(2)).await;
+            node.context.env.clock.sleep(Duration::from_secs(2)).await;
         };
         host.start(&[("log.dirs", "/a,/b")], scenario, is_killed).expect("it starts");
         host
@@ -56,7 +56,7 @@ impl TestHost {
         let mut host = Self::with_records(true);
         let scenario = async |node: &Node| {
             let mut log = BatchBuilder::new(0);
-            for record in node.broker.image().to_records() {
+            for record in node.broker().image().to_records() {
                 log.push(NOW_MS, None, Record::encode(&record).value.as_deref(), &[]);
             }
             log.build()
@@ -103,7 +103,7 @@ impl TestHost {
 }
 
 fn end_offset(node: &Node, partition: i32) -> Option<Offset> {
-    let partition = node.broker.replicas.topics.partition("t", partition)?;
+    let partition = node.broker().replicas.topics.partition("t", partition)?;
     partition.offsets().ok().map(|offsets| offsets.log_end)
 }
 
@@ -267,8 +267,8 @@ fn an_import_from_kafka_killed_at_any_call_can_be_resumed() {
 fn an_unregistered_broker_keeps_its_data_and_registers_again() {
     let mut host = TestHost::written_by_kafka();
     let unregister = async |node: &Node| {
-        let request = UnregisterBrokerParams { id: node.broker.id };
-        node.broker.controller.submit(request).await.expect("answered").expect("taken out");
+        let request = UnregisterBrokerParams { id: node.broker().id };
+        node.controller_apis().handle.submit(request).await.expect("answered").expect("taken out");
     };
     host.start(&[("log.dirs", "/a,/b")], unregister, false).expect("it starts");
     assert_eq!(host.produce_and_read_ends("/a,/b", 0), [Some(3); 4]);
@@ -360,7 +360,7 @@ fn the_metadata_of_another_cluster_is_refused_and_nothing_is_touched() {
         for settings in [with("/a,/b", "/m"), with("/c", "/n")] {
             let scenario = async |node: &Node| {
                 produce(node, 0, 3).await;
-                node.env.clock.sleep(Duration::from_secs(2)).await;
+                node.context.env.clock.sleep(Duration::from_secs(2)).await;
             };
             host.start(&settings, scenario, is_killed).expect("it starts");
         }

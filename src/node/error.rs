@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use crate::cli::Failure;
-use crate::controller::ControllerError;
+use crate::cluster::ControllerClientError;
 use crate::machine::SubmitError;
 use crate::metadata::PublishError;
 use crate::quorum::QuorumError;
@@ -47,7 +47,17 @@ pub enum NodeError {
     #[error("this version cannot read the cluster's metadata: {0}")]
     Metadata(#[from] PublishError),
     #[error("this broker cannot register: {0}")]
-    Register(ControllerError),
+    Register(ControllerClientError),
+    #[error(
+        "no controller was reached within initial.broker.registration.timeout.ms ({patience_ms} ms)"
+    )]
+    NoController { patience_ms: i32 },
+    #[error("this node belongs to the cluster {cluster_id}, but its controllers to another")]
+    ForeignControllers { cluster_id: String },
+    #[error("`{dir}` has a metadata log, but no `meta.properties` with the id of its cluster")]
+    NoClusterId { dir: String },
+    #[error("opening the logs did not finish: {0}")]
+    Open(tokio::task::JoinError),
     #[error("the controller does not answer: {0}")]
     Controller(#[from] SubmitError),
     #[error("closing the logs did not finish; the next startup recovers them: {0}")]
@@ -60,6 +70,11 @@ impl NodeError {
     /// The metadata that belongs to `log_dir` was expected in `dir`.
     pub(super) fn no_metadata(dir: &Path, log_dir: &Path) -> Self {
         Self::NoMetadata { dir: dir.display().to_string(), log_dir: log_dir.display().to_string() }
+    }
+
+    /// Returns a `map_err` adapter that attaches `dir` to an I/O error.
+    pub(super) fn directory(dir: &Path) -> impl Fn(io::Error) -> Self + '_ {
+        move |source| Self::Directory { dir: dir.display().to_string(), source }
     }
 
     /// Converts the error for the command line, adding a hint where the remedy is known.
@@ -82,6 +97,16 @@ impl NodeError {
             Self::Quorum(QuorumError::InUse { .. }) => failure
                 .hint("another Ottla uses this directory; stop it, or give another `--data-dir`"),
             Self::Storage(StorageError::LogDir(error)) => failure.hint(storage_hint(error)),
+            Self::NoController { .. } => failure.hint(
+                "start the controllers, or correct `controller.quorum.voters` or \
+                 `controller.quorum.bootstrap.servers`",
+            ),
+            Self::ForeignControllers { .. } => {
+                failure.hint("name this cluster's controllers, or give an empty `--data-dir`")
+            }
+            Self::NoClusterId { .. } => {
+                failure.hint("restore that file, or set `ottla.cluster.id`")
+            }
             Self::DuplicateDirectoryId { .. } => failure.hint("leave the copy out of `log.dirs`"),
             Self::EmptyDirectory { .. } => failure.hint(
                 "mount its disk; if it is a new disk, start once without it in `log.dirs`; the \

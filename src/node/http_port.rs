@@ -83,7 +83,8 @@ mod tests {
     #[test]
     fn only_the_default_port_falls_back_to_a_free_one() {
         let scenario = async |node: &crate::node::Node| {
-            let reserve = |config| HttpPort::reserve(&config, &node.env).map(Option::unwrap);
+            let reserve =
+                |config| HttpPort::reserve(&config, &node.context.env).map(Option::unwrap);
             let [first, second] = [(); 2].map(|()| reserve(BrokerConfig::default()).unwrap());
             assert_eq!(first.address.port(), 9664);
             assert_ne!(second.address.port(), 9664);

@@ -9,6 +9,7 @@ use crate::replica::ReplicaMemoryLimits;
 
 /// The size of the frame pool unless `queued.max.request.bytes` is set.
 const FRAMES_BYTES_MAX: u64 = 256 << 20;
+const CONTROLLER_FRAMES_BYTES_MAX: u64 = 64 << 20;
 const DECODED_BYTES_MAX: u64 = 128 << 20;
 const RESPONSES_BYTES_MAX: u64 = 64 << 20;
 /// The memory of one partition in a fetch session and in the Fetch that waits on it.
@@ -63,6 +64,11 @@ impl MemoryBudget {
     pub(super) fn frame_pool(self, config: &BrokerConfig) -> MemoryPool {
         let setting = u64::try_from(config.network.queued_max_request_bytes).ok();
         self.pool(8, setting.filter(|bytes| *bytes > 0).unwrap_or(FRAMES_BYTES_MAX))
+    }
+
+    /// The pool for the request frames of the controller listeners.
+    pub(super) fn controller_frame_pool(self) -> MemoryPool {
+        self.pool(16, CONTROLLER_FRAMES_BYTES_MAX)
     }
 
     pub(super) fn decoded_request_pool(self) -> MemoryPool {

@@ -33,9 +33,9 @@ fn with_node(scenario: impl AsyncFnOnce(&Node)) {
 
 async fn set_resident_mib(node: &Node, mib: u64) {
     let status = format!("RssAnon:\t{} kB\n", mib << 10);
-    node.env.files.create_dir_all("/proc/self".as_ref()).unwrap();
-    node.env.files.write("/proc/self/status".as_ref(), status.as_bytes()).unwrap();
-    node.env.clock.sleep(Duration::from_secs(1)).await;
+    node.context.env.files.create_dir_all("/proc/self".as_ref()).unwrap();
+    node.context.env.files.write("/proc/self/status".as_ref(), status.as_bytes()).unwrap();
+    node.context.env.clock.sleep(Duration::from_secs(1)).await;
 }
 
 async fn send<R: Request>(node: &Node, request: R, version: i16) -> R::Response {
@@ -44,7 +44,7 @@ async fn send<R: Request>(node: &Node, request: R, version: i16) -> R::Response 
     let mut frame = BytesMut::new();
     header.encode(&mut frame, R::header_version(version)).unwrap();
     request.encode(&mut frame, version).unwrap();
-    let mut stream = node.env.net.connect(&node.address.to_string()).await.unwrap();
+    let mut stream = node.context.env.net.connect(&node.address.to_string()).await.unwrap();
     stream.write_u32(frame.len() as u32).await.unwrap();
     stream.write_all(&frame).await.unwrap();
     let mut response = vec![0; stream.read_u32().await.unwrap() as usize];
@@ -78,11 +78,11 @@ fn only_the_new_topics_of_a_request_are_refused() {
 fn partitions_count_while_they_are_being_created() {
     with_node(async |node| {
         let topics = [NewTopic { partitions: 1000, ..NewTopic::with_defaults("a") }];
-        let first = node.broker.reserve_topics(&topics).unwrap();
+        let first = node.broker().reserve_topics(&topics).unwrap();
         set_resident_mib(node, 1).await;
-        assert!(node.broker.reserve_topics(&topics).is_err());
+        assert!(node.broker().reserve_topics(&topics).is_err());
         drop(first);
-        assert!(node.broker.reserve_topics(&topics).is_ok());
+        assert!(node.broker().reserve_topics(&topics).is_ok());
     });
 }
 
@@ -161,9 +161,9 @@ fn a_fetch_without_memory_to_wait_returns_early() {
                 .with_max_wait_ms(9000)
                 .with_min_bytes(1)
                 .with_topics(vec![topic]);
-            let start = node.env.clock.now();
+            let start = node.context.env.clock.now();
             assert_eq!(send(node, request, 12).await.responses[0].partitions.len(), count as usize);
-            (node.env.clock.now() - start).as_secs()
+            (node.context.env.clock.now() - start).as_secs()
         };
         let (one, other, small) =
             tokio::join!(seconds_waited(4096), seconds_waited(4096), seconds_waited(4));
@@ -176,11 +176,14 @@ fn a_fetch_without_memory_to_wait_returns_early() {
 fn a_connection_over_the_memory_limit_is_closed_instead_of_queued() {
     with_node(async |node| {
         let mut streams = Vec::new();
-        let start = node.env.clock.now();
+        let start = node.context.env.clock.now();
         for _ in 0..=256 {
-            streams.push(node.env.net.connect(&node.address.to_string()).await.unwrap());
+            streams.push(node.context.env.net.connect(&node.address.to_string()).await.unwrap());
         }
         assert!(streams[256].read_u8().await.is_err());
-        assert!(node.env.clock.now() - start < Duration::from_secs(60), "not for being idle");
+        assert!(
+            node.context.env.clock.now() - start < Duration::from_secs(60),
+            "not for being idle"
+        );
     });
 }

@@ -1,17 +1,20 @@
 //! Wires the modules into one node, and starts and stops them in order. Protocol and storage logic
 //! do not belong here.
 //!
-//! [`Node::start`] goes through these steps:
+//! A node has a controller side (`controller_server.rs`), a broker side (`broker_server.rs`) or both.
+//! [`Node::start`] goes through these steps, which `startup.rs` orders:
 //! 1. Bind the ports without listening (`listeners.rs`, `http_port.rs`).
-//! 2. Lock, validate and open the directories (`dirs.rs`), importing Kafka's (`import/`).
-//! 3. Open the quorum and start the controller (`controller_server.rs`).
-//! 4. Open the logs, build the coordinators, subscribe both to the metadata
-//!    (`metadata_publisher.rs`), and register the broker (`broker_server.rs`).
-//! 5. Create the initial topics (`topics.rs`) and start the background tasks.
-//! 6. Listen (`socket_server.rs`).
+//! 2. Lock and validate the directories (`dirs.rs`, `metadata_dir.rs`), importing Kafka's (`import/`).
+//! 3. Open the controller listeners, found or find the cluster (`membership.rs`), and start the
+//!    quorum member and the controller.
+//! 4. Let the broker's image catch up with the active controller (`controller_link.rs`).
+//! 5. Open the logs and register the broker. Only then do the replicas and the coordinators
+//!    subscribe to the metadata (`metadata_publisher.rs`).
+//! 6. Start the background tasks, listen (`socket_server.rs`), and wait to be unfenced.
 //!
-//! A fresh directory costs four fsyncs: `meta.properties` and the quorum's first log file, each
-//! with its directory. A startup after a clean shutdown costs one, for the registration.
+//! The sole voter of a quorum waits for nobody. A fresh directory costs it four fsyncs:
+//! `meta.properties` and the quorum's first log file, each with its directory. A startup after a
+//! clean shutdown costs one, for the registration.
 //!
 //! `settings.rs`, `memory.rs` and `descriptors.rs` derive each module's limits, `reconfigure.rs`
 //! applies dynamic settings, and `gauges/` reads node-wide metrics. `sim/` runs a whole node on the
@@ -20,6 +23,8 @@
 #[cfg(test)]
 mod authorization_tests;
 mod broker_server;
+mod context;
+mod controller_link;
 mod controller_server;
 mod coordinators;
 mod descriptors;
@@ -30,11 +35,16 @@ mod gauges;
 mod http_port;
 mod import;
 mod lifecycle;
+mod listener_group;
 mod listeners;
+mod membership;
 mod memory;
 #[cfg(test)]
 mod memory_tests;
+mod metadata_dir;
 mod metadata_publisher;
+#[cfg(test)]
+mod producer_id_tests;
 mod reconfigure;
 mod runtimes;
 mod settings;
@@ -43,6 +53,10 @@ mod settings_tests;
 #[cfg(test)]
 mod sim;
 mod socket_server;
+mod startup;
+mod task_group;
+#[cfg(test)]
+mod test_client;
 #[cfg(test)]
 mod testing;
 mod topics;
@@ -50,23 +64,17 @@ mod topics;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::broker::Broker;
-use crate::cli::NodeOptions;
-use crate::config::BrokerConfig;
-use crate::env::{Env, Headroom};
+use crate::cli::{NodeOptions, TopicSpec};
+use crate::env::Env;
 use crate::http;
-use crate::net::MemoryPool;
-use crate::storage::LogDir;
-use crate::telemetry::Metrics;
-
-use broker_server::BrokerServer;
-use controller_server::ControllerServer;
-use dirs::OpenedDirs;
+use crate::machine::Journal;
+use crate::metadata::Endpoint;
+use context::NodeContext;
 use http_port::HttpPort;
-use socket_server::SocketServer;
+use startup::{Servers, Startup};
 
 pub use error::NodeError;
 pub use lifecycle::{ExitReason, Lifecycle};
@@ -78,158 +86,157 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 /// How long the HTTP server may take to finish its responses at shutdown.
 const HTTP_GRACE: Duration = Duration::from_millis(10);
 
-/// The resources that all components of a node share.
-struct NodeContext {
-    env: Env,
-    metrics: Arc<Metrics>,
-    budget: MemoryBudget,
-    frame_pool: MemoryPool,
-    headroom: Headroom,
-}
-
-impl NodeContext {
-    fn new(config: &BrokerConfig, env: Env) -> Self {
-        let budget = MemoryBudget::from_config(config, &env.files);
-        budget.log_limits(config);
-        let frame_pool = budget.frame_pool(config);
-        let headroom = budget.headroom(&env, &frame_pool);
-        Self { env, metrics: Arc::new(Metrics::new()), budget, frame_pool, headroom }
-    }
-}
-
 /// A running node.
 pub struct Node {
-    env: Env,
-    broker: Arc<Broker>,
-    controller: ControllerServer,
-    socket_server: Arc<SocketServer>,
+    context: Arc<NodeContext>,
+    servers: Servers,
     http: Option<http::HttpServer>,
-    draining: Arc<AtomicBool>,
     address: SocketAddr,
-    ready_line: String,
-    /// The data directory, if shutdown must remove it (`--ephemeral`).
-    ephemeral_dir: Option<PathBuf>,
+    /// The first endpoint that is advertised to clients. A node that is no broker has none.
+    advertised: Option<Endpoint>,
+    http_address: Option<SocketAddr>,
+    is_ephemeral: bool,
 }
 
 impl Node {
-    /// Starts a node. It serves clients by the time this returns.
+    /// Starts a node. It serves clients by the time this returns, for which a node of several has
+    /// to wait until the quorum has a leader. Dropping the future abandons the startup.
     pub async fn start(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
         let NodeOptions { config, topics, is_ephemeral, is_embedded, .. } = options;
-        let context = NodeContext::new(&config, env.clone());
-
-        let bound_listeners = listeners::bind_all(&config, &env)?;
+        let context = NodeContext::new(config, env, is_embedded);
+        let NodeContext { env, config, metrics, draining, .. } = &*context;
+        let bound_listeners = listeners::bind_all(config, env)?;
         let address = bound_listeners[0].address;
-        let http_port = HttpPort::reserve(&config, &env)?;
+        let http_port = HttpPort::reserve(config, env)?;
+        let (log_dirs, controller_dirs) = dirs::inspect(config, env)?;
 
-        let OpenedDirs { log_dirs, metadata, imported } =
-            dirs::open(&config, &env, is_embedded, |image| topics::check(&config, &topics, image))?;
-
-        let advertised = listeners::advertised_endpoints(&config, &bound_listeners, &env);
-        let registration = controller_server::registration(
-            &config,
-            advertised.broker.clone(),
-            log_dirs.online.iter().map(LogDir::directory_id).collect(),
-            env.random.uuid(),
-        );
-        let controller =
-            controller_server::start(&config, &env, metadata, &registration, imported).await?;
-
-        let BrokerServer { broker, listener_changes } = broker_server::start(
-            &context,
-            &config,
-            &controller,
+        let endpoints = listeners::advertised_endpoints(config, &bound_listeners, env);
+        let advertised = endpoints.broker.first().cloned();
+        let (controller_listeners, client_listeners) =
+            bound_listeners.into_iter().partition(|listener| listener.info.is_controller);
+        let startup = Startup {
+            context: context.clone(),
             log_dirs,
-            registration,
-            advertised.controller,
-        )
-        .await?;
-        topics::create(&broker, topics).await?;
-        let draining = Arc::new(AtomicBool::new(false));
-        gauges::register(&broker, context.frame_pool.clone(), draining.clone());
-        broker_server::start_background_tasks(&broker).await;
+            client_listeners,
+            controller_listeners,
+            advertised: endpoints,
+            topics,
+        };
+        let mut servers = startup.run(controller_dirs).await?;
 
-        let socket_server =
-            SocketServer::open(bound_listeners, &broker, context.budget, context.frame_pool)?;
-        let http = http_port.map(|port| port.open(&config, &env, &context.metrics, &draining));
+        let http = http_port.map(|port| port.open(config, env, metrics, draining));
         let (http, http_address) = http.transpose()?.unzip();
-        socket_server.open_dynamic(listener_changes);
-
-        Ok(Self {
-            ready_line: ready_line(&broker, &advertised.broker, http_address, &config),
-            ephemeral_dir: is_ephemeral.then(|| PathBuf::from(&config.log.directories()[0])),
-            env,
-            broker,
-            controller,
-            socket_server,
-            http,
-            draining,
-            address,
-        })
+        if let Some(broker) = &mut servers.broker {
+            broker.open_dynamic_listeners();
+        }
+        Ok(Self { context, servers, http, address, advertised, http_address, is_ephemeral })
     }
 
     /// The `ottla ready {…}` line, which scripts read from stdout.
-    pub fn ready_line(&self) -> &str {
-        &self.ready_line
+    pub fn ready_line(&self) -> String {
+        let ready = serde_json::json!({
+            "bootstrap": self.advertised_address(),
+            "http": self.http_address,
+            "cluster_id": self.cluster_id(),
+            "node_id": self.context.id.0,
+            "data_dir": self.context.config.log.directories()[0],
+        });
+        format!("ottla ready {ready}")
     }
 
-    /// Where the first client listener is bound.
+    /// Where the first client listener is bound, or without one the first controller listener.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The `host:port` that clients are told, unless this node is no broker.
+    pub fn advertised_address(&self) -> Option<String> {
+        self.advertised.as_ref().map(Endpoint::address)
+    }
+
+    pub fn cluster_id(&self) -> &str {
+        let Servers { broker, controller } = &self.servers;
+        let of_broker = broker.as_ref().map(|server| &*server.broker.cluster_id);
+        of_broker.or(controller.as_ref().map(|server| &*server.apis.cluster_id)).unwrap_or_default()
+    }
+
+    pub fn is_active_controller(&self) -> bool {
+        let controller = self.servers.controller.as_ref();
+        controller.is_some_and(|server| server.apis.quorum.leadership().borrow().is_leader)
+    }
+
+    /// Waits until this broker has all metadata that is committed now, and knows `count` brokers.
+    pub async fn wait_for_brokers(&self, count: usize) {
+        let Some(server) = &self.servers.broker else { return };
+        controller_link::catch_up(&server.broker.controller).await;
+        let mut applied = server.broker.publisher.applied_offset();
+        while server.broker.image().alive_brokers().count() < count
+            && applied.changed().await.is_ok()
+        {}
+    }
+
+    /// Creates those of `topics` that do not exist, as `--topic` does.
+    pub async fn create_topics(&self, topics: Vec<TopicSpec>) -> Result<(), NodeError> {
+        let Some(server) = &self.servers.broker else { return Ok(()) };
+        topics::create(&server.broker, topics).await
     }
 
     /// Lets benchmarks send requests without a socket.
     #[cfg(feature = "internals")]
     pub fn dispatch(&self) -> crate::broker::Dispatcher {
-        crate::broker::Dispatcher::new(self.broker.clone(), None)
+        crate::broker::Dispatcher::new(self.broker().clone(), None)
     }
 
-    /// Closes the listeners, waits up to `grace` for requests in progress, and flushes the logs.
+    #[cfg(any(test, feature = "internals"))]
+    fn broker(&self) -> &Arc<crate::broker::Broker> {
+        &self.servers.broker.as_ref().expect("a node with the broker role").broker
+    }
+
+    #[cfg(test)]
+    fn controller_apis(&self) -> &Arc<crate::broker::ControllerApis> {
+        &self.servers.controller.as_ref().expect("a node with the controller role").apis
+    }
+
+    /// Hands the broker's leaderships over, closes the listeners, waits up to `grace` for requests
+    /// in progress, and flushes the logs.
     ///
     /// # Errors
     /// Something could not be made durable. The next startup then recovers as after a crash.
     pub async fn shut_down(self, grace: Duration) -> Result<(), NodeError> {
-        let clock = &self.env.clock;
+        self.context.draining.store(true, Ordering::Relaxed);
+        let clock = &self.context.env.clock;
         let deadline = clock.deadline_in(grace);
-        self.draining.store(true, Ordering::Relaxed);
-        let stop = self.socket_server.close();
-        if clock.timeout_at(deadline, stop.drained()).await.is_none() {
-            let connections = stop.connection_count();
-            tracing::warn!(?grace, connections, "shutting down with requests still in progress");
+        if let Some(server) = &self.servers.broker {
+            server.lifecycle.shut_down(clock.deadline_in(grace / 2)).await;
+        }
+        let remaining = deadline - clock.now();
+        self.shut_down_with_cluster(remaining).await
+    }
+
+    /// Like [`Node::shut_down`], but without a handover, because all other nodes stop too.
+    pub async fn shut_down_with_cluster(mut self, grace: Duration) -> Result<(), NodeError> {
+        let NodeContext { env, config, draining, .. } = &*self.context;
+        let deadline = env.clock.deadline_in(grace);
+        draining.store(true, Ordering::Relaxed);
+        let Servers { broker, controller } = &mut self.servers;
+        if let Some(broker) = broker {
+            broker.stop_serving(deadline).await;
         }
         if let Some(http) = self.http {
             http.close(HTTP_GRACE).await;
         }
-        self.broker.txns.stop();
-        self.broker.groups.stop();
-        self.controller.runtime.stop();
-        let epoch = self.broker.image().broker(self.broker.id).map_or(-1, |node| node.epoch);
-        let replicas = self.broker.replicas.clone();
-        let closed = self.env.tasks.spawn_blocking(move || replicas.lifecycle.close(epoch)).await;
-        self.controller.quorum.shutdown().await?;
-        closed.map_err(NodeError::Close)?.map_err(|error| NodeError::Storage(error.into()))?;
-        if let Some(dir) = &self.ephemeral_dir {
-            let removed = self.env.files.remove_dir_all(dir);
-            let dir = dir.display().to_string();
-            removed.map_err(|source| NodeError::Directory { dir, source })?;
+        let logs_closed = match broker {
+            Some(broker) => broker.close_logs().await,
+            None => Ok(()),
+        };
+        if let Some(controller) = controller {
+            controller.shut_down(deadline).await?;
+        }
+        logs_closed?;
+        if self.is_ephemeral {
+            let dir = PathBuf::from(&config.log.directories()[0]);
+            env.files.remove_dir_all(&dir).map_err(NodeError::directory(&dir))?;
         }
         Ok(())
     }
-}
-
-fn ready_line(
-    broker: &Broker,
-    endpoints: &[crate::metadata::Endpoint],
-    http: Option<SocketAddr>,
-    config: &BrokerConfig,
-) -> String {
-    let bootstrap =
-        endpoints.first().map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port));
-    let ready = serde_json::json!({
-        "bootstrap": bootstrap,
-        "http": http,
-        "cluster_id": &*broker.cluster_id,
-        "node_id": broker.id.0,
-        "data_dir": config.log.directories()[0],
-    });
-    format!("ottla ready {ready}")
 }

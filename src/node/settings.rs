@@ -9,15 +9,24 @@ use crate::common::{BrokerId, Quota};
 use crate::config::{BrokerConfig, ConfigMap};
 use crate::env::Net;
 use crate::metadata::{ConfigResource, Image, MetadataDelta};
-use crate::net::{ConnectionLimit, ConnectionLimits, ConnectionSettings};
+use crate::net::{ConnectionLimit, ConnectionLimits, ConnectionSettings, ListenerInfo};
 use crate::replica::{DirectorySettings, HousekeepingIntervals};
 
 /// A timeout that no connection will reach.
 const NO_IDLE_TIMEOUT: Duration = Duration::from_secs(i32::MAX as u64);
 
-pub fn per_connection_limits(config: &BrokerConfig, budget: MemoryBudget) -> ConnectionSettings {
+/// A controller listener takes frames of this size whatever the limit for clients is, because a
+/// message of the quorum may hold the largest batch of metadata.
+const CONTROLLER_FRAME_BYTES_MIN: i32 = 10 << 20;
+
+pub fn per_connection_limits(
+    config: &BrokerConfig,
+    budget: MemoryBudget,
+    listener: &ListenerInfo,
+) -> ConnectionSettings {
+    let frame_bytes_min = if listener.is_controller { CONTROLLER_FRAME_BYTES_MIN } else { 0 };
     ConnectionSettings {
-        frame_bytes_max: budget.frame_bytes(config),
+        frame_bytes_max: budget.frame_bytes(config).max(frame_bytes_min),
         sendfile_connections_max: budget.sendfile_connections(),
         crowded_threshold: budget.crowding_threshold(),
         decoded_bytes_max: budget.decoded_request_bytes(),
@@ -26,6 +35,11 @@ pub fn per_connection_limits(config: &BrokerConfig, budget: MemoryBudget) -> Con
             Err(_) => NO_IDLE_TIMEOUT,
         },
     }
+}
+
+/// A setting in milliseconds, of which a negative value counts as 0.
+pub fn millis(setting: i32) -> Duration {
+    Duration::from_millis(setting.max(0) as u64)
 }
 
 pub fn connection_limits(

@@ -23,14 +23,14 @@ fn with_node(settings: Settings<'_>, scenario: impl AsyncFnOnce(&Node)) {
 }
 
 async fn pause(node: &Node, seconds: u64) {
-    node.env.clock.sleep(Duration::from_secs(seconds)).await;
+    node.context.env.clock.sleep(Duration::from_secs(seconds)).await;
 }
 
 async fn set_at(node: &Node, at: Recipient, key: &str, value: &str) -> Result<(), String> {
     let edits = vec![ConfigEdit { key: key.into(), operation: 0, value: Some(value.into()) }];
     let resources =
         vec![ConfigEdits { kind: ConfigResourceType::Broker as i8, name: "1".into(), edits }];
-    let results = node.broker.controller.submit(AlterConfigsParams {
+    let results = node.controller_apis().handle.submit(AlterConfigsParams {
         recipient: at,
         resources,
         validate_only: false,
@@ -41,7 +41,7 @@ async fn set_at(node: &Node, at: Recipient, key: &str, value: &str) -> Result<()
 }
 
 async fn set(node: &Node, key: &str, value: &str) -> Result<(), String> {
-    set_at(node, Recipient::Broker(node.broker.id), key, value).await
+    set_at(node, Recipient::Broker(node.broker().id), key, value).await
 }
 
 fn listeners_with(extra: &str) -> String {
@@ -62,7 +62,7 @@ async fn probe(node: &Node, stream: &mut Stream) -> ProbeResult {
         let mut response = vec![0; stream.read_u32().await? as usize];
         stream.read_exact(&mut response).await
     };
-    let clock = &node.env.clock;
+    let clock = &node.context.env.clock;
     match clock.timeout_at(clock.deadline_in(Duration::from_secs(5)), exchange).await {
         Some(Ok(_)) => ProbeResult::Served,
         Some(Err(_)) => ProbeResult::Closed,
@@ -71,7 +71,8 @@ async fn probe(node: &Node, stream: &mut Stream) -> ProbeResult {
 }
 
 async fn connect(node: &Node, port: u16, expected: ProbeResult) -> Stream {
-    let mut stream = node.env.net.connect(&format!("127.0.0.1:{port}")).await.expect("it listens");
+    let mut stream =
+        node.context.env.net.connect(&format!("127.0.0.1:{port}")).await.expect("it listens");
     assert_eq!(probe(node, &mut stream).await, expected, "port {port}");
     stream
 }
@@ -93,7 +94,7 @@ fn listeners_come_and_go_and_are_there_after_a_restart() {
     let second_run = async |node: &Node| {
         connect(node, 9094, ProbeResult::Served).await;
         set(node, "listeners", &listeners_with("")).await.unwrap();
-        assert!(node.env.net.connect("127.0.0.1:9094").await.is_err());
+        assert!(node.context.env.net.connect("127.0.0.1:9094").await.is_err());
     };
     host.start(&settings, second_run, false).unwrap();
 }
@@ -107,7 +108,7 @@ fn only_a_broker_listener_serves_broker_apis() {
             let mut stream = connect(node, port, ProbeResult::Served).await;
             stream.write_all(request).await.unwrap();
             assert_eq!(stream.read_u32().await.is_ok(), is_served, "port {port}");
-            assert_eq!(node.broker.image().topic("u").is_some(), is_served, "port {port}");
+            assert_eq!(node.broker().image().topic("u").is_some(), is_served, "port {port}");
         }
     });
 }
@@ -115,7 +116,7 @@ fn only_a_broker_listener_serves_broker_apis() {
 #[test]
 fn no_change_of_listeners_locks_clients_out() {
     with_node(&[PROTOCOLS], async |node| {
-        let _in_use = node.env.net.bind("127.0.0.1:9094".parse().unwrap()).unwrap();
+        let _in_use = node.context.env.net.bind("127.0.0.1:9094".parse().unwrap()).unwrap();
         set(node, "listeners", "PLAINTEXT://:7,CONTROLLER://:8,EXTRA://:9094").await.unwrap();
         connect(node, 9092, ProbeResult::Served).await;
         connect(node, 9093, ProbeResult::Served).await;
@@ -171,12 +172,12 @@ fn new_connections_keep_their_rate_after_a_burst_of_ten_seconds() {
     for prefix in ["", "listener.name.plaintext."] {
         with_node(&[], async |node| {
             set(node, &format!("{prefix}max.connection.creation.rate"), "5").await.unwrap();
-            let start = node.env.clock.now();
+            let start = node.context.env.clock.now();
             for seconds in [0.0, 10.0, 20.0] {
                 for _ in 0..50 {
                     connect(node, 9092, ProbeResult::Served).await;
                 }
-                assert_eq!((node.env.clock.now() - start).as_secs_f64().round(), seconds);
+                assert_eq!((node.context.env.clock.now() - start).as_secs_f64().round(), seconds);
             }
         });
     }
@@ -206,14 +207,14 @@ fn changes_that_cannot_work_are_refused_with_the_reason() {
 }
 
 async fn create(node: &Node, topic: &str) -> Result<(), String> {
-    let created = super::topics::create(&node.broker, vec![topic.parse().unwrap()]).await;
+    let created = super::topics::create(node.broker(), vec![topic.parse().unwrap()]).await;
     created.map_err(|error| error.to_string())
 }
 
 /// For each directory, whether it is cordoned and how many logs it has.
 fn directories(node: &Node) -> Vec<(bool, usize)> {
     let dirs =
-        node.broker.replicas.log_dirs.describe(None).into_iter().filter_map(|dir| dir.online);
+        node.broker().replicas.log_dirs.describe(None).into_iter().filter_map(|dir| dir.online);
     dirs.map(|dir| (dir.is_cordoned, dir.logs.len())).collect()
 }
 
@@ -225,7 +226,8 @@ fn a_cordoned_directory_takes_no_new_replica() {
         set(node, key, "/a").await.unwrap();
         create(node, "u:3").await.unwrap();
         assert_eq!(directories(node), [(true, 2), (false, 5)]);
-        let moved = node.broker.replicas.lifecycle.move_replica(&TopicPartition::new("u", 0), "/a");
+        let moved =
+            node.broker().replicas.lifecycle.move_replica(&TopicPartition::new("u", 0), "/a");
         assert!(moved.unwrap_err().to_string().contains("cordoned"));
         set(node, key, "*").await.unwrap();
         assert!(create(node, "v").await.unwrap_err().contains("cordoned"));
@@ -233,7 +235,7 @@ fn a_cordoned_directory_takes_no_new_replica() {
     host.start(&[DIRS], first_run, true).unwrap();
     let second_run = async |node: &Node| {
         assert!(create(node, "v").await.unwrap_err().contains("cordoned"));
-        let controller = Recipient::Controller(node.broker.id);
+        let controller = Recipient::Controller(node.broker().id);
         set_at(node, controller, key, "").await.unwrap();
         assert!(set_at(node, controller, key, "/a").await.unwrap_err().contains("subset"));
         create(node, "v").await.unwrap();
@@ -249,7 +251,7 @@ fn a_move_keeps_its_throttle_until_that_is_lifted() {
         with_node(&[], async |node| {
             produce(node, 0, 1_000).await;
             set(node, key, rate).await.unwrap();
-            node.broker
+            node.broker()
                 .replicas
                 .lifecycle
                 .move_replica(&TopicPartition::new("t", 0), "/b")
@@ -272,10 +274,10 @@ fn a_log_is_synced_as_often_as_flush_ms_says() {
             ("log.flush.interval.ms", flush_ms),
         ];
         with_node(&settings, async |node| {
-            let partition = node.broker.replicas.topics.partition("t", 0).unwrap();
+            let partition = node.broker().replicas.topics.partition("t", 0).unwrap();
             let mut syncs = 0;
             // Half-way between two rounds.
-            node.env.clock.sleep(Duration::from_millis(500)).await;
+            node.context.env.clock.sleep(Duration::from_millis(500)).await;
             for _ in 0..60 {
                 produce(node, 0, 1).await;
                 pause(node, 1).await;
@@ -296,7 +298,7 @@ fn a_non_positive_interval_does_not_run_its_task_continuously() {
         ("log.flush.scheduler.interval.ms", "0", 5),
     ] {
         with_node(&[(key, value)], async |node| {
-            let intervals = super::settings::housekeeping_intervals(&node.broker.config.load());
+            let intervals = super::settings::housekeeping_intervals(&node.broker().config.load());
             assert_eq!(
                 (intervals.checkpoints.as_secs(), intervals.flush),
                 (checkpoint_seconds, None)

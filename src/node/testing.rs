@@ -77,7 +77,7 @@ impl TestHost {
     }
 }
 
-fn node_options(settings: Settings<'_>, topic: &str) -> NodeOptions {
+pub fn node_options(settings: Settings<'_>, topic: &str) -> NodeOptions {
     let keys = [
         ("listeners", "PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093"),
         ("ottla.http.port", "-1"),
@@ -107,7 +107,7 @@ pub async fn produce(node: &Node, partition: i32, count: usize) {
     }
     let mut batch = BatchBuilder::new(0);
     (0..count).for_each(|_| batch.push(NOW_MS, None, Some(b"value"), &[]));
-    let topic = node.broker.replicas.topics.by_name("t").expect("there");
+    let topic = node.broker().replicas.topics.by_name("t").expect("there");
     let records = batch.build();
     let append = PartitionAppend {
         topic: Ok(topic),
@@ -122,7 +122,7 @@ pub async fn produce(node: &Node, partition: i32, count: usize) {
         internal_topics_allowed: false,
         partitions: vec![append],
     };
-    let outcomes = match node.broker.replicas.writer.produce(params).await {
+    let outcomes = match node.broker().replicas.writer.produce(params).await {
         ProduceResult::Complete(outcomes) => outcomes,
         ProduceResult::Delayed(wait) => wait.wait().await,
     };

@@ -1,13 +1,17 @@
 //! Creates the topics of `--topic` and `OTTLA_TOPICS` during startup.
 
+use std::time::Duration;
+
 use super::error::NodeError;
 use crate::broker::Broker;
 use crate::cli::TopicSpec;
 use crate::config::{BrokerConfig, TopicConfig};
-use crate::controller::{
-    ControllerError, CreateTopicsParams, NewTopic, PlacementError, check_topic_name,
-};
+use crate::controller::{ControllerError, NewTopic, PlacementError, check_topic_name};
 use crate::metadata::Image;
+use crate::protocol::error::ErrorCode;
+
+/// How long the topics wait for a controller, should the active one fail just then.
+const CREATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn topic_error(name: &str, reason: impl ToString) -> NodeError {
     NodeError::Topic { name: name.to_owned(), reason: reason.to_string() }
@@ -41,12 +45,12 @@ pub async fn create(broker: &Broker, topics: Vec<TopicSpec>) -> Result<(), NodeE
     let Some(last) = topics.last() else { return Ok(()) };
     let _reservation =
         broker.reserve_topics(&topics).map_err(|shortage| topic_error(&last.name, shortage))?;
-    for result in
-        broker.controller.submit(CreateTopicsParams { topics, validate_only: false }).await?
-    {
-        match result.result {
-            Ok(_) | Err(ControllerError::TopicExists(_)) => {}
-            Err(error) => return Err(topic_error(&result.name, error)),
+    let deadline = broker.env.clock.deadline_in(CREATION_TIMEOUT);
+    for result in broker.create_topics(&topics, deadline).await {
+        let code = ErrorCode::try_from(result.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        if !matches!(code, ErrorCode::None | ErrorCode::TopicAlreadyExists) {
+            let reason = result.error_message.as_deref().unwrap_or(code.name());
+            return Err(topic_error(&result.name, reason));
         }
     }
     Ok(())

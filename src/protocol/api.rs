@@ -11,8 +11,20 @@ use std::fmt;
 pub enum ListenerScope {
     /// Broker listeners only.
     Broker,
+    /// Controller listeners only.
+    Controller,
     /// Broker and controller listeners.
     Both,
+}
+
+impl ListenerScope {
+    pub const fn has_broker(self) -> bool {
+        !matches!(self, Self::Controller)
+    }
+
+    pub const fn has_controller(self) -> bool {
+        !matches!(self, Self::Broker)
+    }
 }
 
 /// The versions and routing of one supported API.
@@ -24,7 +36,7 @@ pub struct ApiSpec {
     /// The first version with compact lengths and tagged fields, or `i16::MAX` if there is none.
     pub first_flexible_version: i16,
     pub scope: ListenerScope,
-    /// Whether Kafka's brokers forward the request to the controller. A single node ignores this.
+    /// Whether brokers pass the request on to the active controller.
     pub is_forwarded: bool,
 }
 
@@ -105,6 +117,7 @@ macro_rules! api_keys {
     (@flexible never) => { i16::MAX };
     (@flexible $from:literal) => { $from };
     (@scope broker) => { ListenerScope::Broker };
+    (@scope controller) => { ListenerScope::Controller };
     (@scope both) => { ListenerScope::Both };
     (@forwarded local) => { false };
     (@forwarded forwarded) => { true };
@@ -120,7 +133,7 @@ impl fmt::Display for ApiKey {
     }
 }
 
-/// Iterates over the supported APIs in key order.
+/// Iterates over Kafka's supported APIs in key order.
 pub fn supported_apis() -> impl Iterator<Item = &'static ApiSpec> {
     ApiKey::ALL.iter().filter_map(|key| key.spec())
 }
@@ -185,31 +198,31 @@ api_keys! {
     55  DescribeQuorum            0..=2    0      both    forwarded;
     56  AlterPartition;
     57  UpdateFeatures            0..=2    0      both    forwarded;
-    58  Envelope;
-    59  FetchSnapshot;
+    58  Envelope                  0..=0    0      controller local;
+    59  FetchSnapshot             0..=1    0      controller local;
     60  DescribeCluster           0..=2    0      both    local;
     61  DescribeProducers         0..=0    0      broker  local;
-    62  BrokerRegistration;
-    63  BrokerHeartbeat;
-    64  UnregisterBroker;
+    62  BrokerRegistration        0..=4    0      controller local;
+    63  BrokerHeartbeat           0..=2    0      controller local;
+    64  UnregisterBroker          0..=0    0      both    forwarded;
     65  DescribeTransactions      0..=0    0      broker  local;
     66  ListTransactions          0..=2    0      broker  local;
-    67  AllocateProducerIds;
+    67  AllocateProducerIds       0..=0    0      controller local;
     68  ConsumerGroupHeartbeat    0..=1    0      broker  local;
     69  ConsumerGroupDescribe     0..=1    0      broker  local;
-    70  ControllerRegistration;
+    70  ControllerRegistration    0..=0    0      controller local;
     71  GetTelemetrySubscriptions;
     72  PushTelemetry;
-    73  AssignReplicasToDirs;
+    73  AssignReplicasToDirs      0..=0    0      controller local;
     74  ListConfigResources       0..=1    0      broker  local;
     75  DescribeTopicPartitions   0..=0    0      broker  local;
     76  ShareGroupHeartbeat;
     77  ShareGroupDescribe;
     78  ShareFetch;
     79  ShareAcknowledge;
-    80  AddRaftVoter;
-    81  RemoveRaftVoter;
-    82  UpdateRaftVoter;
+    80  AddRaftVoter              0..=1    0      both    forwarded;
+    81  RemoveRaftVoter           0..=0    0      both    forwarded;
+    82  UpdateRaftVoter           0..=0    0      controller local;
     83  InitializeShareGroupState;
     84  ReadShareGroupState;
     85  WriteShareGroupState;
@@ -221,8 +234,8 @@ api_keys! {
     91  AlterShareGroupOffsets;
     92  DeleteShareGroupOffsets;
     93  StreamsGroupTopologyDescriptionUpdate;
-    94  UnregisterController;
-    20000 OttlaQuorum;
+    94  UnregisterController      0..=0    0      both    forwarded;
+    20000 OttlaQuorum             0..=0    0      controller local;
 }
 
 #[cfg(test)]

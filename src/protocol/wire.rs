@@ -103,7 +103,7 @@ pub trait MessageCodec: Sized {
 /// A request body, linked to its API key and response type.
 pub trait WireRequest: Sized {
     const KEY: ApiKey;
-    type Response: WireResponse;
+    type Response: WireResponse + Send;
 
     /// Decodes a body that the guard has accepted. Strings, bytes and records are slices of `body`.
     ///

@@ -13,4 +13,4 @@ mod authorizer;
 mod session;
 
 pub use authorizer::{AclOperation, Authorizer, ClientIdentity, Resource};
-pub use session::Session;
+pub use session::{Principal, Session};

@@ -34,6 +34,8 @@ pub struct Session {
 #[derive(Debug, Clone)]
 enum AuthenticationState {
     Anonymous(Principal),
+    /// A broker vouches for the client whose request it passes on.
+    Forwarded(Principal),
 }
 
 impl Session {
@@ -42,9 +44,19 @@ impl Session {
         Self { state: AuthenticationState::Anonymous(Principal::anonymous()) }
     }
 
+    /// Creates the session of a request that arrived in an Envelope.
+    pub fn forwarded(principal: Principal) -> Self {
+        Self { state: AuthenticationState::Forwarded(principal) }
+    }
+
+    pub fn is_forwarded(&self) -> bool {
+        matches!(self.state, AuthenticationState::Forwarded(_))
+    }
+
     pub fn principal(&self) -> &Principal {
         match &self.state {
-            AuthenticationState::Anonymous(principal) => principal,
+            AuthenticationState::Anonymous(principal)
+            | AuthenticationState::Forwarded(principal) => principal,
         }
     }
 }

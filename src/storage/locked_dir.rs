@@ -114,6 +114,34 @@ impl LockedDir {
         Ok(None)
     }
 
+    /// Creates and locks the directory unless it exists already.
+    ///
+    /// # Errors
+    /// [`DiskError`], or [`LogDirError::InUse`] if another process created it in the meantime.
+    pub fn create(&mut self) -> Result<(), StorageError> {
+        if self.lock.is_none() {
+            self.files.create_dir_all(&self.path).context("create", &self.path)?;
+            self.lock = Some(lock_dir(&self.files, &self.path)?);
+        }
+        Ok(())
+    }
+
+    /// Writes `meta`, which costs two fsyncs, unless the directory has an id already.
+    ///
+    /// # Errors
+    /// The same as [`LockedDir::create`].
+    pub fn format(&mut self, meta: MetaProperties) -> Result<(), StorageError> {
+        self.create()?;
+        if self.summary.directory_id.is_none() {
+            let path = self.path.join(META_PROPERTIES);
+            self.files.write_atomic(&path, meta.encode().as_bytes()).context("write", &path)?;
+            self.summary.cluster_id = Some(meta.cluster_id.clone());
+            self.summary.directory_id = meta.directory_id;
+            self.meta = Some(meta);
+        }
+        Ok(())
+    }
+
     /// Keeps the directory locked without opening it.
     pub fn into_lock(self) -> Option<FileLock> {
         self.lock.map(FileLock::keep_file)

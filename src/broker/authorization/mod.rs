@@ -7,8 +7,8 @@
 //! listings. Handlers have no access to the authorizer, and without an authorizer no rule runs.
 //!
 //! The rules are grouped by subject: `records.rs`, `topics.rs`, `groups.rs`, `offsets.rs`,
-//! `transactions.rs`, `configs.rs` and `cluster.rs`. Their tests need a whole node and are in
-//! `node/authorization_tests/`.
+//! `transactions.rs`, `configs.rs`, `cluster.rs` and `nodes.rs`. Their tests need a whole node and
+//! are in `node/authorization_tests/`.
 //!
 //! Invariants, given an authorizer:
 //!
@@ -22,6 +22,7 @@
 mod cluster;
 mod configs;
 mod groups;
+mod nodes;
 mod offsets;
 mod records;
 mod topics;
@@ -31,7 +32,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::Broker;
+use super::Role;
 use super::convert::AUTHORIZED_OPERATIONS_OMITTED;
 use super::handlers::Call;
 use crate::common::{TopicId, TopicName};
@@ -41,6 +42,7 @@ use crate::protocol::error::ErrorCode;
 use crate::protocol::wire::WireRequest;
 use crate::security::{AclOperation, Authorizer, ClientIdentity, Resource};
 
+pub use nodes::authorize_quorum_message;
 pub use records::authorize_fetch;
 
 /// The authorization rule of one API. A handler's request type must implement it.
@@ -104,7 +106,7 @@ impl<R> Amendment<R> {
 
 /// Checks the permissions of the client that sent one request.
 pub struct AccessContext {
-    broker: Arc<Broker>,
+    role: Arc<dyn Role>,
     authorizer: Arc<dyn Authorizer>,
     client: ClientIdentity,
     /// The API version of the request.
@@ -113,10 +115,10 @@ pub struct AccessContext {
 }
 
 impl AccessContext {
-    pub fn new<R>(broker: &Arc<Broker>, authorizer: &Arc<dyn Authorizer>, call: &Call<R>) -> Self {
+    pub fn new<R>(role: Arc<dyn Role>, authorizer: &Arc<dyn Authorizer>, call: &Call<R>) -> Self {
         let principal = call.session.principal().clone();
         Self {
-            broker: broker.clone(),
+            role,
             authorizer: authorizer.clone(),
             client: ClientIdentity { principal, host: call.peer.ip() },
             version: call.header.version,
@@ -150,7 +152,7 @@ impl AccessContext {
     }
 
     fn resolve_topic_id(&self, id: Uuid) -> Option<TopicName> {
-        self.broker.image().topics().by_id(TopicId(id)).map(|topic| topic.name.clone())
+        self.role.image().topics().by_id(TopicId(id)).map(|topic| topic.name.clone())
     }
 
     /// Clears the bits of denied operations in an `authorized_operations` field (KIP-430). A client

@@ -28,7 +28,7 @@ impl Authorize for MetadataRequest {
             let topics = self.topics.as_deref().unwrap_or_default();
             return AccessDecision::Deny(metadata::invalid_request_response(topics));
         }
-        let image = access.broker.image();
+        let image = access.role.image();
         let denied = take_denied_metadata_topics(self, &image, &access);
         let described = take_uncreatable_topics(self, &image, &access);
         let is_all_denied = !denied.is_empty() && self.topics.as_ref().is_some_and(Vec::is_empty);
@@ -67,8 +67,8 @@ fn take_denied_metadata_topics(
             Some(error(code).with_name(None).with_topic_id(topic.topic_id))
         });
     }
-    let is_creation_enabled = request.allow_auto_topic_creation
-        && access.broker.config.load().topics.auto_create_topics_enable;
+    let is_creation_enabled =
+        request.allow_auto_topic_creation && access.role.config().topics.auto_create_topics_enable;
     let mut creates_topics = false;
     let denied = take_denied(topics, |topic| {
         let name = topic.name.as_ref()?;
@@ -121,7 +121,7 @@ impl Authorize for DescribeTopicPartitionsRequest {
             let to_request =
                 |name: &str| TopicRequest::default().with_name(TopicName(wire_str(name)));
             self.topics =
-                access.broker.image().topics().names().map(|name| to_request(name)).collect();
+                access.role.image().topics().names().map(|name| to_request(name)).collect();
         }
         if let Some(cursor) = &self.cursor {
             self.topics.retain(|topic| topic.name >= cursor.topic_name);
@@ -205,7 +205,7 @@ impl Authorize for DeleteTopicsRequest {
 fn deny_deletion_by_name(name: &TopicName, access: &AccessContext) -> Option<DeletableTopicResult> {
     let code = access.denial(Describe, Topic(name)).or_else(|| {
         let code = access.denial(Delete, Topic(name))?;
-        let exists = access.broker.image().topic(name).is_some();
+        let exists = access.role.image().topic(name).is_some();
         Some(if exists { code } else { ErrorCode::UnknownTopicOrPartition as i16 })
     })?;
     Some(deletion_error(code).with_name(Some(name.clone())))

@@ -45,7 +45,7 @@ impl Authorize for AddPartitionsToTxnRequest {
         if denied.is_empty() {
             return AccessDecision::allow();
         }
-        let image = access.broker.image();
+        let image = access.role.image();
         let results = add_partitions_to_txn::topic_results(topics, |partition| {
             if denied.contains(&*partition.topic) {
                 return ErrorCode::TopicAuthorizationFailed;

@@ -1,40 +1,79 @@
 //! AlterConfigs (key 33): replaces all configs of a resource (KIP-133). Only old clients use it.
 
+use super::incremental_alter_configs::{ResourceOrder, rejections_on_broker};
 use super::{Call, Handler};
-use crate::broker::Broker;
 use crate::broker::convert::wire_str;
-use crate::broker::error_mapping;
+use crate::broker::forwarding::{ForwardedHandler, forward};
+use crate::broker::{Broker, ControllerApis, error_mapping};
 use crate::controller::{AlterConfigResult, NewConfigs, ReplaceConfigsParams};
+use crate::metadata::ConfigResourceType;
+use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::alter_configs_request::AlterConfigsResource;
 use crate::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use crate::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 pub struct Api;
 
-impl Handler for Api {
+impl Handler<ControllerApis> for Api {
     type Request = AlterConfigsRequest;
 
-    async fn handle(broker: &Broker, call: &Call<AlterConfigsRequest>) -> AlterConfigsResponse {
-        let request = &call.request;
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<AlterConfigsRequest>,
+    ) -> AlterConfigsResponse {
         let params = ReplaceConfigsParams {
-            recipient: call.recipient(broker),
-            resources: request.resources.iter().map(to_new_configs).collect(),
-            validate_only: request.validate_only,
+            recipient: call.recipient(controller),
+            resources: call.request.resources.iter().map(to_new_configs).collect(),
+            validate_only: call.request.validate_only,
         };
-        let responses = match broker.call_controller(params, broker.request_timeout_ms()).await {
-            Ok(results) => results.iter().map(resource_response).collect(),
-            Err(error) => {
-                let code = error_mapping::controller_call_code(&error) as i16;
-                let to_error = |resource: &AlterConfigsResource| {
-                    AlterConfigsResourceResponse::default()
-                        .with_error_code(code)
-                        .with_resource_type(resource.resource_type)
-                        .with_resource_name(resource.resource_name.clone())
-                };
-                request.resources.iter().map(to_error).collect()
-            }
+        match controller.submit(params).await {
+            Ok(results) => AlterConfigsResponse::default()
+                .with_responses(results.iter().map(resource_response).collect()),
+            Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
+        }
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(call: &Call<AlterConfigsRequest>, code: ErrorCode) -> AlterConfigsResponse {
+        let responses = call.request.resources.iter().map(|resource| {
+            AlterConfigsResourceResponse::default()
+                .with_error_code(code as i16)
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name.clone())
+        });
+        AlterConfigsResponse::default().with_responses(responses.collect())
+    }
+
+    /// Only this broker knows the static configuration that its dynamic configs must fit.
+    async fn handle_on_broker(
+        broker: &Broker,
+        call: &Call<AlterConfigsRequest>,
+    ) -> AlterConfigsResponse {
+        let resources = &call.request.resources;
+        let own =
+            resources.iter().filter(|it| it.resource_type == ConfigResourceType::Broker as i8);
+        let rejected = rejections_on_broker(own.map(to_new_configs).map(|it| {
+            let result = it.check_on_broker(&broker.image(), &broker.config.load());
+            AlterConfigResult { kind: it.kind, name: it.name, result }
+        }));
+        if rejected.is_empty() {
+            return forward::<Self>(broker, call).await;
+        }
+        let mut rest = call.with_request(call.request.clone());
+        let answered = ResourceOrder::of_results(&rejected);
+        rest.request.resources.retain(|it| !answered.contains(it.resource_type, &it.resource_name));
+        let mut response = match rest.request.resources.is_empty() {
+            true => AlterConfigsResponse::default(),
+            false => forward::<Self>(broker, &rest).await,
         };
-        AlterConfigsResponse::default().with_responses(responses)
+        response.responses.extend(rejected.iter().map(resource_response));
+        let order =
+            ResourceOrder::new(resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
+        response
+            .responses
+            .sort_by_cached_key(|it| order.position(it.resource_type, &it.resource_name));
+        response
     }
 }
 

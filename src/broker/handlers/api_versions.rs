@@ -3,11 +3,11 @@
 //! client expects to reach (KIP-1242).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
+use crate::broker::Role;
 use crate::broker::convert::wire_str;
 use crate::controller::FEATURES;
 use crate::metadata::Image;
-use crate::protocol::api::{self, ApiKey, ListenerScope};
+use crate::protocol::api::{self, ApiKey};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::api_versions::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
@@ -16,18 +16,19 @@ use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 pub struct Api;
 
-impl Handler for Api {
+impl<S: Role> Handler<S> for Api {
     type Request = ApiVersionsRequest;
 
-    async fn handle(broker: &Broker, call: &Call<ApiVersionsRequest>) -> ApiVersionsResponse {
+    async fn handle(role: &S, call: &Call<ApiVersionsRequest>) -> ApiVersionsResponse {
         let request = &call.request;
         let version = call.header.version;
-        if let Some(code) = validation_error(broker, request, version) {
+        if let Some(code) = validation_error(role, request, version) {
             return ApiVersionsResponse { error_code: code as i16, ..Default::default() };
         }
-        let on_controller = call.listener.is_controller;
-        let served = api::supported_apis()
-            .filter(|spec| !on_controller || spec.scope == ListenerScope::Both);
+        let served = api::supported_apis().filter(|spec| match call.listener.is_controller {
+            true => spec.scope.has_controller(),
+            false => spec.scope.has_broker(),
+        });
         let api_keys = served.map(|spec| ApiVersion {
             api_key: spec.key as i16,
             min_version: spec.advertised_min_version(),
@@ -35,7 +36,7 @@ impl Handler for Api {
         });
         let api_keys = api_keys.collect();
         with_features(
-            &broker.image(),
+            &role.image(),
             version,
             ApiVersionsResponse { api_keys, ..Default::default() },
         )
@@ -59,7 +60,7 @@ pub fn unsupported_version_response() -> ApiVersionsResponse {
 }
 
 fn validation_error(
-    broker: &Broker,
+    role: &impl Role,
     request: &ApiVersionsRequest,
     version: i16,
 ) -> Option<ErrorCode> {
@@ -71,8 +72,8 @@ fn validation_error(
     if request.cluster_id.is_some() != (request.node_id >= 0) {
         return Some(ErrorCode::InvalidRequest);
     }
-    let other_cluster = request.cluster_id.as_ref().is_some_and(|id| **id != *broker.cluster_id);
-    let other_node = request.node_id >= 0 && request.node_id != broker.id.0;
+    let other_cluster = request.cluster_id.as_ref().is_some_and(|id| **id != *role.cluster_id());
+    let other_node = request.node_id >= 0 && request.node_id != role.id().0;
     (other_cluster || other_node).then_some(ErrorCode::RebootstrapRequired)
 }
 

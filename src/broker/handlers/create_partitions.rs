@@ -1,59 +1,80 @@
 //! CreatePartitions (key 37): adds partitions to existing topics (KIP-195).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
 use crate::broker::convert::{arc_str, wire_str};
 use crate::broker::duplicates::any_occurs_once;
 use crate::broker::error_mapping;
+use crate::broker::forwarding::{ForwardedHandler, forward};
 use crate::broker::partition_memory::PartitionMemoryError;
+use crate::broker::{Broker, ControllerApis};
 use crate::common::BrokerId;
 use crate::controller::{
     ControllerError, CreatePartitionsParams, CreatePartitionsResult, NewPartitions,
 };
+use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 
 pub struct Api;
 
-impl Handler for Api {
+impl Handler<ControllerApis> for Api {
     type Request = CreatePartitionsRequest;
 
     async fn handle(
-        broker: &Broker,
+        controller: &ControllerApis,
         call: &Call<CreatePartitionsRequest>,
     ) -> CreatePartitionsResponse {
         let request = &call.request;
-        let mut params = CreatePartitionsParams {
+        let params = CreatePartitionsParams {
             topics: request.topics.iter().map(to_params).collect(),
             validate_only: request.validate_only,
         };
-        let reservation = broker.reserve_partitions(&params.topics);
-        let mut over_quota = Vec::new();
-        if let Err(shortage) = &reservation {
-            let grows = |topic: &mut NewPartitions| broker.added_partition_count(topic).is_some();
-            over_quota.extend(params.topics.extract_if(.., grows).map(|topic| {
-                CreatePartitionsTopicResult::default()
-                    .with_name(TopicName(wire_str(&topic.name)))
-                    .with_error_code(PartitionMemoryError::CODE as i16)
-                    .with_error_message(Some(wire_str(&shortage.to_string())))
-            }));
-        }
         let has_work = any_occurs_once(params.topics.iter().map(|topic| &topic.name));
-        let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
-        let results = match broker.call_controller(params, timeout_ms).await {
-            Ok(results) => results.iter().map(topic_result).chain(over_quota).collect(),
-            Err(error) => {
-                let code = error_mapping::controller_call_code(&error) as i16;
-                let to_error = |topic: &CreatePartitionsTopic| {
-                    let name = topic.name.clone();
-                    CreatePartitionsTopicResult::default().with_name(name).with_error_code(code)
-                };
-                request.topics.iter().map(to_error).collect()
-            }
-        };
-        CreatePartitionsResponse::default().with_results(results)
+        match controller.submit_within(params, has_work.then_some(request.timeout_ms)).await {
+            Ok(results) => CreatePartitionsResponse::default()
+                .with_results(results.iter().map(topic_result).collect()),
+            Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
+        }
     }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(
+        call: &Call<CreatePartitionsRequest>,
+        code: ErrorCode,
+    ) -> CreatePartitionsResponse {
+        let results = call.request.topics.iter().map(|topic| topic_error(topic, code));
+        CreatePartitionsResponse::default().with_results(results.collect())
+    }
+
+    async fn handle_on_broker(
+        broker: &Broker,
+        call: &Call<CreatePartitionsRequest>,
+    ) -> CreatePartitionsResponse {
+        let topics: Vec<_> = call.request.topics.iter().map(to_params).collect();
+        let reservation = broker.reserve_partitions(&topics);
+        drop(topics);
+        let Err(shortage) = &reservation else { return forward::<Self>(broker, call).await };
+        let mut rest = call.with_request(call.request.clone());
+        let grows = |topic: &mut CreatePartitionsTopic| {
+            broker.added_partition_count(&to_params(topic)).is_some()
+        };
+        let over_quota = rest.request.topics.extract_if(.., grows).map(|topic| {
+            topic_error(&topic, PartitionMemoryError::CODE)
+                .with_error_message(Some(wire_str(&shortage.to_string())))
+        });
+        let over_quota: Vec<_> = over_quota.collect();
+        let mut response = forward::<Self>(broker, &rest).await;
+        response.results.extend(over_quota);
+        response
+    }
+}
+
+fn topic_error(topic: &CreatePartitionsTopic, code: ErrorCode) -> CreatePartitionsTopicResult {
+    CreatePartitionsTopicResult::default()
+        .with_name(topic.name.clone())
+        .with_error_code(code as i16)
 }
 
 fn to_params(topic: &CreatePartitionsTopic) -> NewPartitions {

@@ -2,17 +2,18 @@
 //! the topic's configs (KIP-525), v7 its id (KIP-516).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
 use crate::broker::convert::{arc_str, wire_str};
 use crate::broker::duplicates::any_occurs_once;
 use crate::broker::error_mapping;
+use crate::broker::forwarding::{ForwardedHandler, forward};
 use crate::broker::partition_memory::PartitionMemoryError;
+use crate::broker::{Broker, ControllerApis};
 use crate::common;
 use crate::config::ConfigEntry;
 use crate::controller::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
 use crate::metadata::METADATA_TOPIC;
 use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::create_topics_request::CreatableTopic;
+use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use crate::protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult,
 };
@@ -20,47 +21,69 @@ use crate::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, Topic
 
 pub struct Api;
 
-impl Handler for Api {
+impl Handler<ControllerApis> for Api {
     type Request = CreateTopicsRequest;
 
-    async fn handle(broker: &Broker, call: &Call<CreateTopicsRequest>) -> CreateTopicsResponse {
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<CreateTopicsRequest>,
+    ) -> CreateTopicsResponse {
         let request = &call.request;
-        let mut params = CreateTopicsParams {
+        let params = CreateTopicsParams {
             topics: request.topics.iter().map(to_new_topic).collect(),
             validate_only: request.validate_only,
         };
-        let reservation = broker.reserve_topics(&params.topics);
-        let mut over_quota = Vec::new();
-        if let Err(shortage) = &reservation {
-            // Existing topics must still get TOPIC_ALREADY_EXISTS: applications create their topics
-            // on every startup.
-            for topic in
-                params.topics.extract_if(.., |topic| broker.new_partition_count(topic).is_some())
-            {
-                let name = TopicName(wire_str(&topic.name));
-                over_quota.push(topic_error(
-                    name,
-                    PartitionMemoryError::CODE,
-                    Some(shortage.to_string()),
-                ));
-            }
-        }
         let names = params.topics.iter().map(|topic| &*topic.name);
         let has_work = any_occurs_once(names.filter(|name| *name != METADATA_TOPIC));
-        let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
-        let topics = match broker.call_controller(params, timeout_ms).await {
-            Ok(results) => results.into_iter().map(topic_result).chain(over_quota).collect(),
-            Err(error) => {
-                let code = error_mapping::controller_call_code(&error);
-                request
-                    .topics
-                    .iter()
-                    .map(|topic| topic_error(topic.name.clone(), code, None))
-                    .collect()
-            }
-        };
-        CreateTopicsResponse::default().with_topics(topics)
+        match controller.submit_within(params, has_work.then_some(request.timeout_ms)).await {
+            Ok(results) => CreateTopicsResponse::default()
+                .with_topics(results.into_iter().map(topic_result).collect()),
+            Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
+        }
     }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(call: &Call<CreateTopicsRequest>, code: ErrorCode) -> CreateTopicsResponse {
+        let topics = call.request.topics.iter();
+        let topics = topics.map(|topic| topic_error(topic.name.clone(), code, None));
+        CreateTopicsResponse::default().with_topics(topics.collect())
+    }
+
+    async fn handle_on_broker(
+        broker: &Broker,
+        call: &Call<CreateTopicsRequest>,
+    ) -> CreateTopicsResponse {
+        let topics: Vec<_> = call.request.topics.iter().map(to_new_topic).collect();
+        let reservation = broker.reserve_topics(&topics);
+        drop(topics);
+        let Err(shortage) = &reservation else { return forward::<Self>(broker, call).await };
+        // Existing topics must still get TOPIC_ALREADY_EXISTS: applications create their topics on
+        // every startup.
+        let mut rest = call.with_request(call.request.clone());
+        let is_new =
+            |topic: &mut CreatableTopic| broker.new_partition_count(&to_new_topic(topic)).is_some();
+        let over_quota = rest.request.topics.extract_if(.., is_new).map(|topic| {
+            topic_error(topic.name, PartitionMemoryError::CODE, Some(shortage.to_string()))
+        });
+        let over_quota: Vec<_> = over_quota.collect();
+        let mut response = forward::<Self>(broker, &rest).await;
+        response.topics.extend(over_quota);
+        response
+    }
+}
+
+/// The inverse of [`to_new_topic`], for a topic that the controller places.
+pub fn to_creatable_topic(topic: &NewTopic) -> CreatableTopic {
+    let configs = topic.configs.iter().map(|(name, value)| {
+        let config = CreatableTopicConfig::default().with_name(wire_str(name));
+        config.with_value(value.as_deref().map(wire_str))
+    });
+    CreatableTopic::default()
+        .with_name(TopicName(wire_str(&topic.name)))
+        .with_num_partitions(topic.partitions)
+        .with_replication_factor(topic.replication_factor)
+        .with_configs(configs.collect())
 }
 
 fn to_new_topic(topic: &CreatableTopic) -> NewTopic {

@@ -10,7 +10,6 @@ use crate::protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
-use crate::replica::{ReplicaError, RetriableReplicaError};
 
 /// The low watermark that Kafka reports with an error.
 const NO_LOW_WATERMARK: i64 = -1;
@@ -59,11 +58,7 @@ fn delete_records(
     if metadata::is_internal_topic(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    let partition = broker
-        .replicas
-        .topics
-        .partition(topic, partition)
-        .ok_or(RetriableReplicaError::UnknownPartition.into());
+    let partition = broker.replica(topic, partition);
     let deleted = partition.and_then(|partition| partition.delete_records(before));
-    deleted.map_err(|error: ReplicaError| error_mapping::replica_code(&error))
+    deleted.map_err(|error| error_mapping::replica_code(&error))
 }

@@ -2,10 +2,11 @@
 //! message.
 
 use super::{Call, Handler};
-use crate::broker::Broker;
+use crate::broker::ControllerApis;
 use crate::broker::convert::{arc_str, wire_str};
 use crate::broker::duplicates::any_occurs_once;
 use crate::broker::error_mapping;
+use crate::broker::forwarding::ForwardedHandler;
 use crate::common::TopicId;
 use crate::controller::{ControllerError, DeleteTopicResult, DeleteTopicsParams, TopicReference};
 use crate::protocol::error::ErrorCode;
@@ -14,31 +15,39 @@ use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, Topic
 
 pub struct Api;
 
-impl Handler for Api {
+impl Handler<ControllerApis> for Api {
     type Request = DeleteTopicsRequest;
 
-    async fn handle(broker: &Broker, call: &Call<DeleteTopicsRequest>) -> DeleteTopicsResponse {
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<DeleteTopicsRequest>,
+    ) -> DeleteTopicsResponse {
         let request = &call.request;
         let version = call.header.version;
         let topics = topic_references(request, version);
-        let params = DeleteTopicsParams { topics: topics.clone() };
-        let has_work = broker.config.load().topics.delete_topic_enable
+        let has_work = controller.config.load().topics.delete_topic_enable
             && any_occurs_once(topics.iter().filter(|topic| topic.is_well_formed()));
-        let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
-        let responses = match broker.call_controller(params, timeout_ms).await {
-            Ok(results) => results.iter().map(|result| topic_result(result, version)).collect(),
-            Err(error) => {
-                let code = error_mapping::controller_call_code(&error) as i16;
-                let to_error = |topic: &TopicReference| {
-                    DeletableTopicResult::default()
-                        .with_name(topic.name.as_deref().map(|name| TopicName(wire_str(name))))
-                        .with_topic_id(topic.id.0)
-                        .with_error_code(code)
-                };
-                topics.iter().map(to_error).collect()
+        let params = DeleteTopicsParams { topics };
+        match controller.submit_within(params, has_work.then_some(request.timeout_ms)).await {
+            Ok(results) => {
+                let responses = results.iter().map(|result| topic_result(result, version));
+                DeleteTopicsResponse::default().with_responses(responses.collect())
             }
-        };
-        DeleteTopicsResponse::default().with_responses(responses)
+            Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
+        }
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(call: &Call<DeleteTopicsRequest>, code: ErrorCode) -> DeleteTopicsResponse {
+        let topics = topic_references(&call.request, call.header.version);
+        let responses = topics.iter().map(|topic| {
+            DeletableTopicResult::default()
+                .with_name(topic.name.as_deref().map(|name| TopicName(wire_str(name))))
+                .with_topic_id(topic.id.0)
+                .with_error_code(code as i16)
+        });
+        DeleteTopicsResponse::default().with_responses(responses.collect())
     }
 }
 

@@ -1,14 +1,17 @@
 //! DescribeCluster (key 60): returns the cluster id and the brokers. v1 can list the controllers,
 //! on a controller listener only (KIP-919); v2 can include fenced brokers (KIP-1073).
 
+use std::collections::BTreeMap;
+
 use super::{Call, Handler};
-use crate::broker::Broker;
 use crate::broker::convert::{
     CLUSTER_OPERATIONS, authorized_operations, optional_wire_str, wire_str,
 };
+use crate::broker::{Broker, ControllerApis, Role, voters};
 use crate::common;
 use crate::controller::METADATA_FEATURE;
 use crate::metadata::Endpoint;
+use crate::net::ListenerInfo;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use crate::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
@@ -27,38 +30,12 @@ impl Handler for Api {
         broker: &Broker,
         call: &Call<DescribeClusterRequest>,
     ) -> DescribeClusterResponse {
-        let request = &call.request;
-        let version = call.header.version;
-        let listener_type = if call.listener.is_controller { CONTROLLERS } else { BROKERS };
+        let response = match response_without_nodes(broker, call, BROKERS) {
+            Ok(response) => response,
+            Err((code, message)) => return error_response(code, &message),
+        };
+        let Call { request, listener, .. } = call;
         let image = broker.image();
-        if listener_type == CONTROLLERS
-            && image.feature_level(METADATA_FEATURE) < CONTROLLER_REGISTRATION_VERSION
-        {
-            let message = "Direct-to-controller communication is not supported with the current \
-                           MetadataVersion.";
-            return error_response(ErrorCode::UnsupportedVersion, message);
-        }
-        if let Some((code, message)) =
-            endpoint_type_error(listener_type, request.endpoint_type, version)
-        {
-            return error_response(code, &message);
-        }
-        let requested = request.include_cluster_authorized_operations;
-        let response = DescribeClusterResponse::default()
-            .with_endpoint_type(listener_type)
-            .with_cluster_id(wire_str(&broker.cluster_id))
-            .with_cluster_authorized_operations(authorized_operations(
-                requested,
-                CLUSTER_OPERATIONS,
-            ));
-        let listener = &call.listener;
-        if listener_type == CONTROLLERS {
-            let endpoint = broker.endpoint_for(listener, broker.id, &broker.controller_endpoints);
-            let node = endpoint.map(|endpoint| described_node(broker.id, &endpoint));
-            return response
-                .with_controller_id(BrokerId(broker.id.0))
-                .with_brokers(node.into_iter().collect());
-        }
         let nodes =
             image.brokers().filter(|node| request.include_fenced_brokers || !node.is_fenced);
         let brokers = nodes.filter_map(|node| {
@@ -74,6 +51,66 @@ impl Handler for Api {
             .with_controller_id(BrokerId(broker.random_alive_broker_id(&image)))
             .with_brokers(brokers.collect())
     }
+}
+
+impl Handler<ControllerApis> for Api {
+    type Request = DescribeClusterRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<DescribeClusterRequest>,
+    ) -> DescribeClusterResponse {
+        if controller.image().feature_level(METADATA_FEATURE) < CONTROLLER_REGISTRATION_VERSION {
+            let message = "Direct-to-controller communication is not supported with the current \
+                           MetadataVersion.";
+            return error_response(ErrorCode::UnsupportedVersion, message);
+        }
+        let response = match response_without_nodes(controller, call, CONTROLLERS) {
+            Ok(response) => response,
+            Err((code, message)) => return error_response(code, &message),
+        };
+        let nodes = controller_endpoints(controller, &call.listener);
+        let leader = controller.quorum.leader().borrow().node_id;
+        let leader = leader.filter(|id| nodes.contains_key(&common::BrokerId(*id)));
+        let nodes = nodes.iter().map(|(id, endpoint)| described_node(*id, endpoint));
+        response.with_controller_id(BrokerId(leader.unwrap_or(-1))).with_brokers(nodes.collect())
+    }
+}
+
+/// Where a client of `listener` reaches each controller. A voter that has not registered yet is
+/// listed with its address in the quorum.
+fn controller_endpoints(
+    controller: &ControllerApis,
+    listener: &ListenerInfo,
+) -> BTreeMap<common::BrokerId, Endpoint> {
+    let mut nodes = BTreeMap::new();
+    let mut add = |id, endpoints: &[Endpoint]| {
+        nodes.extend(controller.endpoint_for(listener, id, endpoints).map(|it| (id, it)));
+    };
+    for voter in controller.quorum.describe().voters {
+        add(common::BrokerId(voter.key.node_id), &voters::endpoints(controller, &voter));
+    }
+    controller.image().controllers().for_each(|node| add(node.id, &node.endpoints));
+    add(controller.id, &controller.endpoints);
+    nodes
+}
+
+/// The fields that both roles fill in alike.
+fn response_without_nodes(
+    role: &impl Role,
+    call: &Call<DescribeClusterRequest>,
+    listener_type: i8,
+) -> Result<DescribeClusterResponse, (ErrorCode, String)> {
+    let Call { request, header, .. } = call;
+    if let Some(error) = endpoint_type_error(listener_type, request.endpoint_type, header.version) {
+        return Err(error);
+    }
+    let operations =
+        authorized_operations(request.include_cluster_authorized_operations, CLUSTER_OPERATIONS);
+    Ok(DescribeClusterResponse::default()
+        .with_endpoint_type(listener_type)
+        .with_cluster_id(wire_str(role.cluster_id()))
+        .with_cluster_authorized_operations(operations))
 }
 
 /// The error for a request that expects another endpoint type than this listener's. v0 has neither

@@ -3,7 +3,7 @@
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::convert::wire_str;
-use crate::broker::{Broker, loggers};
+use crate::broker::{Role, loggers};
 use crate::config::{self, ConfigEntry};
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs};
 use crate::protocol::StrBytes;
@@ -25,7 +25,7 @@ pub struct Api;
 
 type CodeAndMessage = (ErrorCode, String);
 
-impl Handler for Api {
+impl<S: Role> Handler<S> for Api {
     type Request = StreamedDescribeConfigsRequest;
 
     fn repeat_limited_items(
@@ -38,7 +38,7 @@ impl Handler for Api {
     }
 
     async fn handle(
-        broker: &Broker,
+        role: &S,
         call: &Call<StreamedDescribeConfigsRequest>,
     ) -> StreamedDescribeConfigsResponse {
         let StreamedDescribeConfigsRequest(request) = &call.request;
@@ -46,7 +46,7 @@ impl Handler for Api {
             let result = DescribeConfigsResult::default()
                 .with_resource_type(resource.resource_type)
                 .with_resource_name(resource.resource_name.clone());
-            match describe_resource(broker, resource, request) {
+            match describe_resource(role, resource, request) {
                 Ok(configs) => result.with_configs(configs),
                 Err((code, message)) => {
                     result.with_error_code(code as i16).with_error_message(Some(wire_str(&message)))
@@ -58,7 +58,7 @@ impl Handler for Api {
 }
 
 fn describe_resource(
-    broker: &Broker,
+    role: &dyn Role,
     resource: &DescribeConfigsResource,
     request: &DescribeConfigsRequest,
 ) -> Result<Vec<DescribeConfigsResourceResult>, CodeAndMessage> {
@@ -68,26 +68,25 @@ fn describe_resource(
         entries.iter().map(|entry| config_entry(entry, request)).collect()
     };
     match ConfigResourceType::from_number(resource.resource_type) {
-        Some(ConfigResourceType::Topic) => describe_topic(broker, name, &keys).map(to_entries),
-        Some(ConfigResourceType::Broker) => describe_broker(broker, name, &keys).map(to_entries),
+        Some(ConfigResourceType::Topic) => describe_topic(role, name, &keys).map(to_entries),
+        Some(ConfigResourceType::Broker) => describe_broker(role, name, &keys).map(to_entries),
         Some(ConfigResourceType::BrokerLogger) if name.is_empty() => {
             Err((ErrorCode::InvalidRequest, "Broker id must not be empty".to_owned()))
         }
         Some(ConfigResourceType::BrokerLogger) => {
-            check_broker_id(broker, name, "").map(|()| loggers::describe(global(), &keys))
+            check_broker_id(role, name, "").map(|()| loggers::describe(global(), &keys))
         }
         Some(ConfigResourceType::ClientMetrics) if name.is_empty() => {
             let message = "Client metrics subscription name must not be empty";
             Err((ErrorCode::InvalidRequest, message.to_owned()))
         }
-        Some(ConfigResourceType::ClientMetrics) => Ok(describe_client_metrics(broker, name, &keys)),
+        Some(ConfigResourceType::ClientMetrics) => Ok(describe_client_metrics(role, name, &keys)),
         Some(ConfigResourceType::Group) if name.is_empty() => {
             Err((ErrorCode::InvalidRequest, "Group name must not be empty".to_owned()))
         }
         Some(ConfigResourceType::Group) => {
-            let overrides = broker.image().configs(&ConfigResource::group(name)).map(to_values);
-            let entries =
-                broker.config.load().describe_group(&overrides.unwrap_or_default(), &keys);
+            let overrides = role.image().configs(&ConfigResource::group(name)).map(to_values);
+            let entries = role.config().describe_group(&overrides.unwrap_or_default(), &keys);
             Ok(to_entries(entries))
         }
         None => {
@@ -100,45 +99,45 @@ fn describe_resource(
 }
 
 fn describe_topic(
-    broker: &Broker,
+    role: &dyn Role,
     name: &str,
     keys: &[&str],
 ) -> Result<Vec<ConfigEntry>, CodeAndMessage> {
     if let Err(error) = crate::controller::check_topic_name(name) {
         return Err((ErrorCode::InvalidTopicException, error.to_string()));
     }
-    let image = broker.image();
+    let image = role.image();
     if image.topic(name).is_none() {
         return Err((ErrorCode::UnknownTopicOrPartition, String::new()));
     }
     let overrides = image.topic_configs(name).map(to_values).unwrap_or_default();
-    Ok(broker.config.load().describe_topic(&overrides, keys))
+    Ok(role.config().describe_topic(&overrides, keys))
 }
 
 fn describe_broker(
-    broker: &Broker,
+    role: &dyn Role,
     name: &str,
     keys: &[&str],
 ) -> Result<Vec<ConfigEntry>, CodeAndMessage> {
     if name.is_empty() {
-        let image = broker.image();
+        let image = role.image();
         let cluster =
             image.configs(&ConfigResource::all_brokers()).map(to_values).unwrap_or_default();
         return Ok(config::describe_cluster_default(&cluster, keys));
     }
-    check_broker_id(broker, name, " or empty string,")?;
-    Ok(broker.config.load().describe_broker(keys))
+    check_broker_id(role, name, " or empty string,")?;
+    Ok(role.config().describe_broker(keys))
 }
 
-/// Checks that `name` is this broker's id. `alternative` is the part of Kafka's error message that
+/// Checks that `name` is this node's id. `alternative` is the part of Kafka's error message that
 /// names other accepted values.
-fn check_broker_id(broker: &Broker, name: &str, alternative: &str) -> Result<(), CodeAndMessage> {
+fn check_broker_id(role: &dyn Role, name: &str, alternative: &str) -> Result<(), CodeAndMessage> {
     let invalid = |message: String| (ErrorCode::InvalidRequest, message);
     let id: i32 = name
         .parse()
         .map_err(|_| invalid(format!("Broker id must be an integer, but it is: {name}")))?;
-    if id != broker.id.0 {
-        let expected = broker.id;
+    if id != role.id().0 {
+        let expected = role.id();
         return Err(invalid(format!(
             "Unexpected broker id, expected {expected}{alternative} but received {name}"
         )));
@@ -148,11 +147,11 @@ fn check_broker_id(broker: &Broker, name: &str, alternative: &str) -> Result<(),
 
 /// Lists only the configs that are set, because there is no table of subscription keys.
 fn describe_client_metrics(
-    broker: &Broker,
+    role: &dyn Role,
     name: &str,
     keys: &[&str],
 ) -> Vec<DescribeConfigsResourceResult> {
-    let image = broker.image();
+    let image = role.image();
     let resource = ConfigResource { kind: ConfigResourceType::ClientMetrics, name: name.into() };
     let configs = image.configs(&resource).map(to_values);
     let configs = configs.unwrap_or_default();

@@ -12,7 +12,6 @@ use crate::protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
 };
 use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
-use crate::replica::RetriableReplicaError;
 use crate::storage::ProducerEntry;
 
 pub struct Api;
@@ -68,8 +67,7 @@ fn describe_partition(
     topic: &str,
     response: PartitionResponse,
 ) -> PartitionResponse {
-    let partition = broker.replicas.topics.partition(topic, response.partition_index);
-    let partition = partition.ok_or(RetriableReplicaError::UnknownPartition.into());
+    let partition = broker.replica(topic, response.partition_index);
     match partition.and_then(|partition| partition.active_producers()) {
         Ok(active) => {
             let states = active.into_iter().map(|(id, producer)| producer_state(id.0, &producer));

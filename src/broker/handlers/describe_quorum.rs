@@ -1,42 +1,64 @@
-//! DescribeQuorum (key 55): describes the metadata log's leader and the progress of its voters
-//! (KIP-595). v1 adds their fetch timestamps (KIP-836), v2 their endpoints (KIP-853).
+//! DescribeQuorum (key 55): describes the metadata log's leader and the progress of its voters and
+//! observers (KIP-595). v1 adds their fetch timestamps (KIP-836), v2 their directory ids and
+//! endpoints (KIP-853).
+
+use uuid::Uuid;
 
 use super::{Call, Handler};
-use crate::broker::Broker;
 use crate::broker::convert::wire_str;
-use crate::broker::error_mapping;
+use crate::broker::forwarding::ForwardedHandler;
+use crate::broker::{ControllerApis, error_mapping, voters};
+use crate::common::{NO_OFFSET, Offset};
 use crate::controller::ControllerError;
 use crate::metadata::METADATA_TOPIC;
+use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::describe_quorum_request::TopicData as RequestedTopic;
 use crate::protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
 use crate::protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
+use crate::quorum::{QuorumDescription, ReplicaDescription};
 
 pub struct Api;
 
-impl Handler for Api {
+impl Handler<ControllerApis> for Api {
     type Request = DescribeQuorumRequest;
 
-    async fn handle(broker: &Broker, call: &Call<DescribeQuorumRequest>) -> DescribeQuorumResponse {
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<DescribeQuorumRequest>,
+    ) -> DescribeQuorumResponse {
         let topics = &call.request.topics;
-        let is_metadata_log = is_metadata_partition_only(topics);
+        let version = call.header.version;
+        let quorum = is_metadata_partition_only(topics).then(|| controller.quorum.describe());
         let described = topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter();
-            let partitions = partitions.map(|partition| match is_metadata_log {
-                true => describe_metadata_partition(broker),
-                false => unknown_partition(partition.partition_index),
+            let partitions = topic.partitions.iter().map(|partition| match &quorum {
+                Some(quorum) if quorum.is_leader => describe_log(controller, quorum, version),
+                Some(_) => not_leader(),
+                None => unknown_partition(partition.partition_index),
             });
             TopicData::default()
                 .with_topic_name(topic.topic_name.clone())
                 .with_partitions(partitions.collect())
         });
         let response = DescribeQuorumResponse::default().with_topics(described.collect());
-        if call.header.version < 2 {
+        if version < 2 {
             return without_error_messages(response);
         }
-        let nodes = if is_metadata_log { vec![local_node(broker)] } else { Vec::new() };
-        response.with_error_message(Some(wire_str(""))).with_nodes(nodes)
+        let voters = quorum.iter().filter(|quorum| quorum.is_leader).flat_map(|it| &it.voters);
+        let nodes = voters.map(|voter| voter_node(controller, voter));
+        response.with_error_message(Some(wire_str(""))).with_nodes(nodes.collect())
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(_: &Call<DescribeQuorumRequest>, code: ErrorCode) -> DescribeQuorumResponse {
+        DescribeQuorumResponse::default().with_error_code(code as i16).with_error_message(None)
+    }
+
+    /// A broker that lags behind must still be able to report that.
+    fn metadata_offset(_: &ControllerApis) -> Offset {
+        NO_OFFSET
     }
 }
 
@@ -64,28 +86,55 @@ fn without_error_messages(mut response: DescribeQuorumResponse) -> DescribeQuoru
     response
 }
 
-/// This node is the only voter, and its broker role is not listed as a separate observer.
-fn describe_metadata_partition(broker: &Broker) -> PartitionData {
-    let now_ms = broker.env.clock.wall_ms();
-    let voter = ReplicaState::default()
-        .with_replica_id(BrokerId(broker.id.0))
-        .with_log_end_offset(broker.quorum.end_offset())
-        .with_last_fetch_timestamp(now_ms)
-        .with_last_caught_up_timestamp(now_ms);
+fn not_leader() -> PartitionData {
+    let message = "For requests intended only for the leader, this error indicates that the broker \
+                   is not the current leader. For requests intended for any replica, this error \
+                   indicates that the broker is not a replica of the topic partition.";
     PartitionData::default()
-        .with_error_message(Some(wire_str("")))
-        .with_leader_id(BrokerId(broker.id.0))
-        .with_leader_epoch(broker.quorum.leadership().borrow().epoch)
-        .with_high_watermark(*broker.quorum.committed().borrow())
-        .with_current_voters(vec![voter])
+        .with_error_code(ErrorCode::NotLeaderOrFollower as i16)
+        .with_error_message(Some(wire_str(message)))
 }
 
-fn local_node(broker: &Broker) -> Node {
-    let listeners = broker.controller_endpoints.iter().map(|endpoint| {
+/// The broker of a combined node is not listed as a separate observer.
+fn describe_log(
+    controller: &ControllerApis,
+    quorum: &QuorumDescription,
+    version: i16,
+) -> PartitionData {
+    let has_directory_ids = version >= 2 && !is_single_node(controller, quorum);
+    let replica_state = |replica: &ReplicaDescription| {
+        let directory_id = if has_directory_ids { replica.key.directory_id } else { Uuid::nil() };
+        ReplicaState::default()
+            .with_replica_id(BrokerId(replica.key.node_id))
+            .with_replica_directory_id(directory_id)
+            .with_log_end_offset(replica.end_offset)
+            .with_last_fetch_timestamp(replica.last_fetch_ms)
+            .with_last_caught_up_timestamp(replica.last_caught_up_ms)
+    };
+    PartitionData::default()
+        .with_error_message(Some(wire_str("")))
+        .with_leader_id(BrokerId(controller.id.0))
+        .with_leader_epoch(quorum.epoch)
+        .with_high_watermark(quorum.high_watermark)
+        .with_current_voters(quorum.voters.iter().map(replica_state).collect())
+        .with_observers(quorum.observers.iter().map(replica_state).collect())
+}
+
+/// A node on its own answers like Kafka's with a static voter, which has no directory id. Otherwise
+/// the ids are shown, because RemoveRaftVoter needs them.
+fn is_single_node(controller: &ControllerApis, quorum: &QuorumDescription) -> bool {
+    let config = controller.config.load();
+    quorum.voters.len() + quorum.observers.len() == 1
+        && config.node.has_broker_role()
+        && config.node.controller_quorum_bootstrap_servers.is_empty()
+}
+
+fn voter_node(controller: &ControllerApis, voter: &ReplicaDescription) -> Node {
+    let listeners = voters::endpoints(controller, voter).into_iter().map(|endpoint| {
         Listener::default()
             .with_name(wire_str(&endpoint.name))
             .with_host(wire_str(&endpoint.host))
             .with_port(endpoint.port)
     });
-    Node::default().with_node_id(BrokerId(broker.id.0)).with_listeners(listeners.collect())
+    Node::default().with_node_id(BrokerId(voter.key.node_id)).with_listeners(listeners.collect())
 }

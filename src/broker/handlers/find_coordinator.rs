@@ -2,9 +2,9 @@
 //! batches keys (KIP-699); v6 adds share groups (KIP-932).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
 use crate::broker::auto_create;
 use crate::broker::convert::wire_str;
+use crate::broker::{Broker, Role};
 use crate::common::BrokerId;
 use crate::metadata::{GROUP_TOPIC, TXN_TOPIC};
 use crate::protocol::StrBytes;
@@ -36,13 +36,18 @@ impl Handler for Api {
     ) -> FindCoordinatorResponse {
         let request = &call.request;
         let version = call.header.version;
+        if let Some(topic) = internal_topic(request.key_type)
+            && (version < FIRST_BATCHED_VERSION || !request.coordinator_keys.is_empty())
+        {
+            auto_create::ensure_internal_topic(broker, topic).await;
+        }
         if version < FIRST_BATCHED_VERSION {
-            let result = find_coordinator(broker, call, &request.key).await;
+            let result = find_coordinator(broker, call, &request.key);
             return single_key_response(result, version);
         }
         let mut coordinators = Vec::with_capacity(request.coordinator_keys.len());
         for key in &request.coordinator_keys {
-            let result = find_coordinator(broker, call, key).await;
+            let result = find_coordinator(broker, call, key);
             // Kafka sends an error message only for an unknown key type.
             let is_known_type =
                 matches!(request.key_type, KEY_TYPE_GROUP | KEY_TYPE_TRANSACTION | KEY_TYPE_SHARE);
@@ -52,17 +57,21 @@ impl Handler for Api {
     }
 }
 
-async fn find_coordinator(
+/// The topic whose leaders are the coordinators for `key_type`.
+fn internal_topic(key_type: i8) -> Option<&'static str> {
+    match key_type {
+        KEY_TYPE_GROUP => Some(GROUP_TOPIC),
+        KEY_TYPE_TRANSACTION => Some(TXN_TOPIC),
+        _ => None,
+    }
+}
+
+fn find_coordinator(
     broker: &Broker,
     call: &Call<FindCoordinatorRequest>,
     key: &str,
 ) -> Result<CoordinatorEndpoint, ErrorCode> {
-    let name = match call.request.key_type {
-        KEY_TYPE_GROUP => GROUP_TOPIC,
-        KEY_TYPE_TRANSACTION => TXN_TOPIC,
-        _ => return Err(ErrorCode::InvalidRequest),
-    };
-    auto_create::ensure_internal_topic(broker, name).await;
+    let name = internal_topic(call.request.key_type).ok_or(ErrorCode::InvalidRequest)?;
     let image = broker.image();
     let partition = match call.request.key_type {
         KEY_TYPE_TRANSACTION => broker.txns.coordinator_partition(key),

@@ -4,8 +4,12 @@ use std::collections::BTreeMap;
 
 use super::{Call, Handler};
 use crate::broker::convert::wire_str;
-use crate::broker::{Broker, error_mapping, loggers};
-use crate::controller::{AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits};
+use crate::broker::forwarding::{ForwardedHandler, forward};
+use crate::broker::{Broker, ControllerApis, error_mapping, loggers};
+use crate::common::BrokerId;
+use crate::controller::{
+    AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, InvalidRequestError,
+};
 use crate::metadata::ConfigResourceType;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
@@ -13,70 +17,150 @@ use crate::protocol::messages::incremental_alter_configs_response::AlterConfigsR
 use crate::protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use crate::telemetry::loggers::global;
 
+const LOGGER: i8 = ConfigResourceType::BrokerLogger as i8;
+
 pub struct Api;
 
-impl Handler for Api {
+impl Handler<ControllerApis> for Api {
     type Request = IncrementalAlterConfigsRequest;
 
     async fn handle(
+        controller: &ControllerApis,
+        call: &Call<IncrementalAlterConfigsRequest>,
+    ) -> IncrementalAlterConfigsResponse {
+        let request = &call.request;
+        if request.resources.iter().any(has_unknown_operation) {
+            return Self::error_response(call, ErrorCode::UnknownServerError);
+        }
+        let stored = request.resources.iter().filter(|it| it.resource_type != LOGGER);
+        let params = AlterConfigsParams {
+            recipient: call.recipient(controller),
+            resources: stored.map(to_config_edits).collect(),
+            validate_only: request.validate_only,
+        };
+        let mut results = Vec::new();
+        if !params.resources.is_empty() {
+            match controller.submit(params).await {
+                Ok(stored_results) => results = stored_results,
+                Err(error) => {
+                    return Self::error_response(call, error_mapping::controller_call_code(&error));
+                }
+            }
+        }
+        results.extend(alter_loggers(controller.id, request));
+        in_request_order(request, results.iter().map(resource_response).collect())
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(
+        call: &Call<IncrementalAlterConfigsRequest>,
+        code: ErrorCode,
+    ) -> IncrementalAlterConfigsResponse {
+        let responses = call.request.resources.iter().map(|resource| {
+            AlterConfigsResourceResponse::default()
+                .with_error_code(code as i16)
+                .with_error_message(None)
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name.clone())
+        });
+        IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
+    }
+
+    /// Only this broker has its loggers, and knows the static configuration that its dynamic
+    /// configs must fit (Kafka: `ConfigAdminManager.preprocess`).
+    async fn handle_on_broker(
         broker: &Broker,
         call: &Call<IncrementalAlterConfigsRequest>,
     ) -> IncrementalAlterConfigsResponse {
         let request = &call.request;
         if request.resources.iter().any(has_unknown_operation) {
-            return error_response(request, ErrorCode::UnknownServerError as i16);
+            return Self::error_response(call, ErrorCode::UnknownServerError);
         }
-        let resources = request.resources.iter().map(to_config_edits);
-        let (logger_edits, controller_edits): (Vec<_>, Vec<_>) = resources.partition(is_logger);
-        let validate_only = request.validate_only;
-        let mut results = Vec::new();
-        if !controller_edits.is_empty() {
-            let recipient = call.recipient(broker);
-            let params =
-                AlterConfigsParams { recipient, resources: controller_edits, validate_only };
-            match broker.call_controller(params, broker.request_timeout_ms()).await {
-                Ok(controller_results) => results = controller_results,
-                Err(error) => {
-                    return error_response(
-                        request,
-                        error_mapping::controller_call_code(&error) as i16,
-                    );
-                }
-            }
+        let own = edits_of_type(request, ConfigResourceType::Broker as i8);
+        let mut results = rejections_on_broker(own.iter().map(|it| AlterConfigResult {
+            kind: it.kind,
+            name: it.name.clone(),
+            result: it.check_on_broker(&broker.image(), &broker.config.load()),
+        }));
+        results.extend(alter_loggers(broker.id, request));
+        let mut rest = call.with_request(request.clone());
+        let answered = ResourceOrder::of_results(&results);
+        rest.request.resources.retain(|it| !answered.contains(it.resource_type, &it.resource_name));
+        let mut responses: Vec<_> = results.iter().map(resource_response).collect();
+        if !rest.request.resources.is_empty() {
+            responses.extend(forward::<Self>(broker, &rest).await.responses);
         }
-        results.extend(loggers::alter(global(), broker.id, &logger_edits, validate_only));
-        // Kafka returns the results in request order.
-        let resources = request.resources.iter().enumerate().rev();
-        let positions: BTreeMap<_, _> = resources
-            .map(|(position, it)| ((it.resource_type, &*it.resource_name), position))
-            .collect();
-        results.sort_by_cached_key(|result| positions.get(&(result.kind, &*result.name)).copied());
-        IncrementalAlterConfigsResponse::default()
-            .with_responses(results.iter().map(resource_response).collect())
+        in_request_order(request, responses)
     }
 }
 
-fn is_logger(resource: &ConfigEdits) -> bool {
-    resource.kind == ConfigResourceType::BrokerLogger as i8
+/// Selects the resources that a broker does not forward, given its verdict on each.
+pub fn rejections_on_broker(
+    verdicts: impl Iterator<Item = AlterConfigResult>,
+) -> Vec<AlterConfigResult> {
+    let mut verdicts: Vec<_> = verdicts.collect();
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    verdicts.iter().for_each(|it| *counts.entry(it.name.clone()).or_default() += 1);
+    for duplicate in verdicts.iter_mut().filter(|it| counts[&it.name] > 1) {
+        duplicate.result = Err(InvalidRequestError::DuplicateResource.into());
+    }
+    verdicts.retain(|it| it.result.is_err());
+    verdicts
+}
+
+/// The position at which each config resource first occurs in a list.
+pub struct ResourceOrder<'a>(BTreeMap<(i8, &'a str), usize>);
+
+impl<'a> ResourceOrder<'a> {
+    /// `resources` yields the type and the name of each.
+    pub fn new(resources: impl Iterator<Item = (i8, &'a str)>) -> Self {
+        let mut positions = BTreeMap::new();
+        for (position, resource) in resources.enumerate() {
+            positions.entry(resource).or_insert(position);
+        }
+        Self(positions)
+    }
+
+    pub fn of_results(results: &'a [AlterConfigResult]) -> Self {
+        Self::new(results.iter().map(|result| (result.kind, &*result.name)))
+    }
+
+    pub fn position(&self, resource_type: i8, name: &str) -> Option<usize> {
+        self.0.get(&(resource_type, name)).copied()
+    }
+
+    pub fn contains(&self, resource_type: i8, name: &str) -> bool {
+        self.position(resource_type, name).is_some()
+    }
+}
+
+/// Kafka returns the results in request order.
+fn in_request_order(
+    request: &IncrementalAlterConfigsRequest,
+    mut responses: Vec<AlterConfigsResourceResponse>,
+) -> IncrementalAlterConfigsResponse {
+    let resources = request.resources.iter();
+    let order = ResourceOrder::new(resources.map(|it| (it.resource_type, &*it.resource_name)));
+    responses.sort_by_cached_key(|it| order.position(it.resource_type, &it.resource_name));
+    IncrementalAlterConfigsResponse::default().with_responses(responses)
+}
+
+fn alter_loggers(
+    node: BrokerId,
+    request: &IncrementalAlterConfigsRequest,
+) -> Vec<AlterConfigResult> {
+    loggers::alter(global(), node, &edits_of_type(request, LOGGER), request.validate_only)
+}
+
+fn edits_of_type(request: &IncrementalAlterConfigsRequest, resource_type: i8) -> Vec<ConfigEdits> {
+    let resources = request.resources.iter().filter(|it| it.resource_type == resource_type);
+    resources.map(to_config_edits).collect()
 }
 
 /// Kafka fails the whole request if any operation is unknown.
 fn has_unknown_operation(resource: &AlterConfigsResource) -> bool {
     resource.configs.iter().any(|config| !(0..=3).contains(&config.config_operation))
-}
-
-fn error_response(
-    request: &IncrementalAlterConfigsRequest,
-    code: i16,
-) -> IncrementalAlterConfigsResponse {
-    let responses = request.resources.iter().map(|resource| {
-        AlterConfigsResourceResponse::default()
-            .with_error_code(code)
-            .with_error_message(None)
-            .with_resource_type(resource.resource_type)
-            .with_resource_name(resource.resource_name.clone())
-    });
-    IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
 }
 
 fn to_config_edits(resource: &AlterConfigsResource) -> ConfigEdits {

@@ -13,9 +13,7 @@ use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use crate::replica::{
-    IsolationLevel, ListOffsetParams, ListedOffset, OffsetSpec, RetriableReplicaError,
-};
+use crate::replica::{IsolationLevel, ListOffsetParams, ListedOffset, OffsetSpec};
 
 pub struct Api;
 
@@ -86,11 +84,8 @@ fn to_params(
         .filter(|spec| version >= first_version(*spec))
         .ok_or(ErrorCode::UnsupportedVersion)?;
     let epoch = current_epoch(requested.current_leader_epoch);
-    let unknown = || {
-        error_mapping::list_offsets_code(&RetriableReplicaError::UnknownPartition.into(), version)
-    };
-    let partition =
-        broker.replicas.topics.partition(topic, requested.partition_index).ok_or_else(unknown)?;
+    let partition = broker.replica(topic, requested.partition_index);
+    let partition = partition.map_err(|error| error_mapping::list_offsets_code(&error, version))?;
     Ok(ListOffsetParams { partition, spec, isolation, current_leader_epoch: epoch })
 }
 

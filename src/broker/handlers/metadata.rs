@@ -11,7 +11,7 @@ use crate::broker::convert::{
     AUTHORIZED_OPERATIONS_OMITTED, CLUSTER_OPERATIONS, TOPIC_OPERATIONS, arc_str,
     authorized_operations, optional_wire_str, wire_str,
 };
-use crate::broker::{Broker, auto_create};
+use crate::broker::{Broker, Role, auto_create};
 use crate::common::TopicId;
 use crate::metadata::{self, Image, PartitionRegistration, TopicImage};
 use crate::protocol::error::ErrorCode;

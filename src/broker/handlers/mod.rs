@@ -1,18 +1,25 @@
 //! One handler per API key, each in the file named after its API.
 //!
-//! To add an API, implement [`Handler`] in a new file, list it in `handlers!` below, and implement
-//! [`Authorize`] for its request. The crate does not compile until every served key has all three.
-//! Produce and Fetch run in several stages, so the dispatcher has a method for each instead.
+//! To add an API, implement [`Handler`] in a new file for each role that serves it, list it in
+//! `handlers!` below, and implement [`Authorize`] for its request. The crate does not compile until
+//! every served key has all three. Produce, a broker's Fetch and Envelope run in several stages, so
+//! the dispatchers have a method for each instead.
 
 mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
+mod add_raft_voter;
+mod allocate_producer_ids;
 mod alter_configs;
 mod alter_replica_log_dirs;
 pub mod api_versions;
+mod assign_replicas_to_dirs;
+mod broker_heartbeat;
+mod broker_registration;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
+mod controller_registration;
 mod create_partitions;
-mod create_topics;
+pub mod create_topics;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;
@@ -26,6 +33,8 @@ pub mod describe_topic_partitions;
 mod describe_transactions;
 mod end_txn;
 pub mod fetch;
+pub mod fetch_metadata;
+mod fetch_snapshot;
 pub mod find_coordinator;
 mod heartbeat;
 mod incremental_alter_configs;
@@ -42,9 +51,13 @@ mod offset_delete;
 pub mod offset_fetch;
 mod offset_for_leader_epoch;
 pub mod produce;
+mod remove_raft_voter;
 mod sync_group;
 mod txn_offset_commit;
+mod unregister_broker;
+mod unregister_controller;
 mod update_features;
+mod update_raft_voter;
 pub mod write_txn_markers;
 
 use std::future::{Future, ready};
@@ -53,13 +66,22 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use super::authorization::Authorize;
-use super::{Broker, Dispatcher};
+use super::dispatch::refuse;
+use super::forwarding::Forwarding;
+use super::{Broker, ControllerApis, Dispatcher};
 use crate::controller::Recipient;
-use crate::net::{CloseReason, IncomingRequest, ListenerInfo, Reply, RequestProgress};
+use crate::net::{IncomingRequest, ListenerInfo, RequestProgress};
 use crate::protocol::api::ApiKey;
 use crate::protocol::header::RequestHeader;
+use crate::protocol::messages::EnvelopeResponse;
 use crate::protocol::wire::WireRequest;
 use crate::security::Session;
+
+pub type ResponseOf<R> = <R as WireRequest>::Response;
+
+/// A request in progress. It is boxed, so that a connection's task is not as large as the largest
+/// handler's future.
+pub type Serving<'a, T = RequestProgress> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A decoded request with its header and the connection it arrived on.
 pub struct Call<R> {
@@ -76,20 +98,27 @@ impl<R> Call<R> {
     where
         R: Default,
     {
+        let request = std::mem::take(&mut self.request);
+        self.with_request(request)
+    }
+
+    /// The same client's call with another request.
+    pub fn with_request(&self, request: R) -> Self {
         Self {
             header: self.header.clone(),
-            request: std::mem::take(&mut self.request),
+            request,
             peer: self.peer,
             listener: self.listener.clone(),
             session: self.session.clone(),
         }
     }
 
-    /// This node, in the role that the client addressed.
-    pub fn recipient(&self, broker: &Broker) -> Recipient {
+    /// The node that the client addressed, for a call that has reached `controller`.
+    pub fn recipient(&self, controller: &ControllerApis) -> Recipient {
         match self.listener.is_controller {
-            true => Recipient::Controller(broker.id),
-            false => Recipient::Broker(broker.id),
+            true if self.session.is_forwarded() => Recipient::Forwarded,
+            true => Recipient::Controller(controller.id),
+            false => Recipient::Broker(controller.id),
         }
     }
 }
@@ -115,8 +144,9 @@ impl<'a> RepeatLimitedItem<'a> {
     }
 }
 
-/// Serves one API key: converts the request, calls one lower module and builds the response.
-pub trait Handler {
+/// Serves one API key in the role `S`: converts the request, calls one lower module and builds the
+/// response.
+pub trait Handler<S = Broker> {
     const KEY: ApiKey = <Self::Request as WireRequest>::KEY;
     type Request: Authorize + Send + Sync + 'static;
 
@@ -128,96 +158,149 @@ pub trait Handler {
 
     /// `call.request` holds only the items that the client is authorized for, possibly none.
     fn handle(
-        broker: &Broker,
+        role: &S,
         call: &Call<Self::Request>,
-    ) -> impl Future<Output = <Self::Request as WireRequest>::Response> + Send;
+    ) -> impl Future<Output = ResponseOf<Self::Request>> + Send;
 }
 
 macro_rules! handlers {
-    ($($name:ident)*) => {
-        /// Serves a request with the handler of its key. The future is boxed, so that a
-        /// connection's task is not as large as the largest handler's.
-        pub fn route(
-            dispatcher: &Dispatcher,
-            incoming: IncomingRequest,
-        ) -> Pin<Box<dyn Future<Output = RequestProgress> + Send + '_>> {
+    (broker { $($broker:ident)* } controller { $($controller:ident)* } forwarded { $($forwarded:ident)* }) => {
+        /// Serves a request that arrived on a broker listener.
+        pub fn route_on_broker(dispatcher: &Dispatcher, incoming: IncomingRequest) -> Serving<'_> {
             match incoming.header.key {
                 ApiKey::Produce => Box::pin(dispatcher.serve_produce(incoming)),
                 ApiKey::Fetch => Box::pin(dispatcher.serve_fetch(incoming)),
-                $(<$name::Api as Handler>::KEY => {
-                    Box::pin(dispatcher.serve::<$name::Api>(incoming))
+                $(<$broker::Api as Handler>::KEY => {
+                    Box::pin(dispatcher.serve::<$broker::Api>(incoming))
                 })*
-                key => {
-                    let reason = CloseReason::BadRequest(format!("{key} has no handler"));
-                    Box::pin(ready(RequestProgress::Done(Reply::Close(reason))))
-                }
+                $(<$forwarded::Api as Handler<ControllerApis>>::KEY => {
+                    Box::pin(dispatcher.serve::<Forwarding<$forwarded::Api>>(incoming))
+                })*
+                key => Box::pin(ready(refuse(format!("{key} is not served on a broker listener")))),
             }
         }
 
-        const HANDLED_KEYS: &[ApiKey] =
-            &[ApiKey::Produce, ApiKey::Fetch, $(<$name::Api as Handler>::KEY),*];
+        /// Serves a request other than Envelope that arrived on a controller listener.
+        pub fn route_on_controller(
+            dispatcher: &Dispatcher<ControllerApis>,
+            incoming: IncomingRequest,
+        ) -> Serving<'_> {
+            match incoming.header.key {
+                $(<$controller::Api as Handler<ControllerApis>>::KEY => {
+                    Box::pin(dispatcher.serve::<$controller::Api>(incoming))
+                })*
+                $(<$forwarded::Api as Handler<ControllerApis>>::KEY => {
+                    Box::pin(dispatcher.serve::<$forwarded::Api>(incoming))
+                })*
+                key => Box::pin(ready(refuse(format!("{key} has no handler")))),
+            }
+        }
+
+        /// Serves the content of an Envelope. Returns `None` for an API that may not be forwarded.
+        pub fn route_forwarded(
+            dispatcher: &Dispatcher<ControllerApis>,
+            incoming: IncomingRequest,
+        ) -> Option<Serving<'_, EnvelopeResponse>> {
+            match incoming.header.key {
+                $(<$forwarded::Api as Handler<ControllerApis>>::KEY => {
+                    Some(Box::pin(dispatcher.serve_forwarded::<$forwarded::Api>(incoming)))
+                })*
+                _ => None,
+            }
+        }
+
+        const BROKER_KEYS: &[ApiKey] =
+            &[ApiKey::Produce, ApiKey::Fetch, $(<$broker::Api as Handler>::KEY),*];
+        const CONTROLLER_KEYS: &[ApiKey] =
+            &[ApiKey::Envelope, $(<$controller::Api as Handler<ControllerApis>>::KEY),*];
+        const FORWARDED_KEYS: &[ApiKey] =
+            &[$(<$forwarded::Api as Handler<ControllerApis>>::KEY),*];
     };
 }
 
 handlers! {
-    add_offsets_to_txn
-    add_partitions_to_txn
-    alter_configs
-    alter_replica_log_dirs
-    api_versions
-    consumer_group_describe
-    consumer_group_heartbeat
-    create_partitions
-    create_topics
-    delete_groups
-    delete_records
-    delete_topics
-    describe_cluster
-    describe_configs
-    describe_groups
-    describe_log_dirs
-    describe_producers
-    describe_quorum
-    describe_topic_partitions
-    describe_transactions
-    end_txn
-    find_coordinator
-    heartbeat
-    incremental_alter_configs
-    init_producer_id
-    join_group
-    leave_group
-    list_config_resources
-    list_groups
-    list_offsets
-    list_transactions
-    metadata
-    offset_commit
-    offset_delete
-    offset_fetch
-    offset_for_leader_epoch
-    sync_group
-    txn_offset_commit
-    update_features
-    write_txn_markers
+    broker {
+        add_offsets_to_txn
+        add_partitions_to_txn
+        alter_replica_log_dirs
+        api_versions
+        consumer_group_describe
+        consumer_group_heartbeat
+        delete_groups
+        delete_records
+        describe_cluster
+        describe_configs
+        describe_groups
+        describe_log_dirs
+        describe_producers
+        describe_topic_partitions
+        describe_transactions
+        end_txn
+        find_coordinator
+        heartbeat
+        init_producer_id
+        join_group
+        leave_group
+        list_config_resources
+        list_groups
+        list_offsets
+        list_transactions
+        metadata
+        offset_commit
+        offset_delete
+        offset_fetch
+        offset_for_leader_epoch
+        sync_group
+        txn_offset_commit
+        write_txn_markers
+    }
+    controller {
+        allocate_producer_ids
+        api_versions
+        assign_replicas_to_dirs
+        broker_heartbeat
+        broker_registration
+        controller_registration
+        describe_cluster
+        describe_configs
+        fetch_metadata
+        fetch_snapshot
+        update_raft_voter
+    }
+    forwarded {
+        add_raft_voter
+        alter_configs
+        create_partitions
+        create_topics
+        delete_topics
+        describe_quorum
+        incremental_alter_configs
+        remove_raft_voter
+        unregister_broker
+        unregister_controller
+        update_features
+    }
 }
 
-/// Checks at compile time that the handlers and the API table list the same keys.
+/// Checks at compile time that the handlers and the API table agree on every key.
 const _: () = {
     let mut index = 0;
-    let mut handled = 0;
     while index < ApiKey::ALL.len() {
         let key = ApiKey::ALL[index];
-        if key.spec().is_some() {
-            assert!(contains(HANDLED_KEYS, key), "a key of the API table has no handler");
-            handled += 1;
-        }
+        let is_forwarded = contains(FORWARDED_KEYS, key);
+        let is_on_broker = is_forwarded || contains(BROKER_KEYS, key);
+        let is_on_controller = is_forwarded || contains(CONTROLLER_KEYS, key);
+        let agrees = match key.spec() {
+            Some(spec) => {
+                spec.is_forwarded == is_forwarded
+                    && spec.scope.has_broker() == is_on_broker
+                    && spec.scope.has_controller() == is_on_controller
+            }
+            None => !is_on_broker && !is_on_controller,
+        };
+        assert!(agrees, "the handlers of a key do not match its row in the API table");
         index += 1;
     }
-    assert!(
-        handled == HANDLED_KEYS.len(),
-        "a handler's key is not in the API table, or is listed twice"
-    );
 };
 
 const fn contains(keys: &[ApiKey], key: ApiKey) -> bool {

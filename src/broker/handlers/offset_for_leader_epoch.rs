@@ -12,7 +12,6 @@ use crate::protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
 use crate::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
-use crate::replica::RetriableReplicaError;
 
 pub struct Api;
 
@@ -42,11 +41,7 @@ fn epoch_end_offset(
     requested: &OffsetForLeaderPartition,
 ) -> EpochEndOffset {
     let current = current_epoch(requested.current_leader_epoch);
-    let partition = broker
-        .replicas
-        .topics
-        .partition(topic, requested.partition)
-        .ok_or(RetriableReplicaError::UnknownPartition.into());
+    let partition = broker.replica(topic, requested.partition);
     let result = partition.and_then(|partition| {
         partition.offset_for_leader_epoch(LeaderEpoch(requested.leader_epoch), current)
     });

@@ -2,28 +2,35 @@
 //! upgrade types and `validate_only` (KIP-778); v2 drops the per-feature results.
 
 use super::{Call, Handler};
-use crate::broker::Broker;
+use crate::broker::ControllerApis;
 use crate::broker::convert::wire_str;
 use crate::broker::error_mapping;
+use crate::broker::forwarding::ForwardedHandler;
+use crate::common::BrokerId;
 use crate::controller::{FeatureUpdate, UpdateFeaturesParams};
+use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::update_features_request::FeatureUpdateKey;
 use crate::protocol::messages::update_features_response::UpdatableFeatureResult;
 use crate::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 pub struct Api;
 
-impl Handler for Api {
+impl Handler<ControllerApis> for Api {
     type Request = UpdateFeaturesRequest;
 
-    async fn handle(broker: &Broker, call: &Call<UpdateFeaturesRequest>) -> UpdateFeaturesResponse {
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<UpdateFeaturesRequest>,
+    ) -> UpdateFeaturesResponse {
         let request = &call.request;
+        let voters = controller.quorum.describe().voters;
         let params = UpdateFeaturesParams {
             updates: request.feature_updates.iter().map(to_feature_update).collect(),
-            voters: Vec::new(),
+            voters: voters.iter().map(|voter| BrokerId(voter.key.node_id)).collect(),
             validate_only: request.validate_only,
         };
         let response = UpdateFeaturesResponse::default();
-        match broker.call_controller(params, broker.request_timeout_ms()).await {
+        match controller.submit(params).await {
             Ok(Ok(())) if call.header.version <= 1 => {
                 let results = request.feature_updates.iter().map(|update| {
                     UpdatableFeatureResult::default()
@@ -43,10 +50,14 @@ impl Handler for Api {
                     .with_error_code(error_mapping::controller_code(&error) as i16)
                     .with_error_message(Some(wire_str(&message)))
             }
-            Err(error) => response
-                .with_error_code(error_mapping::controller_call_code(&error) as i16)
-                .with_error_message(None),
+            Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
         }
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(_: &Call<UpdateFeaturesRequest>, code: ErrorCode) -> UpdateFeaturesResponse {
+        UpdateFeaturesResponse::default().with_error_code(code as i16).with_error_message(None)
     }
 }
 

@@ -94,26 +94,3 @@ fn a_new_leadership_starts_from_the_committed_image() {
         assert!(results[0].result.is_ok(), "{results:?}");
     });
 }
-
-#[test]
-fn producer_ids_are_never_reused() {
-    on_virtual_time(async {
-        let fixture = start_controller().await;
-        let allocator = ProducerIdAllocator::new(fixture.handle.clone(), BrokerId(1));
-        assert!(
-            matches!(allocator.allocate().await, Err(ProducerIdError::Rejected(_))),
-            "not registered"
-        );
-        fixture.register().await;
-        let mut allocated = Vec::new();
-        for _ in 0..1_001 {
-            let (id, ()) = tokio::join!(allocator.allocate(), async { fixture.publish() });
-            allocated.push(id.unwrap().0);
-        }
-        assert_eq!(allocated, (0..1_001).collect::<Vec<_>>());
-        assert_eq!(fixture.handle.image().next_producer_id(), 2_000);
-        let other = ProducerIdAllocator::new(fixture.handle.clone(), BrokerId(1));
-        let (id, ()) = tokio::join!(other.allocate(), async { fixture.publish() });
-        assert_eq!(id.unwrap().0, 2_000, "a new allocator starts a new block");
-    });
-}

@@ -23,7 +23,7 @@ fn log_levels_need_alter_configs_on_a_broker_and_cluster_action_on_a_controller(
     with_node(async |node| {
         let logger = AlterConfigsResource::default()
             .with_resource_type(8)
-            .with_resource_name(node.broker.id.0.to_string().into());
+            .with_resource_name(node.broker().id.0.to_string().into());
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![logger]);
         let table = [
             (AclOperation::AlterConfigs, [0, CLUSTER_DENIED]),
@@ -35,6 +35,38 @@ fn log_levels_need_alter_configs_on_a_broker_and_cluster_action_on_a_controller(
             let controller = client.on_controller_listener().call(&request, 1).await;
             let codes = [broker, controller].map(|response| response.responses[0].error_code);
             assert_eq!(codes, expected, "{granted:?}");
+        }
+    });
+}
+
+#[test]
+fn operators_need_alter_permission_to_remove_nodes_and_nodes_need_cluster_action() {
+    use ApiKey::*;
+    let by_operators = [UnregisterBroker, UnregisterController, AddRaftVoter, RemoveRaftVoter];
+    let by_nodes = [
+        Envelope,
+        FetchSnapshot,
+        BrokerRegistration,
+        BrokerHeartbeat,
+        AllocateProducerIds,
+        ControllerRegistration,
+        AssignReplicasToDirs,
+        UpdateRaftVoter,
+    ];
+    let table =
+        [(AclOperation::Alter, &by_operators[..]), (AclOperation::ClusterAction, &by_nodes)];
+    with_node(async |node| {
+        for (needed, keys) in table {
+            let client = DispatchClient::with_rule(node, move |operation, _| operation != needed);
+            let client = client.on_controller_listener();
+            for key in keys.iter().copied() {
+                response_frame(client.send_body(key, 0, request_body(node, key, 0)).await);
+                assert_eq!(
+                    error_count(node, key, ErrorCode::ClusterAuthorizationFailed),
+                    1,
+                    "{key}"
+                );
+            }
         }
     });
 }

@@ -1,76 +1,16 @@
 //! Sends every version of every served API, with requests generated from the schema table.
 
-use bytes::BufMut;
-
 use super::*;
-use crate::protocol::api::supported_apis;
-use crate::protocol::messages::request_schema;
-use crate::protocol::schema::{FieldType, Schema};
+use crate::protocol::api::{ApiSpec, supported_apis};
+use crate::protocol::messages::OttlaQuorumRequest;
 
-/// Writes a request in which every array has one element, every string is `t`, and every id is
-/// that of topic `t`.
-struct RequestWriter {
-    body: BytesMut,
-    version: i16,
-    is_flexible: bool,
-    topic_id: Uuid,
-}
-
-impl RequestWriter {
-    fn write_struct(&mut self, schema: &Schema) {
-        let version = self.version;
-        for field in schema.fields.iter().filter(|field| field.is_untagged_in(version)) {
-            match field.name {
-                "acks" => self.body.put_i16(1),
-                "replica_id" => self.body.put_i32(-1),
-                "cursor" => self.body.put_i8(-1),
-                _ => self.write_value(&field.kind),
-            }
-        }
-        if self.is_flexible {
-            self.body.put_u8(0); // No tagged fields.
-        }
-    }
-
-    fn write_value(&mut self, field_type: &FieldType) {
-        match field_type {
-            FieldType::Uuid => self.body.put_slice(self.topic_id.as_bytes()),
-            FieldType::String => {
-                self.write_length(1, 2);
-                self.body.put_u8(b't');
-            }
-            FieldType::Bytes | FieldType::Records => self.write_length(0, 4),
-            FieldType::Array(element) => {
-                self.write_length(1, 4);
-                self.write_value(element);
-            }
-            FieldType::Struct(schema) => self.write_struct(schema),
-            number => self.body.put_bytes(0, number.decoded_bytes()),
-        }
-    }
-
-    fn write_length(&mut self, length: u8, fixed_size_bytes: usize) {
-        match self.is_flexible {
-            true => self.body.put_u8(length + 1),
-            false => self.body.put_uint(length.into(), fixed_size_bytes),
-        }
-    }
-}
-
-fn request_body(node: &Node, key: ApiKey, version: i16) -> Bytes {
-    let message = request_schema(key).unwrap();
-    // These requests have both a name and an id, and the id must be null beside a name.
-    let is_by_name = matches!(key, ApiKey::Metadata | ApiKey::DeleteTopics);
-    let topic_id = if is_by_name { Uuid::nil() } else { topic_id(node, "t") };
-    let is_flexible = message.flexible.contains(version);
-    let mut writer = RequestWriter { body: BytesMut::new(), version, is_flexible, topic_id };
-    writer.write_struct(message.schema);
-    writer.body.freeze()
+fn versions_of(is_included: fn(&ApiSpec) -> bool) -> impl Iterator<Item = (ApiKey, i16)> {
+    let apis = supported_apis().filter(move |api| is_included(api));
+    apis.flat_map(|api| (api.min_version..=api.max_version).map(|version| (api.key, version)))
 }
 
 fn served_versions() -> impl Iterator<Item = (ApiKey, i16)> {
-    supported_apis()
-        .flat_map(|api| (api.min_version..=api.max_version).map(|version| (api.key, version)))
+    versions_of(|api| api.scope.has_broker())
 }
 
 /// The code that Kafka sends to a client without any permission.
@@ -94,31 +34,51 @@ fn expected_denial(key: ApiKey, version: i16) -> Option<ErrorCode> {
             => ErrorCode::TransactionalIdAuthorizationFailed,
         WriteTxnMarkers | DescribeConfigs | AlterConfigs | IncrementalAlterConfigs
         | AlterReplicaLogDirs | DescribeLogDirs | DescribeQuorum | UpdateFeatures
-        | ListConfigResources
+        | ListConfigResources | UnregisterBroker | UnregisterController | AddRaftVoter
+        | RemoveRaftVoter | UpdateRaftVoter | Envelope | FetchSnapshot | BrokerRegistration
+        | BrokerHeartbeat | AllocateProducerIds | ControllerRegistration | AssignReplicasToDirs
             => ErrorCode::ClusterAuthorizationFailed,
         _ => panic!("add the code with which {key} is denied"),
     })
-}
-
-/// How often responses to `key` have carried `code`, at any depth.
-fn error_count(node: &Node, key: ApiKey, code: ErrorCode) -> u64 {
-    let series = format!(r#"errors_total{{error="{}",request="{}"}} "#, code.name(), key.name());
-    let page = node.broker.metrics.render();
-    page.lines().find_map(|line| line.split_once(&series)?.1.parse().ok()).unwrap_or(0)
 }
 
 #[test]
 fn a_client_without_permissions_gets_kafkas_error_from_every_api() {
     with_node(async |node| {
         let client = DispatchClient::with_rule(node, |_, _| false);
-        let metadata_offset = node.broker.image().end_offset;
+        let metadata_offset = node.broker().image().end_offset;
         for (key, version) in served_versions() {
             let count = || expected_denial(key, version).map(|code| error_count(node, key, code));
             let expected = count().map(|before| before + 1);
             response_frame(client.send_body(key, version, request_body(node, key, version)).await);
             assert_eq!(count(), expected, "{key} v{version}");
         }
-        assert_eq!(node.broker.image().end_offset, metadata_offset, "the metadata changed");
+        assert_eq!(node.broker().image().end_offset, metadata_offset, "the metadata changed");
+    });
+}
+
+#[test]
+fn a_client_without_permissions_gets_kafkas_error_from_every_api_of_a_controller() {
+    with_node(async |node| {
+        let client = DispatchClient::with_rule(node, |_, _| false).on_controller_listener();
+        let metadata_offset = node.broker().image().end_offset;
+        for (key, version) in versions_of(|api| api.scope.has_controller()) {
+            let denial = match key {
+                // These versions have no top-level error code, so the response is just empty.
+                ApiKey::Fetch if version < 7 => None,
+                ApiKey::Fetch | ApiKey::DescribeCluster => {
+                    Some(ErrorCode::ClusterAuthorizationFailed)
+                }
+                _ => expected_denial(key, version),
+            };
+            let count = || denial.map(|code| error_count(node, key, code));
+            let expected = count().map(|before| before + 1);
+            response_frame(client.send_body(key, version, request_body(node, key, version)).await);
+            assert_eq!(count(), expected, "{key} v{version}");
+        }
+        let response = client.call_as_node(&OttlaQuorumRequest::default()).await;
+        assert_eq!(response.error_code, CLUSTER_DENIED);
+        assert_eq!(node.broker().image().end_offset, metadata_offset, "the metadata changed");
     });
 }
 

@@ -22,7 +22,7 @@ pub async fn start_group_coordinator(node: &Node) {
     let request = FindCoordinatorRequest::default().with_key("g".into());
     assert_eq!(DispatchClient::unrestricted(node).call(&request, 3).await.error_code, 0);
     // Simulated time advances only once the coordinator has finished loading.
-    node.broker.env.clock.sleep(Duration::from_secs(1)).await;
+    node.broker().env.clock.sleep(Duration::from_secs(1)).await;
 }
 
 /// Commits an offset for both topics.

@@ -1,11 +1,13 @@
 //! Produce and Fetch with some topics denied: by name, by id and through a fetch session.
 
+use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{FetchRequest, FetchResponse, ProduceRequest};
 
 use super::*;
 use crate::common::{ProducerEpoch, ProducerId};
+use crate::net::Reply;
 use crate::node::testing::NOW_MS;
 use crate::protocol::batch::{BatchBuilder, BatchProducer};
 

@@ -57,7 +57,7 @@ fn auto_creation_needs_create_permission() {
         });
         let response = client.call(&metadata_request(&["other", "mine"].map(by_name)), 12).await;
         assert_eq!(summarize(&response), [(Some("mine"), 0), (Some("other"), TOPIC_DENIED)]);
-        assert!(node.broker.image().topic("other").is_none());
+        assert!(node.broker().image().topic("other").is_none());
     });
 }
 
@@ -66,7 +66,8 @@ fn delete_immediately(broker: &Broker, id: TopicId) {
     let image = broker.image();
     let Some(topic) = image.topics().by_id(id) else { return };
     let params = DeleteTopicsParams { topics: vec![TopicReference { name: None, id: topic.id }] };
-    let _ = pin!(broker.controller.submit(params)).poll(&mut Context::from_waker(Waker::noop()));
+    let controller = &broker.local_controller.as_ref().unwrap().handle;
+    let _ = pin!(controller.submit(params)).poll(&mut Context::from_waker(Waker::noop()));
     let record = MetadataRecord::from(RemoveTopicRecord { topic_id: topic.id.0 });
     let entry = JournalEntry {
         position: Position(image.end_offset),
@@ -79,7 +80,7 @@ fn delete_immediately(broker: &Broker, id: TopicId) {
 #[test]
 fn a_topic_deleted_during_authorization_is_not_recreated_without_permission() {
     with_node(async |node| {
-        let broker = node.broker.clone();
+        let broker = node.broker().clone();
         let id = TopicId(topic_id(node, "t"));
         let client = DispatchClient::with_rule(node, move |operation, resource| {
             if operation == AclOperation::Create {
@@ -92,7 +93,7 @@ fn a_topic_deleted_during_authorization_is_not_recreated_without_permission() {
         let response = client.call(&request, 12).await;
         assert_eq!(summarize(&response), [(Some("t"), 0), (Some("mine"), 0)]);
         assert_eq!(response.topics[0].topic_authorized_operations, 1 << 8);
-        assert!(node.broker.image().topic("t").is_none(), "the topic was recreated");
+        assert!(node.broker().image().topic("t").is_none(), "the topic was recreated");
     });
 }
 
@@ -158,6 +159,6 @@ fn deletion_by_id_neither_deletes_nor_names_a_hidden_topic() {
         let results = results.into_iter().map(|result| (result.name, result.error_code));
         let expected = [(Some(topic_name("t")), 0), (None, TOPIC_DENIED), (None, UNKNOWN_ID)];
         assert_eq!(results.collect::<Vec<_>>(), expected);
-        assert!(node.broker.image().topic("secret").is_some());
+        assert!(node.broker().image().topic("secret").is_some());
     });
 }

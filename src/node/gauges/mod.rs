@@ -18,7 +18,7 @@ use crate::telemetry::{Metrics, MetricsPage, ScrapedMetric};
 const RUNNING: i64 = 3;
 const STOPPING: i64 = 7;
 
-pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBool>) {
+pub fn register_broker(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBool>) {
     let metrics = broker.metrics.clone();
     let id = broker.id;
     let clock = &broker.env.clock;
@@ -48,7 +48,7 @@ pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBo
             count_partitions_with_late_transactions(&broker.replicas.topics, timeout_ms, now_ms);
         page.put(ScrapedMetric::LateTransactions, late);
         measure_cluster(page, &broker.publisher.image(), id);
-        measure_quorum(page, &broker);
+        broker.local_controller.iter().for_each(|controller| measure_quorum(page, controller));
         broker.request_counters.report_metrics(page);
         broker.groups.count_groups().write_metrics(page);
         idle_tracker.measure(page, broker.env.clock.now().0, broker.env.tasks.busy_times());
@@ -100,7 +100,8 @@ fn measure_cluster(page: &mut MetricsPage, image: &Image, id: BrokerId) {
 }
 
 /// This node is the only voter, so the quorum has no leader unless this node leads.
-fn measure_quorum(page: &mut MetricsPage, broker: &Broker) {
+fn measure_quorum(page: &mut MetricsPage, broker: &crate::broker::ControllerApis) {
+    use crate::machine::Journal;
     let leadership = *broker.quorum.leadership().borrow();
     let committed = *broker.quorum.committed().borrow();
     let (state, leader) =
@@ -122,7 +123,7 @@ mod tests {
     use crate::node::{Node, testing::TestHost};
 
     fn assert_metric(node: &Node, end: &str) {
-        assert!(node.broker.metrics.render().contains(&format!("_{end}\n")), "{end}");
+        assert!(node.broker().metrics.render().contains(&format!("_{end}\n")), "{end}");
     }
 
     #[test]
@@ -147,7 +148,7 @@ mod tests {
                 // Produce v3 with acks=0 and no records for partition 0.
                 let head = b"\0\0\0\x25\0\0\0\x03\0\0\0\0\0\0\xff\xff\0\0\0\0\0\0\0\0\0\x01\0\x01";
                 let frame = [&head[..], topic, &[0, 0, 0, 1], &[0; 8]].concat();
-                let mut stream = node.env.net.connect("127.0.0.1:9092").await.unwrap();
+                let mut stream = node.context.env.net.connect("127.0.0.1:9092").await.unwrap();
                 stream.write_all(&frame).await.unwrap();
                 assert!(stream.read_u8().await.is_err(), "the connection is closed");
                 assert_metric(

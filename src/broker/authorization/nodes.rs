@@ -1,0 +1,65 @@
+//! Authorization of the APIs that nodes send to each other, and of those that add or remove nodes.
+
+use super::{AccessContext, AccessDecision, Authorize, denial_message};
+use crate::broker::handlers::Call;
+use crate::broker::handlers::fetch_metadata::MetadataFetchRequest;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::{
+    AddRaftVoterRequest, AllocateProducerIdsRequest, AssignReplicasToDirsRequest,
+    BrokerHeartbeatRequest, BrokerRegistrationRequest, ControllerRegistrationRequest,
+    EnvelopeRequest, FetchSnapshotRequest, OttlaQuorumRequest, RemoveRaftVoterRequest,
+    UnregisterBrokerRequest, UnregisterControllerRequest, UpdateRaftVoterRequest,
+};
+use crate::security::AclOperation::{Alter, ClusterAction};
+use crate::security::Resource::Cluster;
+use crate::security::{Authorizer, ClientIdentity};
+
+/// Each request needs one operation on the cluster. A field after it takes the error's message.
+macro_rules! cluster_rules {
+    ($($request:ident: $operation:ident $(, $message:ident)?;)*) => {$(
+        impl Authorize for $request {
+            fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+                AccessDecision::deny_if(access.denial($operation, Cluster), |error_code| {
+                    Self::Response {
+                        error_code,
+                        $($message: denial_message(error_code),)?
+                        ..Default::default()
+                    }
+                })
+            }
+        }
+    )*};
+}
+
+cluster_rules! {
+    AllocateProducerIdsRequest: ClusterAction;
+    AssignReplicasToDirsRequest: ClusterAction;
+    BrokerHeartbeatRequest: ClusterAction;
+    BrokerRegistrationRequest: ClusterAction;
+    ControllerRegistrationRequest: ClusterAction, error_message;
+    EnvelopeRequest: ClusterAction;
+    FetchSnapshotRequest: ClusterAction;
+    MetadataFetchRequest: ClusterAction;
+    UpdateRaftVoterRequest: ClusterAction;
+    AddRaftVoterRequest: Alter, error_message;
+    RemoveRaftVoterRequest: Alter, error_message;
+    UnregisterBrokerRequest: Alter, error_message;
+    UnregisterControllerRequest: Alter, error_message;
+}
+
+/// The rule for the quorum's private API, which is that of Kafka's Vote. It applies before there is
+/// any metadata, so it has no [`AccessContext`].
+pub fn authorize_quorum_message(
+    authorizer: Option<&dyn Authorizer>,
+    call: &Call<OttlaQuorumRequest>,
+) -> Result<(), ErrorCode> {
+    let is_allowed = authorizer.is_none_or(|authorizer| {
+        let principal = call.session.principal().clone();
+        authorizer.allows(
+            &ClientIdentity { principal, host: call.peer.ip() },
+            ClusterAction,
+            Cluster,
+        )
+    });
+    if is_allowed { Ok(()) } else { Err(ErrorCode::ClusterAuthorizationFailed) }
+}

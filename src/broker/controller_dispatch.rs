@@ -1,0 +1,114 @@
+//! Serves the controller listeners. They open before the quorum does, because its members must talk
+//! in order to found it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, watch};
+
+use super::authorization::authorize_quorum_message;
+use super::dispatch::{decode_request, encode_frame, refuse};
+use super::envelope::FORWARDED_BYTES_MAX;
+use super::handlers::{self, Serving};
+use super::{ControllerApis, Dispatcher};
+use crate::env::Env;
+use crate::net::{IncomingRequest, RequestProgress, Service};
+use crate::protocol::api::ApiKey;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::{OttlaQuorumRequest, OttlaQuorumResponse};
+use crate::quorum::QuorumInbox;
+use crate::security::Authorizer;
+
+/// How long a request waits for a controller that is starting. Nodes that start together then need
+/// no retry, while a controller that still looks for its cluster does not hold a peer for long.
+const ACTIVATION_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// Serves the requests of all controller listeners of one node.
+pub struct ControllerDispatcher {
+    env: Env,
+    inbox: QuorumInbox,
+    authorizer: Option<Arc<dyn Authorizer>>,
+    dispatcher: watch::Sender<Option<Arc<Dispatcher<ControllerApis>>>>,
+    /// Has a permit for each byte that the decoded contents of envelopes may take.
+    forwarded_memory: Semaphore,
+}
+
+impl ControllerDispatcher {
+    /// Serves only the messages of the quorum until [`Self::activate`]. Without an `authorizer`
+    /// every request is allowed.
+    pub fn new(env: Env, inbox: QuorumInbox, authorizer: Option<Arc<dyn Authorizer>>) -> Self {
+        let forwarded_memory = Semaphore::new(FORWARDED_BYTES_MAX);
+        Self { env, inbox, authorizer, dispatcher: watch::Sender::new(None), forwarded_memory }
+    }
+
+    /// Starts serving Kafka's APIs.
+    pub fn activate(&self, controller: Arc<ControllerApis>) {
+        let dispatcher = Dispatcher::new(controller, self.authorizer.clone());
+        self.dispatcher.send_replace(Some(Arc::new(dispatcher)));
+    }
+
+    async fn wait_for_activation(&self) -> Option<Arc<Dispatcher<ControllerApis>>> {
+        let clock = &self.env.clock;
+        let mut dispatcher = self.dispatcher.subscribe();
+        let activated = async { dispatcher.wait_for(Option::is_some).await.ok()?.clone() };
+        clock.timeout_at(clock.deadline_in(ACTIVATION_WAIT_MAX), activated).await?
+    }
+
+    /// Serves the private API. It is not among the request metrics, whose names are Kafka's.
+    async fn serve_quorum_message(&self, incoming: IncomingRequest) -> RequestProgress {
+        let call = match decode_request::<OttlaQuorumRequest>(incoming) {
+            Ok(call) => call,
+            Err(reply) => return RequestProgress::Done(reply),
+        };
+        let message = match authorize_quorum_message(self.authorizer.as_deref(), &call) {
+            Ok(()) => self.inbox.handle(call.request.message).await.map_err(|error| {
+                tracing::debug!(peer = %call.peer, %error, "invalid message for the quorum");
+                ErrorCode::InvalidRequest
+            }),
+            Err(code) => Err(code),
+        };
+        let response = match message {
+            Ok(message) => OttlaQuorumResponse { error_code: 0, message },
+            Err(code) => OttlaQuorumResponse { error_code: code as i16, ..Default::default() },
+        };
+        RequestProgress::Done(encode_frame(&call.header, &response))
+    }
+
+    fn route<'a>(
+        &'a self,
+        dispatcher: &'a Dispatcher<ControllerApis>,
+        incoming: IncomingRequest,
+    ) -> Serving<'a> {
+        match incoming.header.key {
+            ApiKey::Envelope => {
+                Box::pin(dispatcher.serve_envelope(incoming, &self.forwarded_memory))
+            }
+            _ => handlers::route_on_controller(dispatcher, incoming),
+        }
+    }
+}
+
+impl Service for ControllerDispatcher {
+    async fn call(&self, incoming: IncomingRequest) -> RequestProgress {
+        let key = incoming.header.key;
+        if key == ApiKey::OttlaQuorum {
+            return self.serve_quorum_message(incoming).await;
+        }
+        if !key.spec().is_some_and(|spec| spec.scope.has_controller()) {
+            return refuse(format!("{key} is not served on a controller listener"));
+        }
+        let Some(dispatcher) = self.wait_for_activation().await else {
+            return refuse(format!(
+                "{key} is not served until this controller has joined a cluster"
+            ));
+        };
+        if !incoming.is_version_supported {
+            return dispatcher.reject_version(&incoming.header);
+        }
+        let route = |incoming| self.route(&dispatcher, incoming);
+        match dispatcher.count(&incoming.header) {
+            Some(sample) => dispatcher.serve_timed(incoming, sample, route).await,
+            None => route(incoming).await,
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Envelope (key 58): carries a client's request from a broker to the active controller, which
+//! authorizes it for that client (KIP-590). Both the wrapping and the unwrapping are here.
+
+use std::net::{IpAddr, SocketAddr};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use tokio::sync::Semaphore;
+
+use super::authorization::{AccessDecision, Authorize};
+use super::convert::{arc_str, wire_str};
+use super::dispatch::{decode_request, encode_response};
+use super::forwarding::{ForwardedHandler, is_from_inactive_controller};
+use super::handlers::{self, Call};
+use super::{ControllerApis, Dispatcher};
+use crate::net::{IncomingRequest, RequestProgress, ValidatedRequest, validate_frame};
+use crate::protocol::error::ErrorCode;
+use crate::protocol::header::{RequestHeader, write_response_header};
+use crate::protocol::messages::envelope::DefaultPrincipalData;
+use crate::protocol::messages::{EnvelopeRequest, EnvelopeResponse};
+use crate::protocol::peer::{PeerRequest, write_request};
+use crate::protocol::wire::{EncodeError, MessageCodec, WireResponse};
+use crate::security::{Principal, Session};
+
+/// The memory for the decoded contents of all envelopes. The network layer charges an envelope only
+/// for its bytes, because it does not look inside.
+pub const FORWARDED_BYTES_MAX: usize = 32 << 20;
+
+const PRINCIPAL_VERSION: i16 = 0;
+
+/// Puts a client's request into an envelope.
+///
+/// # Errors
+/// A string has outgrown the protocol's limit by the replacement of invalid UTF-8.
+pub fn wrap<R: PeerRequest>(call: &Call<R>) -> Result<EnvelopeRequest, EncodeError> {
+    let RequestHeader { version, correlation_id, client_id, .. } = &call.header;
+    let client_id = client_id.as_deref().unwrap_or_default();
+    let mut request_data = BytesMut::new();
+    write_request(&call.request, *version, *correlation_id, client_id, &mut request_data)?;
+    let client_host_address = match call.peer.ip() {
+        IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
+        IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
+    };
+    Ok(EnvelopeRequest {
+        request_data: request_data.freeze(),
+        request_principal: Some(encode_principal(call.session.principal())?),
+        client_host_address,
+    })
+}
+
+impl Dispatcher<ControllerApis> {
+    /// Serves an Envelope. Its content is decoded once `memory` has a permit for each byte.
+    pub(super) async fn serve_envelope(
+        &self,
+        incoming: IncomingRequest,
+        memory: &Semaphore,
+    ) -> RequestProgress {
+        let mut call = match decode_request::<EnvelopeRequest>(incoming) {
+            Ok(call) => call,
+            Err(reply) => return RequestProgress::Done(reply),
+        };
+        let response = match self.authorize(&mut call, Authorize::authorize) {
+            AccessDecision::Proceed(_) => {
+                self.serve_content(&call, memory).await.unwrap_or_else(error_response)
+            }
+            AccessDecision::Deny(response) => response,
+        };
+        RequestProgress::Done(encode_response(&*self.role, &call.header, &response))
+    }
+
+    async fn serve_content(
+        &self,
+        call: &Call<EnvelopeRequest>,
+        memory: &Semaphore,
+    ) -> Result<EnvelopeResponse, ErrorCode> {
+        let envelope = &call.request;
+        let principal = envelope.request_principal.clone().and_then(decode_principal);
+        let principal = principal.ok_or(ErrorCode::PrincipalDeserializationFailure)?;
+        let host = decode_host(&envelope.client_host_address).ok_or(ErrorCode::InvalidRequest)?;
+        // Kafka has this code for any malformed content, to tell it from a malformed envelope.
+        let ValidatedRequest { header, body, is_version_supported, decoded_bytes } =
+            validate_frame(envelope.request_data.clone(), FORWARDED_BYTES_MAX)
+                .map_err(|_| ErrorCode::UnsupportedVersion)?;
+        let content = IncomingRequest {
+            header,
+            body,
+            is_version_supported,
+            peer: SocketAddr::new(host, 0),
+            listener: call.listener.clone(),
+            session: Session::forwarded(principal),
+        };
+        let serving = handlers::route_forwarded(self, content).ok_or(ErrorCode::InvalidRequest)?;
+        let _permits = memory.acquire_many(decoded_bytes as u32).await;
+        Ok(serving.await)
+    }
+
+    /// Serves the request inside an envelope.
+    pub(super) async fn serve_forwarded<H: ForwardedHandler>(
+        &self,
+        incoming: IncomingRequest,
+    ) -> EnvelopeResponse {
+        let Ok(mut call) = decode_request::<H::Request>(incoming) else {
+            return error_response(ErrorCode::UnsupportedVersion);
+        };
+        let response = self.respond::<H>(&mut call).await;
+        let RequestHeader { key, version, correlation_id, .. } = call.header;
+        if is_from_inactive_controller(&response, version) {
+            return error_response(ErrorCode::NotController);
+        }
+        let mut response_data = BytesMut::new();
+        write_response_header(key, version, correlation_id, &mut response_data);
+        if let Err(error) = WireResponse::encode(&response, &mut response_data, version) {
+            tracing::error!(api_key = %key, version, %error, "cannot encode response");
+            return error_response(ErrorCode::UnknownServerError);
+        }
+        EnvelopeResponse {
+            response_data: Some(response_data.freeze()),
+            error_code: ErrorCode::None as i16,
+            metadata_offset: H::metadata_offset(&self.role),
+        }
+    }
+}
+
+fn error_response(code: ErrorCode) -> EnvelopeResponse {
+    EnvelopeResponse { error_code: code as i16, ..EnvelopeResponse::default() }
+}
+
+fn encode_principal(principal: &Principal) -> Result<Bytes, EncodeError> {
+    let data = DefaultPrincipalData {
+        principal_type: wire_str(&principal.principal_type),
+        name: wire_str(&principal.name),
+        token_authenticated: false,
+    };
+    let mut bytes = BytesMut::new();
+    bytes.put_i16(PRINCIPAL_VERSION);
+    data.encode(&mut bytes, PRINCIPAL_VERSION)?;
+    Ok(bytes.freeze())
+}
+
+fn decode_principal(mut bytes: Bytes) -> Option<Principal> {
+    let version = bytes.try_get_i16().ok()?;
+    let data = DefaultPrincipalData::decode(&mut bytes, version).ok()?;
+    Some(Principal { principal_type: arc_str(&data.principal_type), name: arc_str(&data.name) })
+}
+
+fn decode_host(octets: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from)).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_principal_is_encoded_as_kafkas_default_principal_builder_does() {
+        let bytes = encode_principal(&Principal::anonymous()).unwrap();
+        assert_eq!(bytes, b"\0\0\x05User\x0aANONYMOUS\0\0"[..]);
+        assert_eq!(decode_principal(bytes.clone()), Some(Principal::anonymous()));
+        assert!((0..bytes.len()).all(|end| decode_principal(bytes.slice(..end)).is_none()));
+    }
+}

@@ -1,0 +1,104 @@
+//! Passes a client's request from a broker to the active controller. The response returns only once
+//! this broker has applied the metadata that it tells of (decision D2).
+
+use std::marker::PhantomData;
+
+use super::handlers::{Call, Handler, ResponseOf};
+use super::{Broker, ControllerApis, Role, envelope, error_mapping};
+use crate::common::Offset;
+use crate::env::Instant;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::error_codes::ErrorCodes;
+use crate::protocol::peer::{PeerRequest, read_response};
+
+/// The controller's handler of an API that brokers accept as well.
+pub trait ForwardedHandler: Handler<ControllerApis, Request: PeerRequest> + Sized {
+    /// The response that fails the whole request with `code`.
+    fn error_response(call: &Call<Self::Request>, code: ErrorCode) -> ResponseOf<Self::Request>;
+
+    /// The broker's part of the API, which passes on whatever it does not answer itself.
+    fn handle_on_broker(
+        broker: &Broker,
+        call: &Call<Self::Request>,
+    ) -> impl Future<Output = ResponseOf<Self::Request>> + Send {
+        forward::<Self>(broker, call)
+    }
+
+    /// The end offset of the metadata that a response tells of, right after it was handled.
+    fn metadata_offset(controller: &ControllerApis) -> Offset {
+        controller.image().end_offset
+    }
+}
+
+/// The broker's handler for the API of `H`.
+pub struct Forwarding<H>(PhantomData<H>);
+
+impl<H: ForwardedHandler> Handler for Forwarding<H> {
+    type Request = H::Request;
+
+    fn handle(
+        broker: &Broker,
+        call: &Call<H::Request>,
+    ) -> impl Future<Output = ResponseOf<H::Request>> + Send {
+        H::handle_on_broker(broker, call)
+    }
+}
+
+/// Has the active controller handle `call`. As in Kafka, the request fails with REQUEST_TIMED_OUT
+/// if none answers within this broker's `request.timeout.ms`.
+pub async fn forward<H: ForwardedHandler>(
+    broker: &Broker,
+    call: &Call<H::Request>,
+) -> ResponseOf<H::Request> {
+    forward_until::<H>(broker, call, broker.env.clock.deadline_in(broker.request_timeout())).await
+}
+
+/// Like [`forward`], but waits for the controller of another node until `deadline`.
+pub async fn forward_until<H: ForwardedHandler>(
+    broker: &Broker,
+    call: &Call<H::Request>,
+    deadline: Instant,
+) -> ResponseOf<H::Request> {
+    if let Some(controller) = broker.active_local_controller() {
+        let response = H::handle(controller, call).await;
+        if !is_from_inactive_controller(&response, call.header.version) {
+            // The change is committed, so it is reported even if this broker cannot keep up.
+            let clock = &broker.env.clock;
+            let applied = broker.controller.wait_for_offset(H::metadata_offset(controller));
+            clock.timeout_at(clock.deadline_in(broker.request_timeout()), applied).await;
+            return response;
+        }
+        if controller.is_sole_voter() {
+            return response;
+        }
+    }
+    send_envelope(broker, call, deadline).await.unwrap_or_else(|code| H::error_response(call, code))
+}
+
+async fn send_envelope<R: PeerRequest>(
+    broker: &Broker,
+    call: &Call<R>,
+    deadline: Instant,
+) -> Result<R::Response, ErrorCode> {
+    let failure = |code, error: &dyn std::fmt::Display| {
+        tracing::debug!(api_key = %R::KEY, %error, "cannot forward a request to the controller");
+        code
+    };
+    let request =
+        envelope::wrap(call).map_err(|error| failure(ErrorCode::InvalidRequest, &error))?;
+    let frame = broker.controller.forward(request, deadline).await;
+    let frame = frame.map_err(|error| failure(error_mapping::forwarding_code(&error), &error))?;
+    match read_response::<R>(frame, call.header.version) {
+        Ok((_, response)) => Ok(response),
+        Err(error) => Err(failure(ErrorCode::UnknownServerError, &error)),
+    }
+}
+
+/// Whether the request must go to another controller. The quorum's APIs say so with
+/// NOT_LEADER_OR_FOLLOWER.
+pub fn is_from_inactive_controller(response: &impl ErrorCodes, version: i16) -> bool {
+    let codes = [ErrorCode::NotController as i16, ErrorCode::NotLeaderOrFollower as i16];
+    let mut is_inactive = false;
+    response.error_codes(version, &mut |code| is_inactive |= codes.contains(&code));
+    is_inactive
+}

@@ -1,0 +1,49 @@
+//! AddRaftVoter (key 80): makes a controller that follows the metadata log a voter (KIP-853). v1 can
+//! ask for the response before the change is committed (KIP-1186); here it always comes after.
+
+use std::time::Duration;
+
+use super::{Call, Handler};
+use crate::broker::ControllerApis;
+use crate::broker::convert::wire_str;
+use crate::broker::forwarding::ForwardedHandler;
+use crate::broker::voters::{VoterRejection, check_voter, quorum_address};
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
+use crate::quorum::ReplicaKey;
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = AddRaftVoterRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<AddRaftVoterRequest>,
+    ) -> AddRaftVoterResponse {
+        match add_voter(controller, &call.request).await {
+            Ok(()) => Self::error_response(call, ErrorCode::None),
+            Err(VoterRejection { code, message }) => AddRaftVoterResponse {
+                error_message: Some(wire_str(&message)),
+                ..Self::error_response(call, code)
+            },
+        }
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(_: &Call<AddRaftVoterRequest>, code: ErrorCode) -> AddRaftVoterResponse {
+        AddRaftVoterResponse { throttle_time_ms: 0, error_code: code as i16, error_message: None }
+    }
+}
+
+async fn add_voter(
+    controller: &ControllerApis,
+    request: &AddRaftVoterRequest,
+) -> Result<(), VoterRejection> {
+    let key = ReplicaKey { node_id: request.voter_id, directory_id: request.voter_directory_id };
+    let key = check_voter(controller, "Add", request.cluster_id.as_deref(), key)?;
+    let address = quorum_address(controller, &request.listeners)?;
+    let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
+    Ok(controller.quorum.add_voter(key, address, controller.env.clock.deadline_in(timeout)).await?)
+}

@@ -1,0 +1,33 @@
+//! AllocateProducerIds (key 67): gives a broker a block of producer ids (KIP-730).
+
+use super::{Call, Handler};
+use crate::broker::{ControllerApis, error_mapping};
+use crate::common::BrokerId;
+use crate::controller::AllocateProducerIdsParams;
+use crate::protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = AllocateProducerIdsRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<AllocateProducerIdsRequest>,
+    ) -> AllocateProducerIdsResponse {
+        let params = AllocateProducerIdsParams {
+            broker: BrokerId(call.request.broker_id),
+            broker_epoch: call.request.broker_epoch,
+        };
+        match error_mapping::node_result(controller.submit(params).await) {
+            Ok(block) => AllocateProducerIdsResponse {
+                producer_id_start: block.first.0,
+                producer_id_len: block.count,
+                ..Default::default()
+            },
+            Err(code) => {
+                AllocateProducerIdsResponse { error_code: code as i16, ..Default::default() }
+            }
+        }
+    }
+}

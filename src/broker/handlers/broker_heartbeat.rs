@@ -1,0 +1,61 @@
+//! BrokerHeartbeat (key 63): renews a broker's session, and asks to be unfenced or to shut down
+//! (KIP-631). v1 adds failed log directories (KIP-858), v2 cordoned ones (KIP-1066).
+
+use super::{Call, Handler};
+use crate::broker::ControllerApis;
+use crate::broker::error_mapping::node_result;
+use crate::common::BrokerId;
+use crate::controller::{
+    BrokerHeartbeatParams, BrokerHeartbeatResult, CordonDirectoriesParams, FailDirectoriesParams,
+};
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = BrokerHeartbeatRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<BrokerHeartbeatRequest>,
+    ) -> BrokerHeartbeatResponse {
+        match heartbeat(controller, &call.request).await {
+            Ok(BrokerHeartbeatResult { is_caught_up, is_fenced, should_shut_down }) => {
+                BrokerHeartbeatResponse {
+                    is_caught_up,
+                    is_fenced,
+                    should_shut_down,
+                    ..Default::default()
+                }
+            }
+            Err(code) => BrokerHeartbeatResponse { error_code: code as i16, ..Default::default() },
+        }
+    }
+}
+
+/// The directories come first, so that a broker is never unfenced with one that has failed.
+async fn heartbeat(
+    controller: &ControllerApis,
+    request: &BrokerHeartbeatRequest,
+) -> Result<BrokerHeartbeatResult, ErrorCode> {
+    let broker = BrokerId(request.broker_id);
+    let broker_epoch = request.broker_epoch;
+    if !request.offline_log_dirs.is_empty() {
+        let failed_dirs = request.offline_log_dirs.clone();
+        let params = FailDirectoriesParams { broker, broker_epoch, failed_dirs };
+        node_result(controller.submit(params).await)?;
+    }
+    if let Some(cordoned_dirs) = request.cordoned_log_dirs.clone() {
+        let params = CordonDirectoriesParams { broker, broker_epoch, cordoned_dirs };
+        node_result(controller.submit(params).await)?;
+    }
+    let params = BrokerHeartbeatParams {
+        id: broker,
+        broker_epoch,
+        metadata_offset: request.current_metadata_offset,
+        wants_fence: request.want_fence,
+        wants_shutdown: request.want_shut_down,
+    };
+    node_result(controller.submit(params).await)
+}

@@ -1,0 +1,52 @@
+//! BrokerRegistration (key 62): registers a broker process, which stays fenced until its heartbeats
+//! show that it has caught up (KIP-631). v2 adds log directories, v3 the previous epoch (KIP-966).
+
+use super::{Call, Handler};
+use crate::broker::convert::{to_endpoint, to_feature_range};
+use crate::broker::{ControllerApis, error_mapping};
+use crate::common::BrokerId;
+use crate::controller::RegisterBrokerParams;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = BrokerRegistrationRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<BrokerRegistrationRequest>,
+    ) -> BrokerRegistrationResponse {
+        match register(controller, &call.request).await {
+            Ok(broker_epoch) => BrokerRegistrationResponse { broker_epoch, ..Default::default() },
+            Err(code) => {
+                BrokerRegistrationResponse { error_code: code as i16, ..Default::default() }
+            }
+        }
+    }
+}
+
+/// Returns the broker's epoch.
+async fn register(
+    controller: &ControllerApis,
+    request: &BrokerRegistrationRequest,
+) -> Result<i64, ErrorCode> {
+    if !controller.accepts_cluster_id(Some(&request.cluster_id)) {
+        return Err(ErrorCode::InconsistentClusterId);
+    }
+    if request.is_migrating_zk_broker {
+        return Err(ErrorCode::BrokerIdNotRegistered);
+    }
+    let params = RegisterBrokerParams {
+        id: BrokerId(request.broker_id),
+        incarnation_id: request.incarnation_id,
+        endpoints: request.listeners.iter().map(to_endpoint).collect(),
+        features: request.features.iter().map(to_feature_range).collect(),
+        rack: request.rack.as_deref().map(str::to_owned),
+        log_dirs: request.log_dirs.clone(),
+        previous_broker_epoch: request.previous_broker_epoch,
+        is_caught_up: false,
+    };
+    Ok(error_mapping::node_result(controller.submit(params).await)?.broker_epoch)
+}

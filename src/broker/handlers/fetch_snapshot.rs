@@ -1,0 +1,85 @@
+//! FetchSnapshot (key 59): returns a part of the metadata snapshot that a Fetch has named (KIP-630).
+//! v1 adds the leader's endpoint (KIP-853). As in Fetch, the request's leader epoch is ignored.
+
+use super::fetch_metadata::RESPONSE_BYTES_MAX;
+use super::{Call, Handler};
+use crate::broker::convert::wire_str;
+use crate::broker::voters::leader_hint;
+use crate::broker::{ControllerApis, error_mapping};
+use crate::metadata::METADATA_TOPIC;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::fetch_snapshot::{
+    LeaderIdAndEpoch, NodeEndpoint, PartitionSnapshot, PartitionSnapshotResponse,
+    TopicSnapshotResponse,
+};
+use crate::protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse};
+use crate::quorum::CheckpointId;
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = FetchSnapshotRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<FetchSnapshotRequest>,
+    ) -> FetchSnapshotResponse {
+        let request = &call.request;
+        let error_response = |code: ErrorCode| FetchSnapshotResponse {
+            error_code: code as i16,
+            ..Default::default()
+        };
+        if !controller.accepts_cluster_id(request.cluster_id.as_deref()) {
+            return error_response(ErrorCode::InconsistentClusterId);
+        }
+        let [topic] = &request.topics[..] else { return error_response(ErrorCode::InvalidRequest) };
+        let [requested] = &topic.partitions[..] else {
+            return error_response(ErrorCode::InvalidRequest);
+        };
+        let result = match *topic.name == *METADATA_TOPIC && requested.partition == 0 {
+            true => read_chunk(controller, requested, request.max_bytes).await,
+            false => Err(ErrorCode::UnknownTopicOrPartition),
+        };
+        let leader = leader_hint(controller);
+        let partition = PartitionSnapshotResponse {
+            index: requested.partition,
+            current_leader: LeaderIdAndEpoch { leader_id: leader.id, leader_epoch: leader.epoch },
+            ..result.unwrap_or_else(|code| PartitionSnapshotResponse {
+                error_code: code as i16,
+                ..Default::default()
+            })
+        };
+        let node_endpoints = leader.endpoint.iter().map(|endpoint| NodeEndpoint {
+            node_id: leader.id,
+            host: wire_str(&endpoint.host),
+            port: endpoint.port,
+        });
+        let name = wire_str(&topic.name);
+        FetchSnapshotResponse {
+            topics: vec![TopicSnapshotResponse { name, partitions: vec![partition] }],
+            node_endpoints: node_endpoints.collect(),
+            ..Default::default()
+        }
+    }
+}
+
+async fn read_chunk(
+    controller: &ControllerApis,
+    requested: &PartitionSnapshot,
+    max_bytes: i32,
+) -> Result<PartitionSnapshotResponse, ErrorCode> {
+    let snapshot_id = requested.snapshot_id.clone();
+    let id = CheckpointId { end_offset: snapshot_id.end_offset, epoch: snapshot_id.epoch };
+    // A negative position becomes one beyond the end, which the quorum rejects.
+    let position = requested.position as u64;
+    let bytes_max = max_bytes.clamp(1, RESPONSE_BYTES_MAX) as usize;
+    let chunk = controller.quorum.fetch_snapshot(id, position, bytes_max).await;
+    let chunk = chunk.map_err(|error| error_mapping::fetch_snapshot_code(&error))?;
+    Ok(PartitionSnapshotResponse {
+        snapshot_id,
+        size: chunk.size as i64,
+        position: requested.position,
+        unaligned_records: chunk.bytes,
+        ..Default::default()
+    })
+}

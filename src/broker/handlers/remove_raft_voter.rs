@@ -1,0 +1,52 @@
+//! RemoveRaftVoter (key 81): takes a controller's vote away. It keeps following the metadata log
+//! (KIP-853).
+
+use super::{Call, Handler};
+use crate::broker::ControllerApis;
+use crate::broker::convert::wire_str;
+use crate::broker::forwarding::ForwardedHandler;
+use crate::broker::voters::{VoterRejection, check_voter};
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use crate::quorum::ReplicaKey;
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = RemoveRaftVoterRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<RemoveRaftVoterRequest>,
+    ) -> RemoveRaftVoterResponse {
+        match remove_voter(controller, &call.request).await {
+            Ok(()) => Self::error_response(call, ErrorCode::None),
+            Err(VoterRejection { code, message }) => RemoveRaftVoterResponse {
+                error_message: Some(wire_str(&message)),
+                ..Self::error_response(call, code)
+            },
+        }
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(
+        _: &Call<RemoveRaftVoterRequest>,
+        code: ErrorCode,
+    ) -> RemoveRaftVoterResponse {
+        RemoveRaftVoterResponse {
+            throttle_time_ms: 0,
+            error_code: code as i16,
+            error_message: None,
+        }
+    }
+}
+
+async fn remove_voter(
+    controller: &ControllerApis,
+    request: &RemoveRaftVoterRequest,
+) -> Result<(), VoterRejection> {
+    let key = ReplicaKey { node_id: request.voter_id, directory_id: request.voter_directory_id };
+    let key = check_voter(controller, "Remove", request.cluster_id.as_deref(), key)?;
+    Ok(controller.quorum.remove_voter(key).await?)
+}

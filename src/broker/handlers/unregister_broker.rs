@@ -1,0 +1,44 @@
+//! UnregisterBroker (key 64): removes a broker that is gone for good from the cluster (KIP-631).
+
+use super::{Call, Handler};
+use crate::broker::convert::wire_str;
+use crate::broker::forwarding::ForwardedHandler;
+use crate::broker::{ControllerApis, error_mapping};
+use crate::common::BrokerId;
+use crate::controller::UnregisterBrokerParams;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = UnregisterBrokerRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<UnregisterBrokerRequest>,
+    ) -> UnregisterBrokerResponse {
+        let params = UnregisterBrokerParams { id: BrokerId(call.request.broker_id) };
+        match controller.submit(params).await {
+            Ok(Ok(())) => UnregisterBrokerResponse::default(),
+            Ok(Err(error)) => UnregisterBrokerResponse {
+                error_message: Some(wire_str(&error.to_string())),
+                ..Self::error_response(call, error_mapping::controller_code(&error))
+            },
+            Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
+        }
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(
+        _: &Call<UnregisterBrokerRequest>,
+        code: ErrorCode,
+    ) -> UnregisterBrokerResponse {
+        UnregisterBrokerResponse {
+            throttle_time_ms: 0,
+            error_code: code as i16,
+            error_message: None,
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! UnregisterController (key 94): removes the registration of a controller that is gone for good.
+
+use super::{Call, Handler};
+use crate::broker::convert::wire_str;
+use crate::broker::forwarding::ForwardedHandler;
+use crate::broker::{ControllerApis, error_mapping};
+use crate::common::BrokerId;
+use crate::controller::UnregisterControllerParams;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = UnregisterControllerRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<UnregisterControllerRequest>,
+    ) -> UnregisterControllerResponse {
+        let params = UnregisterControllerParams { id: BrokerId(call.request.controller_id) };
+        match controller.submit(params).await {
+            Ok(Ok(())) => UnregisterControllerResponse::default(),
+            Ok(Err(error)) => UnregisterControllerResponse {
+                error_message: Some(wire_str(&error.to_string())),
+                ..Self::error_response(call, error_mapping::controller_code(&error))
+            },
+            Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
+        }
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(
+        _: &Call<UnregisterControllerRequest>,
+        code: ErrorCode,
+    ) -> UnregisterControllerResponse {
+        UnregisterControllerResponse {
+            throttle_time_ms: 0,
+            error_code: code as i16,
+            error_message: None,
+        }
+    }
+}

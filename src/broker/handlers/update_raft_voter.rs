@@ -1,0 +1,56 @@
+//! UpdateRaftVoter (key 82): changes a voter's address (KIP-853).
+
+use std::cmp::Ordering;
+
+use super::{Call, Handler};
+use crate::broker::convert::wire_str;
+use crate::broker::voters::{check_voter, leader_hint, quorum_address};
+use crate::broker::{ControllerApis, error_mapping};
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::raft_voters::CurrentLeader;
+use crate::protocol::messages::{UpdateRaftVoterRequest, UpdateRaftVoterResponse};
+use crate::quorum::ReplicaKey;
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = UpdateRaftVoterRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<UpdateRaftVoterRequest>,
+    ) -> UpdateRaftVoterResponse {
+        let code = update_voter(controller, &call.request).await.err().unwrap_or(ErrorCode::None);
+        let leader = leader_hint(controller);
+        let current_leader = CurrentLeader {
+            leader_id: leader.id,
+            leader_epoch: leader.epoch,
+            host: leader.endpoint.as_ref().map(|it| wire_str(&it.host)).unwrap_or_default(),
+            port: leader.endpoint.map_or(0, |it| it.port.into()),
+        };
+        UpdateRaftVoterResponse { throttle_time_ms: 0, error_code: code as i16, current_leader }
+    }
+}
+
+async fn update_voter(
+    controller: &ControllerApis,
+    request: &UpdateRaftVoterRequest,
+) -> Result<(), ErrorCode> {
+    let cluster_id = request.cluster_id.as_deref();
+    if controller.accepts_cluster_id(cluster_id) {
+        match request.current_leader_epoch.cmp(&leader_hint(controller).epoch) {
+            Ordering::Less => return Err(ErrorCode::FencedLeaderEpoch),
+            Ordering::Greater => return Err(ErrorCode::UnknownLeaderEpoch),
+            Ordering::Equal => {}
+        }
+    }
+    let key = ReplicaKey { node_id: request.voter_id, directory_id: request.voter_directory_id };
+    let key = check_voter(controller, "Update", cluster_id, key).map_err(|it| it.code)?;
+    let address = quorum_address(controller, &request.listeners).map_err(|it| it.code)?;
+    let versions = &request.kraft_version_feature;
+    if !(0..=versions.max_supported_version).contains(&versions.min_supported_version) {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let updated = controller.quorum.update_voter(key, address).await;
+    updated.map_err(|error| error_mapping::voter_change_code(&error))
+}

@@ -1,0 +1,82 @@
+//! What dispatch, authorization and the handlers that both roles share need to know of a node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::RequestCounters;
+use crate::common::BrokerId;
+use crate::config::BrokerConfig;
+use crate::env::Env;
+use crate::metadata::{Endpoint, Image};
+use crate::net::{AdvertisedHost, ListenerInfo};
+
+/// One of a node's `process.roles`: [`Broker`](super::Broker) or
+/// [`ControllerApis`](super::ControllerApis).
+pub trait Role: Send + Sync + 'static {
+    fn id(&self) -> BrokerId;
+    fn cluster_id(&self) -> &str;
+    fn env(&self) -> &Env;
+    /// The node's configuration, including dynamic values.
+    fn config(&self) -> Arc<BrokerConfig>;
+    /// The latest cluster metadata that this role has applied.
+    fn image(&self) -> Arc<Image>;
+    fn request_counters(&self) -> &RequestCounters;
+
+    /// `request.timeout.ms`: how long a request without a timeout of its own may take.
+    fn request_timeout(&self) -> Duration {
+        Duration::from_millis(self.config().network.request_timeout_ms.max(1) as u64)
+    }
+
+    /// The address at which a client of `listener` reaches `node`, given the node's registered
+    /// `endpoints`.
+    fn endpoint_for(
+        &self,
+        listener: &ListenerInfo,
+        node: BrokerId,
+        endpoints: &[Endpoint],
+    ) -> Option<Endpoint> {
+        let mut endpoint =
+            endpoints.iter().find(|endpoint| endpoint.name == listener.name)?.clone();
+        if let AdvertisedHost::Chosen(host) = &listener.host
+            && node == self.id()
+        {
+            endpoint.host = host.clone();
+        }
+        Some(endpoint)
+    }
+}
+
+/// Implements [`Role`] for a struct with the fields of the same names and a `publisher`.
+macro_rules! impl_role {
+    ($role:ty) => {
+        impl Role for $role {
+            fn id(&self) -> BrokerId {
+                self.id
+            }
+
+            fn cluster_id(&self) -> &str {
+                &self.cluster_id
+            }
+
+            fn env(&self) -> &Env {
+                &self.env
+            }
+
+            fn config(&self) -> Arc<BrokerConfig> {
+                self.config.load_full()
+            }
+
+            fn image(&self) -> Arc<Image> {
+                self.publisher.image()
+            }
+
+            #[inline]
+            fn request_counters(&self) -> &RequestCounters {
+                &self.request_counters
+            }
+        }
+    };
+}
+
+impl_role!(super::Broker);
+impl_role!(super::ControllerApis);

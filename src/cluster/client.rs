@@ -1,0 +1,302 @@
+//! The client of the active controller, wherever that is.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::watch;
+
+use super::backoff::Backoff;
+use super::requests::{self, NodeRequest};
+use crate::common::{BrokerId, Offset};
+use crate::controller::{ControllerError, ControllerHandle};
+use crate::env::{Clock, Env, Instant};
+use crate::machine::{Journal, NotReadyError, SubmitError};
+use crate::metadata::{Image, Publisher};
+use crate::net::{PeerError, PeerPool};
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::EnvelopeRequest;
+use crate::quorum::{Quorum, QuorumLeader};
+
+/// Heartbeats, producer ids and the three directory reports each have one request in flight.
+const OWN_CONNECTIONS_MAX: usize = 5;
+/// Forwarded requests that arrive together share the controller's fsync.
+const FORWARDING_CONNECTIONS_MAX: usize = 8;
+
+/// Why a request to the controller failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ControllerClientError {
+    /// The request may or may not have taken effect.
+    #[error("no active controller responded: {0}")]
+    Unavailable(String),
+    #[error(transparent)]
+    Rejected(#[from] ControllerError),
+    /// The rejection of another node's controller.
+    #[error("the controller responded with {}", .0.name())]
+    Code(ErrorCode),
+}
+
+/// The controller of this node, which may or may not be the active one.
+#[derive(Clone)]
+pub struct LocalController {
+    pub id: BrokerId,
+    pub handle: ControllerHandle,
+    pub quorum: Arc<Quorum>,
+}
+
+/// Sends requests to the active controller, and again to its successor if it fails.
+#[derive(Clone)]
+pub struct ControllerClient(Arc<ClientState>);
+
+struct ClientState {
+    clock: Clock,
+    cluster_id: Arc<str>,
+    /// The image on which the caller expects to see its changes.
+    publisher: Arc<Publisher>,
+    leader: watch::Receiver<QuorumLeader>,
+    local: Option<LocalController>,
+    own_requests: PeerPool,
+    forwarded_requests: PeerPool,
+}
+
+/// The outcome of sending a request once.
+enum AttemptError {
+    Retriable(String),
+    Final(ControllerClientError),
+}
+
+impl From<PeerError> for AttemptError {
+    fn from(error: PeerError) -> Self {
+        match error {
+            PeerError::Encode(_) => {
+                Self::Final(ControllerClientError::Code(ErrorCode::InvalidRequest))
+            }
+            _ => Self::Retriable(error.to_string()),
+        }
+    }
+}
+
+impl From<SubmitError> for AttemptError {
+    fn from(error: SubmitError) -> Self {
+        match error {
+            // A full disk lasts, and the caller has its own way to wait for that.
+            SubmitError::NotReady(NotReadyError::Storage) => {
+                Self::Final(ControllerClientError::Unavailable(error.to_string()))
+            }
+            _ => Self::Retriable(error.to_string()),
+        }
+    }
+}
+
+/// Turns an error code of another node's controller into a failed attempt.
+fn check_code(code: i16) -> Result<(), AttemptError> {
+    use ErrorCode::{NotController, NotLeaderOrFollower, RequestTimedOut};
+    match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => Ok(()),
+        code @ (NotController | NotLeaderOrFollower | RequestTimedOut) => {
+            Err(AttemptError::Retriable(code.name().to_owned()))
+        }
+        code => Err(AttemptError::Final(ControllerClientError::Code(code))),
+    }
+}
+
+impl ControllerClient {
+    /// `leader` comes from the local quorum member or, without one, from the metadata observer.
+    pub fn new(
+        env: &Env,
+        cluster_id: Arc<str>,
+        publisher: Arc<Publisher>,
+        leader: watch::Receiver<QuorumLeader>,
+        local: Option<LocalController>,
+    ) -> Self {
+        Self(Arc::new(ClientState {
+            clock: env.clock.clone(),
+            cluster_id,
+            publisher,
+            leader,
+            local,
+            own_requests: PeerPool::new(env, "ottla-node", OWN_CONNECTIONS_MAX),
+            forwarded_requests: PeerPool::new(env, "ottla-forwarding", FORWARDING_CONNECTIONS_MAX),
+        }))
+    }
+
+    /// Whether this node's own controller is the one to ask: it is active, or there is no other.
+    pub fn is_local(&self) -> bool {
+        let Some(local) = &self.0.local else { return false };
+        local.quorum.leadership().borrow().is_leader || self.is_sole_voter()
+    }
+
+    pub(super) fn is_sole_voter(&self) -> bool {
+        let leader = self.0.leader.borrow();
+        leader.voter_count == 1 && self.local_leader(&leader).is_some()
+    }
+
+    fn local_leader(&self, leader: &QuorumLeader) -> Option<&LocalController> {
+        self.0.local.as_ref().filter(|local| leader.node_id == Some(local.id.0))
+    }
+
+    pub fn leader(&self) -> watch::Receiver<QuorumLeader> {
+        self.0.leader.clone()
+    }
+
+    pub(super) fn publisher(&self) -> &Publisher {
+        &self.0.publisher
+    }
+
+    pub fn clock(&self) -> &Clock {
+        &self.0.clock
+    }
+
+    /// The metadata that this node has applied.
+    pub fn image(&self) -> Arc<Image> {
+        self.0.publisher.image()
+    }
+
+    /// Waits until this node has applied the metadata log up to `end_offset`.
+    pub async fn wait_for_offset(&self, end_offset: Offset) {
+        // The sender lives in `self`, so waiting cannot fail.
+        let _ = self.0.publisher.applied_offset().wait_for(|offset| *offset >= end_offset).await;
+    }
+
+    /// Waits until this node has applied everything that was committed before the call.
+    ///
+    /// # Errors
+    /// [`ControllerClientError::Unavailable`] at the deadline.
+    pub async fn catch_up(&self, deadline: Instant) -> Result<(), ControllerClientError> {
+        let end_offset =
+            self.retry(deadline, |leader| self.high_watermark(leader, deadline)).await?;
+        let applied = self.0.clock.timeout_at(deadline, self.wait_for_offset(end_offset)).await;
+        let reason = || format!("the metadata up to offset {end_offset} has not arrived");
+        applied.ok_or_else(|| ControllerClientError::Unavailable(reason()))
+    }
+
+    async fn high_watermark(
+        &self,
+        leader: QuorumLeader,
+        deadline: Instant,
+    ) -> Result<Offset, AttemptError> {
+        if let Some(LocalController { quorum, .. }) = self.local_leader(&leader) {
+            return match quorum.check_ready() {
+                Err(error @ NotReadyError::NotLeader) => Err(SubmitError::from(error).into()),
+                _ => Ok(*quorum.committed().borrow()),
+            };
+        }
+        let request = requests::describe_metadata_log();
+        let response = self.0.own_requests.call(address(&leader)?, &request, 0, deadline).await?;
+        check_code(response.error_code)?;
+        let partition = response.topics.first().and_then(|topic| topic.partitions.first());
+        let partition = partition.ok_or(AttemptError::from(PeerError::ForeignProtocol))?;
+        check_code(partition.error_code).map(|()| partition.high_watermark)
+    }
+
+    /// Sends one of this node's own requests. This node's image may not have the change yet when
+    /// it returns.
+    ///
+    /// # Errors
+    /// [`ControllerClientError`] if the request is rejected or the deadline passes.
+    pub async fn submit<R: NodeRequest>(
+        &self,
+        request: R,
+        deadline: Instant,
+    ) -> Result<R::Output, ControllerClientError> {
+        self.retry(deadline, |leader| self.submit_once(leader, request.clone(), deadline)).await
+    }
+
+    /// Like [`Self::submit`], but returns only when this node's image has the change.
+    ///
+    /// # Errors
+    /// The same as [`Self::submit`].
+    pub async fn submit_and_apply<R: NodeRequest>(
+        &self,
+        request: R,
+        deadline: Instant,
+    ) -> Result<R::Output, ControllerClientError> {
+        let output = self.submit(request, deadline).await?;
+        self.catch_up(deadline).await.map(|()| output)
+    }
+
+    async fn submit_once<R: NodeRequest>(
+        &self,
+        leader: QuorumLeader,
+        request: R,
+        deadline: Instant,
+    ) -> Result<R::Output, AttemptError> {
+        if let Some(local) = self.local_leader(&leader) {
+            let response = local.handle.submit(request).await?;
+            return response.map_err(|error| AttemptError::Final(error.into()));
+        }
+        let wire_request = request.to_wire(&self.0.cluster_id);
+        let call = self.0.own_requests.call(address(&leader)?, &wire_request, R::VERSION, deadline);
+        let (code, output) = R::read_response(call.await?);
+        check_code(code).map(|()| output)
+    }
+
+    /// Forwards a client's request and returns the response without its size field. By then this
+    /// node's image has the change (decision D2), unless the deadline has passed.
+    ///
+    /// # Errors
+    /// [`ControllerClientError`] if the envelope is rejected or the deadline passes.
+    pub async fn forward(
+        &self,
+        envelope: EnvelopeRequest,
+        deadline: Instant,
+    ) -> Result<Bytes, ControllerClientError> {
+        let envelope = &envelope;
+        let attempt = |leader: QuorumLeader| async move {
+            let pool = &self.0.forwarded_requests;
+            let response = pool.call(address(&leader)?, envelope, 0, deadline).await?;
+            check_code(response.error_code).map(|()| response)
+        };
+        let response = self.retry(deadline, attempt).await?;
+        self.0.clock.timeout_at(deadline, self.wait_for_offset(response.metadata_offset)).await;
+        Ok(response.response_data.unwrap_or_default())
+    }
+
+    /// Repeats `attempt` until it succeeds or fails for good. An attempt is abandoned as soon as
+    /// another node leads, because a leader that has fallen silent never responds.
+    async fn retry<T, F: Future<Output = Result<T, AttemptError>>>(
+        &self,
+        deadline: Instant,
+        attempt: impl Fn(QuorumLeader) -> F,
+    ) -> Result<T, ControllerClientError> {
+        let clock = &self.0.clock;
+        let mut leaders = self.leader();
+        let mut backoff = Backoff::new();
+        let mut reason = "no response in time".to_owned();
+        let attempts = async {
+            loop {
+                let leader = leaders.borrow_and_update().clone();
+                let address = leader.address.clone();
+                tokio::select! {
+                    biased;
+                    result = attempt(leader) => match result {
+                        Ok(value) => return Ok(value),
+                        Err(AttemptError::Final(error)) => return Err(error),
+                        Err(AttemptError::Retriable(latest)) => reason = latest,
+                    },
+                    () = wait_for_successor(&mut leaders, &address) => continue,
+                }
+                let pause_end = clock.deadline_in(backoff.next_pause());
+                let successor = wait_for_successor(&mut leaders, &address);
+                if clock.timeout_at(pause_end, successor).await.is_some() {
+                    backoff = Backoff::new();
+                }
+            }
+        };
+        let result = clock.timeout_at(deadline, attempts).await;
+        result.unwrap_or(Err(ControllerClientError::Unavailable(reason)))
+    }
+}
+
+fn address(leader: &QuorumLeader) -> Result<&str, AttemptError> {
+    let reason = || AttemptError::Retriable("the quorum has no known leader".to_owned());
+    leader.address.as_deref().ok_or_else(reason)
+}
+
+async fn wait_for_successor(leaders: &mut watch::Receiver<QuorumLeader>, address: &Option<String>) {
+    let is_successor =
+        |leader: &QuorumLeader| leader.address.is_some() && leader.address != *address;
+    if leaders.wait_for(is_successor).await.is_err() {
+        pending().await
+    }
+}

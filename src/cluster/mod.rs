@@ -1,0 +1,37 @@
+//! A node's life in a cluster: how it reaches the active controller, follows the metadata log,
+//! registers, stays alive and leaves.
+//!
+//! - `client.rs`: the [`ControllerClient`], which finds the active controller in this process or on
+//!   another node. `requests.rs`: the wire form of a node's own requests.
+//! - `local_feed.rs`, `observer.rs`: the two sources of a broker's metadata. A combined node takes
+//!   it from its own controller, and a broker without one fetches it.
+//! - `lifecycle.rs`: a broker's registration, heartbeats and controlled shutdown.
+//! - `controller_registration.rs`: a controller's registration.
+//! - `producer_ids.rs`: a broker's block of producer ids.
+//! - `raft_transport.rs`: carries the quorum's messages in Kafka frames.
+//! - `backoff.rs`: the pauses between retries.
+//!
+//! # Invariants
+//! - A request whose response was lost is sent again, so each must be safe to repeat.
+//! - A broker's metadata subscribers run on the blocking pool, never on the quorum's thread.
+//!
+//! The controller's rules and the serving of these requests do not belong here; see `controller`
+//! and `broker`.
+
+mod backoff;
+mod client;
+mod controller_registration;
+mod lifecycle;
+mod local_feed;
+mod observer;
+mod producer_ids;
+mod raft_transport;
+mod requests;
+
+pub use client::{ControllerClient, ControllerClientError, LocalController};
+pub use controller_registration::register_controller;
+pub use lifecycle::{BrokerLifecycle, register_broker};
+pub use local_feed::follow_local_controller;
+pub use observer::{MetadataObserver, discover_cluster_id};
+pub use producer_ids::ProducerIdAllocator;
+pub use raft_transport::RaftTransport;

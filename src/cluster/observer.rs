@@ -1,0 +1,329 @@
+//! Feeds a broker that has no controller of its own: it fetches the committed metadata from the
+//! quorum's leader, as a KRaft observer does. Nothing is kept on disk.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::watch;
+use uuid::Uuid;
+
+use super::backoff::Backoff;
+use super::local_feed::run_subscribers;
+use super::requests::wire_text;
+use crate::common::{BrokerId, Offset};
+use crate::env::{Env, Instant};
+use crate::machine::CommitSink;
+use crate::metadata::{Endpoint, METADATA_TOPIC, Publisher};
+use crate::net::{PeerError, PeerPool};
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData, ReplicaState};
+use crate::protocol::messages::fetch_snapshot::{PartitionSnapshot, SnapshotId, TopicSnapshot};
+use crate::protocol::messages::{
+    DescribeClusterRequest, FetchRequest, FetchResponse, FetchSnapshotRequest,
+};
+use crate::protocol::wire::ResponseRecords;
+use crate::quorum::{QuorumLeader, decode_batches, decode_checkpoint};
+
+const CLIENT_ID: &str = "ottla-observer";
+const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
+const FETCH_VERSION: i16 = 17;
+const FETCH_BYTES_MAX: i32 = 1 << 20;
+/// How long the leader holds a Fetch while nothing is committed.
+const FETCH_WAIT: Duration = Duration::from_millis(500);
+/// A controller that takes this much longer is given up for another.
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// The timeout doubles up to this while no Fetch succeeds, in case the link is merely slow.
+const TIMEOUT_MAX: Duration = Duration::from_secs(8);
+/// How often a node that reaches no controller says so. An election is shorter.
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+/// DescribeCluster's endpoint type for controllers.
+const CONTROLLERS: i8 = 2;
+
+#[derive(Debug, thiserror::Error)]
+enum ObserverError {
+    #[error(transparent)]
+    Peer(#[from] PeerError),
+    /// The address of the leader is given if the controller knows it.
+    #[error("it does not lead the quorum")]
+    NotLeader(Option<String>),
+    #[error("it responded with {}", .0.name())]
+    Code(ErrorCode),
+    #[error("its metadata is corrupt: {0}")]
+    Corrupt(String),
+    #[error("its metadata log is shorter than what this broker has applied")]
+    LogReplaced,
+    #[error("the node is stopping")]
+    Stopped,
+}
+
+fn check_code(code: i16) -> Result<(), ObserverError> {
+    match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => Ok(()),
+        ErrorCode::OffsetOutOfRange => Err(ObserverError::LogReplaced),
+        code => Err(ObserverError::Code(code)),
+    }
+}
+
+/// Asks the controllers at `contacts` in turn for the cluster's id, until one knows it.
+pub async fn discover_cluster_id(env: &Env, contacts: &[String]) -> String {
+    let pool = PeerPool::new(env, CLIENT_ID, 1);
+    let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
+    let mut backoff = Backoff::new();
+    let mut warn_at = env.clock.deadline_in(WARNING_INTERVAL);
+    loop {
+        let mut failures = Vec::new();
+        for address in contacts {
+            let response =
+                pool.call(address, &request, 1, env.clock.deadline_in(TIMEOUT_MIN)).await;
+            let cluster_id = response.map_err(ObserverError::from).and_then(|response| {
+                check_code(response.error_code).map(|()| response.cluster_id.to_string())
+            });
+            match cluster_id {
+                Ok(cluster_id) => return cluster_id,
+                Err(error) => failures.push(format!("{address}: {error}")),
+            }
+        }
+        if env.clock.now() >= warn_at {
+            warn_at = env.clock.deadline_in(WARNING_INTERVAL);
+            tracing::warn!(failures = failures.join("; "), "waiting for a controller");
+        }
+        env.clock.sleep(backoff.next_pause()).await;
+    }
+}
+
+/// Follows the metadata log, and thereby learns where its leader is.
+pub struct MetadataObserver {
+    env: Env,
+    id: BrokerId,
+    cluster_id: Arc<str>,
+    /// The configured addresses of controllers.
+    contacts: Vec<String>,
+    publisher: Arc<Publisher>,
+    pool: PeerPool,
+    leader: watch::Sender<QuorumLeader>,
+    /// Set when every contact has turned out to belong to another cluster.
+    is_foreign: watch::Sender<bool>,
+    timeout: Duration,
+}
+
+impl MetadataObserver {
+    pub fn new(
+        env: &Env,
+        id: BrokerId,
+        cluster_id: Arc<str>,
+        contacts: Vec<String>,
+        publisher: Arc<Publisher>,
+    ) -> Self {
+        Self {
+            env: env.clone(),
+            id,
+            cluster_id,
+            contacts,
+            publisher,
+            pool: PeerPool::new(env, CLIENT_ID, 1),
+            leader: watch::Sender::default(),
+            is_foreign: watch::Sender::new(false),
+            timeout: TIMEOUT_MIN,
+        }
+    }
+
+    /// The controller that served the latest Fetch.
+    pub fn leader(&self) -> watch::Receiver<QuorumLeader> {
+        self.leader.subscribe()
+    }
+
+    /// Becomes `true` if all configured controllers have another cluster id than this node.
+    pub fn is_foreign(&self) -> watch::Receiver<bool> {
+        self.is_foreign.subscribe()
+    }
+
+    /// Fetches until the future is dropped.
+    pub async fn run(mut self) {
+        let mut candidates: Vec<String> = Vec::new();
+        let mut foreign = BTreeSet::new();
+        let mut backoff = Backoff::new();
+        let mut warn_at = self.env.clock.deadline_in(WARNING_INTERVAL);
+        loop {
+            if candidates.is_empty() {
+                candidates = self.known_controllers();
+            }
+            let Some(address) = candidates.pop() else { return };
+            let error = loop {
+                match self.fetch(&address).await {
+                    Ok(()) => self.timeout = TIMEOUT_MIN,
+                    Err(error) => break error,
+                }
+                backoff = Backoff::new();
+                warn_at = self.env.clock.deadline_in(WARNING_INTERVAL);
+            };
+            if self.set_leader(None) {
+                // It led until now, so the others are asked first.
+                candidates = self.known_controllers();
+                candidates.retain(|other| *other != address);
+            }
+            match &error {
+                ObserverError::Stopped => return,
+                ObserverError::LogReplaced => {
+                    tracing::error!(controller = address, %error, "the cluster was replaced, stopping");
+                    return self.env.tasks.abort_process();
+                }
+                ObserverError::NotLeader(Some(leader)) if *leader != address => {
+                    candidates.push(leader.clone());
+                }
+                ObserverError::Peer(PeerError::TimedOut) => {
+                    self.timeout = TIMEOUT_MAX.min(self.timeout * 2);
+                }
+                ObserverError::Code(ErrorCode::InconsistentClusterId) => {
+                    foreign.insert(address.clone());
+                    self.is_foreign
+                        .send_replace(self.contacts.iter().all(|it| foreign.contains(it)));
+                }
+                _ => {}
+            }
+            if self.env.clock.now() >= warn_at {
+                warn_at = self.env.clock.deadline_in(WARNING_INTERVAL);
+                tracing::warn!(controller = address, %error, "cannot fetch the cluster's metadata");
+            }
+            self.env.clock.sleep(backoff.next_pause()).await;
+        }
+    }
+
+    /// The configured controllers and those that have registered since, the first one last.
+    fn known_controllers(&self) -> Vec<String> {
+        let image = self.publisher.image();
+        let registered = image.controllers().filter_map(|controller| controller.endpoints.first());
+        let others = registered.map(Endpoint::address).filter(|it| !self.contacts.contains(it));
+        others.chain(self.contacts.iter().rev().cloned()).collect()
+    }
+
+    /// Returns whether that is a change.
+    fn set_leader(&self, address: Option<&str>) -> bool {
+        self.leader.send_if_modified(|leader| {
+            let is_change = leader.address.as_deref() != address;
+            if is_change {
+                leader.address = address.map(str::to_owned);
+            }
+            is_change
+        })
+    }
+
+    fn deadline(&self, wait: Duration) -> Instant {
+        self.env.clock.deadline_in(wait + self.timeout)
+    }
+
+    /// Fetches once and publishes what has arrived.
+    async fn fetch(&self, address: &str) -> Result<(), ObserverError> {
+        // The first Fetch to a controller only finds out whether it leads.
+        let is_known_leader = self.leader.borrow().address.is_some();
+        let wait = if is_known_leader { FETCH_WAIT } else { Duration::ZERO };
+        let offset = self.publisher.borrow_image().end_offset;
+        let request = self.fetch_request(offset, wait);
+        let response =
+            self.pool.call(address, &request, FETCH_VERSION, self.deadline(wait)).await?;
+        let partition = metadata_partition(response)?;
+        self.set_leader(Some(address));
+
+        if partition.snapshot_id.end_offset > offset {
+            let end_offset = partition.snapshot_id.end_offset;
+            let id = SnapshotId { end_offset, epoch: partition.snapshot_id.epoch };
+            let records = decode_checkpoint(&self.download_snapshot(address, id).await?);
+            let records = records.map_err(|error| ObserverError::Corrupt(error.to_string()))?;
+            return self.publish(move |sink| sink.install_snapshot(&records, end_offset)).await;
+        }
+        let Some(ResponseRecords::InMemory(batches)) = partition.records else { return Ok(()) };
+        let mut entries =
+            decode_batches(&batches).map_err(|error| ObserverError::Corrupt(error.to_string()))?;
+        entries.retain(|entry| entry.position.0 >= offset);
+        if entries.iter().zip(offset..).any(|(entry, expected)| entry.position.0 != expected) {
+            return Err(ObserverError::Corrupt("the offsets have a gap".to_owned()));
+        }
+        if entries.is_empty() {
+            return Ok(());
+        }
+        self.publish(move |sink| sink.on_commit(&entries)).await
+    }
+
+    fn fetch_request(&self, fetch_offset: Offset, wait: Duration) -> FetchRequest {
+        let partition = FetchPartition {
+            fetch_offset,
+            partition_max_bytes: FETCH_BYTES_MAX,
+            ..FetchPartition::default()
+        };
+        let partitions = vec![partition];
+        FetchRequest {
+            cluster_id: Some(wire_text(&self.cluster_id)),
+            replica_state: ReplicaState { replica_id: self.id.0, replica_epoch: -1 },
+            max_wait_ms: wait.as_millis() as i32,
+            min_bytes: 1,
+            max_bytes: FETCH_BYTES_MAX,
+            topics: vec![FetchTopic {
+                topic_id: METADATA_TOPIC_ID,
+                partitions,
+                ..Default::default()
+            }],
+            ..FetchRequest::default()
+        }
+    }
+
+    /// Downloads from one controller only, because the checkpoints of two may differ in bytes.
+    async fn download_snapshot(
+        &self,
+        address: &str,
+        id: SnapshotId,
+    ) -> Result<Bytes, ObserverError> {
+        let mut content = Vec::new();
+        loop {
+            let position = content.len() as i64;
+            let partition =
+                PartitionSnapshot { snapshot_id: id.clone(), position, ..Default::default() };
+            let request = FetchSnapshotRequest {
+                cluster_id: Some(wire_text(&self.cluster_id)),
+                replica_id: self.id.0,
+                max_bytes: FETCH_BYTES_MAX,
+                topics: vec![TopicSnapshot {
+                    name: wire_text(METADATA_TOPIC),
+                    partitions: vec![partition],
+                }],
+            };
+            let response = self.pool.call(address, &request, 1, self.deadline(FETCH_WAIT)).await?;
+            check_code(response.error_code)?;
+            let chunk = response.topics.first().and_then(|topic| topic.partitions.first());
+            let chunk = chunk.ok_or(PeerError::ForeignProtocol)?;
+            check_code(chunk.error_code)?;
+            if chunk.position != position || chunk.unaligned_records.is_empty() {
+                return Err(ObserverError::Corrupt("the snapshot has a gap".to_owned()));
+            }
+            content.extend_from_slice(&chunk.unaligned_records);
+            if content.len() as i64 >= chunk.size {
+                return Ok(content.into());
+            }
+        }
+    }
+
+    async fn publish(
+        &self,
+        update: impl FnOnce(&Publisher) + Send + 'static,
+    ) -> Result<(), ObserverError> {
+        let publisher = self.publisher.clone();
+        let is_running = run_subscribers(&self.env.tasks, move || update(&publisher)).await;
+        // The node watches the publisher for a record that it cannot read.
+        let has_failed = self.publisher.failure().borrow().is_some();
+        if is_running && !has_failed { Ok(()) } else { Err(ObserverError::Stopped) }
+    }
+}
+
+/// Takes the only partition out of `response`, unless it has an error.
+fn metadata_partition(response: FetchResponse) -> Result<PartitionData, ObserverError> {
+    check_code(response.error_code)?;
+    let partition = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+    let partition = partition.ok_or(PeerError::ForeignProtocol)?;
+    if partition.error_code == ErrorCode::NotLeaderOrFollower as i16 {
+        let leader_id = partition.current_leader.leader_id;
+        let leader = response.node_endpoints.iter().find(|node| node.node_id == leader_id);
+        let address = leader.map(|node| crate::common::format_address(&node.host, node.port));
+        return Err(ObserverError::NotLeader(address));
+    }
+    check_code(partition.error_code).map(|()| partition)
+}

@@ -1,0 +1,231 @@
+//! The requests that a node makes on its own behalf, and their form on the wire.
+
+use std::collections::BTreeMap;
+
+use uuid::Uuid;
+
+use crate::common::{BrokerId, ProducerId, TopicId};
+use crate::controller::{
+    AllocateProducerIdsParams, AssignDirectoriesParams, BrokerHeartbeatParams,
+    BrokerHeartbeatResult, ControllerError, ControllerRequest, CordonDirectoriesParams,
+    FailDirectoriesParams, ProducerIdBlock, RegisterBrokerParams, RegisterBrokerResult,
+    RegisterControllerParams,
+};
+use crate::metadata::{Endpoint, FeatureRange, METADATA_TOPIC};
+use crate::protocol::StrBytes;
+use crate::protocol::messages::assign_replicas_to_dirs::{DirectoryData, PartitionData, TopicData};
+use crate::protocol::messages::registration::{Feature, Listener};
+use crate::protocol::messages::{
+    AllocateProducerIdsRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
+    BrokerRegistrationRequest, ControllerRegistrationRequest, DescribeQuorumRequest, TopicName,
+    describe_quorum_request,
+};
+use crate::protocol::peer::PeerRequest;
+use crate::protocol::wire::WireRequest;
+
+type WireResponseOf<R> = <<R as NodeRequest>::Wire as WireRequest>::Response;
+
+/// A controller request that can also be sent to another node.
+pub trait NodeRequest:
+    ControllerRequest<Response = Result<<Self as NodeRequest>::Output, ControllerError>> + Clone
+{
+    type Output;
+    type Wire: PeerRequest;
+    /// The version that is sent. Later releases must keep serving it.
+    const VERSION: i16;
+
+    fn to_wire(&self, cluster_id: &str) -> Self::Wire;
+
+    /// Returns the error code, and the result that holds if that is 0.
+    fn read_response(response: WireResponseOf<Self>) -> (i16, Self::Output);
+}
+
+pub(super) fn wire_text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+fn to_listener(endpoint: &Endpoint) -> Listener {
+    Listener {
+        name: wire_text(&endpoint.name),
+        host: wire_text(&endpoint.host),
+        port: endpoint.port,
+        security_protocol: endpoint.security_protocol,
+    }
+}
+
+fn to_feature(range: &FeatureRange) -> Feature {
+    Feature {
+        name: wire_text(&range.name),
+        min_supported_version: range.min,
+        max_supported_version: range.max,
+    }
+}
+
+impl NodeRequest for RegisterBrokerParams {
+    type Output = RegisterBrokerResult;
+    type Wire = BrokerRegistrationRequest;
+    const VERSION: i16 = 4;
+
+    fn to_wire(&self, cluster_id: &str) -> Self::Wire {
+        BrokerRegistrationRequest {
+            broker_id: self.id.0,
+            cluster_id: wire_text(cluster_id),
+            incarnation_id: self.incarnation_id,
+            listeners: self.endpoints.iter().map(to_listener).collect(),
+            features: self.features.iter().map(to_feature).collect(),
+            rack: self.rack.as_deref().map(wire_text),
+            is_migrating_zk_broker: false,
+            log_dirs: self.log_dirs.clone(),
+            previous_broker_epoch: self.previous_broker_epoch,
+        }
+    }
+
+    fn read_response(response: WireResponseOf<Self>) -> (i16, Self::Output) {
+        (response.error_code, RegisterBrokerResult { broker_epoch: response.broker_epoch })
+    }
+}
+
+impl NodeRequest for RegisterControllerParams {
+    type Output = ();
+    type Wire = ControllerRegistrationRequest;
+    const VERSION: i16 = 0;
+
+    fn to_wire(&self, _: &str) -> Self::Wire {
+        ControllerRegistrationRequest {
+            controller_id: self.id.0,
+            incarnation_id: self.incarnation_id,
+            zk_migration_ready: false,
+            listeners: self.endpoints.iter().map(to_listener).collect(),
+            features: self.features.iter().map(to_feature).collect(),
+        }
+    }
+
+    fn read_response(response: WireResponseOf<Self>) -> (i16, ()) {
+        (response.error_code, ())
+    }
+}
+
+const HEARTBEAT_VERSION: i16 = 2;
+
+/// A heartbeat that reports no progress and asks for nothing, to carry a report on directories.
+fn bare_heartbeat(broker: BrokerId, broker_epoch: i64) -> BrokerHeartbeatRequest {
+    BrokerHeartbeatRequest {
+        broker_id: broker.0,
+        broker_epoch,
+        current_metadata_offset: -1,
+        ..Default::default()
+    }
+}
+
+impl NodeRequest for BrokerHeartbeatParams {
+    type Output = BrokerHeartbeatResult;
+    type Wire = BrokerHeartbeatRequest;
+    const VERSION: i16 = HEARTBEAT_VERSION;
+
+    fn to_wire(&self, _: &str) -> Self::Wire {
+        BrokerHeartbeatRequest {
+            current_metadata_offset: self.metadata_offset,
+            want_fence: self.wants_fence,
+            want_shut_down: self.wants_shutdown,
+            ..bare_heartbeat(self.id, self.broker_epoch)
+        }
+    }
+
+    fn read_response(response: WireResponseOf<Self>) -> (i16, Self::Output) {
+        let result = BrokerHeartbeatResult {
+            is_caught_up: response.is_caught_up,
+            is_fenced: response.is_fenced,
+            should_shut_down: response.should_shut_down,
+        };
+        (response.error_code, result)
+    }
+}
+
+impl NodeRequest for FailDirectoriesParams {
+    type Output = bool;
+    type Wire = BrokerHeartbeatRequest;
+    const VERSION: i16 = HEARTBEAT_VERSION;
+
+    fn to_wire(&self, _: &str) -> Self::Wire {
+        let offline_log_dirs = self.failed_dirs.clone();
+        BrokerHeartbeatRequest {
+            offline_log_dirs,
+            ..bare_heartbeat(self.broker, self.broker_epoch)
+        }
+    }
+
+    /// The controller responds to the heartbeat only after it has updated all partitions.
+    fn read_response(response: WireResponseOf<Self>) -> (i16, bool) {
+        (response.error_code, true)
+    }
+}
+
+impl NodeRequest for CordonDirectoriesParams {
+    type Output = ();
+    type Wire = BrokerHeartbeatRequest;
+    const VERSION: i16 = HEARTBEAT_VERSION;
+
+    fn to_wire(&self, _: &str) -> Self::Wire {
+        BrokerHeartbeatRequest {
+            cordoned_log_dirs: Some(self.cordoned_dirs.clone()),
+            ..bare_heartbeat(self.broker, self.broker_epoch)
+        }
+    }
+
+    fn read_response(response: WireResponseOf<Self>) -> (i16, ()) {
+        (response.error_code, ())
+    }
+}
+
+impl NodeRequest for AssignDirectoriesParams {
+    type Output = usize;
+    type Wire = AssignReplicasToDirsRequest;
+    const VERSION: i16 = 0;
+
+    fn to_wire(&self, _: &str) -> Self::Wire {
+        let mut by_dir: BTreeMap<Uuid, BTreeMap<TopicId, Vec<PartitionData>>> = BTreeMap::new();
+        for &(topic, partition_index, dir) in &self.replicas {
+            let partitions = by_dir.entry(dir).or_default().entry(topic).or_default();
+            partitions.push(PartitionData { partition_index });
+        }
+        let directories = by_dir.into_iter().map(|(id, topics)| {
+            let topics =
+                topics.into_iter().map(|(id, partitions)| TopicData { topic_id: id.0, partitions });
+            DirectoryData { id, topics: topics.collect() }
+        });
+        AssignReplicasToDirsRequest {
+            broker_id: self.broker.0,
+            broker_epoch: self.broker_epoch,
+            directories: directories.collect(),
+        }
+    }
+
+    fn read_response(response: WireResponseOf<Self>) -> (i16, usize) {
+        let topics = response.directories.iter().flat_map(|directory| &directory.topics);
+        let partitions = topics.flat_map(|topic| &topic.partitions);
+        (response.error_code, partitions.filter(|partition| partition.error_code == 0).count())
+    }
+}
+
+impl NodeRequest for AllocateProducerIdsParams {
+    type Output = ProducerIdBlock;
+    type Wire = AllocateProducerIdsRequest;
+    const VERSION: i16 = 0;
+
+    fn to_wire(&self, _: &str) -> Self::Wire {
+        AllocateProducerIdsRequest { broker_id: self.broker.0, broker_epoch: self.broker_epoch }
+    }
+
+    fn read_response(response: WireResponseOf<Self>) -> (i16, Self::Output) {
+        let first = ProducerId(response.producer_id_start);
+        (response.error_code, ProducerIdBlock { first, count: response.producer_id_len })
+    }
+}
+
+/// Asks the leader for the metadata log's high watermark.
+pub(super) fn describe_metadata_log() -> DescribeQuorumRequest {
+    let topic = describe_quorum_request::TopicData::default()
+        .with_topic_name(TopicName(wire_text(METADATA_TOPIC)))
+        .with_partitions(vec![describe_quorum_request::PartitionData::default()]);
+    DescribeQuorumRequest::default().with_topics(vec![topic])
+}

@@ -1,0 +1,67 @@
+//! The resources that all components of a node share.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use arc_swap::ArcSwap;
+use uuid::Uuid;
+
+use super::{MemoryBudget, settings};
+use crate::broker::RequestCounters;
+use crate::common::BrokerId;
+use crate::config::BrokerConfig;
+use crate::env::{Env, Headroom};
+use crate::net::{ConnectionQuotas, MemoryPool};
+use crate::telemetry::Metrics;
+
+/// What a node's broker and controller have in common.
+pub struct NodeContext {
+    pub id: BrokerId,
+    /// Tells this run of the node from all others.
+    pub incarnation_id: Uuid,
+    pub env: Env,
+    /// The static settings.
+    pub config: Arc<BrokerConfig>,
+    /// The static settings with the dynamic ones on top, once the metadata is known.
+    pub live_config: Arc<ArcSwap<BrokerConfig>>,
+    pub is_embedded: bool,
+    pub metrics: Arc<Metrics>,
+    pub request_counters: Arc<RequestCounters>,
+    pub budget: MemoryBudget,
+    /// The request frames of the broker's listeners.
+    pub frame_pool: MemoryPool,
+    pub headroom: Headroom,
+    pub quotas: Arc<ConnectionQuotas>,
+    /// Set when shutdown begins.
+    pub draining: Arc<AtomicBool>,
+}
+
+impl NodeContext {
+    pub fn new(config: BrokerConfig, env: Env, is_embedded: bool) -> Arc<Self> {
+        let budget = MemoryBudget::from_config(&config, &env.files);
+        budget.log_limits(&config);
+        let frame_pool = budget.frame_pool(&config);
+        let config = Arc::new(config);
+        Arc::new(Self {
+            id: BrokerId(config.node.node_id),
+            incarnation_id: env.random.uuid(),
+            live_config: Arc::new(ArcSwap::new(config.clone())),
+            is_embedded,
+            metrics: Arc::new(Metrics::new()),
+            request_counters: Arc::default(),
+            budget,
+            headroom: budget.headroom(&env, &frame_pool),
+            frame_pool,
+            quotas: ConnectionQuotas::new(settings::connection_limits(&config, &env.net, budget)),
+            draining: Arc::default(),
+            config,
+            env,
+        })
+    }
+
+    /// Applies the live settings to the connection limits. This may look up host names.
+    pub fn configure_quotas(&self) {
+        let config = self.live_config.load_full();
+        self.quotas.configure(settings::connection_limits(&config, &self.env.net, self.budget));
+    }
+}

@@ -1,0 +1,122 @@
+//! A broker's link to the controllers: its own image of the metadata, the task that feeds it, and
+//! the client for its requests.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::controller_server::{abort_on_unreadable_record, client_for};
+use super::error::NodeError;
+use super::task_group::TaskGroup;
+use super::{NodeContext, membership};
+use crate::broker::ControllerApis;
+use crate::cluster::{self, ControllerClient, MetadataObserver};
+use crate::metadata::Publisher;
+
+/// How often a broker that waits for the cluster's metadata says so.
+const CATCH_UP_ATTEMPT: Duration = Duration::from_secs(5);
+
+/// The broker's side of the metadata.
+pub struct ControllerLink {
+    pub cluster_id: Arc<str>,
+    pub publisher: Arc<Publisher>,
+    pub client: ControllerClient,
+    /// This node's own controller, if it has one.
+    pub local: Option<Arc<ControllerApis>>,
+    /// Whether the configured controllers have turned out to be those of another cluster.
+    is_foreign: Option<watch::Receiver<bool>>,
+    tasks: TaskGroup,
+}
+
+impl ControllerLink {
+    /// Follows the controller of this node, beginning with its current image.
+    pub fn local(context: &NodeContext, apis: &Arc<ControllerApis>) -> Self {
+        let publisher = Arc::new(Publisher::new());
+        publisher.publish_image(apis.publisher.image());
+        let spawner = &context.env.tasks;
+        let feed = cluster::follow_local_controller(
+            spawner.clone(),
+            apis.publisher.clone(),
+            publisher.clone(),
+        );
+        let mut tasks = TaskGroup::default();
+        tasks.push(spawner.spawn_control(feed));
+        Self {
+            cluster_id: apis.cluster_id.clone(),
+            client: client_for(apis, publisher.clone()),
+            publisher,
+            local: Some(apis.clone()),
+            is_foreign: None,
+            tasks,
+        }
+    }
+
+    /// Follows the configured controllers. Without a `cluster_id`, this waits to learn theirs.
+    pub async fn remote(context: &NodeContext, cluster_id: Option<String>) -> Self {
+        let NodeContext { env, config, id, .. } = context;
+        let contacts = membership::other_controllers(config);
+        let cluster_id: Arc<str> = match cluster_id {
+            Some(cluster_id) => cluster_id.into(),
+            None => cluster::discover_cluster_id(env, &contacts).await.into(),
+        };
+        let publisher = Arc::new(Publisher::new());
+        let observer =
+            MetadataObserver::new(env, *id, cluster_id.clone(), contacts, publisher.clone());
+        let client = ControllerClient::new(
+            env,
+            cluster_id.clone(),
+            publisher.clone(),
+            observer.leader(),
+            None,
+        );
+        let is_foreign = Some(observer.is_foreign());
+        let mut tasks = TaskGroup::default();
+        tasks.push(env.tasks.spawn_control(observer.run()));
+        tasks.push(env.tasks.spawn_control(abort_on_unreadable_record(&publisher)));
+        Self { cluster_id, publisher, client, local: None, is_foreign, tasks }
+    }
+
+    /// Waits until the image has everything that was committed before the call. No log may be
+    /// touched earlier, because an old image would take a recreated topic for a deleted one.
+    pub async fn catch_up(&self) -> Result<(), NodeError> {
+        let foreign = async {
+            if let Some(mut is_foreign) = self.is_foreign.clone()
+                && is_foreign.wait_for(|is_foreign| *is_foreign).await.is_ok()
+            {
+                return;
+            }
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            () = catch_up(&self.client) => Ok(()),
+            () = foreign => Err(NodeError::ForeignControllers { cluster_id: self.cluster_id.to_string() }),
+        }
+    }
+
+    /// Stops the feed. A change that is being applied may still finish.
+    pub fn stop(&mut self) {
+        self.tasks = TaskGroup::default();
+    }
+}
+
+/// Waits as long as it takes until the image of `client` has all that is committed now.
+pub async fn catch_up(client: &ControllerClient) {
+    let clock = client.clock();
+    loop {
+        let deadline = clock.deadline_in(CATCH_UP_ATTEMPT);
+        let Err(error) = client.catch_up(deadline).await else { return };
+        tracing::warn!(%error, "waiting for the cluster's metadata");
+        clock.sleep_until(deadline).await;
+    }
+}
+
+impl Drop for ControllerLink {
+    /// Subscribers hold the publisher in turn. Without breaking that cycle, a node that has stopped
+    /// or failed to start would keep its files and threads until the process exits.
+    fn drop(&mut self) {
+        self.publisher.unsubscribe_all();
+    }
+}

@@ -1,0 +1,125 @@
+//! The open listeners of one role. The broker and the controller have separate memory pools, so
+//! that clients at their limit cannot hold up the quorum (decision D11).
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::task::JoinHandle;
+
+use super::error::NodeError;
+use super::listeners::BoundListener;
+use super::{NodeContext, settings};
+use crate::config::EndPoint;
+use crate::env::Instant;
+use crate::net::{self, MemoryPool, Service, ShutdownSignal, WarningRateLimits};
+
+/// Listeners that share their memory pools and close together.
+pub struct ListenerGroup {
+    context: Arc<NodeContext>,
+    frame_pool: MemoryPool,
+    decoded_request_pool: MemoryPool,
+    response_pool: MemoryPool,
+    /// Counts the connections of all listeners.
+    shutdown: ShutdownSignal,
+    /// `None` after shutdown has begun.
+    listeners: Mutex<Option<Vec<OpenListener>>>,
+}
+
+struct OpenListener {
+    endpoint: EndPoint,
+    shutdown: ShutdownSignal,
+    acceptors: Vec<JoinHandle<()>>,
+}
+
+impl ListenerGroup {
+    pub fn new(context: &Arc<NodeContext>, frame_pool: MemoryPool) -> Self {
+        Self {
+            context: context.clone(),
+            frame_pool,
+            decoded_request_pool: context.budget.decoded_request_pool(),
+            response_pool: context.budget.response_pool(),
+            shutdown: ShutdownSignal::default(),
+            listeners: Mutex::new(Some(Vec::new())),
+        }
+    }
+
+    /// Starts accepting connections, whose requests go to `service`.
+    pub fn listen<S: Service>(
+        &self,
+        bound_listener: BoundListener,
+        service: &Arc<S>,
+    ) -> Result<(), NodeError> {
+        let NodeContext { env, metrics, budget, quotas, live_config, .. } = &*self.context;
+        let BoundListener { endpoint, info, sockets: bound, address } = bound_listener;
+        let sockets: Result<Vec<_>, _> = bound.into_iter().map(|bound| bound.listen()).collect();
+        let sockets =
+            sockets.map_err(|source| NodeError::Bind { address: address.to_string(), source })?;
+        let shutdown = self.shutdown.for_listener();
+        let network = Arc::new(net::NetworkContext {
+            env: env.clone(),
+            limits: settings::per_connection_limits(&live_config.load(), *budget, &info),
+            frame_memory: self.frame_pool.clone(),
+            decoded_memory: self.decoded_request_pool.clone(),
+            response_memory: self.response_pool.clone(),
+            metrics: metrics.clone(),
+            warn_limits: WarningRateLimits::default(),
+            shutdown: shutdown.clone(),
+        });
+        let mut open = self.listeners();
+        let Some(open) = open.as_mut() else { return Ok(()) };
+        let accept = |socket| {
+            let serving =
+                net::serve(socket, info.clone(), service.clone(), network.clone(), quotas.clone());
+            // The runtime that accepts a connection also watches its socket.
+            match info.is_controller {
+                true => env.tasks.spawn_control(serving),
+                false => env.tasks.spawn_data(serving),
+            }
+        };
+        let acceptors = sockets.into_iter().map(accept).collect();
+        open.push(OpenListener { endpoint, shutdown, acceptors });
+        Ok(())
+    }
+
+    pub fn endpoints(&self) -> Vec<EndPoint> {
+        self.listeners().iter().flatten().map(|listener| listener.endpoint.clone()).collect()
+    }
+
+    /// Closes the listeners that `is_removed` selects, and waits until their ports are free.
+    pub async fn close_where(&self, is_removed: impl Fn(&EndPoint) -> bool) {
+        let removed: Vec<_> = match self.listeners().as_mut() {
+            Some(open) => open.extract_if(.., |listener| is_removed(&listener.endpoint)).collect(),
+            None => Vec::new(),
+        };
+        removed.iter().for_each(|listener| listener.shutdown.trigger());
+        for listener in removed {
+            for acceptor in listener.acceptors {
+                let _ = acceptor.await;
+            }
+            tracing::info!(listener = %listener.endpoint, "listener closed");
+        }
+    }
+
+    /// Closes all listeners, and waits until `deadline` for their requests in progress.
+    pub async fn close(&self, deadline: Instant) {
+        self.stop_accepting();
+        if self.context.env.clock.timeout_at(deadline, self.shutdown.drained()).await.is_none() {
+            let connections = self.shutdown.connection_count();
+            tracing::warn!(connections, "shutting down with requests still in progress");
+        }
+    }
+
+    fn stop_accepting(&self) {
+        let open = self.listeners().take();
+        open.into_iter().flatten().for_each(|listener| listener.shutdown.trigger());
+    }
+
+    fn listeners(&self) -> MutexGuard<'_, Option<Vec<OpenListener>>> {
+        self.listeners.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for ListenerGroup {
+    fn drop(&mut self) {
+        self.stop_accepting();
+    }
+}

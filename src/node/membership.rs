@@ -1,0 +1,129 @@
+//! What the settings and the formatting of its disk say about a node's place in the quorum.
+
+use std::net::IpAddr;
+
+use super::import::{ImportedMetadata, InitialVoters};
+use crate::config::BrokerConfig;
+use crate::metadata::{Endpoint, Image};
+use crate::quorum::{Contact, Founding, VoterSource};
+
+/// As in Kafka, `controller.quorum.voters` takes precedence over the bootstrap servers.
+pub fn voter_source(config: &BrokerConfig) -> VoterSource {
+    let node = &config.node;
+    let voters = node.voters();
+    if voters.is_empty() {
+        let servers = node.controller_quorum_bootstrap_servers.iter().cloned();
+        let contacts = servers.map(|address| Contact { node_id: None, address }).collect();
+        return VoterSource::Bootstrap {
+            contacts,
+            auto_join: node.controller_quorum_auto_join_enable,
+        };
+    }
+    let to_contact =
+        |voter: crate::config::Voter| Contact { node_id: Some(voter.id), address: voter.address };
+    VoterSource::Static(voters.into_iter().map(to_contact).collect())
+}
+
+/// The configured addresses of controllers, leaving out those that are plainly this node's.
+pub fn other_controllers(config: &BrokerConfig) -> Vec<String> {
+    let (VoterSource::Static(contacts) | VoterSource::Bootstrap { contacts, .. }) =
+        voter_source(config);
+    let is_own = |contact: &Contact| match contact.node_id {
+        Some(id) => id == config.node.node_id,
+        None => is_own_address(config, &contact.address),
+    };
+    contacts.into_iter().filter(|it| !is_own(it)).map(|contact| contact.address).collect()
+}
+
+/// A node with a name of its own that is not in its settings finds that out by its first message.
+fn is_own_address(config: &BrokerConfig, address: &str) -> bool {
+    let listeners = &config.listeners;
+    if listeners.controller.is_empty() {
+        // Nobody could reach this node's controller, so it can only be a single node.
+        return config.node.has_controller_role();
+    }
+    let Some((host, port)) = split_address(address) else { return false };
+    listeners.controller.iter().chain(&listeners.controller_advertised).any(|own| {
+        let is_everywhere = matches!(own.host.as_str(), "" | "0.0.0.0" | "::");
+        let is_local = is_everywhere || (own.host == "localhost" && host == "127.0.0.1");
+        own.port == port && (own.host == host || (is_local && is_loopback(host)))
+    })
+}
+
+fn split_address(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some((host.trim_matches(['[', ']']), port.parse().ok()?))
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+}
+
+/// With whom a controller that has no metadata log may found a cluster. One that `has_history`
+/// was part of a cluster before, and must find that again.
+pub fn founding(
+    config: &BrokerConfig,
+    imported: Option<&ImportedMetadata>,
+    has_history: bool,
+) -> Founding {
+    let is_alone = other_controllers(config).is_empty();
+    let has_static_voters = !config.node.controller_quorum_voters.is_empty();
+    let formatted_voters = match imported {
+        Some(ImportedMetadata::Formatted { voters, .. }) if !has_static_voters => voters,
+        _ => &InitialVoters::Unspecified,
+    };
+    match formatted_voters {
+        _ if is_alone => Founding::Alone,
+        _ if has_history => Founding::Never,
+        InitialVoters::Unspecified => Founding::WithContacts,
+        InitialVoters::None => Founding::Never,
+        InitialVoters::Listed(voters)
+            if voters.iter().all(|it| it.node_id == config.node.node_id) =>
+        {
+            Founding::Alone
+        }
+        InitialVoters::Listed(voters) => Founding::Among(
+            voters
+                .iter()
+                .map(|voter| Contact {
+                    node_id: Some(voter.node_id),
+                    address: voter.address.clone(),
+                })
+                .collect(),
+        ),
+    }
+}
+
+/// Describes why other nodes will not reach this one at `own`, the address that it registers for
+/// them, if the settings or the `image` give that away.
+pub fn unreachable_reason(config: &BrokerConfig, own: &Endpoint, image: &Image) -> Option<String> {
+    let others = || image.alive_brokers().filter(|broker| broker.id.0 != config.node.node_id);
+    let address = own.address();
+    let is_twin = |endpoint: &Endpoint| endpoint.address() == address;
+    if let Some(twin) = others().find(|broker| broker.endpoints.iter().any(is_twin)) {
+        return Some(format!("broker {} advertises {address} too", twin.id));
+    }
+    let is_remote =
+        |other: &String| split_address(other).is_some_and(|(host, _)| !is_loopback(host));
+    let peers = others().flat_map(|broker| &broker.endpoints).filter(|it| it.name == own.name);
+    let remote = other_controllers(config)
+        .into_iter()
+        .chain(peers.map(Endpoint::address))
+        .find(is_remote)?;
+    is_loopback(&own.host).then(|| format!("{address} is local to this host, unlike {remote}"))
+}
+
+/// Warns if [`unreachable_reason`] finds one.
+pub fn warn_if_unreachable(config: &BrokerConfig, own: &Endpoint, image: &Image) {
+    if let Some(reason) = unreachable_reason(config, own, image) {
+        tracing::warn!(
+            listener = &*own.name,
+            reason,
+            "other nodes may not reach this one; set `advertised.listeners` to an address that they can"
+        );
+    }
+}
+
+#[cfg(test)]
+#[path = "membership_tests.rs"]
+mod tests;

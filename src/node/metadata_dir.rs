@@ -1,0 +1,172 @@
+//! The directory of a controller's metadata log, and the identity that it gives the quorum member.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::error::NodeError;
+use crate::common::BrokerId;
+use crate::config::METADATA_DIR_NAME;
+use crate::controller::{BrokerRequestError, ControllerError, FEATURES};
+use crate::env::{Env, Files};
+use crate::metadata::{BrokerRegistration, Image, Publisher};
+use crate::quorum::QuorumStorage;
+use crate::storage::{LockedDir, LogDirError, LogDirOwner, META_PROPERTIES, StorageError};
+
+/// The metadata directory, locked and read. Nothing is written before [`Self::create`].
+pub struct MetadataDir {
+    pub parent: PathBuf,
+    pub dir: PathBuf,
+    pub log: QuorumStorage,
+    /// The controller's view of the metadata.
+    pub publisher: Arc<Publisher>,
+    /// The id in the parent directory's `meta.properties`, if there is one.
+    pub directory_id: Option<Uuid>,
+    /// A formatted parent outside `log.dirs`. It is locked as Kafka would lock it.
+    pub dedicated_parent: Option<LockedDir>,
+    pub import_rollback: Option<ImportRollback>,
+    is_prepared: bool,
+}
+
+impl MetadataDir {
+    /// Locks and replays the metadata log under `parent`. `is_dedicated` means that `parent` is not
+    /// one of the broker's log directories.
+    ///
+    /// # Errors
+    /// The log is in use, is corrupt, belongs to another node, or has a record or feature level
+    /// that this version does not support.
+    pub fn inspect(
+        env: &Env,
+        parent: &Path,
+        identity: &LogDirOwner,
+        is_dedicated: bool,
+    ) -> Result<Self, NodeError> {
+        let dir = parent.join(METADATA_DIR_NAME);
+        let publisher = Arc::new(Publisher::new());
+        let is_formatted = is_dedicated && env.files.exists(&parent.join(META_PROPERTIES));
+        let lock = || LockedDir::acquire(&env.files, parent, identity);
+        let dedicated_parent = is_formatted.then(lock).transpose()?;
+        let is_prepared = dedicated_parent.is_some() || env.files.exists(&dir);
+        let log = QuorumStorage::load_and_preview(&env.files, &dir, publisher.clone())?;
+        if let Some(error) = publisher.failure().borrow().clone() {
+            return Err(error.into());
+        }
+        if let Some((owner, _)) = log.owner()
+            && owner != identity.node_id
+        {
+            let mismatch =
+                LogDirError::NodeIdMismatch { dir, stored: owner.0, expected: identity.node_id.0 };
+            return Err(StorageError::from(mismatch).into());
+        }
+        check_features(&publisher.image())?;
+        Ok(Self {
+            parent: parent.to_path_buf(),
+            dir,
+            log,
+            publisher,
+            directory_id: dedicated_parent.as_ref().and_then(|dir| dir.summary().directory_id),
+            dedicated_parent,
+            import_rollback: None,
+            is_prepared,
+        })
+    }
+
+    /// Whether no metadata log exists yet.
+    pub fn is_fresh(&self) -> bool {
+        !self.log.has_log()
+    }
+
+    /// Whether an interrupted startup or `kafka-storage format` chose this place for the metadata.
+    pub fn is_prepared(&self) -> bool {
+        self.is_prepared
+    }
+
+    /// The cluster id in the dedicated parent's `meta.properties`, if it has one.
+    pub fn cluster_id(&self) -> Option<String> {
+        self.dedicated_parent.as_ref()?.summary().cluster_id.clone()
+    }
+
+    /// For a sole voter, the metadata as of the last shutdown. For any other, an earlier state.
+    pub fn image(&self) -> Arc<Image> {
+        self.publisher.image()
+    }
+
+    /// The directory id that the quorum member has, or would like to have.
+    pub fn member_directory_id(&self, env: &Env) -> Uuid {
+        let stored = self.log.owner().map(|(_, id)| id);
+        stored.or(self.directory_id).unwrap_or_else(|| env.random.uuid())
+    }
+
+    /// Creates the directory. During an import, `kafka_registration` is this broker's registration
+    /// in Kafka's metadata.
+    pub fn create(
+        &mut self,
+        env: &Env,
+        kafka_registration: Option<&BrokerRegistration>,
+    ) -> Result<(), NodeError> {
+        if kafka_registration.is_some() {
+            // Logged in advance, because a signal ends startup without dropping `ImportRollback`.
+            tracing::warn!(
+                "taking over from Kafka, which does not start beside `{}`: if this startup is \
+                 interrupted, start again, or remove that directory to go back to Kafka",
+                self.dir.display()
+            );
+        }
+        env.files.create_dir_all(&self.dir).map_err(NodeError::directory(&self.dir))?;
+        self.import_rollback = kafka_registration.map(|broker| ImportRollback {
+            files: env.files.clone(),
+            dir: self.dir.clone(),
+            publisher: self.publisher.clone(),
+            node: broker.id,
+            kafka_incarnation: broker.incarnation_id,
+        });
+        Ok(())
+    }
+
+    /// Makes the creation of the directory durable.
+    pub fn sync_parent(&self, env: &Env) -> Result<(), NodeError> {
+        env.files.sync_dir(&self.parent).map_err(NodeError::directory(&self.parent))
+    }
+}
+
+/// Fails if this version does not support a finalized feature level, since it could not register.
+pub fn check_features(image: &Image) -> Result<(), NodeError> {
+    for (name, level) in image.features() {
+        let known = FEATURES.iter().find(|feature| *feature.name == **name);
+        let (min, max) = known.map_or((0, 0), |feature| (feature.min, feature.max));
+        if !(min..=max).contains(&level) {
+            let feature = name.to_string();
+            let error = BrokerRequestError::UnsupportedFeature { feature, level, min, max };
+            return Err(NodeError::Register(ControllerError::from(error).into()));
+        }
+    }
+    Ok(())
+}
+
+/// Removes Ottla's metadata directory on drop if an import from Kafka ended before this broker
+/// registered. Kafka refuses to start while that directory exists.
+pub struct ImportRollback {
+    files: Files,
+    dir: PathBuf,
+    publisher: Arc<Publisher>,
+    node: BrokerId,
+    /// The incarnation id in the registration that was imported from Kafka.
+    kafka_incarnation: Uuid,
+}
+
+impl Drop for ImportRollback {
+    fn drop(&mut self) {
+        let image = self.publisher.image();
+        let is_imported =
+            |node: &Arc<BrokerRegistration>| node.incarnation_id == self.kafka_incarnation;
+        // A missing registration means that this broker registered and was later unregistered.
+        if image.end_offset > 0 && !image.broker(self.node).is_some_and(is_imported) {
+            return;
+        }
+        if let Err(error) = self.files.remove_dir_all(&self.dir) {
+            let dir = self.dir.display();
+            tracing::warn!(%dir, %error, "Kafka does not start before this directory is removed");
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! The two ways in which a node's controller and broker come up: as the sole voter of its quorum,
+//! which knows all metadata from its own disk, or as one node of several, which must ask.
+
+use std::sync::Arc;
+
+use super::broker_server::{self, BrokerServer};
+use super::controller_link::{self, ControllerLink};
+use super::controller_server::{ControllerServer, PendingController, client_for};
+use super::dirs::{ControllerDirs, LockedDirs};
+use super::error::NodeError;
+use super::listeners::{AdvertisedEndpoints, BoundListener};
+use super::metadata_dir::check_features;
+use super::{NodeContext, settings, topics};
+use crate::cli::TopicSpec;
+use crate::common::format_uuid;
+use crate::storage::MetaProperties;
+
+/// The parts of a node. At least one is there.
+pub struct Servers {
+    pub broker: Option<BrokerServer>,
+    pub controller: Option<ControllerServer>,
+}
+
+/// A node whose ports are bound and whose directories are locked, with nothing written yet.
+pub struct Startup {
+    pub context: Arc<NodeContext>,
+    pub log_dirs: LockedDirs,
+    pub client_listeners: Vec<BoundListener>,
+    pub controller_listeners: Vec<BoundListener>,
+    pub advertised: AdvertisedEndpoints,
+    pub topics: Vec<TopicSpec>,
+}
+
+impl Startup {
+    /// Starts the node's roles. `controller_dirs` is given if it has the controller role.
+    pub async fn run(self, controller_dirs: Option<ControllerDirs>) -> Result<Servers, NodeError> {
+        match controller_dirs {
+            Some(dirs) if dirs.is_sole_voter() && self.context.config.node.has_broker_role() => {
+                self.start_alone(dirs).await
+            }
+            dirs => self.start_among_others(dirs).await,
+        }
+    }
+
+    async fn start_alone(self, mut dirs: ControllerDirs) -> Result<Servers, NodeError> {
+        let Self { context, advertised, topics, .. } = self;
+        let check_topics = |image: &_| topics::check(&context.config, &topics, image);
+        let log_dirs = self.log_dirs.open_alone(&context, &mut dirs, check_topics)?;
+        let cluster_id = log_dirs.online[0].cluster_id().to_owned();
+        let mut registration = broker_server::registration(&context, advertised.broker, &log_dirs);
+        registration.is_caught_up = true;
+
+        let known_id = Some(cluster_id.clone());
+        let listeners = self.controller_listeners;
+        let pending =
+            PendingController::discover(&context, dirs, known_id, listeners, advertised.controller);
+        let controller = pending.await?.start(&cluster_id, Some(&registration)).await?;
+        let link = ControllerLink::local(&context, &controller.apis);
+        let mut broker = BrokerServer::register(&context, link, log_dirs, registration).await?;
+        // Whoever finds the port open also finds the topics.
+        topics::create(&broker.broker, topics).await?;
+        broker.serve(self.client_listeners).await?;
+        Ok(Servers { broker: Some(broker), controller: Some(controller) })
+    }
+
+    async fn start_among_others(
+        mut self,
+        dirs: Option<ControllerDirs>,
+    ) -> Result<Servers, NodeError> {
+        let context = self.context.clone();
+        topics::check(&context.config, &self.topics, &Default::default())?;
+        let Some(dirs) = dirs else {
+            // Only a node without a controller gives up, since a quorum may need this voter later.
+            let patience_ms = context.config.node.initial_broker_registration_timeout_ms;
+            let deadline = context.env.clock.deadline_in(settings::millis(patience_ms));
+            let linking = async {
+                let link = ControllerLink::remote(&context, self.log_dirs.cluster_id()).await;
+                link.catch_up().await.map(|()| link)
+            };
+            let link = context.env.clock.timeout_at(deadline, linking).await;
+            let link = link.ok_or(NodeError::NoController { patience_ms })??;
+            return Ok(Servers { broker: Some(self.start_broker(link).await?), controller: None });
+        };
+
+        let controller = self.start_controller(dirs).await?;
+        if !context.config.node.has_broker_role() {
+            let apis = &controller.apis;
+            controller_link::catch_up(&client_for(apis, apis.publisher.clone())).await;
+            return Ok(Servers { broker: None, controller: Some(controller) });
+        }
+        let link = ControllerLink::local(&context, &controller.apis);
+        link.catch_up().await?;
+        Ok(Servers { broker: Some(self.start_broker(link).await?), controller: Some(controller) })
+    }
+
+    async fn start_controller(
+        &mut self,
+        mut dirs: ControllerDirs,
+    ) -> Result<ControllerServer, NodeError> {
+        let env = &self.context.env;
+        let known_id = self.log_dirs.cluster_id();
+        if known_id.is_none() && !dirs.metadata.is_fresh() {
+            return Err(NodeError::NoClusterId { dir: dirs.metadata.parent.display().to_string() });
+        }
+        self.log_dirs.create_metadata_dir(env, &mut dirs.metadata)?;
+        let listeners = std::mem::take(&mut self.controller_listeners);
+        let endpoints = self.advertised.controller.clone();
+        let mut pending =
+            PendingController::discover(&self.context, dirs, known_id, listeners, endpoints)
+                .await?;
+
+        let cluster_id = pending.cluster_id().unwrap_or_else(|| format_uuid(env.random.uuid()));
+        let meta = MetaProperties {
+            cluster_id: cluster_id.clone(),
+            node_id: self.context.id,
+            directory_id: Some(pending.directory_id()),
+        };
+        self.log_dirs.format_metadata_parent(&env.files, pending.metadata_dir(), meta)?;
+        pending.start(&cluster_id, None).await
+    }
+
+    /// Starts the broker on a `link` that has caught up.
+    async fn start_broker(self, link: ControllerLink) -> Result<BrokerServer, NodeError> {
+        let Self { context, log_dirs, .. } = self;
+        let image = link.publisher.image();
+        check_features(&image)?;
+        let (opener, cluster_id) = (context.clone(), link.cluster_id.clone());
+        let open = move || log_dirs.open_in_cluster(&opener, &cluster_id, &image);
+        let log_dirs = context.env.tasks.spawn_blocking(open).await.map_err(NodeError::Open)??;
+        let registration = broker_server::registration(&context, self.advertised.broker, &log_dirs);
+        let mut broker = BrokerServer::register(&context, link, log_dirs, registration).await?;
+        broker.serve(self.client_listeners).await?;
+        topics::create(&broker.broker, self.topics).await?;
+        Ok(broker)
+    }
+}
