@@ -31,7 +31,7 @@ const MODULES: &[(&str, u8, &[&str])] = &[
     ("broker",      6, &["cluster", "coordinator", "replica", "quorum", "controller", "metadata", "net", "security", "machine", "storage", "protocol", "config", "telemetry", "env", "common"]),
     ("http",        7, &["telemetry", "env", "common"]),
     ("cli",         8, &["config", "protocol", "telemetry", "env", "common"]),
-    ("tools",       8, &["cli", "coordinator", "controller", "quorum", "machine", "storage", "protocol", "config", "env", "common"]),
+    ("tools",       8, &["cli", "coordinator", "controller", "quorum", "metadata", "machine", "storage", "protocol", "config", "env", "common"]),
     ("fuzz",        8, &["protocol", "config", "storage", "quorum", "coordinator", "env"]),
     ("node",        8, &["broker", "http", "cluster", "coordinator", "replica", "quorum", "controller", "metadata", "net", "security", "machine", "storage", "protocol", "config", "telemetry", "env", "common", "cli"]),
     ("embedded",    9, &["node", "cli", "config", "env"]),

@@ -17,6 +17,8 @@ use crate::env::Files;
 
 /// The directory of the quorum's log, inside the metadata directory.
 pub const METADATA_DIR_NAME: &str = "__ottla_metadata";
+/// The directory in which Kafka keeps its metadata log.
+pub const KAFKA_METADATA_DIR_NAME: &str = "__cluster_metadata-0";
 
 /// The keys that determine a node's identity and the location of its data.
 pub(super) const IDENTITY_KEYS: &[&str] = &[

@@ -77,7 +77,7 @@ pub use group::{GroupSettings, ignored_group_settings, validate_group_setting};
 pub use key::Validator;
 pub use key::{ConfigKey, ConfigType, KeySupport, UpdateMode};
 pub use known::broker_key;
-pub use legacy::METADATA_DIR_NAME;
+pub use legacy::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 pub use listeners::EndPoint;
 pub use load::{StartupSources, load};
 #[cfg(test)]

@@ -55,22 +55,27 @@ pub(super) fn encode(
     encode_with_control_records(id, &[], records, last_timestamp_ms)
 }
 
-/// The initial snapshot of a metadata log, as written by `kafka-storage format`.
-pub struct BootstrapCheckpoint {
+/// A snapshot that Kafka can start from, as written by the tools.
+pub struct KafkaCheckpoint {
+    /// It is 0 in the snapshot of `kafka-storage format`, whose records are yet to be appended.
+    pub end_offset: Offset,
     /// The quorum's version and voters. They follow the snapshot header in the first batch.
     pub control_records: Vec<JournalRecord>,
     pub records: Vec<JournalRecord>,
 }
 
-impl BootstrapCheckpoint {
-    const ID: CheckpointId = CheckpointId { end_offset: 0, epoch: 0 };
+impl KafkaCheckpoint {
+    /// Kafka's first leader has epoch 1, so no record belongs to epoch 0.
+    fn id(&self) -> CheckpointId {
+        CheckpointId { end_offset: self.end_offset, epoch: i32::from(self.end_offset > 0) }
+    }
 
-    pub fn file_name() -> String {
-        Self::ID.file_name()
+    pub fn file_name(&self) -> String {
+        self.id().file_name()
     }
 
     pub fn encode(&self, now_ms: i64) -> Vec<u8> {
-        encode_with_control_records(Self::ID, &self.control_records, &self.records, now_ms)
+        encode_with_control_records(self.id(), &self.control_records, &self.records, now_ms)
     }
 }
 

@@ -31,6 +31,7 @@
 //! - `message.rs`, `codec.rs`: the messages between members, and their format.
 //! - `wal.rs`, `frame.rs`: loading and recovery of the WAL, and its file format (decision D3).
 //! - `checkpoint.rs`: the file format of snapshots, which is Kafka's.
+//! - `stored_log.rs`: reading the log of a stopped member, for the export to Kafka.
 //! - `batches.rs`: conversion between journal records and Kafka record batches.
 //! - `types.rs`: openraft's type configuration.
 //!
@@ -80,6 +81,7 @@ mod responder;
 mod state;
 mod state_machine;
 mod storage;
+mod stored_log;
 mod types;
 mod wal;
 mod writer;
@@ -96,7 +98,7 @@ mod shortage_tests;
 mod tests;
 
 pub use batches::decode_batches;
-pub use checkpoint::{BootstrapCheckpoint, CheckpointId, decode_checkpoint};
+pub use checkpoint::{CheckpointId, KafkaCheckpoint, decode_checkpoint};
 pub use config::{Contact, Founding, MemberConfig, QuorumConfig, VoterSource};
 pub use describe::{QuorumDescription, QuorumLeader, ReplicaDescription};
 pub use discovery::Discovery;
@@ -110,6 +112,7 @@ pub use observers::{
 };
 pub use peers::QuorumTransport;
 pub use storage::QuorumStorage;
+pub use stored_log::StoredLog;
 pub use types::ReplicaKey;
 pub use wal::FILE_NAME as LOG_FILE_NAME;
 pub use writer::WalWriteMode;

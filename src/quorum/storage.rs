@@ -201,7 +201,7 @@ impl QuorumStorage {
     }
 }
 
-fn lock_dir(files: &Files, dir: &Path) -> Result<FileLock, QuorumError> {
+pub(super) fn lock_dir(files: &Files, dir: &Path) -> Result<FileLock, QuorumError> {
     let lock = files.lock(&dir.join(LOCK_FILE_NAME));
     lock.map_err(|source| match source.kind() {
         ErrorKind::WouldBlock => QuorumError::InUse { path: dir.to_path_buf(), source },

@@ -9,6 +9,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::error::{DiskError, IoContext};
+use super::log_dir::read_if_exists;
 use crate::env::Files;
 
 pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
@@ -34,6 +35,21 @@ impl CleanShutdownMarker {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes).ok().filter(|marker: &Self| marker.version == 0)
     }
+}
+
+pub(super) fn has_clean_shutdown_marker(
+    files: &Files,
+    dir: &Path,
+    last_broker_epoch: Option<i64>,
+) -> Result<bool, DiskError> {
+    let path = dir.join(CLEAN_SHUTDOWN);
+    let Some(bytes) = read_if_exists(files, &path)? else { return Ok(false) };
+    let marker_epoch = CleanShutdownMarker::decode(&bytes).map(|marker| marker.broker_epoch);
+    // Older Kafka versions write an empty marker.
+    if marker_epoch.is_none() && !bytes.is_empty() {
+        tracing::warn!(file = %path.display(), "ignoring a corrupt clean shutdown marker");
+    }
+    Ok(marker_epoch.is_some() && marker_epoch == last_broker_epoch)
 }
 
 pub(super) fn remove_clean_shutdown_marker(files: &Files, dir: &Path) -> Result<(), DiskError> {

@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use super::checkpoint::{
     CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
 };
-use super::clean_shutdown::{CLEAN_SHUTDOWN, CleanShutdownMarker, remove_clean_shutdown_marker};
+use super::clean_shutdown::{has_clean_shutdown_marker, remove_clean_shutdown_marker};
 use super::error::{DiskError, IoContext, StorageError};
 use super::file_names::{
     DirName, FileKind, LogLocation, PARTITION_METADATA, is_log_file, parse_dir,
@@ -86,7 +86,8 @@ impl LogDir {
     /// # Errors
     /// [`DiskError`]; a cleanly closed directory then remains clean.
     pub fn load(&self, params: &LoadLogsParams<'_>) -> Result<LoadLogsResult, StorageError> {
-        let had_clean_shutdown = self.has_clean_shutdown_marker(params.last_broker_epoch)?;
+        let had_clean_shutdown =
+            has_clean_shutdown_marker(&self.context.files, &self.path, params.last_broker_epoch)?;
         let loaded = self.load_all(params, had_clean_shutdown).and_then(|mut loaded| {
             self.repair_after_failure(&mut loaded.logs)?;
             Ok(loaded)
@@ -258,17 +259,6 @@ impl LogDir {
             tracing::warn!(dir = %dir.display(), "ignoring a directory that contains no log");
         }
         Ok(is_log)
-    }
-
-    fn has_clean_shutdown_marker(&self, last_broker_epoch: Option<i64>) -> Result<bool, DiskError> {
-        let path = self.path.join(CLEAN_SHUTDOWN);
-        let Some(bytes) = read_if_exists(&self.context.files, &path)? else { return Ok(false) };
-        let marker_epoch = CleanShutdownMarker::decode(&bytes).map(|marker| marker.broker_epoch);
-        // Older Kafka versions write an empty marker.
-        if marker_epoch.is_none() && !bytes.is_empty() {
-            tracing::warn!(file = %path.display(), "ignoring a corrupt clean shutdown marker");
-        }
-        Ok(marker_epoch.is_some() && marker_epoch == last_broker_epoch)
     }
 
     /// Returns whether a crash lost the log's topic id. The first flush also syncs the id, so such

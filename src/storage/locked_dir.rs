@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
 
+use super::clean_shutdown;
 use super::error::{DiskError, IoContext, LogDirError, StorageError};
 use super::file_names::DirName;
 use super::foreign_records;
@@ -140,6 +141,26 @@ impl LockedDir {
             self.meta = Some(meta);
         }
         Ok(())
+    }
+
+    /// Whether the broker shut down cleanly after its registration with `last_broker_epoch`.
+    ///
+    /// # Errors
+    /// [`DiskError`] if the marker cannot be read.
+    pub fn has_clean_shutdown_marker(
+        &self,
+        last_broker_epoch: Option<i64>,
+    ) -> Result<bool, DiskError> {
+        clean_shutdown::has_clean_shutdown_marker(&self.files, &self.path, last_broker_epoch)
+    }
+
+    /// Durably makes the next startup recover the logs.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn remove_clean_shutdown_marker(&self) -> Result<(), DiskError> {
+        clean_shutdown::remove_clean_shutdown_marker(&self.files, &self.path)?;
+        self.files.sync_dir(&self.path).context("sync", &self.path)
     }
 
     /// Keeps the directory locked without opening it.

@@ -89,7 +89,7 @@ pub const TOOLS: &[Tool] = &[
     tool("connect-plugin-path", Support::None("it manages the Java plugins of Kafka Connect")),
     tool("kafka-jmx", Support::None("Ottla has no JMX; its metrics are at /metrics on its HTTP port")),
     tool("kafka-metadata-shell", Support::None("kafka-topics, kafka-configs and kafka-features show the metadata")),
-    tool("kafka-replica-verification", Support::None("a single node has no replicas to compare")),
+    tool("kafka-replica-verification", Support::None("a partition has only one replica")),
     tool("trogdor", Support::None("it is the test framework of Apache Kafka")),
 ];
 

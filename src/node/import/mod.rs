@@ -27,7 +27,7 @@ use bytes::Bytes;
 
 use super::error::NodeError;
 use crate::common::BrokerId;
-use crate::config::METADATA_DIR_NAME;
+use crate::config::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 use crate::controller::FeatureLevels;
 use crate::env::Files;
 use crate::protocol::records::metadata::MetadataRecord;
@@ -38,7 +38,6 @@ pub use voters::{InitialVoter, InitialVoters};
 
 use replay::KafkaLogReplay;
 
-const KAFKA_METADATA_DIR: &str = "__cluster_metadata-0";
 const CHECKPOINT_SUFFIX: &str = ".checkpoint";
 /// Before Kafka 4.4, `kafka-storage format` writes the initial records to this file.
 const BOOTSTRAP_FILE_NAME: &str = "bootstrap.checkpoint";
@@ -70,7 +69,7 @@ pub fn read_kafka_metadata(
     let reject = |dir: &Path, reason: String| {
         Err(NodeError::Import { dir: dir.display().to_string(), reason })
     };
-    let log = parent.join(KAFKA_METADATA_DIR);
+    let log = parent.join(KAFKA_METADATA_DIR_NAME);
     let bootstrap = parent.join(BOOTSTRAP_FILE_NAME);
     let from = if files.exists(&log) { &log } else { &bootstrap };
     if !files.exists(from) {
@@ -100,7 +99,7 @@ pub fn read_kafka_metadata(
 /// # Errors
 /// [`NodeError::Import`] if Kafka has used the directory. One that is only formatted passes.
 pub fn check_unused_by_kafka(files: &Files, parent: &Path) -> Result<(), NodeError> {
-    let log = parent.join(KAFKA_METADATA_DIR);
+    let log = parent.join(KAFKA_METADATA_DIR_NAME);
     // Ottla's own log shows that Kafka's was imported earlier.
     if !files.exists(&log) || files.exists(&parent.join(METADATA_DIR_NAME)) {
         return Ok(());

@@ -10,14 +10,14 @@ use super::format::FormatOptions;
 use super::random_uuid;
 use crate::common::parse_uuid;
 use crate::config::BrokerConfig;
-use crate::machine::JournalRecord;
+use crate::machine::{JournalRecord, Record};
 use crate::protocol::records::control::{
     self, Endpoint, KRaftVersionFeature, KRaftVersionRecord, Voter, VotersRecord,
 };
 use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 use crate::protocol::wire::EncodeError;
 use crate::protocol::wire::MessageCodec;
-use crate::quorum::BootstrapCheckpoint;
+use crate::quorum::KafkaCheckpoint;
 use crate::tools::feature_levels::{
     FEATURES, Feature, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, parse_name_and_level,
 };
@@ -57,28 +57,30 @@ impl BootstrapMetadata {
         Ok(Self { version, voters, is_dynamic_quorum, records })
     }
 
-    pub fn checkpoint(&self) -> Result<BootstrapCheckpoint, EncodeError> {
-        let control_record = |kind: i16, value: BytesMut| JournalRecord {
-            key: Some(Bytes::copy_from_slice(&control::control_key(kind))),
-            value: Some(value.freeze()),
-        };
-        let mut control_records = Vec::new();
-        let mut records = Vec::new();
-        let mut value = BytesMut::new();
-        if self.is_dynamic_quorum {
-            KRaftVersionRecord { version: 0, k_raft_version: 1 }.encode(&mut value, 0)?;
-            control_records.push(control_record(control::KRAFT_VERSION, value.split()));
-        }
-        if !self.voters.is_empty() {
-            VotersRecord { version: 0, voters: self.voters.clone() }.encode(&mut value, 0)?;
-            control_records.push(control_record(control::KRAFT_VOTERS, value.split()));
-        }
-        for record in &self.records {
-            let value = Some(MetadataRecord::from(record.clone()).encode()?);
-            records.push(JournalRecord { key: None, value });
-        }
-        Ok(BootstrapCheckpoint { control_records, records })
+    pub fn checkpoint(&self) -> Result<KafkaCheckpoint, EncodeError> {
+        let control_records =
+            if self.is_dynamic_quorum { dynamic_quorum_records(&self.voters)? } else { Vec::new() };
+        let encode =
+            |record: &FeatureLevelRecord| Record::encode(&MetadataRecord::from(record.clone()));
+        let records = self.records.iter().map(encode).collect();
+        Ok(KafkaCheckpoint { end_offset: 0, control_records, records })
     }
+}
+
+/// The control records of a snapshot at `kraft.version` 1.
+pub fn dynamic_quorum_records(voters: &[Voter]) -> Result<Vec<JournalRecord>, EncodeError> {
+    let control_record = |kind: i16, value: BytesMut| JournalRecord {
+        key: Some(Bytes::copy_from_slice(&control::control_key(kind))),
+        value: Some(value.freeze()),
+    };
+    let mut value = BytesMut::new();
+    KRaftVersionRecord { version: 0, k_raft_version: 1 }.encode(&mut value, 0)?;
+    let mut records = vec![control_record(control::KRAFT_VERSION, value.split())];
+    if !voters.is_empty() {
+        VotersRecord { version: 0, voters: voters.to_vec() }.encode(&mut value, 0)?;
+        records.push(control_record(control::KRAFT_VOTERS, value.split()));
+    }
+    Ok(records)
 }
 
 impl fmt::Display for BootstrapMetadata {
@@ -180,7 +182,7 @@ fn voters(options: &FormatOptions, config: &BrokerConfig) -> ToolResult<Vec<Vote
             let host = if listener.host.is_empty() { "localhost" } else { &listener.host };
             Endpoint { name: listener.name.as_str().into(), host: host.into(), port: listener.port }
         });
-        return Ok(vec![voter(config.node.node_id, random_uuid(), endpoint)]);
+        return Ok(vec![voter(config.node.node_id, random_uuid(), endpoint.into_iter().collect())]);
     }
     let is_kafka_controller = config.node.has_controller_role()
         && listener.is_some()
@@ -198,11 +200,9 @@ fn parse_voters(list: &str, listener: &str) -> ToolResult<Vec<Voter>> {
     let parse = |text: &str| {
         let (id, rest) = text.split_once('@')?;
         let (address, directory) = rest.rsplit_once(':')?;
-        let (host, port) = address.rsplit_once(':')?;
-        let host = host.trim_matches(['[', ']']).into();
-        let endpoint = Endpoint { name: listener.into(), host, port: port.parse().ok()? };
+        let endpoint = parse_endpoint(listener, address)?;
         let id = id.parse().ok().filter(|id| *id >= 0)?;
-        Some(voter(id, parse_uuid(directory).ok()?, Some(endpoint)))
+        Some(voter(id, parse_uuid(directory).ok()?, vec![endpoint]))
     };
     let mut voters = BTreeMap::new();
     for text in list.trim_end_matches(',').split(',').map(str::trim) {
@@ -217,9 +217,14 @@ fn parse_voters(list: &str, listener: &str) -> ToolResult<Vec<Voter>> {
     Ok(voters.into_values().collect())
 }
 
-fn voter(voter_id: i32, voter_directory_id: Uuid, endpoint: Option<Endpoint>) -> Voter {
+pub fn parse_endpoint(listener: &str, address: &str) -> Option<Endpoint> {
+    let (host, port) = address.rsplit_once(':')?;
+    let host = host.trim_matches(['[', ']']).into();
+    Some(Endpoint { name: listener.into(), host, port: port.parse().ok()? })
+}
+
+pub fn voter(voter_id: i32, voter_directory_id: Uuid, endpoints: Vec<Endpoint>) -> Voter {
     let k_raft_version_feature =
         KRaftVersionFeature { min_supported_version: 0, max_supported_version: 1 };
-    let endpoints = endpoint.into_iter().collect();
     Voter { voter_id, voter_directory_id, endpoints, k_raft_version_feature }
 }

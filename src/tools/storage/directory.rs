@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
-use crate::config::{BrokerConfig, METADATA_DIR_NAME};
+use crate::config::{BrokerConfig, KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 use crate::env::Files;
-use crate::quorum::BootstrapCheckpoint;
+use crate::quorum::KafkaCheckpoint;
 use crate::storage::{LOCK_FILE, META_PROPERTIES, MetaProperties};
 
 const META_PROPERTIES_BYTES_MAX: u64 = 1 << 20;
@@ -50,11 +50,8 @@ impl Directory {
             entries => entries?,
         };
         let has = |name: &str| entries.iter().any(|entry| entry.name == name);
-        if has(META_PROPERTIES) {
-            let path = self.path.join(META_PROPERTIES);
-            let bytes = files.read_bounded(&path, META_PROPERTIES_BYTES_MAX)?;
-            let meta = MetaProperties::decode(&String::from_utf8_lossy(&bytes));
-            return meta.map(DirectoryContent::MetaProperties).map_err(io::Error::other);
+        if let Some(meta) = read_meta_properties(&files, &self.path)? {
+            return Ok(DirectoryContent::MetaProperties(meta));
         }
         let is_log = |name: &&String| {
             let children = files.list(&self.path.join(name)).unwrap_or_default();
@@ -72,7 +69,7 @@ impl Directory {
     pub fn format(
         &self,
         meta: &MetaProperties,
-        checkpoint: Option<&BootstrapCheckpoint>,
+        checkpoint: Option<&KafkaCheckpoint>,
     ) -> io::Result<()> {
         let files = Files::Real;
         files.create_dir_all(&self.path)?;
@@ -81,13 +78,22 @@ impl Directory {
             return Err(io::Error::other("another process has begun to use the directory"));
         }
         if let Some(checkpoint) = checkpoint {
-            let log = self.path.join("__cluster_metadata-0");
+            let log = self.path.join(KAFKA_METADATA_DIR_NAME);
             let content = checkpoint.encode(jiff::Timestamp::now().as_millisecond());
             files.create_dir_all(&log)?;
-            files.write_atomic(&log.join(BootstrapCheckpoint::file_name()), &content)?;
+            files.write_atomic(&log.join(checkpoint.file_name()), &content)?;
         }
         files.write_atomic(&self.path.join(META_PROPERTIES), meta.encode().as_bytes())
     }
+}
+
+/// Returns `None` if `dir` is not formatted.
+pub fn read_meta_properties(files: &Files, dir: &Path) -> io::Result<Option<MetaProperties>> {
+    let bytes = match files.read_bounded(&dir.join(META_PROPERTIES), META_PROPERTIES_BYTES_MAX) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        bytes => bytes?,
+    };
+    MetaProperties::decode(&String::from_utf8_lossy(&bytes)).map(Some).map_err(io::Error::other)
 }
 
 impl fmt::Display for Directory {

@@ -1,8 +1,9 @@
 //! `kafka-storage`. Ottla needs no format step, but startup scripts have one, and it is the way to
-//! create a cluster with non-default feature levels.
+//! create a cluster with non-default feature levels. `export` is Ottla's own.
 
 mod bootstrap;
 mod directory;
+mod export;
 mod format;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,8 @@ enum Command {
     },
     /// Prepare the log directories for a first start
     Format(format::FormatOptions),
+    /// Convert the directories of stopped nodes, so that Apache Kafka starts on them
+    Export(export::ExportOptions),
     /// Show the levels of features that a release begins with
     VersionMapping {
         /// A release such as 3.9 or 4.0-IV1; the default is the newest
@@ -50,6 +53,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     match argparse::parse(arguments, out)? {
         Command::Info { config } => info(&load_config(&config)?, out),
         Command::Format(options) => format::run(&options, &load_config(&options.config)?, out),
+        Command::Export(options) => export::run(&options, &Files::Real, out),
         Command::VersionMapping { release_version } => {
             feature_levels::print_version_mapping(release_version.as_deref(), out)
         }

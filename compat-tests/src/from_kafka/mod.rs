@@ -1,6 +1,8 @@
 //! The `from-kafka` suite: opens, in place, a data directory written by a real Kafka. Topics,
 //! records, offsets, producers and commits must be unchanged, and Kafka's log dumper must accept
-//! the files after further writes.
+//! the files after further writes. `way_back` then hands the directory to Kafka again.
+
+mod way_back;
 
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::context::RunContext;
@@ -29,6 +31,7 @@ pub fn run(
 ) -> Result<Vec<TestResult>, String> {
     let settings = suite_dir.settings()?;
     let mut broker = Broker::start(BrokerKind::Kafka, context, "from-kafka", &settings)?;
+    let kafka = way_back::KafkaSetup::capture(&broker)?;
     let mut client = Client::open(context, &broker.bootstrap())?;
     let producer = populate(context, &broker, &mut client)?;
     let before = capture_snapshot(&mut client)?;
@@ -62,6 +65,8 @@ pub fn run(
     tests.push(TestResult::new("the metadata log of Kafka is left alone", metadata_result));
     broker.stop(StopSignal::Term)?;
     tests.extend(tools::check_dump_log(context, &broker));
+    broker.start_again()?;
+    tests.extend(way_back::run(context, suite_dir, &mut broker, &kafka)?);
     Ok(tests)
 }
 

@@ -1,0 +1,94 @@
+//! The snapshot from which Kafka's controllers start.
+//!
+//! It always names the voters (`kraft.version` 1). Kafka then starts both with
+//! `controller.quorum.bootstrap.servers` and with `controller.quorum.voters`, and needs no
+//! `quorum-state` file.
+
+use super::inspection::StoppedCluster;
+use crate::common::BrokerId;
+use crate::machine::Record;
+use crate::protocol::records::control::{Endpoint, Voter};
+use crate::protocol::records::metadata::MetadataRecord;
+use crate::quorum::{KafkaCheckpoint, ReplicaKey};
+use crate::tools::feature_levels::METADATA_VERSION;
+use crate::tools::storage::bootstrap::{dynamic_quorum_records, parse_endpoint, voter};
+use crate::tools::{ToolError, ToolResult};
+
+/// The levels of `metadata.version` from which Kafka keeps directory ids (3.7-IV2) and cordoned
+/// directories (4.3-IV0). Ottla keeps both at any level, but Kafka fails on what it cannot write.
+const DIRECTORIES_LEVEL_MIN: i16 = 17;
+const CORDONS_LEVEL_MIN: i16 = 30;
+/// Kafka's customary name, assumed for a controller that has not registered its listeners.
+const CONTROLLER_LISTENER: &str = "CONTROLLER";
+
+pub struct KafkaSnapshot {
+    pub file_name: String,
+    pub content: Vec<u8>,
+}
+
+impl KafkaSnapshot {
+    pub fn new(cluster: &StoppedCluster<'_>, now_ms: i64) -> ToolResult<Self> {
+        let image = &cluster.image;
+        let level = image.feature_level(METADATA_VERSION);
+        let records = image.to_records().filter_map(|record| adapt_for_kafka(record, level));
+        let checkpoint = KafkaCheckpoint {
+            end_offset: image.end_offset,
+            control_records: dynamic_quorum_records(&voters(cluster))
+                .map_err(ToolError::message)?,
+            records: records.map(|record| Record::encode(&record)).collect(),
+        };
+        Ok(Self { file_name: checkpoint.file_name(), content: checkpoint.encode(now_ms) })
+    }
+}
+
+/// Returns `None` for a record that Kafka must not get.
+fn adapt_for_kafka(mut record: MetadataRecord, level: i16) -> Option<MetadataRecord> {
+    match &mut record {
+        MetadataRecord::RegisterBroker(broker) => {
+            // Kafka would make its broker wait until the session of an unfenced one has expired.
+            broker.fenced = true;
+            if level < DIRECTORIES_LEVEL_MIN {
+                broker.log_dirs.clear();
+            }
+            if level < CORDONS_LEVEL_MIN {
+                broker.cordoned_log_dirs = None;
+            }
+        }
+        MetadataRecord::Partition(partition) if level < DIRECTORIES_LEVEL_MIN => {
+            partition.directories.clear();
+        }
+        // These describe Ottla's features. Kafka's controllers register when they start.
+        MetadataRecord::RegisterController(_) => return None,
+        _ => {}
+    }
+    Some(record)
+}
+
+fn voters(cluster: &StoppedCluster<'_>) -> Vec<Voter> {
+    let voter_for = |key: &ReplicaKey| {
+        let controller = cluster.controllers.iter().find(|it| it.log.owner == *key)?;
+        Some(voter(key.node_id, controller.directory_id, endpoints(cluster, key)))
+    };
+    cluster.newest_log().voters.iter().filter_map(voter_for).collect()
+}
+
+fn endpoints(cluster: &StoppedCluster<'_>, key: &ReplicaKey) -> Vec<Endpoint> {
+    let log = cluster.newest_log();
+    if log.voters.len() == 1 {
+        // A sole voter may have had no controller listener. Kafka's leader adds its own.
+        return Vec::new();
+    }
+    let Some(registration) = cluster.image.controller(BrokerId(key.node_id)) else {
+        let address = log.members.get(key);
+        return address
+            .and_then(|it| parse_endpoint(CONTROLLER_LISTENER, it))
+            .into_iter()
+            .collect();
+    };
+    let endpoint = |it: &crate::metadata::Endpoint| Endpoint {
+        name: it.name.clone(),
+        host: it.host.clone(),
+        port: it.port,
+    };
+    registration.endpoints.iter().map(endpoint).collect()
+}

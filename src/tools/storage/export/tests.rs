@@ -1,0 +1,314 @@
+//! Tests of what an export writes and refuses. The compat suite `from-kafka` starts Kafka on it.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::*;
+use crate::common::BrokerId;
+use crate::controller::encode_metadata_batch;
+use crate::env::SimFiles;
+use crate::protocol::batch;
+use crate::protocol::records::control::{self, VotersRecord};
+use crate::protocol::records::metadata::*;
+use crate::protocol::wire::MessageCodec;
+use crate::quorum::{ReplicaKey, StoredLog};
+use crate::storage::MetaProperties;
+use crate::tools::storage::directory::read_meta_properties;
+
+const BROKER_EPOCH: i64 = 1;
+
+fn directory_id(number: i32) -> Uuid {
+    Uuid::from_u128(1000 + number as u128)
+}
+
+fn key(node_id: i32) -> ReplicaKey {
+    ReplicaKey { node_id, directory_id: directory_id(node_id) }
+}
+
+/// The metadata of broker 1 with the numbered `log_dirs`, and one partition for each of `topics`.
+fn metadata(level: i16, log_dirs: &[i32], topics: &[&str]) -> Vec<MetadataRecord> {
+    let broker = RegisterBrokerRecord {
+        broker_id: 1,
+        broker_epoch: BROKER_EPOCH,
+        fenced: false,
+        log_dirs: log_dirs.iter().copied().map(directory_id).collect(),
+        cordoned_log_dirs: Some(Vec::new()),
+        ..Default::default()
+    };
+    let feature = FeatureLevelRecord { name: "metadata.version".into(), feature_level: level };
+    let mut records = vec![feature.into(), broker.into()];
+    for (number, name) in (1..).zip(topics) {
+        let topic_id = Uuid::from_u128(number);
+        records.push(TopicRecord { name: (*name).into(), topic_id }.into());
+        let (replicas, directories) = (vec![1], vec![directory_id(log_dirs[0])]);
+        let partition = PartitionRecord {
+            topic_id,
+            partition_id: 0,
+            replicas,
+            directories,
+            ..Default::default()
+        };
+        records.push(partition.into());
+    }
+    records
+}
+
+struct Disk {
+    sim: SimFiles,
+    files: Files,
+}
+
+/// What Kafka will read from a directory.
+#[derive(Debug, Default, PartialEq)]
+struct Snapshot {
+    voters: Vec<control::Voter>,
+    records: Vec<MetadataRecord>,
+}
+
+impl Snapshot {
+    fn topics(&self) -> Vec<&str> {
+        let names = self.records.iter().filter_map(|record| match record {
+            MetadataRecord::Topic(topic) => Some(&*topic.name),
+            _ => None,
+        });
+        names.collect()
+    }
+}
+
+impl Disk {
+    fn new() -> Self {
+        let sim = SimFiles::default();
+        Self { files: Files::Sim(sim.clone()), sim }
+    }
+
+    /// A node that was shut down cleanly, in `/1`.
+    fn with_single_node(level: i16) -> Self {
+        let disk = Self::new();
+        disk.format("/1", 1, 1);
+        disk.add_partition("/1", BROKER_EPOCH);
+        disk.add_log("/1", 1, &[1], &metadata(level, &[1], &["t"]));
+        disk
+    }
+
+    /// Three voters in `/1` to `/3`. Only the second one has the latest topic.
+    fn with_cluster() -> Self {
+        let disk = Self::new();
+        for (id, topics) in [(1, &["t"][..]), (2, &["t", "u"]), (3, &["t"])] {
+            let dir = format!("/{id}");
+            disk.format(&dir, id, id);
+            disk.add_log(&dir, id, &[1, 2, 3], &metadata(33, &[1], topics));
+        }
+        disk
+    }
+
+    fn write(&self, path: &str, content: &str) {
+        let path = Path::new(path);
+        self.files.create_dir_all(path.parent().unwrap()).unwrap();
+        self.files.write_atomic(path, content.as_bytes()).unwrap();
+        path.ancestors().skip(1).for_each(|dir| self.files.sync_dir(dir).unwrap());
+    }
+
+    fn format(&self, dir: &str, node_id: i32, directory: i32) {
+        let directory_id = Some(directory_id(directory));
+        let meta =
+            MetaProperties { cluster_id: "c".into(), node_id: BrokerId(node_id), directory_id };
+        self.write(&format!("{dir}/meta.properties"), &meta.encode());
+    }
+
+    fn add_partition(&self, dir: &str, shutdown_epoch: i64) {
+        self.write(&format!("{dir}/t-0/00000000000000000000.log"), "");
+        let marker = format!(r#"{{"version":0,"brokerEpoch":{shutdown_epoch}}}"#);
+        self.write(&format!("{dir}/.kafka_cleanshutdown"), &marker);
+    }
+
+    fn add_log(&self, dir: &str, node_id: i32, voters: &[i32], records: &[MetadataRecord]) {
+        let voters = voters.iter().map(|id| (key(*id), format!("host{id}:9093"))).collect();
+        let batches: Vec<_> = records.chunks(2).map(|it| encode_metadata_batch(it, 0)).collect();
+        self.write(&format!("{dir}/__ottla_metadata/.lock"), "");
+        let dir = Path::new(dir).join("__ottla_metadata");
+        StoredLog::write_for_test(&self.files, &dir, key(node_id), &voters, &batches);
+    }
+
+    fn export(&self, arguments: &str) -> ToolResult {
+        let (flags, dirs): (Vec<_>, _) = arguments.split(' ').partition(|it| *it == "--unclean");
+        let directories = dirs.into_iter().map(PathBuf::from).collect();
+        let options = ExportOptions { kafka: true, unclean: !flags.is_empty(), directories };
+        run(&options, &self.files, &mut Output::stdout())
+    }
+
+    #[track_caller]
+    fn assert_refuses_untouched(&self, arguments: &str, reason: &str) {
+        let before = self.contents(Path::new("/"));
+        let message = self.export(arguments).unwrap_err().to_string();
+        assert!(message.contains(reason), "{message}");
+        assert_eq!(self.contents(Path::new("/")), before);
+    }
+
+    fn contents(&self, dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+        let mut contents = BTreeMap::new();
+        for entry in self.files.list(dir).unwrap() {
+            let path = dir.join(entry.name);
+            match entry.is_dir {
+                true => contents.extend(self.contents(&path)),
+                false => drop(contents.insert(path.clone(), self.files.read(&path).unwrap())),
+            }
+        }
+        contents
+    }
+
+    fn exists(&self, path: &str) -> bool {
+        self.files.exists(Path::new(path))
+    }
+
+    fn snapshot(&self, dir: &str) -> Snapshot {
+        let contents = self.contents(&Path::new(dir).join("__cluster_metadata-0"));
+        assert_eq!(contents.len(), 1, "{:?}", contents.keys());
+        let content = Bytes::from(contents.into_values().next().unwrap());
+        let mut snapshot = Snapshot::default();
+        for (_, bytes) in batch::batches(&content).map(Result::unwrap) {
+            for record in batch::records(&bytes).map(Result::unwrap) {
+                let mut value = record.value.unwrap();
+                match record.key.as_deref().and_then(control::control_type) {
+                    None => snapshot.records.push(MetadataRecord::decode(&value).unwrap()),
+                    Some(control::KRAFT_VOTERS) => {
+                        snapshot.voters = VotersRecord::decode(&mut value, 0).unwrap().voters;
+                    }
+                    Some(_) => {}
+                }
+            }
+        }
+        snapshot
+    }
+}
+
+#[test]
+fn the_snapshot_replaces_both_logs_and_they_are_kept() {
+    let disk = Disk::with_single_node(33);
+    disk.write("/1/__cluster_metadata-0/00000000000000000000.log", "before the import");
+    disk.export("/1").unwrap();
+    let snapshot = disk.snapshot("/1");
+    assert_eq!(snapshot.topics(), ["t"]);
+    assert_eq!(snapshot.voters[0].voter_directory_id, directory_id(1));
+    assert!(matches!(&snapshot.records[1], MetadataRecord::RegisterBroker(it) if it.fenced));
+    assert!(!disk.exists("/1/__ottla_metadata"));
+    assert!(disk.exists("/1/__cluster_metadata-0.ottla-1-stray/quorum.log"));
+    assert!(disk.exists("/1/__cluster_metadata-0.kafka-1-stray/00000000000000000000.log"));
+}
+
+#[test]
+fn a_repeated_export_leaves_alone_what_kafka_has_written_since() {
+    let disk = Disk::with_single_node(33);
+    disk.export("/1").unwrap();
+    disk.write("/1/__cluster_metadata-0/00000000000000000004.log", "new topics");
+    let before = disk.contents(Path::new("/"));
+    disk.export("/1").unwrap();
+    assert_eq!(disk.contents(Path::new("/")), before);
+}
+
+#[test]
+fn an_export_after_a_return_to_ottla_keeps_the_earlier_backup() {
+    let disk = Disk::with_single_node(33);
+    disk.export("/1").unwrap();
+    disk.add_log("/1", 1, &[1], &metadata(33, &[1], &["new"]));
+    disk.export("/1").unwrap();
+    assert_eq!(disk.snapshot("/1").topics(), ["new"]);
+    assert!(disk.exists("/1/__cluster_metadata-0.ottla-1-stray/quorum.log"));
+    assert!(disk.exists("/1/__cluster_metadata-0.ottla-2-stray/quorum.log"));
+}
+
+#[test]
+fn an_old_metadata_version_gets_no_directory_ids() {
+    let disk = Disk::with_single_node(14);
+    disk.export("/1").unwrap();
+    let [_, MetadataRecord::RegisterBroker(broker), _, MetadataRecord::Partition(partition)] =
+        &disk.snapshot("/1").records[..]
+    else {
+        panic!("unexpected records")
+    };
+    assert!(broker.log_dirs.is_empty() && broker.cordoned_log_dirs.is_none());
+    assert!(partition.directories.iter().all(Uuid::is_nil));
+}
+
+#[test]
+fn a_running_node_is_refused() {
+    for lock in ["/1/.lock", "/1/__ottla_metadata/.lock"] {
+        let disk = Disk::with_single_node(33);
+        let _lock = disk.files.lock(Path::new(lock)).unwrap();
+        disk.assert_refuses_untouched("/1", "/1 is in use. Stop the node first.");
+    }
+}
+
+#[test]
+fn a_crashed_broker_is_exported_only_on_request_and_without_its_old_marker() {
+    let disk = Disk::with_single_node(33);
+    disk.add_partition("/1", BROKER_EPOCH - 1);
+    disk.assert_refuses_untouched("/1", "not shut down cleanly");
+    disk.export("--unclean /1").unwrap();
+    assert!(!disk.exists("/1/.kafka_cleanshutdown"));
+}
+
+#[test]
+fn a_separate_metadata_directory_is_formatted_once_all_directories_are_named() {
+    let disk = Disk::new();
+    disk.add_log("/m", 1, &[1], &metadata(33, &[7, 8], &["t"]));
+    disk.format("/a", 1, 7);
+    disk.format("/b", 1, 8);
+    disk.write("/a/__cluster_metadata-0/00000000000000000000.log", "before the import");
+    disk.write("/other/file", "");
+    disk.assert_refuses_untouched("/m", "Name the node's log.dirs too");
+    disk.assert_refuses_untouched("/a /b", "Name metadata.log.dir too");
+    disk.assert_refuses_untouched("/a /m", "Name all of its log.dirs");
+    disk.assert_refuses_untouched("/a /b /m /other", "neither a meta.properties nor");
+    disk.export("/a /b /m").unwrap();
+    let meta = read_meta_properties(&disk.files, Path::new("/m")).unwrap().unwrap();
+    assert_eq!(meta.cluster_id, "c");
+    assert_eq!(meta.directory_id, Some(disk.snapshot("/m").voters[0].voter_directory_id));
+    assert!(!disk.exists("/a/__cluster_metadata-0"));
+}
+
+#[test]
+fn a_cluster_needs_all_its_voters_and_no_strangers() {
+    let disk = Disk::with_cluster();
+    disk.assert_refuses_untouched("/1 /2", "the directory of controller 3 is missing");
+    disk.add_log("/4", 4, &[4], &metadata(33, &[1], &[]));
+    disk.assert_refuses_untouched("/1 /2 /3 /4", "it is no member of the quorum in /2");
+    disk.write("/5/meta.properties", "cluster.id=other\nnode.id=5\n");
+    disk.assert_refuses_untouched("/1 /2 /3 /5", "it belongs to another cluster than /1");
+}
+
+#[test]
+fn a_half_exported_cluster_is_refused_once_kafka_has_run() {
+    let disk = Disk::with_cluster();
+    disk.export("/1 /2 /3").unwrap();
+    disk.add_log("/3", 3, &[1, 2, 3], &metadata(33, &[1], &["t"]));
+    disk.write("/1/__cluster_metadata-0/00000000000000000006.log", "new topics");
+    disk.assert_refuses_untouched("/1 /2 /3", "Kafka has run on it");
+}
+
+#[test]
+fn all_voters_get_the_newest_metadata_wherever_the_power_fails() {
+    for calls in 0.. {
+        let disk = Disk::with_cluster();
+        disk.write("/1/__cluster_metadata-0/00000000000000000000.log", "before the import");
+        disk.sim.lose_power_after(calls);
+        let is_finished = disk.export("/1 /2 /3").is_ok();
+        disk.sim.crash(calls);
+        let dirs = ["/1", "/2", "/3"];
+        let has_ottla_log = |dir: &&str| disk.exists(&format!("{dir}/__ottla_metadata/quorum.log"));
+        if !dirs.iter().all(has_ottla_log) {
+            dirs.iter().for_each(|dir| assert_eq!(disk.snapshot(dir).topics(), ["t", "u"]));
+        }
+        disk.export("/1 /2 /3").unwrap();
+        let first = disk.snapshot("/1");
+        assert_eq!(first.topics(), ["t", "u"], "after {calls} calls");
+        let hosts: Vec<_> = first.voters.iter().map(|it| &*it.endpoints[0].host).collect();
+        assert_eq!(hosts, ["host1", "host2", "host3"]);
+        assert!(dirs.iter().all(|dir| disk.snapshot(dir) == first && !has_ottla_log(dir)));
+        if is_finished {
+            break;
+        }
+    }
+}
