@@ -28,6 +28,10 @@ pub fn group_code(error: &GroupError) -> ErrorCode {
         },
         GroupError::Consumer(error) => consumer_group_code(error),
         GroupError::Producer(error) => producer_code(*error),
+        // Clients would look for another group coordinator after a NETWORK_EXCEPTION.
+        GroupError::Transaction(TxnCoordinatorError::Retriable(RetriableTxnError::Unreachable)) => {
+            ErrorCode::CoordinatorLoadInProgress
+        }
         GroupError::Transaction(error) => txn_write_code(error),
         GroupError::TooLarge { .. } => ErrorCode::UnknownServerError,
     }
@@ -44,6 +48,9 @@ pub fn txn_code(error: &TxnCoordinatorError) -> ErrorCode {
         TxnCoordinatorError::Retriable(RetriableTxnError::NotAvailable) => {
             ErrorCode::CoordinatorNotAvailable
         }
+        TxnCoordinatorError::Retriable(RetriableTxnError::Unreachable) => {
+            ErrorCode::NetworkException
+        }
         TxnCoordinatorError::Txn(error) => match error {
             TxnError::InvalidRequest => ErrorCode::InvalidRequest,
             TxnError::InvalidTransactionTimeout => ErrorCode::InvalidTransactionTimeout,
@@ -53,7 +60,9 @@ pub fn txn_code(error: &TxnCoordinatorError) -> ErrorCode {
             TxnError::InvalidTxnState => ErrorCode::InvalidTxnState,
             TxnError::TransactionAbortable => ErrorCode::TransactionAbortable,
             TxnError::TransactionalIdNotFound => ErrorCode::TransactionalIdNotFound,
-            TxnError::TooLarge { .. } => ErrorCode::UnknownServerError,
+            TxnError::TooLarge { .. } | TxnError::RemoteFailure { .. } => {
+                ErrorCode::UnknownServerError
+            }
         },
     }
 }
@@ -94,6 +103,7 @@ pub fn enrollment_error(
         ErrorCode::ConcurrentTransactions
         | ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::NetworkException
         | ErrorCode::NotCoordinator => {
             let message = format!(
                 "Unable to verify the partition has been added to the transaction. Underlying \

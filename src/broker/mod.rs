@@ -17,8 +17,9 @@
 //! - `convert.rs`, `duplicates.rs`: conversion of wire types; items that a request repeats.
 //! - `leader_hints.rs`: the current leaders in Produce and Fetch responses (KIP-951).
 //! - `auto_create.rs`: automatic topic creation.
-//! - `txn_enrollment.rs`: the check that precedes a transactional write (KIP-890).
-//! - `txn_markers.rs`: writes transaction markers to the local partitions.
+//! - `txn_enrollment.rs`, `txn_remote_enrollment.rs`: the check that precedes a transactional write
+//!   (KIP-890). `txn_marker_channel.rs` takes markers to their leaders, and `txn_markers.rs` writes
+//!   them to the local partitions. `txn_peers.rs` reaches other brokers for both.
 //! - `fetch_memory.rs`, `partition_memory.rs`: limits under a memory ceiling.
 //! - `loggers.rs`, `request_metrics.rs`: dynamic log levels; metrics per API key.
 //!
@@ -45,7 +46,10 @@ mod partition_memory;
 mod request_metrics;
 mod role;
 mod txn_enrollment;
+mod txn_marker_channel;
 mod txn_markers;
+mod txn_peers;
+mod txn_remote_enrollment;
 mod voters;
 
 use std::sync::Arc;
@@ -72,7 +76,9 @@ pub use dispatch::Dispatcher;
 pub use fetch_memory::FetchMemoryLimit;
 pub use partition_memory::PartitionMemoryLimit;
 pub use request_metrics::RequestCounters;
+pub use txn_marker_channel::MarkerChannel;
 pub use txn_markers::LocalMarkerWriter;
+pub use txn_peers::BrokerPeers;
 
 /// The components that a broker's handlers call.
 pub struct Broker {
@@ -86,6 +92,8 @@ pub struct Broker {
     pub groups: Arc<GroupCoordinator>,
     pub txns: Arc<TxnCoordinator>,
     pub markers: LocalMarkerWriter,
+    /// The connections to the transaction coordinators on other brokers.
+    pub txn_peers: BrokerPeers,
     pub controller: ControllerClient,
     /// The controller of a combined node.
     pub local_controller: Option<Arc<ControllerApis>>,

@@ -9,11 +9,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::txn_remote_enrollment::enroll_remotely;
 use super::{Broker, Role};
 use crate::common::{TopicPartition, TransactionalId, VerificationGuard};
 use crate::coordinator::txn::{
-    AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion, TxnCoordinatorError, TxnError,
-    VerifyPartitionsParams,
+    AddPartitionsParams, ProducerIdAndEpoch, RetriableTxnError, TransactionVersion,
+    TxnCoordinatorError, TxnError, VerifyPartitionsParams,
 };
 use crate::replica::{Partition, VerificationParams};
 
@@ -40,6 +41,14 @@ impl PartitionEnrollment {
             Self::Implicit
         } else {
             Self::Explicit { supports_abortable: version >= 4 }
+        }
+    }
+
+    /// The error for a partition that is not part of the transaction.
+    pub(super) fn not_enrolled_error(self) -> TxnError {
+        match self {
+            Self::Explicit { supports_abortable: false } => TxnError::InvalidTxnState,
+            Self::Explicit { .. } | Self::Implicit => TxnError::TransactionAbortable,
         }
     }
 }
@@ -104,13 +113,14 @@ async fn try_enroll_partitions(
     if unverified.is_empty() {
         return results;
     }
-    let names = unverified.iter().map(|index| targets[*index].partition.name()).collect();
-    let responses = match writer.enrollment {
-        PartitionEnrollment::Implicit => add_partitions(broker, writer, names).await,
-        PartitionEnrollment::Explicit { supports_abortable } => {
-            verify_partitions(broker, writer, names, supports_abortable).await
-        }
+    let names = || unverified.iter().map(|index| targets[*index].partition.name()).collect();
+    let mut responses = match writer.enrollment {
+        PartitionEnrollment::Implicit => add_partitions(broker, writer, names()).await,
+        PartitionEnrollment::Explicit { .. } => verify_partitions(broker, writer, names()).await,
     };
+    if responses.first() == Some(&Err(RetriableTxnError::NotCoordinator.into())) {
+        responses = Box::pin(enroll_remotely(broker, writer, names())).await;
+    }
     for (index, response) in unverified.into_iter().zip(responses) {
         if let Err(error) = response {
             results[index] = Err(error);
@@ -155,7 +165,6 @@ async fn verify_partitions(
     broker: &Broker,
     writer: &TransactionalWriter,
     partitions: Vec<TopicPartition>,
-    supports_abortable: bool,
 ) -> Vec<Result<(), TxnCoordinatorError>> {
     let count = partitions.len();
     let params = VerifyPartitionsParams {
@@ -163,10 +172,7 @@ async fn verify_partitions(
         producer: writer.producer,
         partitions,
     };
-    let not_enrolled = match supports_abortable {
-        true => TxnError::TransactionAbortable,
-        false => TxnError::InvalidTxnState,
-    };
+    let not_enrolled = writer.enrollment.not_enrolled_error();
     match broker.txns.verify_partitions(params).await {
         Ok(verified) => {
             let to_result = |(_, is_enrolled)| {

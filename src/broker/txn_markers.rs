@@ -2,20 +2,17 @@
 //! a marker there also commits or discards the transaction's offsets. All others go to the replicas
 //! directly.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use imbl::OrdSet;
 
 use super::error_mapping;
 use crate::common::{TopicPartition, TxnEnd};
 use crate::config::BrokerConfig;
 use crate::coordinator::group::{GroupCoordinator, GroupError, RetriableGroupError};
-use crate::coordinator::txn::{MarkerWriter, PartitionsToRetry, TxnMarkers};
 use crate::env::Env;
-use crate::metadata::{GROUP_TOPIC, Publisher};
+use crate::metadata::GROUP_TOPIC;
 use crate::protocol::error::ErrorCode;
 use crate::replica::{Replicas, RetriableReplicaError};
 
@@ -24,7 +21,6 @@ use crate::replica::{Replicas, RetriableReplicaError};
 pub struct LocalMarkerWriter {
     pub env: Env,
     pub config: Arc<ArcSwap<BrokerConfig>>,
-    pub publisher: Arc<Publisher>,
     pub replicas: Arc<Replicas>,
     pub groups: Arc<GroupCoordinator>,
 }
@@ -86,52 +82,5 @@ impl LocalMarkerWriter {
                 Some(Err(error)) => error_mapping::group_code(&error),
             }
         }
-    }
-
-    /// Whether the marker was written or is no longer needed, because the partition was deleted or
-    /// the producer has a newer epoch.
-    fn is_done(&self, partition: &TopicPartition, code: ErrorCode) -> bool {
-        match code {
-            ErrorCode::None | ErrorCode::InvalidProducerEpoch => true,
-            ErrorCode::UnknownTopicOrPartition => {
-                let image = self.publisher.image();
-                let topic = image.topic(&partition.topic);
-                topic.and_then(|topic| topic.partition(partition.partition)).is_none()
-            }
-            _ => false,
-        }
-    }
-}
-
-impl MarkerWriter for LocalMarkerWriter {
-    fn write(
-        &self,
-        markers: Arc<[TxnMarkers]>,
-    ) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>> {
-        let this = self.clone();
-        Box::pin(async move {
-            let partition_markers = markers.iter().flat_map(|txn| {
-                let marker = to_marker(txn);
-                txn.partitions.iter().map(move |partition| (partition.clone(), marker))
-            });
-            let mut codes = Self::write(&this, partition_markers.collect()).await.into_iter();
-            let remaining = markers.iter().map(|txn| {
-                let remaining = txn.partitions.iter().zip(&mut codes);
-                let remaining =
-                    remaining.filter(|(partition, code)| !this.is_done(partition, *code));
-                remaining.map(|(partition, _)| partition.clone()).collect::<OrdSet<_>>()
-            });
-            remaining.collect()
-        })
-    }
-}
-
-fn to_marker(markers: &TxnMarkers) -> TxnEnd {
-    TxnEnd {
-        producer_id: markers.producer.id,
-        producer_epoch: markers.producer.epoch,
-        commit: markers.commit,
-        coordinator_epoch: markers.coordinator_epoch,
-        transaction_version: markers.client_version.0,
     }
 }

@@ -106,6 +106,11 @@ impl FrameBuffer {
         Some(i32::from_be_bytes([size[0], size[1], size[2], size[3]]))
     }
 
+    /// The API key that the first frame names, once it has arrived.
+    pub fn claimed_key(&self) -> Option<i16> {
+        Some(i16::from_be_bytes(*self.bytes.get(SIZE_FIELD_BYTES..)?.first_chunk()?))
+    }
+
     /// Whether the first frame is complete, or can be rejected without waiting for the rest.
     pub fn has_frame(&self, max_bytes: i32) -> bool {
         self.front_frame_bytes() <= self.len()

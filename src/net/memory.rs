@@ -8,16 +8,23 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use tokio::sync::{Mutex, Notify};
 
+use crate::protocol::api::ApiKey;
+
 /// Charges up to this size never wait, so that large requests cannot delay small ones.
 pub const SMALL_BYTES: usize = 64 << 10;
 /// Charges up to this size, which covers a producer's default, never queue behind larger ones,
 /// whose frames can take minutes to arrive.
 const MEDIUM_BYTES: usize = 2 << 20;
 
+/// The budget for requests between brokers is this many times smaller than the main one.
+const PEER_BUDGET_DIVISOR: usize = 16;
+
 /// A node-wide memory budget. Clones share it.
 #[derive(Clone)]
 pub struct MemoryPool {
     state: Arc<MemoryPoolState>,
+    /// The separate budget of [`MemoryPool::for_request`].
+    peer_state: Arc<MemoryPoolState>,
 }
 
 struct MemoryPoolState {
@@ -37,12 +44,26 @@ struct MemoryWaitQueue {
 
 impl MemoryPool {
     pub fn new(max_bytes: usize) -> Self {
-        let state = MemoryPoolState {
-            used_bytes: AtomicUsize::new(0),
-            max_bytes,
-            queues: Default::default(),
+        let state = |max_bytes| {
+            let used_bytes = AtomicUsize::new(0);
+            Arc::new(MemoryPoolState { used_bytes, max_bytes, queues: Default::default() })
         };
-        Self { state: Arc::new(state) }
+        Self { state: state(max_bytes), peer_state: state(max_bytes / PEER_BUDGET_DIVISOR) }
+    }
+
+    /// The budget to charge `bytes` of a request with the API key `key` to.
+    ///
+    /// A transactional write keeps its memory while it waits for another broker. If the requests
+    /// that it waits for needed the same memory there, two full brokers would block each other. So
+    /// those have a small budget of their own, and they never wait for a third broker.
+    pub fn for_request(&self, key: Option<i16>, bytes: usize) -> Self {
+        let keys = [ApiKey::AddPartitionsToTxn, ApiKey::WriteTxnMarkers];
+        let is_between_brokers = keys.iter().any(|known| key == Some(*known as i16));
+        let state = match is_between_brokers && bytes <= MEDIUM_BYTES {
+            true => &self.peer_state,
+            false => &self.state,
+        };
+        Self { state: state.clone(), peer_state: self.peer_state.clone() }
     }
 
     /// Waits until `bytes` fit or half of the pool is free. The pool is therefore exceeded by at
@@ -103,7 +124,7 @@ impl MemoryPool {
     }
 
     pub fn has_waiters(&self) -> bool {
-        self.state.queues.iter().any(MemoryWaitQueue::has_waiters)
+        self.state.queues.iter().chain(&self.peer_state.queues).any(MemoryWaitQueue::has_waiters)
     }
 }
 

@@ -94,6 +94,7 @@ impl BrokerServer {
             groups: coordinators.groups,
             txns: coordinators.txns,
             markers: coordinators.markers,
+            txn_peers: coordinators.txn_peers,
             producer_ids: coordinators.producer_ids,
             controller: link.client.clone(),
             local_controller: link.local.clone(),

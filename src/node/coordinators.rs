@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use super::NodeContext;
 use super::controller_link::ControllerLink;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
-use crate::broker::LocalMarkerWriter;
+use crate::broker::{BrokerPeers, LocalMarkerWriter, MarkerChannel};
 use crate::cluster::ProducerIdAllocator;
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, GroupKeys, TxnKeys};
@@ -16,14 +16,19 @@ use crate::coordinator::group::{GroupCoordinator, GroupEffectHandler};
 use crate::coordinator::txn::{ProducerIdSource, TxnCoordinator};
 use crate::machine::Journal;
 use crate::metadata::{GROUP_TOPIC, TXN_TOPIC};
+use crate::net::PeerPool;
 use crate::protocol::batch::Compression;
 use crate::replica::{PartitionJournal, Replicas};
 use crate::telemetry::{Event as _, Metrics};
+
+/// How many writes at once can ask the transaction coordinator on one other broker.
+const ENROLLMENT_CONNECTIONS_MAX: usize = 8;
 
 pub struct Coordinators {
     pub groups: Arc<GroupCoordinator>,
     pub txns: Arc<TxnCoordinator>,
     pub markers: LocalMarkerWriter,
+    pub txn_peers: BrokerPeers,
     pub producer_ids: Arc<ProducerIdAllocator>,
     pub settings: DynamicSettings,
 }
@@ -72,10 +77,15 @@ impl Coordinators {
         let markers = LocalMarkerWriter {
             env: env.clone(),
             config: config.clone(),
-            publisher: controller.publisher.clone(),
             replicas: replicas.clone(),
             groups: groups.clone(),
         };
+        let peers = |client_id, connections_max| {
+            let pool = PeerPool::new(env, client_id, connections_max);
+            BrokerPeers::new(env, config.clone(), controller.publisher.clone(), pool)
+        };
+        let marker_channel = MarkerChannel::new(id, markers.clone(), peers("ottla-markers", 1));
+        let txn_peers = peers("ottla-enrollment", ENROLLMENT_CONNECTIONS_MAX);
         let producer_ids = Arc::new(ProducerIdAllocator::new(controller.client.clone(), id));
         let txns = Arc::new(TxnCoordinator::new(
             env.clone(),
@@ -83,9 +93,16 @@ impl Coordinators {
             txn.clone(),
             journal_provider(replicas, TXN_TOPIC, Compression::None),
             producer_id_source(producer_ids.clone()),
-            Arc::new(markers.clone()),
+            Arc::new(marker_channel),
         ));
-        Self { groups, txns, markers, producer_ids, settings: DynamicSettings { group, txn } }
+        Self {
+            groups,
+            txns,
+            markers,
+            txn_peers,
+            producer_ids,
+            settings: DynamicSettings { group, txn },
+        }
     }
 }
 

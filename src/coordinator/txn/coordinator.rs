@@ -38,7 +38,7 @@ pub struct TxnCoordinator {
 pub(super) struct TxnCoordinatorInner {
     pub env: Env,
     inputs: Arc<ArcSwap<TxnInputs>>,
-    image: ArcSwap<Image>,
+    pub image: ArcSwap<Image>,
     producer_ids: ProducerIdSource,
     pub marker_queue: Arc<MarkerQueue>,
     shards: Shards<TxnMachine>,
@@ -81,6 +81,13 @@ impl TxnCoordinator {
         let partitions = image.topic(TXN_TOPIC).map(|topic| topic.partition_count());
         let configured = self.inner.inputs.load().config.load().state_log_num_partitions;
         partition_for(id, partitions.unwrap_or(configured))
+    }
+
+    /// The broker that coordinates `id`, if any does.
+    pub fn coordinator(&self, id: &str) -> Option<BrokerId> {
+        let image = self.inner.image.load();
+        let topic = image.topic(TXN_TOPIC)?;
+        topic.partition(partition_for(id, topic.partition_count()))?.leader
     }
 
     /// The shard for `id`, if this broker has a replica of its partition.
@@ -206,6 +213,7 @@ impl MetadataSubscriber for TxnCoordinator {
     fn on_metadata_update(&self, delta: &MetadataDelta) {
         let level = delta.after.feature_level(TXN_FEATURE);
         self.inner.inputs.load().transaction_version.store(level, Ordering::Relaxed);
+        // Before any shard starts: its markers are not sent to partitions that this image lacks.
         self.inner.image.store(delta.after.clone());
         self.inner.shards.apply_delta(delta, |journal| self.inner.start_shard(journal));
     }

@@ -20,6 +20,8 @@ pub enum RetriableTxnError {
     NotCoordinator,
     #[error("the coordinator cannot write to its partition now")]
     NotAvailable,
+    #[error("the broker that coordinates this transactional id did not respond")]
+    Unreachable,
 }
 
 /// Why a request was rejected. The variants are named after the Kafka error codes that they map to.
@@ -45,4 +47,6 @@ pub enum TxnError {
     /// The transaction has too many partitions to fit in one record.
     #[error("a batch of {bytes} bytes exceeds the limit of {bytes_max} for __transaction_state")]
     TooLarge { bytes: usize, bytes_max: usize },
+    #[error("the coordinator on another broker responded with the error code {code}")]
+    RemoteFailure { code: i16 },
 }

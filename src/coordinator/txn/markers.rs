@@ -1,5 +1,6 @@
-//! Sends transaction markers. Markers that are queued at the same time are sent as one batch.
-//! Failed writes are retried for as long as this broker remains the transaction's coordinator.
+//! Sends transaction markers. Markers for this broker that are queued at the same time are written
+//! as one batch. Failed writes are retried for as long as this broker remains the transaction's
+//! coordinator.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -15,6 +16,7 @@ use super::end_txn::MarkersWritten;
 use super::types::TxnMarkers;
 use crate::common::{TopicPartition, TransactionalId};
 use crate::machine::{Position, RuntimeState};
+use crate::metadata::Image;
 
 /// The delay before the first retry. It doubles up to [`RETRY_BACKOFF_MAX`], because a partition
 /// may be unavailable for a long time with many transactions waiting for it.
@@ -25,12 +27,19 @@ const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(1);
 pub type PartitionsToRetry = Vec<OrdSet<TopicPartition>>;
 
 /// Writes markers to the leaders of their partitions.
+///
+/// `image` is the coordinator's own. It is at least as new as any that a partition was added with,
+/// so a partition that it lacks has been deleted. The published image may still be an older one.
 pub trait MarkerWriter: Send + Sync + 'static {
+    /// Whether `markers` can be written without another broker.
+    fn is_local(&self, markers: &TxnMarkers, image: &Image) -> bool;
+
     /// Writes `markers` and returns the partitions to retry. A partition counts as done if it no
     /// longer exists or has a newer epoch of the producer.
     fn write(
         &self,
         markers: Arc<[TxnMarkers]>,
+        image: Arc<Image>,
     ) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>>;
 }
 
@@ -87,7 +96,8 @@ impl MarkerQueue {
     }
 
     /// Spawns a task for each batch of queued markers until the coordinator is dropped. A slow
-    /// partition therefore delays only its own batch.
+    /// partition therefore delays only its own batch. A transaction that needs another broker is a
+    /// batch by itself, because that broker may be dead.
     pub(super) async fn run_sender(
         self: Arc<Self>,
         coordinator: Weak<TxnCoordinatorInner>,
@@ -96,14 +106,13 @@ impl MarkerQueue {
         loop {
             self.wake.notified().await;
             let Some(inner) = coordinator.upgrade() else { return };
-            let markers = self.take_queued();
-            if !markers.is_empty() {
-                let tasks = inner.env.tasks.clone();
-                tasks.spawn_data(send_with_retries(
-                    TxnCoordinator { inner },
-                    markers,
-                    writer.clone(),
-                ));
+            let image = inner.image.load_full();
+            let mut local = self.take_queued();
+            let remote = local.extract_if(.., |markers| !writer.is_local(markers, &image));
+            let remote: Vec<_> = remote.map(|markers| vec![markers]).collect();
+            for batch in remote.into_iter().chain((!local.is_empty()).then_some(local)) {
+                let coordinator = TxnCoordinator { inner: inner.clone() };
+                inner.env.tasks.spawn_data(send_with_retries(coordinator, batch, writer.clone()));
             }
         }
     }
@@ -124,7 +133,7 @@ async fn send_with_retries(
     let mut backoff = RETRY_BACKOFF;
     loop {
         let batch: Arc<[TxnMarkers]> = markers.into();
-        let remaining = writer.write(batch.clone()).await;
+        let remaining = writer.write(batch.clone(), coordinator.inner.image.load_full()).await;
         markers = Vec::new();
         for (sent, remaining) in batch.iter().zip(remaining) {
             if remaining.is_empty() && coordinator.try_complete(sent).await {
@@ -139,6 +148,9 @@ async fn send_with_retries(
         coordinator.inner.env.clock.sleep(backoff).await;
         backoff = RETRY_BACKOFF_MAX.min(backoff * 2);
         markers.retain(|markers| coordinator.renew_claim(markers));
+        if markers.is_empty() {
+            return;
+        }
     }
 }
 

@@ -272,7 +272,7 @@ impl<S: Service> Connection<S> {
         {
             self.finish_acks().await?;
         }
-        let decoded = self.charge_decoded(request.decoded_bytes).await?;
+        let decoded = self.charge_decoded(key, request.decoded_bytes).await?;
         let incoming = IncomingRequest {
             header: request.header,
             body: request.body,
@@ -307,11 +307,15 @@ impl<S: Service> Connection<S> {
 
     /// Waits for the memory to decode a request. Earlier requests keep making progress meanwhile,
     /// because other connections may be waiting for their memory or their disk access.
-    async fn charge_decoded(&mut self, bytes: usize) -> Result<MemoryCharge, DisconnectReason> {
+    async fn charge_decoded(
+        &mut self,
+        key: ApiKey,
+        bytes: usize,
+    ) -> Result<MemoryCharge, DisconnectReason> {
         if bytes <= SMALL_BYTES {
             return Ok(self.context.decoded_memory.force_charge(bytes));
         }
-        let memory = self.context.decoded_memory.clone();
+        let memory = self.context.decoded_memory.for_request(Some(key as i16), bytes);
         let mut charging = pin!(memory.charge(bytes));
         loop {
             let event = poll_fn(|cx| match charging.as_mut().poll(cx) {

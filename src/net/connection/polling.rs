@@ -220,10 +220,10 @@ impl<S: Service> Connection<S> {
         if claimed <= self.inbound.small_bytes() && self.reservation.is_none() {
             return true;
         }
-        let frames = &self.context.frame_memory;
-        let reservation = self
-            .reservation
-            .get_or_insert_with(|| FrameReservation::Pending(frames.clone().charge_owned(claimed)));
+        let reservation = self.reservation.get_or_insert_with(|| {
+            let frames = self.context.frame_memory.for_request(self.inbound.claimed_key(), claimed);
+            FrameReservation::Pending(frames.charge_owned(claimed))
+        });
         if let FrameReservation::Pending(charging) = reservation {
             let Poll::Ready(charge) = charging.as_mut().poll(cx) else { return false };
             let grace_end = self.context.env.clock.now() + ARRIVAL_GRACE;

@@ -23,11 +23,22 @@ struct FakeMarkerWriter {
     written: Mutex<Vec<TopicPartition>>,
 }
 
+/// The partition whose leader is another broker that never responds.
+const SILENT_PARTITION: i32 = 9;
+
 impl MarkerWriter for FakeMarkerWriter {
+    fn is_local(&self, markers: &TxnMarkers, _: &Image) -> bool {
+        !markers.partitions.contains(&TopicPartition::new("t", SILENT_PARTITION))
+    }
+
     fn write(
         &self,
         markers: Arc<[TxnMarkers]>,
+        image: Arc<Image>,
     ) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>> {
+        if !markers.iter().all(|txn| self.is_local(txn, &image)) {
+            return Box::pin(std::future::pending());
+        }
         let unavailable = self.unavailable.lock().unwrap();
         let remaining = markers.iter().map(|txn| {
             let (remaining, written): (Vec<_>, Vec<_>) = txn
@@ -179,6 +190,36 @@ fn markers_are_written_once_after_leadership_returns() {
         fixture.advance_ms(200).await;
         assert_eq!(fixture.add(producer, &[0]).await, Ok(()));
         assert_eq!(fixture.writer.written.lock().unwrap().len(), 1);
+        fixture.txns.stop();
+    });
+}
+
+#[test]
+fn a_silent_broker_holds_up_only_the_transactions_that_need_it() {
+    on_virtual_time(async {
+        let fixture = TxnCoordinatorFixture::start().await;
+        let client_version = TransactionVersion::default();
+        for (id, partition) in [("a", 0), ("b", SILENT_PARTITION), ("c", 1)] {
+            let producer = fixture.init(id).await.unwrap();
+            let partitions = [TopicPartition::new("t", partition)].into_iter().collect();
+            let transactional_id = id.into();
+            let add =
+                AddPartitionsParams { transactional_id, producer, partitions, client_version };
+            fixture.txns.add_partitions(add).await.unwrap();
+            let commit = EndTxnParams {
+                transactional_id: id.into(),
+                producer,
+                commit: true,
+                client_version,
+                new_producer_id: None,
+            };
+            fixture.txns.end_txn(commit).await.unwrap();
+        }
+        fixture.advance_ms(1).await;
+        use TxnState::{CompleteCommit, PrepareCommit};
+        for (id, state) in [("a", CompleteCommit), ("b", PrepareCommit), ("c", CompleteCommit)] {
+            assert_eq!(fixture.txns.describe(&id.into()).await.unwrap().state, state, "{id}");
+        }
         fixture.txns.stop();
     });
 }

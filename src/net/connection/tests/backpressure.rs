@@ -261,3 +261,24 @@ fn a_connection_yields_even_if_its_next_request_is_always_ready() {
         });
     }
 }
+
+/// Otherwise two brokers that are full of writes, each waiting for the other's coordinator, would
+/// never read each other's questions.
+#[test]
+fn a_question_from_another_broker_does_not_wait_for_the_memory_of_clients() {
+    run_in_paused_time(async {
+        let context = test_context();
+        let _held =
+            [&context.frame_memory, &context.decoded_memory].map(|it| it.force_charge(1 << 30));
+        // The transactional id "x", a producer, and the topic "t" with 50 000 partitions.
+        let mut body = BytesMut::from(&b"\0\x01x\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\0\x01t"[..]);
+        body.put_i32(50_000);
+        body.put_bytes(0, 4 * 50_000);
+        let question = request_frame(ApiKey::AddPartitionsToTxn, 1, &body);
+        let (mut producer, mut broker) = (connect_to(&context), connect_to(&context));
+        producer.write(&produce_with_acks(2, 1 << 20)[..1_000]).await;
+        assert!(producer.take_events().await.is_empty() && context.frame_memory.has_waiters());
+        with_timeout(&context, broker.write(&question)).await;
+        assert_eq!(with_timeout(&context, broker.read_response_id()).await, 1);
+    });
+}

@@ -1,0 +1,97 @@
+//! The requests that transactions cause between brokers. They go to the inter-broker listener.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+
+use crate::common::BrokerId;
+use crate::config::BrokerConfig;
+use crate::env::{Clock, Env};
+use crate::metadata::Publisher;
+use crate::net::PeerPool;
+use crate::protocol::peer::PeerRequest;
+use crate::telemetry::RateLimit;
+
+/// The connections to other brokers for one purpose.
+pub struct BrokerPeers {
+    clock: Clock,
+    config: Arc<ArcSwap<BrokerConfig>>,
+    publisher: Arc<Publisher>,
+    pool: PeerPool,
+    warnings: RateLimit,
+}
+
+impl BrokerPeers {
+    pub fn new(
+        env: &Env,
+        config: Arc<ArcSwap<BrokerConfig>>,
+        publisher: Arc<Publisher>,
+        pool: PeerPool,
+    ) -> Self {
+        let warnings = RateLimit::once_per(Duration::from_secs(10));
+        Self { clock: env.clock.clone(), config, publisher, pool, warnings }
+    }
+
+    /// Sends `request` once. Returns `None`, and logs why, if there is no response; the request may
+    /// have taken effect then.
+    pub(super) async fn call<R: PeerRequest>(
+        &self,
+        id: BrokerId,
+        request: &R,
+        version: i16,
+    ) -> Option<R::Response> {
+        let result = self.try_call(id, request, version).await;
+        result.inspect_err(|error| self.warn(id, &format_args!("{}: {error}", R::KEY))).ok()
+    }
+
+    async fn try_call<R: PeerRequest>(
+        &self,
+        id: BrokerId,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, String> {
+        let (address, epoch) = self.find_broker(id)?;
+        let timeout_ms = self.config.load().network.request_timeout_ms;
+        let deadline = self.clock.deadline_in(Duration::from_millis(timeout_ms.max(1) as u64));
+        tokio::select! {
+            biased;
+            result = self.pool.call(&address, request, version, deadline) => {
+                result.map_err(|error| format!("{address}: {error}"))
+            }
+            // A host that has vanished closes no connection.
+            () = self.wait_until_gone(id, epoch) => Err("it was fenced or has restarted".to_owned()),
+        }
+    }
+
+    /// Returns the address and the epoch of an unfenced broker.
+    fn find_broker(&self, id: BrokerId) -> Result<(String, i64), String> {
+        let image = self.publisher.borrow_image();
+        let broker = image.broker(id).filter(|broker| !broker.is_fenced).ok_or("it is fenced")?;
+        let config = self.config.load();
+        let listener = config.listeners.inter_broker.as_str();
+        match broker.endpoints.iter().find(|endpoint| *endpoint.name == *listener) {
+            Some(endpoint) => Ok((endpoint.address(), broker.epoch)),
+            None => Err(format!(
+                "it advertises no listener {listener}; all brokers need the same \
+                 `inter.broker.listener.name`"
+            )),
+        }
+    }
+
+    async fn wait_until_gone(&self, id: BrokerId, epoch: i64) {
+        let mut applied = self.publisher.applied_offset();
+        let is_alive = || {
+            let image = self.publisher.borrow_image();
+            image.broker(id).is_some_and(|broker| broker.epoch == epoch && !broker.is_fenced)
+        };
+        // The sender lives in `self`, so waiting cannot fail.
+        while is_alive() && applied.changed().await.is_ok() {}
+    }
+
+    pub(super) fn warn(&self, broker: BrokerId, error: &dyn std::fmt::Display) {
+        if self.warnings.try_acquire(self.clock.now().0).is_some() {
+            tracing::warn!(broker = broker.0, %error, "a transaction has to wait for a broker");
+        }
+    }
+}
