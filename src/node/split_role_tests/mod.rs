@@ -1,0 +1,87 @@
+//! Tests of one controller and three brokers, each on a simulated host of its own.
+
+mod metrics;
+mod transactions;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use super::Node;
+use super::testing::{NOW_MS, node_options};
+use crate::common::BrokerId;
+use crate::controller::{CreateTopicsParams, NewTopic};
+use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNetwork, Tasks};
+use crate::net::PeerPool;
+use crate::protocol::peer::PeerRequest;
+
+const CONTROLLER: i32 = 1;
+const CLIENT: i32 = 9;
+/// Long enough for a silent broker to be fenced, or for one that returns to be unfenced.
+const SESSION_END: Duration = Duration::from_secs(12);
+
+/// The controller 1 and the brokers 2, 3 and 4.
+struct TestCluster {
+    network: SimNetwork,
+    clock: Clock,
+    nodes: BTreeMap<i32, Node>,
+    client: PeerPool,
+}
+
+fn ip(id: i32) -> IpAddr {
+    [10, 0, 0, id as u8].into()
+}
+
+impl TestCluster {
+    async fn start() -> Self {
+        let network = SimNetwork::new(Random::seeded(1), Duration::ZERO);
+        let clock = Clock::simulated(NOW_MS);
+        let env = |id: i32| Env {
+            clock: clock.clone(),
+            files: Files::Sim(SimFiles::default()),
+            net: Net::Sim(network.host(ip(id))),
+            tasks: Tasks::simulated(Random::seeded(id as u64)),
+            random: Random::seeded(id as u64),
+        };
+        let mut nodes = BTreeMap::new();
+        for id in 1..=4 {
+            let (role, listener) = match id {
+                CONTROLLER => ("controller", format!("CONTROLLER://{}:9093", ip(id))),
+                _ => ("broker", format!("PLAINTEXT://{}:9092", ip(id))),
+            };
+            let settings = [
+                ("node.id", &*id.to_string()),
+                ("process.roles", role),
+                ("listeners", &listener),
+                ("controller.listener.names", "CONTROLLER"),
+                ("controller.quorum.voters", "1@10.0.0.1:9093"),
+                ("log.dirs", "/data"),
+            ];
+            let mut options = node_options(&settings, "unused");
+            options.topics.clear();
+            nodes.insert(id, Node::start(options, env(id)).await.unwrap());
+        }
+        let client = PeerPool::new(&env(CLIENT), "test", 4);
+        Self { network, clock, nodes, client }
+    }
+
+    /// Creates a topic with one partition on each of `brokers`, and lets the news spread.
+    async fn create_topic(&self, name: &str, brokers: &[i32]) {
+        let assignments = (0..).zip(brokers.iter().map(|id| vec![BrokerId(*id)])).collect();
+        let topics = vec![NewTopic { assignments, ..NewTopic::with_defaults(name) }];
+        let controller = &self.nodes[&CONTROLLER].controller_apis().handle;
+        let results = controller.submit(CreateTopicsParams { topics, validate_only: false }).await;
+        assert!(results.unwrap()[0].result.is_ok());
+        self.clock.sleep(Duration::from_millis(100)).await;
+    }
+
+    async fn call<R: PeerRequest>(&self, broker: i32, request: &R, version: i16) -> R::Response {
+        let deadline = self.clock.deadline_in(SESSION_END);
+        self.client.call(&format!("{}:9092", ip(broker)), request, version, deadline).await.unwrap()
+    }
+
+    /// Makes a node fall silent without closing its connections, or brings it back.
+    fn set_unplugged(&self, id: i32, is_unplugged: bool) {
+        self.network.set_unplugged(ip(id), is_unplugged);
+    }
+}
