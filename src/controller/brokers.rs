@@ -26,6 +26,8 @@ pub struct ControllerSoftState {
     pub(super) sessions: BrokerSessions,
     /// Whether the image may have pending partition changes.
     pub(super) is_unsettled: bool,
+    /// How many brokers this controller has fenced for missing heartbeats.
+    pub(super) expired_session_count: u64,
 }
 
 /// As many partition changes as fit in one decision.
@@ -43,7 +45,7 @@ impl ChangeBatch {
 
 impl ControllerSoftState {
     pub(super) fn new(image: &Image, cx: &ControllerContext<'_>) -> Self {
-        Self { sessions: BrokerSessions::new(image, cx), is_unsettled: true }
+        Self { sessions: BrokerSessions::new(image, cx), is_unsettled: true, ..Self::default() }
     }
 
     /// Returns `record`, which changes a broker, and the first partition changes that it causes.
@@ -83,6 +85,7 @@ impl ControllerSoftState {
         let Some(broker) = image.broker(id).filter(|broker| !broker.is_fenced) else {
             return Vec::new();
         };
+        self.expired_session_count += 1;
         let timeout = cx.inputs.session_timeout;
         tracing::warn!(broker = id.0, ?timeout, "fencing a broker that sends no heartbeats");
         self.change_broker(image, fence_record(broker), cx)

@@ -77,6 +77,11 @@ impl ControllerHandle {
         }
     }
 
+    /// How many brokers this controller has fenced for missing heartbeats since it became active.
+    pub fn expired_session_count(&self) -> u64 {
+        self.runtime.peek(|_, soft| soft.expired_session_count).unwrap_or(0)
+    }
+
     /// The committed image.
     pub fn image(&self) -> Arc<Image> {
         self.publisher.image()

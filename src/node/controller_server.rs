@@ -14,7 +14,7 @@ use super::listeners::BoundListener;
 use super::metadata_dir::{ImportRollback, MetadataDir};
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use super::task_group::TaskGroup;
-use super::{NodeContext, membership, settings};
+use super::{NodeContext, gauges, membership, settings};
 use crate::broker::{ControllerApis, ControllerDispatcher};
 use crate::cluster::{self, ControllerClient, LocalController, RaftTransport};
 use crate::controller::{
@@ -149,6 +149,7 @@ impl PendingController {
         if own_broker.is_some() {
             runtime.wait_until_leading().await?;
         }
+        gauges::register_controller(&context.metrics, &apis);
         dispatcher.activate(apis.clone());
         Ok(ControllerServer {
             apis,

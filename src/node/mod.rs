@@ -53,6 +53,8 @@ mod settings_tests;
 #[cfg(test)]
 mod sim;
 mod socket_server;
+#[cfg(test)]
+mod split_role_tests;
 mod startup;
 mod task_group;
 #[cfg(test)]
@@ -124,6 +126,7 @@ impl Node {
         };
         let mut servers = startup.run(controller_dirs).await?;
 
+        gauges::register_process(metrics, env);
         let http = http_port.map(|port| port.open(config, env, metrics, draining));
         let (http, http_address) = http.transpose()?.unzip();
         if let Some(broker) = &mut servers.broker {

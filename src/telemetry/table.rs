@@ -271,6 +271,12 @@ scraped! {
     gauge ActiveBrokers: "kafka_controller_kafkacontroller_activebrokercount";
     /// Brokers registered and fenced.
     gauge FencedBrokers: "kafka_controller_kafkacontroller_fencedbrokercount";
+    /// Brokers whose registration has entered controlled shutdown.
+    gauge ControlledShutdownBrokers: "kafka_controller_kafkacontroller_controlledshutdownbrokercount";
+    /// State of a broker's registration: 10 fenced, 20 in controlled shutdown, 30 active.
+    gauge BrokerRegistrationState["broker"]: "kafka_controller_kafkacontroller_brokerregistrationstate";
+    /// Brokers fenced for missing heartbeats since this controller became active.
+    gauge TimedOutHeartbeats: "kafka_controller_kafkacontroller_timedoutbrokerheartbeatcount";
     /// Topics in the cluster.
     gauge Topics: "kafka_controller_kafkacontroller_globaltopiccount";
     /// Partitions in the cluster.
@@ -281,12 +287,16 @@ scraped! {
     gauge PreferredReplicaImbalance: "kafka_controller_kafkacontroller_preferredreplicaimbalancecount";
     /// Offset of the newest committed metadata record.
     gauge MetadataCommittedOffset: "kafka_controller_kafkacontroller_lastcommittedrecordoffset";
+    /// Offset of the newest metadata record applied by this controller.
+    gauge ControllerAppliedOffset: "kafka_controller_kafkacontroller_lastappliedrecordoffset";
     /// Offset of the newest metadata record applied by this broker.
     gauge MetadataAppliedOffset: "kafka_server_broker_metadata_metrics_last_applied_record_offset",
         alias gauge "kafka_server_brokermetadatametrics_last_applied_record_offset";
     /// Level of the feature metadata.version.
     gauge MetadataVersion: "kafka_server_metadataloader_currentmetadataversion";
-    /// 1 for this node's current quorum state: leader or unattached.
+    /// Id of the active controller; -1 while this node knows none.
+    gauge CurrentController: "kafka_server_metadataloader_currentcontrollerid";
+    /// 1 for this node's current quorum state: leader, follower, observer or unattached.
     gauge QuorumState["state"]: "kafka_server_raft_metrics_current_state";
     /// Id of the quorum's leader; -1 while there is none.
     gauge QuorumLeader: "kafka_server_raft_metrics_current_leader";
@@ -296,6 +306,10 @@ scraped! {
     gauge QuorumHighWatermark: "kafka_server_raft_metrics_high_watermark";
     /// End offset of the metadata log.
     gauge QuorumEndOffset: "kafka_server_raft_metrics_log_end_offset";
+    /// Voters of the quorum, as this controller knows them.
+    gauge QuorumVoters: "kafka_server_raft_metrics_number_of_voters";
+    /// Brokers and controllers that follow the metadata log without voting; only on the leader.
+    gauge QuorumObservers: "kafka_server_raft_metrics_number_of_observers";
 
     /// Groups on this broker by protocol: classic, consumer.
     gauge Groups["protocol"]: "kafka_server_group_coordinator_metrics_protocol_{protocol}_group_count",

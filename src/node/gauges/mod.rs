@@ -1,6 +1,7 @@
-//! Node-wide metrics that are read at scrape time: the cluster, the quorum, requests, groups,
-//! threads and the process.
+//! Node-wide metrics that are read at scrape time. This file has those of the broker role,
+//! `controller.rs` those of the controller role, and `process.rs` and `idle.rs` those of any node.
 
+mod controller;
 mod idle;
 mod process;
 
@@ -14,6 +15,9 @@ use crate::net::MemoryPool;
 use crate::replica::count_partitions_with_late_transactions;
 use crate::telemetry::{Metrics, MetricsPage, ScrapedMetric};
 
+pub use controller::register_controller;
+pub use process::register_process;
+
 /// The values of Kafka's `BrokerState` metric.
 const RUNNING: i64 = 3;
 const STOPPING: i64 = 7;
@@ -21,7 +25,6 @@ const STOPPING: i64 = 7;
 pub fn register_broker(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBool>) {
     let metrics = broker.metrics.clone();
     let id = broker.id;
-    let clock = &broker.env.clock;
     broker.publisher.subscribe(move |delta: &MetadataDelta| {
         // The first delta replays the existing image, so it has no changes to count.
         if delta.before.end_offset > 0 {
@@ -31,28 +34,21 @@ pub fn register_broker(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<A
             changes.for_each(|(before, after)| count_change(&metrics, id, before, after));
         }
     });
-    let started_ms = clock.wall_ms() - clock.now().0.as_millis() as i64;
     // The broker owns the metrics, so a strong reference would be a cycle.
     let weak = Arc::downgrade(broker);
-    let mut idle_tracker = idle::IdleTracker::default();
     broker.metrics.on_scrape(move |page| {
         let Some(broker) = weak.upgrade() else { return };
         let is_stopping = draining.load(Ordering::Relaxed);
         page.put(ScrapedMetric::BrokerState, if is_stopping { STOPPING } else { RUNNING });
-        page.put(ScrapedMetric::StartTimeMs, started_ms);
-        page.put(ScrapedMetric::StartTime, started_ms as f64 / 1e3);
         page.put(ScrapedMetric::RequestMemory, frames.used_bytes());
         let timeout_ms = broker.config.load().txn.max_timeout_ms;
         let now_ms = broker.env.clock.wall_ms();
         let late =
             count_partitions_with_late_transactions(&broker.replicas.topics, timeout_ms, now_ms);
         page.put(ScrapedMetric::LateTransactions, late);
-        measure_cluster(page, &broker.publisher.image(), id);
-        broker.local_controller.iter().for_each(|controller| measure_quorum(page, controller));
+        measure_metadata(page, &broker);
         broker.request_counters.report_metrics(page);
         broker.groups.count_groups().write_metrics(page);
-        idle_tracker.measure(page, broker.env.clock.now().0, broker.env.tasks.busy_times());
-        process::measure(page, &broker.env.files);
     });
 }
 
@@ -68,51 +64,38 @@ fn count_change(
         metrics.isr_shrinks.inc_by(exceeds(&before.isr, &after.isr).into());
         metrics.isr_expands.inc_by(exceeds(&after.isr, &before.isr).into());
     }
-    let may_lack_records = |id| !before.isr.contains(&id) && !before.elr.contains(&id);
-    if after.leader.is_some_and(may_lack_records) {
-        metrics.unclean_elections.inc();
-    }
 }
 
-fn measure_cluster(page: &mut MetricsPage, image: &Image, id: BrokerId) {
-    let alive = image.alive_brokers().count();
-    let all = image.brokers().count();
-    page.put(ScrapedMetric::ActiveBrokers, alive);
-    page.put(ScrapedMetric::FencedBrokers, all - alive);
-    page.put(ScrapedMetric::Topics, image.topics().len());
-    let count = |predicate: &dyn Fn(&PartitionRegistration) -> bool| {
-        let partitions = image.topics().iter().flat_map(|topic| topic.partitions.values());
-        partitions.filter(|partition| predicate(partition)).count()
-    };
-    page.put(ScrapedMetric::ClusterPartitions, count(&|_| true));
-    page.put(ScrapedMetric::OfflinePartitions, count(&|partition| partition.leader.is_none()));
-    let imbalance = count(&|partition| partition.leader.as_ref() != partition.replicas.first());
-    page.put(ScrapedMetric::PreferredReplicaImbalance, imbalance);
+fn measure_metadata(page: &mut MetricsPage, broker: &Broker) {
+    let image = broker.image();
     let is_reassigning = |partition: &PartitionRegistration| {
-        partition.adding_replicas.len() + partition.removing_replicas.len() > 0
+        partition.leader == Some(broker.id)
+            && partition.adding_replicas.len() + partition.removing_replicas.len() > 0
     };
-    page.put(
-        ScrapedMetric::Reassigning,
-        count(&|partition| partition.leader == Some(id) && is_reassigning(partition)),
-    );
+    page.put(ScrapedMetric::Reassigning, count_partitions(&image, &is_reassigning));
     page.put(ScrapedMetric::MetadataAppliedOffset, image.end_offset - 1);
+    if broker.local_controller.is_some() {
+        return;
+    }
+    // A broker without a controller receives only committed records, and applies them at once.
+    let leader = broker.controller.leader().borrow().clone();
+    let state = if leader.node_id.is_some() { "observer" } else { "unattached" };
+    measure_leader(page, state, leader.node_id, leader.epoch);
+    page.put(ScrapedMetric::QuorumHighWatermark, image.end_offset);
+    page.put(ScrapedMetric::QuorumEndOffset, image.end_offset);
     page.put(ScrapedMetric::MetadataVersion, image.feature_level("metadata.version"));
 }
 
-/// This node is the only voter, so the quorum has no leader unless this node leads.
-fn measure_quorum(page: &mut MetricsPage, broker: &crate::broker::ControllerApis) {
-    use crate::machine::Journal;
-    let leadership = *broker.quorum.leadership().borrow();
-    let committed = *broker.quorum.committed().borrow();
-    let (state, leader) =
-        if leadership.is_leader { ("leader", broker.id.0) } else { ("unattached", -1) };
-    page.put(ScrapedMetric::ActiveController, u8::from(leadership.is_leader));
+fn measure_leader(page: &mut MetricsPage, state: &str, leader: Option<i32>, epoch: i32) {
     page.put_labelled(ScrapedMetric::QuorumState, &[state], 1);
-    page.put(ScrapedMetric::QuorumLeader, leader);
-    page.put(ScrapedMetric::QuorumEpoch, leadership.epoch);
-    page.put(ScrapedMetric::QuorumHighWatermark, committed);
-    page.put(ScrapedMetric::QuorumEndOffset, broker.quorum.end_offset());
-    page.put(ScrapedMetric::MetadataCommittedOffset, committed - 1);
+    page.put(ScrapedMetric::QuorumLeader, leader.unwrap_or(-1));
+    page.put(ScrapedMetric::CurrentController, leader.unwrap_or(-1));
+    page.put(ScrapedMetric::QuorumEpoch, epoch);
+}
+
+fn count_partitions(image: &Image, predicate: &dyn Fn(&PartitionRegistration) -> bool) -> usize {
+    let partitions = image.topics().iter().flat_map(|topic| topic.partitions.values());
+    partitions.filter(|partition| predicate(partition)).count()
 }
 
 #[cfg(test)]
@@ -161,24 +144,21 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_in_sync_replicas_and_unclean_elections_are_counted() {
+    fn changes_of_in_sync_replicas_are_counted() {
         let led = |leader, isr: &[i32]| PartitionRegistration {
             leader: Some(BrokerId(leader)),
             isr: isr.iter().copied().map(BrokerId).collect(),
-            elr: vec![BrokerId(4)],
             ..PartitionRegistration::default()
         };
         for (after, expected) in [
-            (led(1, &[2, 1]), [0, 0, 0]),
-            (led(1, &[1]), [1, 0, 0]),
-            (led(1, &[1, 2, 3]), [0, 1, 0]),
-            (led(2, &[2]), [0, 0, 0]),
-            (led(3, &[3]), [0, 0, 1]),
-            (led(4, &[4]), [0, 0, 0]),
+            (led(1, &[2, 1]), [0, 0]),
+            (led(1, &[1]), [1, 0]),
+            (led(1, &[1, 2, 3]), [0, 1]),
+            (led(2, &[2]), [0, 0]),
         ] {
             let metrics = Metrics::new();
             count_change(&metrics, BrokerId(1), &led(1, &[1, 2]), &after);
-            let counters = [metrics.isr_shrinks, metrics.isr_expands, metrics.unclean_elections];
+            let counters = [metrics.isr_shrinks, metrics.isr_expands];
             assert_eq!(counters.map(|counter| counter.get()), expected, "{after:?}");
         }
     }

@@ -1,14 +1,27 @@
-//! Process metrics from `/proc`. A value that cannot be read is omitted.
+//! Metrics of the process and its threads. A value that cannot be read from `/proc` is omitted.
 
 use std::path::Path;
 
-use crate::env::{Files, descriptors};
-use crate::telemetry::{MetricsPage, ScrapedMetric};
+use super::idle::IdleTracker;
+use crate::env::{Env, Files, descriptors};
+use crate::telemetry::{Metrics, MetricsPage, ScrapedMetric};
 
 /// The unit of times in `/proc` (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;
 
-pub fn measure(page: &mut MetricsPage, files: &Files) {
+pub fn register_process(metrics: &Metrics, env: &Env) {
+    let env = env.clone();
+    let started_ms = env.clock.wall_ms() - env.clock.now().0.as_millis() as i64;
+    let mut idle_tracker = IdleTracker::default();
+    metrics.on_scrape(move |page| {
+        page.put(ScrapedMetric::StartTimeMs, started_ms);
+        page.put(ScrapedMetric::StartTime, started_ms as f64 / 1e3);
+        idle_tracker.measure(page, env.clock.now().0, env.tasks.busy_times());
+        measure(page, &env.files);
+    });
+}
+
+fn measure(page: &mut MetricsPage, files: &Files) {
     let proc_dir = Path::new("/proc/self");
     let [stat, status, io] = ["stat", "status", "io"].map(|name| {
         String::from_utf8_lossy(&files.read(&proc_dir.join(name)).unwrap_or_default()).into_owned()

@@ -69,7 +69,8 @@ impl<'a> Producer<'a> {
             .with_v3_and_below_producer_id(self.producer.id.0.into())
             .with_v3_and_below_producer_epoch(self.producer.epoch.0)
             .with_v3_and_below_topics(vec![topic.with_partitions(vec![0])]);
-        let results = self.cluster.call(COORDINATOR, &request, 3).await.results_by_topic_v3_and_below;
+        let results =
+            self.cluster.call(COORDINATOR, &request, 3).await.results_by_topic_v3_and_below;
         assert_eq!(results[0].results_by_partition[0].partition_error_code, 0);
     }
 
@@ -83,7 +84,11 @@ impl<'a> Producer<'a> {
             transactional_id: Some(text(self.id)),
             acks: -1,
             timeout_ms: 1_000,
-            topic_data: vec![TopicProduceData { name: text(topic), partition_data, ..Default::default() }],
+            topic_data: vec![TopicProduceData {
+                name: text(topic),
+                partition_data,
+                ..Default::default()
+            }],
         };
         let response = self.cluster.call(broker, &request, version).await;
         code(response.responses[0].partition_responses[0].error_code)
@@ -96,10 +101,17 @@ impl<'a> Producer<'a> {
             group_id: text("g"),
             producer_id: self.producer.id.0,
             producer_epoch: self.producer.epoch.0,
-            topics: vec![TxnOffsetCommitRequestTopic { name: text("on-2"), partitions, ..Default::default() }],
+            topics: vec![TxnOffsetCommitRequestTopic {
+                name: text("on-2"),
+                partitions,
+                ..Default::default()
+            }],
             ..Default::default()
         };
-        code(self.cluster.call(GROUP_COORDINATOR, &request, 5).await.topics[0].partitions[0].error_code)
+        code(
+            self.cluster.call(GROUP_COORDINATOR, &request, 5).await.topics[0].partitions[0]
+                .error_code,
+        )
     }
 
     /// Commits, and gives the markers a moment.
@@ -148,7 +160,8 @@ async fn a_transaction_commits_records_and_offsets_on_all_brokers() {
 #[tokio::test(start_paused = true)]
 async fn a_marker_waits_for_a_dead_broker_and_other_transactions_do_not() {
     let cluster = start_cluster().await;
-    let (waiting, other) = (Producer::init(&cluster, "a").await, Producer::init(&cluster, "b").await);
+    let (waiting, other) =
+        (Producer::init(&cluster, "a").await, Producer::init(&cluster, "b").await);
     assert_eq!(waiting.produce(3, "on-3", ADDING).await, ErrorCode::None);
     assert_eq!(waiting.produce(4, "on-4", ADDING).await, ErrorCode::None);
     assert_eq!(other.produce(3, "on-3", ADDING).await, ErrorCode::None);
