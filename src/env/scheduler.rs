@@ -26,6 +26,7 @@ const STEPS_PER_INSTANT_MAX: u64 = 500_000;
 
 type TaskId = u64;
 type PanicPayload = Box<dyn Any + Send>;
+type StepObserver = Box<dyn FnMut(&SimProcess) + Send>;
 
 thread_local! {
     /// The process and the thread of the task that is being polled.
@@ -193,7 +194,7 @@ struct ProcessState {
     is_paused: AtomicBool,
     is_killed: AtomicBool,
     is_control_blocked: AtomicBool,
-    observer: Mutex<Option<Box<dyn FnMut(&SimProcess) + Send>>>,
+    observer: Mutex<Option<StepObserver>>,
     exposed: Mutex<Vec<Box<dyn Any + Send>>>,
 }
 

@@ -63,6 +63,8 @@ impl BrokerServer {
         registration: RegisterBrokerParams,
     ) -> Result<Self, NodeError> {
         let NodeContext { id, env, config, live_config, metrics, budget, .. } = &**context;
+        #[cfg(test)]
+        super::sim::cluster::observe(&link.cluster_id, metrics, &link.publisher, None);
         let image = link.publisher.image();
         live_config.store(Arc::new(settings::with_dynamic(config, &image)));
         let mut endpoints = registration.endpoints.iter();

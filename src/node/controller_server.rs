@@ -145,6 +145,13 @@ impl PendingController {
             endpoints,
             request_counters: context.request_counters.clone(),
         });
+        #[cfg(test)]
+        super::sim::cluster::observe(
+            &apis.cluster_id,
+            &context.metrics,
+            &apis.publisher,
+            Some(&apis.quorum),
+        );
         let tasks = start_background_tasks(&context, &apis, &runtime);
         if own_broker.is_some() {
             runtime.wait_until_leading().await?;

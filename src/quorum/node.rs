@@ -174,6 +174,10 @@ async fn start_raft(
 /// Test access to internals that the `Journal` trait hides.
 #[cfg(test)]
 impl Quorum {
+    pub fn key(&self) -> super::types::ReplicaKey {
+        self.member.key
+    }
+
     /// The term of this member's durable vote.
     pub fn term(&self) -> u64 {
         self.member.term()

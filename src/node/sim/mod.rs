@@ -11,6 +11,7 @@
 //! - `txns/`: transactional producers and their model.
 //! - `connection.rs`: the client side of the wire protocol.
 //! - `seeds.rs`: the tests.
+//! - `cluster/`: the simulation of several nodes.
 //!
 //! A seed replays byte for byte, so nothing here may use real time, threads or randomness.
 //! Functions that talk to the broker return an `Option`, which is `None` if the connection was
@@ -23,6 +24,7 @@
 //! ```
 
 mod client;
+pub(super) mod cluster;
 mod connection;
 mod groups;
 mod model;

@@ -11,7 +11,8 @@ mod read;
 mod verify;
 
 pub use client::SimTxnProducer;
-pub use model::TxnModel;
+pub use model::{TxnModel, TxnNumber};
+pub use read::{READ_COMMITTED, visit_committed_records};
 pub use verify::{end_all_and_verify, verify_committed};
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -28,7 +29,7 @@ const PARTITION_COUNT: i32 = 2;
 /// The three coordinator availability errors, NOT_ENOUGH_REPLICAS and CONCURRENT_TRANSACTIONS.
 const RETRIABLE_ERRORS: [i16; 5] = [14, 15, 16, 19, 51];
 /// The error codes which mean that the producer was fenced or its transaction is over.
-const TXN_ENDED_ERRORS: [i16; 5] = [47, 48, 49, 90, 120];
+pub const TXN_ENDED_ERRORS: [i16; 5] = [47, 48, 49, 90, 120];
 /// The number of attempts while a coordinator loads or the previous transaction completes.
 const ATTEMPTS_MAX: usize = 100;
 const TRANSACTION_KEY_TYPE: i8 = 1;

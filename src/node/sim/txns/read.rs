@@ -14,7 +14,7 @@ use super::topic_name;
 use crate::common::Offset;
 use crate::protocol::batch::{EndTxnMarker, batches, records};
 
-const READ_COMMITTED: i8 = 1;
+pub const READ_COMMITTED: i8 = 1;
 
 /// Fetches once at offset `from` and reports the records to the model. Returns the next fetch
 /// offset and the high watermark, or `Some(None)` if the broker responds with an error.
@@ -56,7 +56,7 @@ pub async fn read_committed(
 }
 
 /// Visits the records that were not aborted and returns the offset after the last batch.
-fn visit_committed_records(
+pub fn visit_committed_records(
     data: &PartitionData,
     from: Offset,
     mut visit: impl FnMut(Offset, RecordValue),
