@@ -244,8 +244,9 @@ impl MessageBody for Response {
                 put_flags(out, &[heartbeat.wants_vote, heartbeat.cannot_call_leader]);
                 out.put_i64_le(heartbeat.high_watermark);
             }
-            Self::PreVote { is_granted, resigned_term } => {
+            Self::PreVote { is_granted, resigned_term, voted_term } => {
                 put_kind_and_term(out, 6, *resigned_term);
+                out.put_u64_le(*voted_term);
                 put_flags(out, &[*is_granted]);
             }
             Self::Vote { is_granted, term, last_log_id } => {
@@ -287,7 +288,11 @@ impl MessageBody for Response {
                 cannot_call_leader: get_flag(input)?,
                 high_watermark: input.try_get_i64_le().ok()?,
             }),
-            6 => Self::PreVote { resigned_term: get_term(input)?, is_granted: get_flag(input)? },
+            6 => Self::PreVote {
+                resigned_term: get_term(input)?,
+                voted_term: get_term(input)?,
+                is_granted: get_flag(input)?,
+            },
             7 => Self::Vote {
                 term: get_term(input)?,
                 is_granted: get_flag(input)?,

@@ -72,10 +72,13 @@ impl Member {
             self.announce();
             return Ok(attempts.backoff.next_delay(JOIN_INTERVAL_MAX));
         }
-        if !self.is_writer_stalled() && self.win_pre_vote().await && self.stand().await? {
+        if !self.is_writer_stalled()
+            && let Some(voted_term) = self.win_pre_vote().await
+            && self.stand_after(voted_term).await?
+        {
             let doubled = attempts.election_timeout * 2;
             attempts.election_timeout = doubled.clamp(ELECTION_TIMEOUT_MIN, ELECTION_TIMEOUT_MAX);
-            self.promises.defer(attempts.election_timeout + self.jitter());
+            self.promises.await_votes(attempts.election_timeout + self.jitter());
             return Ok(Duration::ZERO);
         }
         // The others may have moved, or may have replaced this member while it was away.
@@ -86,7 +89,8 @@ impl Member {
         Ok(attempts.backoff.next_delay(PRE_VOTE_INTERVAL_MAX))
     }
 
-    async fn win_pre_vote(&self) -> bool {
+    /// If a majority would vote for this member, returns the latest term in which one has voted.
+    async fn win_pre_vote(&self) -> Option<u64> {
         let stored = self.membership();
         let membership = stored.membership();
         let last_log_id = self.log.lock().last_log_id();
@@ -95,25 +99,29 @@ impl Member {
         let mut outcomes =
             self.peers.call_all(self.peers.targets(membership.voter_ids()), &request);
         let mut grants = BTreeSet::from([self.key]);
+        let mut latest_term = 0;
         // While this member is bound it keeps listening, because its leader may release it.
         while !is_majority(membership.get_joint_config(), |key| grants.contains(&key))
             || self.promises.is_bound()
         {
-            let Some(CallOutcome { result, .. }) = outcomes.recv().await else { return false };
-            if let Ok(Message { sender, body, .. }) = result
-                && let Response::PreVote { is_granted, resigned_term } = body
+            if let Ok(Message { sender, body, .. }) = outcomes.recv().await?.result
+                && let Response::PreVote { is_granted, resigned_term, voted_term } = body
             {
                 self.promises.release(sender.key, resigned_term);
                 grants.extend(is_granted.then_some(sender.key));
+                latest_term = latest_term.max(voted_term);
             }
         }
-        true
+        Some(latest_term)
     }
 
-    /// Starts an election in the next term, unless a leader or another candidate has come first.
-    async fn stand(&self) -> Result<bool, Fatal<ReplicaKey>> {
+    /// Starts an election in a term after `term`, unless a leader or another candidate came first.
+    async fn stand_after(&self, term: u64) -> Result<bool, Fatal<ReplicaKey>> {
         let _turn = self.raft_turn.lock().await;
         let Some(_voting) = self.promises.begin_vote(self.key) else { return Ok(false) };
+        if term > self.term() {
+            self.enter_term(term).await?;
+        }
         self.raft.trigger().elect().await?;
         // Raft works in order, so the vote is durable when this returns.
         self.raft.with_raft_state(|_| ()).await?;

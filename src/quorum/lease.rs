@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::message::HeartbeatResponse;
-use super::types::{LogId, Membership, ReplicaKey, is_majority};
+use super::types::{LogId, Membership, ReplicaKey, is_majority, is_voter};
 use crate::env::{Clock, Instant};
 
 /// How long a leader relies on a promise, counted from when it asked. It is shorter than the
@@ -21,7 +21,7 @@ pub(super) struct Lease {
     local: ReplicaKey,
     clock: Clock,
     state: Mutex<LeaseState>,
-    /// Notified when the lease begins or a follower first catches up.
+    /// Notified when the lease begins or a follower becomes ready to vote.
     pub on_progress: Notify,
 }
 
@@ -71,8 +71,10 @@ impl FollowerProgress {
         self.answered_at.is_some_and(|at| now - at < LEASE)
     }
 
-    pub fn is_caught_up(&self, now: Instant) -> bool {
+    /// Whether commits and the lease could depend on this follower from now on.
+    pub fn is_ready_to_vote(&self, now: Instant) -> bool {
         self.caught_up_at.is_some_and(|at| now - at < LEASE)
+            && self.promised_at.is_some_and(|at| now - at < LEASE / 2)
     }
 }
 
@@ -126,7 +128,11 @@ impl Lease {
         state.voters.clone_from(membership.get_joint_config());
         state.followers.retain(|key, _| membership.get_node(key).is_some());
         for (key, _) in membership.nodes().filter(|(key, _)| **key != self.local) {
-            state.follower_mut(*key, now);
+            let follower = state.follower_mut(*key, now);
+            // A voter's earlier wish has been granted, and must not undo its removal.
+            if let Some(heartbeat) = &mut follower.heartbeat {
+                heartbeat.wants_vote &= !is_voter(membership, *key);
+            }
         }
         state.renew(self.local, now);
     }
@@ -139,7 +145,7 @@ impl Lease {
         }
         let was_awaited = matches!(state.phase, LeasePhase::AwaitedUntil(_));
         let follower = state.follower_mut(key, now);
-        let was_caught_up = follower.is_caught_up(now);
+        let was_ready = follower.is_ready_to_vote(now);
         follower.answered_at = Some(now);
         follower.matched = follower.matched.max(answer.matched);
         follower.heartbeat = answer.heartbeat.or(follower.heartbeat);
@@ -149,9 +155,9 @@ impl Lease {
         if follower.matched.is_some() && follower.matched >= answer.committed {
             follower.caught_up_at = Some(now);
         }
-        let has_caught_up = !was_caught_up && follower.is_caught_up(now);
+        let has_become_ready = !was_ready && follower.is_ready_to_vote(now);
         state.renew(self.local, now);
-        if has_caught_up || (was_awaited && answer.has_promised) {
+        if has_become_ready || (was_awaited && answer.has_promised) {
             self.on_progress.notify_one();
         }
     }

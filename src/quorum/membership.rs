@@ -197,7 +197,7 @@ impl Member {
         loop {
             self.gate.leading_epoch().ok_or(VoterChangeError::NotLeader)?;
             let learner = self.lease.follower(self.term(), key);
-            if learner.is_some_and(|learner| learner.is_caught_up(clock.now())) {
+            if learner.is_some_and(|learner| learner.is_ready_to_vote(clock.now())) {
                 return Ok(());
             }
             if clock.now() >= deadline {
@@ -313,7 +313,7 @@ impl Member {
         followers: &BTreeMap<ReplicaKey, FollowerProgress>,
     ) -> Option<MembershipChange> {
         let now = self.env.clock.now();
-        let learner = followers.get(&key).filter(|learner| learner.is_caught_up(now))?;
+        let learner = followers.get(&key).filter(|learner| learner.is_ready_to_vote(now))?;
         let Some(old) = membership.voter_ids().find(|voter| voter.node_id == key.node_id) else {
             let is_wanted = self.peers.voters.static_voter(key.node_id).is_some()
                 || learner.heartbeat.is_some_and(|heartbeat| heartbeat.wants_vote);

@@ -116,6 +116,8 @@ pub(super) enum Response {
     PreVote {
         is_granted: bool,
         resigned_term: u64,
+        /// The latest term in which the member can no longer vote.
+        voted_term: u64,
     },
     Vote {
         is_granted: bool,

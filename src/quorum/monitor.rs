@@ -140,10 +140,7 @@ impl RaftMonitor {
         }
         let leader_wake_at = self.lead(&status, has_new_membership);
         let promise_expiry = self.publish_leader(&status);
-        if self.member.leader.borrow().node_id.is_some()
-            && is_voter(membership, self.member.key)
-            && status.is_membership_applied()
-        {
+        if self.member.leader.borrow().node_id.is_some() && is_voter(membership, self.member.key) {
             self.member.wants_vote.store(false, Ordering::Relaxed);
         }
         self.maybe_trigger_snapshot(&status).await?;

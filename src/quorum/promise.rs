@@ -44,6 +44,8 @@ struct PromiseState {
     is_stopped: bool,
     /// This member lets others stand until then.
     deferred_until: Instant,
+    /// This member waits for the votes of its own election until then.
+    electing_until: Instant,
     /// When this member first stood since it last had a leader.
     standing_since: Option<Instant>,
     has_given_way: bool,
@@ -167,6 +169,13 @@ impl Promises {
         state.deferred_until = state.deferred_until.max(self.clock.deadline_in(delay));
     }
 
+    /// Gives this member's own election `timeout` to finish, in which it neither stands again nor
+    /// encourages another to.
+    pub fn await_votes(&self, timeout: Duration) {
+        self.defer(timeout);
+        self.lock().electing_until = self.clock.deadline_in(timeout);
+    }
+
     /// Lets this member stand at once, because the leader has named it as its successor.
     pub fn cancel_deferral(&self) {
         self.lock().deferred_until = Instant::default();
@@ -181,8 +190,7 @@ impl Promises {
             _ if self.is_leading(&state) => Stance::Lead,
             Some(promise) if !promise.is_assumed => Stance::FollowUntil(promise.expires_at),
             _ if now < state.deferred_until => Stance::GiveWayUntil(state.deferred_until),
-            Some(_) => Stance::Stand,
-            None => {
+            _ => {
                 state.standing_since.get_or_insert(now);
                 Stance::Stand
             }
@@ -194,14 +202,16 @@ impl Promises {
     pub fn grant_pre_vote(&self, is_favoured: bool) -> bool {
         let mut state = self.lock();
         let now = self.clock.now();
-        if !self.is_free(&state) {
+        if !self.is_free(&state) || now < state.electing_until {
             return false;
         }
         if !is_favoured && state.standing_since.is_some_and(|since| now - since < CONTEST) {
             self.wake_candidate.notify_one();
             return false;
         }
-        if !std::mem::replace(&mut state.has_given_way, true) {
+        // Of two that stand, only one gives way.
+        let gives_way = is_favoured || state.standing_since.is_none();
+        if gives_way && !std::mem::replace(&mut state.has_given_way, true) {
             state.deferred_until = state.deferred_until.max(now + CONTEST);
         }
         true
@@ -231,6 +241,8 @@ impl Promises {
 
 impl PromiseState {
     fn forget_contest(&mut self) {
+        self.deferred_until = Instant::default();
+        self.electing_until = Instant::default();
         self.standing_since = None;
         self.has_given_way = false;
     }

@@ -77,7 +77,9 @@ impl Member {
                 self.peers.on_member_return.notify_waiters();
                 self.promises.release(sender.key, resigned_term);
                 let is_granted = self.grant_pre_vote(sender.key, last_log_id);
-                Ok(Response::PreVote { is_granted, resigned_term: self.promises.resigned_term() })
+                let (resigned_term, voted_term) =
+                    (self.promises.resigned_term(), self.voted_term());
+                Ok(Response::PreVote { is_granted, resigned_term, voted_term })
             }
             Request::Vote { term, last_log_id } => {
                 self.in_turn(async move { member.vote(sender.key, term, last_log_id).await }).await
@@ -186,15 +188,23 @@ impl Member {
         }
     }
 
+    fn voted_term(&self) -> u64 {
+        let vote = self.log.lock().vote.unwrap_or_default().leader_id;
+        vote.term.saturating_sub(u64::from(vote.voted_for.is_none()))
+    }
+
     fn grant_pre_vote(&self, candidate: ReplicaKey, last_log_id: Option<LogId>) -> bool {
         let position = self.judged_position(candidate, last_log_id);
         let own_position = self.log.lock().last_log_id();
+        if position < own_position {
+            // The caller has no leader and would probably vote for this member.
+            self.promises.wake_candidate.notify_one();
+            return false;
+        }
         let is_favoured = position > own_position
             || candidate < self.key
             || !is_voter(self.membership().membership(), self.key);
-        position >= own_position
-            && !self.is_writer_stalled()
-            && self.promises.grant_pre_vote(is_favoured)
+        !self.is_writer_stalled() && self.promises.grant_pre_vote(is_favoured)
     }
 
     async fn vote(

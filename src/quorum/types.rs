@@ -103,7 +103,7 @@ pub(super) fn is_majority(
 /// deterministic.
 ///
 /// openraft uses random numbers only for its election timer, and that timer is disabled in favour
-/// of the monitor's.
+/// of the one in `election.rs`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RaftRuntime;
 

@@ -88,7 +88,7 @@ fn every_message_round_trips_and_no_damage_to_it_panics() {
         Response::Hello(HelloResponse { has_log: true, knows_caller: true, ..Default::default() }),
         Response::Join { leader_address: Some(address_of(1)) },
         Response::Heartbeat(HeartbeatResponse { wants_vote: true, ..Default::default() }),
-        Response::PreVote { is_granted: true, resigned_term: 2 },
+        Response::PreVote { is_granted: true, resigned_term: 2, voted_term: 3 },
         Response::Vote { is_granted: false, term: 3, last_log_id },
         Response::Append { is_matching: true, has_promised: false },
     ];

@@ -270,7 +270,7 @@ impl TestCluster {
     }
 
     fn key(&self, id: i32) -> ReplicaKey {
-        self.quorum(id).member.key
+        self.quorum(id).key()
     }
 
     fn cluster_id(&self, id: i32) -> Option<String> {
@@ -367,7 +367,7 @@ impl TestCluster {
     /// Waits until the current members with `ids` are the voters.
     async fn wait_for_voters(&self, ids: &[i32]) {
         let are_voters = |cluster: &Self| {
-            let keys = ids.iter().map(|id| cluster.try_quorum(*id).map(|node| node.member.key));
+            let keys = ids.iter().map(|id| cluster.try_quorum(*id).map(|node| node.key()));
             keys.eq(cluster.voters().into_iter().map(Some))
         };
         self.wait_until(&format!("{ids:?} are the voters"), are_voters).await;
