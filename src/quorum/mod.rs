@@ -107,9 +107,7 @@ pub use frame::WalFrameSummary;
 pub use inbox::{InvalidMessage, QuorumInbox};
 pub use membership::VoterChangeError;
 pub use node::Quorum;
-pub use observers::{
-    FetchSnapshotError, MetadataFetchParams, MetadataFetchResult, NotLeader, SnapshotChunk,
-};
+pub use observers::{FetchSnapshotError, MetadataFetchParams, NotLeader};
 pub use peers::QuorumTransport;
 pub use storage::QuorumStorage;
 pub use stored_log::StoredLog;

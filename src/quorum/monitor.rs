@@ -6,14 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use openraft::ServerState;
-use openraft::error::Fatal;
 
 use super::config::FatalErrorHandler;
 use super::describe::QuorumLeader;
 use super::error::QuorumError;
 use super::leader::{Leader, ResignReason};
 use super::member::{Member, lock};
-use super::types::{ReplicaKey, StoredMembership, Vote, is_voter, term_to_epoch};
+use super::types::{StoredMembership, Vote, is_voter, term_to_epoch};
 use super::wal::payload_bytes;
 use crate::env::Instant;
 
@@ -56,10 +55,10 @@ pub(super) struct RaftStatus {
 }
 
 impl RaftStatus {
-    fn read(member: &Member) -> Result<Self, Fatal<ReplicaKey>> {
+    fn read(member: &Member) -> Result<Self, QuorumError> {
         let metrics = member.raft.metrics();
         let metrics = metrics.borrow();
-        metrics.running_state.clone()?;
+        metrics.running_state.as_ref().map_err(QuorumError::raft)?;
         Ok(Self {
             vote: metrics.vote,
             is_leader: metrics.state == ServerState::Leader
@@ -102,7 +101,7 @@ impl RaftMonitor {
             metrics.borrow_and_update();
             let wake_at = match self.reconcile().await {
                 Ok(wake_at) => wake_at,
-                Err(fatal) => break fatal,
+                Err(error) => break error,
             };
             let timer = async {
                 match wake_at {
@@ -112,7 +111,9 @@ impl RaftMonitor {
             };
             tokio::select! {
                 biased;
-                changed = metrics.changed() => if changed.is_err() { break Fatal::Panicked },
+                changed = metrics.changed() => if changed.is_err() {
+                    break QuorumError::raft("its task has ended");
+                },
                 () = member.gate.wake_monitor.notified() => {}
                 () = member.lease.on_progress.notified() => {}
                 () = timer => {}
@@ -120,7 +121,7 @@ impl RaftMonitor {
         };
         if !member.is_stopped() {
             member.stop();
-            (self.on_fatal)(&QuorumError::raft(failure));
+            (self.on_fatal)(&failure);
         }
     }
 
@@ -128,7 +129,7 @@ impl RaftMonitor {
     ///
     /// # Errors
     /// Raft has stopped.
-    pub async fn reconcile(&mut self) -> Result<Option<Instant>, Fatal<ReplicaKey>> {
+    pub async fn reconcile(&mut self) -> Result<Option<Instant>, QuorumError> {
         let status = RaftStatus::read(&self.member)?;
         let membership = status.membership.membership();
         let has_new_membership = status.membership.log_id() != self.status.membership.log_id();
@@ -205,10 +206,7 @@ impl RaftMonitor {
         promise.map(|promise| promise.expires_at)
     }
 
-    async fn maybe_trigger_snapshot(
-        &mut self,
-        status: &RaftStatus,
-    ) -> Result<(), Fatal<ReplicaKey>> {
+    async fn maybe_trigger_snapshot(&mut self, status: &RaftStatus) -> Result<(), QuorumError> {
         let previous = &self.last_snapshot_trigger;
         let applied_index = status.applied_index.unwrap_or(0);
         let appended_bytes = self.member.log.lock().appended_bytes;
@@ -217,14 +215,14 @@ impl RaftMonitor {
         let has_many_bytes = appended_bytes - previous.appended_bytes >= SNAPSHOT_INTERVAL_BYTES;
         if new_entries >= SNAPSHOT_INTERVAL_ENTRIES || (has_many_bytes && new_entries > 0) {
             self.last_snapshot_trigger = SnapshotTrigger { applied_index, appended_bytes };
-            self.member.raft.trigger().snapshot().await?;
+            self.member.raft.trigger().snapshot().await.map_err(QuorumError::raft)?;
         }
         Ok(())
     }
 
     /// Drops the entries that the new snapshot covers, but for those that others may still need.
     /// Members read the log, and brokers the committed batches, which are only in memory.
-    async fn purge(&self, status: &RaftStatus) -> Result<(), Fatal<ReplicaKey>> {
+    async fn purge(&self, status: &RaftStatus) -> Result<(), QuorumError> {
         let member = &self.member;
         let has_members = status.membership.membership().nodes().nth(1).is_some();
         let has_observers = lock(&member.observers).has_any(member.env.clock.now());
@@ -240,7 +238,7 @@ impl RaftMonitor {
         }
         let excess = member.log.lock().last_index_in_excess(up_to, RETAINED_BYTES_MAX);
         match last_purged(has_members).max(excess) {
-            Some(index) => member.raft.trigger().purge_log(index).await,
+            Some(index) => member.raft.trigger().purge_log(index).await.map_err(QuorumError::raft),
             None => Ok(()),
         }
     }

@@ -67,7 +67,7 @@ impl Quorum {
         let member = start_raft(config, storage, env).await?;
         let quorum = Arc::new(Self { member: member.clone() });
         let mut monitor = RaftMonitor::new(member.clone(), on_fatal);
-        monitor.reconcile().await.map_err(QuorumError::raft)?;
+        monitor.reconcile().await?;
         member.spawn(monitor.run());
         member.spawn(member.gate.clone().run_proposer(member.raft.clone()));
         member.spawn(member.clone().run_elections());
