@@ -9,11 +9,16 @@ use ottla::internals::protocol::error::ErrorCode;
 use std::collections::BTreeSet;
 use std::process::Command;
 
+/// The messages and fields that only Ottla's nodes send to each other.
+const PRIVATE_MESSAGES: &str = "OttlaQuorum";
+const PRIVATE_FIELDS: &[(&str, &str)] = &[("EnvelopeResponse", "metadata_offset")];
+
 pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let kafka = Schemas::load(&context.schemas_dir())?;
     let ours = Schemas::parse(&ottla::internals::protocol::schema::to_json())?;
     let mut tests: Vec<TestResult> = ours
         .all()
+        .filter(|message| !message.name.starts_with(PRIVATE_MESSAGES))
         .map(|message| {
             TestResult::new(format!("schema {}", message.name), compare_schema(&kafka, message))
         })
@@ -27,6 +32,8 @@ fn compare_schema(kafka: &Schemas, ours: &Message) -> Result<(), String> {
     if ![theirs.valid, theirs.declared].contains(&ours.valid) {
         return Err(format!("Kafka's versions are {:?}, ours {:?}", theirs.valid, ours.valid));
     }
+    let mut fields = ours.fields.clone();
+    fields.retain(|field| !PRIVATE_FIELDS.contains(&(&ours.name, &field.name)));
     for version in ours.valid.min..=ours.valid.max {
         let flexible = |message: &Message| message.flexible.contains(version);
         if flexible(theirs) != flexible(ours) {
@@ -35,7 +42,7 @@ fn compare_schema(kafka: &Schemas, ours: &Message) -> Result<(), String> {
         let mut left = Vec::new();
         let mut right = Vec::new();
         describe_fields(&theirs.fields, version, "", &mut left);
-        describe_fields(&ours.fields, version, "", &mut right);
+        describe_fields(&fields, version, "", &mut right);
         let index = left.iter().zip(&right).position(|(l, r)| l != r);
         if let Some(index) =
             index.or((left.len() != right.len()).then_some(left.len().min(right.len())))

@@ -21,6 +21,8 @@
 //! simulated `env`.
 
 #[cfg(test)]
+mod api_tests;
+#[cfg(test)]
 mod authorization_tests;
 mod broker_server;
 mod context;
