@@ -1,19 +1,20 @@
-//! The library's public interface: a broker that runs inside another program.
+//! The library's public interface: a broker or a cluster that runs inside another program.
 //!
 //! Unlike `program.rs`, this leaves the process alone. It reads no settings from the environment,
 //! prints nothing, and installs no logger, panic hook or signal handler.
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::net::SocketAddr;
-use std::sync::mpsc;
-use std::thread::JoinHandle;
+use std::sync::{Arc, mpsc};
 
-use tokio::sync::oneshot;
+use tracing::Span;
 
 use crate::cli::{self, NodeOptions, TopicSpec};
 use crate::config::{self, ConfigMap, StartupSources};
-use crate::env::{Files, Random};
-use crate::node::{MemoryBudget, Node, Runtimes, SHUTDOWN_GRACE};
+use crate::env::{Env, Files, Random, Tasks};
+use crate::node::{
+    ControlThread, LocalCluster, LocalNodes, Node, NodeActionError, NodeError, StopMode, StopSignal,
+};
 
 /// The reason why a broker did not start, or did not stop cleanly.
 #[derive(Debug, thiserror::Error)]
@@ -26,7 +27,7 @@ impl Error {
     }
 }
 
-/// The settings of an [`EmbeddedBroker`].
+/// The settings of an [`EmbeddedBroker`], or of all nodes of an [`EmbeddedCluster`].
 ///
 /// Three defaults differ from the binary's, so that several brokers can run side by side:
 /// - without `listeners`, the broker listens on a free port of localhost;
@@ -61,16 +62,34 @@ impl Builder {
     /// A setting or topic is invalid, a port is in use, or a data directory cannot be opened.
     pub fn start(self) -> Result<EmbeddedBroker, Error> {
         let options = self.into_options()?;
-        let (ready_sender, ready) = mpsc::channel();
-        let (keep_alive, stop_signal) = oneshot::channel();
-        let thread = Runtimes::control_thread()
-            .spawn(move || run_node(options, ready_sender, stop_signal))
-            .map_err(|error| Error(format!("cannot start the broker's thread: {error}")))?;
-        let mut thread = ControlThread { keep_alive: Some(keep_alive), handle: Some(thread) };
-        match ready.recv() {
-            Ok(address) => Ok(EmbeddedBroker { address, thread }),
-            Err(closed) => thread.join().and(Err(Error::new(closed))),
+        if options.config.ottla.brokers.is_some() {
+            return Err(Error::new("`ottla.brokers` describes a cluster; call `start_cluster`"));
         }
+        let (thread, address) = start_thread(options, async |options, env, ready, mut stop| {
+            let node = Node::start(options, env).await?;
+            let _ = ready.send(node.address());
+            stop.wait().await.shut_down(node).await
+        })?;
+        Ok(EmbeddedBroker { address, thread })
+    }
+
+    /// Starts a cluster with the nodes 1 to `brokers`, and blocks until each of them knows all the
+    /// others. Each node gets a directory in `log.dirs`. If `listeners` has a port, it is that of
+    /// node 1, and the other nodes get the ports that follow it.
+    ///
+    /// # Errors
+    /// As for [`Builder::start`], or a setting is given that must differ from node to node.
+    pub fn start_cluster(self, brokers: usize) -> Result<EmbeddedCluster, Error> {
+        let options = self.set("ottla.brokers", brokers.to_string()).into_options()?;
+        let (thread, handle) = start_thread(options, async |options, env, ready, mut stop| {
+            let tasks = env.tasks.clone();
+            let cluster = LocalCluster::start(options, env).await?;
+            let (nodes, addresses) = (cluster.nodes().clone(), cluster.addresses().to_vec());
+            let _ = ready.send(ClusterHandle { nodes, addresses, tasks });
+            stop.wait().await;
+            cluster.shut_down().await
+        })?;
+        Ok(EmbeddedCluster { handle, thread })
     }
 
     fn into_options(self) -> Result<NodeOptions, Error> {
@@ -131,57 +150,137 @@ impl EmbeddedBroker {
     /// # Errors
     /// The logs could not be flushed. The next broker on them then recovers as after a crash.
     pub fn stop(mut self) -> Result<(), Error> {
-        self.thread.join()
+        self.thread.join().map_err(Error::new)
     }
 }
 
-#[derive(Debug)]
-struct ControlThread {
-    /// The node shuts down when this is dropped.
-    keep_alive: Option<oneshot::Sender<()>>,
-    handle: Option<JoinHandle<Result<(), Error>>>,
+/// A running cluster whose nodes can be stopped, killed and started again, for tests of failover.
+/// Dropping it stops it.
+///
+/// Every node is a broker. The first three are also the controllers, or with fewer nodes the first
+/// one. Partitions have one replica, so those of a node that is down are unavailable until it
+/// returns. What [`EmbeddedBroker`] says about threads, logs and aborts applies to each node.
+///
+/// ```
+/// use ottla::EmbeddedBroker;
+///
+/// let cluster = EmbeddedBroker::builder().topic("orders", 6).start_cluster(3)?;
+///
+/// // Any Kafka client takes this as its `bootstrap.servers`.
+/// let bootstrap_servers = cluster.bootstrap_servers();
+/// # assert_eq!(bootstrap_servers.split(',').count(), 3);
+///
+/// cluster.stop_node(2)?;
+/// cluster.start_node(2)?;
+/// cluster.kill_node(3)?;
+///
+/// cluster.stop()?;
+/// # Ok::<(), ottla::Error>(())
+/// ```
+#[must_use = "the cluster stops when this is dropped"]
+pub struct EmbeddedCluster {
+    // This is dropped first, because the thread's runtime waits until nobody can spawn tasks on it.
+    handle: ClusterHandle,
+    thread: ControlThread,
 }
 
-impl ControlThread {
-    fn join(&mut self) -> Result<(), Error> {
-        self.keep_alive = None;
-        let Some(handle) = self.handle.take() else { return Ok(()) };
-        handle.join().unwrap_or_else(|_| Err(Error::new("the broker's thread panicked")))
+struct ClusterHandle {
+    nodes: Arc<LocalNodes>,
+    addresses: Vec<SocketAddr>,
+    tasks: Tasks,
+}
+
+impl EmbeddedCluster {
+    /// The addresses of all nodes, whether they run or not, separated by commas.
+    pub fn bootstrap_servers(&self) -> String {
+        self.handle.nodes.bootstrap_servers()
+    }
+
+    /// The address to which the node's client listener is bound. A restart does not change it.
+    pub fn address(&self, node_id: i32) -> Option<SocketAddr> {
+        (1..).zip(&self.handle.addresses).find(|(id, _)| *id == node_id).map(|(_, it)| *it)
+    }
+
+    /// The id of the node that is the active controller. During an election there is none.
+    pub fn active_controller(&self) -> Option<i32> {
+        let nodes = self.handle.nodes.describe();
+        nodes.iter().find(|node| node.active_controller).map(|node| node.node_id)
+    }
+
+    /// Shuts a node down as SIGTERM would, unless it is stopped, and blocks until it has ended.
+    ///
+    /// # Errors
+    /// There is no such node, or its logs could not be flushed.
+    pub fn stop_node(&self, node_id: i32) -> Result<(), Error> {
+        let nodes = self.handle.nodes.clone();
+        self.block_on(async move { nodes.stop(node_id, StopMode::Controlled).await })
+    }
+
+    /// Ends a node as `kill -9` would: it flushes nothing and tells nobody, so the others fence it
+    /// only after `broker.session.timeout.ms`. Blocks until it has ended.
+    ///
+    /// # Errors
+    /// There is no such node.
+    pub fn kill_node(&self, node_id: i32) -> Result<(), Error> {
+        let nodes = self.handle.nodes.clone();
+        self.block_on(async move { nodes.stop(node_id, StopMode::Kill).await })
+    }
+
+    /// Starts a node again, unless it runs, and blocks until it serves clients.
+    ///
+    /// It cannot do that while a majority of the controllers is down. The call then returns at
+    /// once, and the one that restores the majority waits for this node too.
+    ///
+    /// # Errors
+    /// There is no such node, or it failed to start.
+    pub fn start_node(&self, node_id: i32) -> Result<(), Error> {
+        let nodes = self.handle.nodes.clone();
+        self.block_on(async move { nodes.start(node_id).await })
+    }
+
+    /// Stops all nodes and blocks until their ports and directories are free again.
+    ///
+    /// # Errors
+    /// The logs of a node could not be flushed.
+    pub fn stop(self) -> Result<(), Error> {
+        let Self { handle, mut thread } = self;
+        drop(handle);
+        thread.join().map_err(Error::new)
+    }
+
+    /// Runs `action` on the cluster's thread, because the caller's may belong to another runtime.
+    fn block_on(
+        &self,
+        action: impl Future<Output = Result<(), NodeActionError>> + Send + 'static,
+    ) -> Result<(), Error> {
+        let (sender, result) = mpsc::channel();
+        self.handle.tasks.spawn_control(async move { _ = sender.send(action.await) });
+        result.recv().map_err(Error::new)?.map_err(Error::new)
     }
 }
 
-impl Drop for ControlThread {
-    fn drop(&mut self) {
-        if let Err(error) = self.join() {
-            tracing::error!(%error, "the embedded broker did not stop cleanly");
-        }
+impl fmt::Debug for EmbeddedCluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("EmbeddedCluster").field(&self.handle.nodes.describe()).finish()
     }
 }
 
-/// Runs a node from startup to shutdown.
-fn run_node(
+/// Runs `work` on a new control thread, and blocks until it sends the value that says it is ready.
+fn start_thread<T: Send + 'static>(
     options: NodeOptions,
-    ready: mpsc::Sender<SocketAddr>,
-    stop_signal: oneshot::Receiver<()>,
-) -> Result<(), Error> {
-    let budget = MemoryBudget::from_config(&options.config, &Files::Real);
-    let runtimes = Runtimes::new(&options.config, budget)
-        .map_err(|error| Error(format!("cannot start the runtime: {error}")))?;
+    work: impl AsyncFnOnce(NodeOptions, Env, mpsc::Sender<T>, StopSignal) -> Result<(), NodeError>
+    + Send
+    + 'static,
+) -> Result<(ControlThread, T), Error> {
     options.notices.log();
-    let ephemeral_dir = options.is_ephemeral.then(|| options.config.log.directories()[0].clone());
-    let result = runtimes.control.block_on(async {
-        let node = Node::start(options, runtimes.env.clone()).await.map_err(Error::new)?;
-        // `Builder::start` holds the receiver until it gets this.
-        let _ = ready.send(node.address());
-        let _ = stop_signal.await;
-        node.shut_down(SHUTDOWN_GRACE).await.map_err(Error::new)
-    });
-    runtimes.shut_down(SHUTDOWN_GRACE);
-    if let Some(dir) = ephemeral_dir.filter(|_| result.is_err()) {
-        // The node removes it only in a clean shutdown, and may have failed before creating it.
-        let _ = Files::Real.remove_dir_all(dir.as_ref());
+    let (sender, ready) = mpsc::channel();
+    let work = async move |options, env, stop| work(options, env, sender, stop).await;
+    let mut thread =
+        ControlThread::spawn(options, Span::none(), work, |_| {}).map_err(Error::new)?;
+    match ready.recv() {
+        Ok(value) => Ok((thread, value)),
+        Err(closed) => Err(thread.join().map_or_else(Error::new, |()| Error::new(closed))),
     }
-    result
 }
 
 #[cfg(test)]

@@ -17,6 +17,8 @@
 //! # Ok::<(), ottla::Error>(())
 //! ```
 //!
+//! [`Builder::start_cluster`] starts an [`EmbeddedCluster`] of several nodes instead.
+//!
 //! # Features
 //!
 //! - `tools` (default) adds Kafka's command-line tools to the binary. It compiles librdkafka and
@@ -66,6 +68,6 @@ mod tools;
 pub mod internals;
 
 pub(crate) use common::invariant;
-pub use embedded::{Builder, EmbeddedBroker, Error};
+pub use embedded::{Builder, EmbeddedBroker, EmbeddedCluster, Error};
 #[doc(hidden)]
 pub use program::run_program;

@@ -1,7 +1,9 @@
 //! The `ottla` process: parses the command line, sets up what is process-wide (logger, panic hook,
-//! signals, allocator), runs a node until a signal arrives, and chooses the exit code.
+//! signals, allocator), runs a node or a local cluster until a signal arrives, and chooses the exit
+//! code.
 
 use std::io::{self, IsTerminal as _, Write as _};
+use std::net::SocketAddr;
 use std::panic::PanicHookInfo;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -14,7 +16,10 @@ use crate::cli::{self, Command, Failure, NodeOptions, ProcessContext};
 use crate::env::{
     BackgroundWriter, Clock, Env, Files, Net, Random, Signals, Tasks, descriptors, heap, process,
 };
-use crate::node::{ExitReason, Lifecycle, MemoryBudget, Node, NodeError, Runtimes, SHUTDOWN_GRACE};
+use crate::node::{
+    ExitReason, Lifecycle, LocalCluster, MemoryBudget, Node, NodeError, RuntimeSettings, Runtimes,
+    SHUTDOWN_GRACE,
+};
 use crate::telemetry::init_logging;
 
 /// How long the exiting process waits for its remaining output to be read.
@@ -83,10 +88,11 @@ fn run_until_signal(options: NodeOptions, streams: &StandardStreams) -> Result<E
         .block_on(async { Signals::install(&Files::Real) })
         .map_err(|error| Failure::runtime(format!("cannot watch for signals: {error}")))?;
     let lifecycle = Arc::new(Lifecycle::default());
-    // Only an orderly shutdown removes an ephemeral directory.
-    let may_interrupt_startup = !options.is_ephemeral;
+    let ephemeral_dir = options.ephemeral_dir();
+    // Exiting at once would leave an ephemeral directory behind.
+    let may_interrupt_startup = ephemeral_dir.is_none();
     let (result_sender, result) = oneshot::channel();
-    let node = run_node(options, env, lifecycle.clone(), streams.stdout.clone());
+    let node = run_server(options, env, lifecycle.clone(), streams.stdout.clone());
     Runtimes::control_thread()
         // The receiver is gone if a signal has interrupted the node.
         .spawn(move || _ = result_sender.send(control.block_on(node)))
@@ -94,16 +100,22 @@ fn run_until_signal(options: NodeOptions, streams: &StandardStreams) -> Result<E
     let clock = Clock::real();
     let exit =
         data.block_on(lifecycle.wait_for_exit(signals, &clock, result, may_interrupt_startup));
-    if matches!(exit, ExitReason::Finished(_)) {
-        data.shutdown_background();
-    } else {
+    if !matches!(exit, ExitReason::Finished(_)) {
         // The node is still running and would mistake the loss of its runtime for a failure.
         std::mem::forget(data);
+    } else if let Some(dir) = ephemeral_dir.filter(|dir| Files::Real.exists(dir)) {
+        // Only a single node removes it itself, in a clean shutdown.
+        data.shutdown_timeout(SHUTDOWN_GRACE);
+        if let Err(error) = Files::Real.remove_dir_all(&dir) {
+            tracing::warn!(dir = %dir.display(), %error, "cannot remove the ephemeral directory");
+        }
+    } else {
+        data.shutdown_background();
     }
     match exit {
         ExitReason::Finished(Ok(Ok(()))) => Ok(ExitCode::SUCCESS),
         ExitReason::Finished(Ok(Err(error))) => Err(error.into_failure()),
-        ExitReason::Finished(Err(_)) => Err(Failure::runtime("the node has panicked, see the log")),
+        ExitReason::Finished(Err(_)) => Err(NodeError::Panic.into_failure()),
         ExitReason::StartupInterrupted(signal) => {
             tracing::info!("{signal} interrupted startup; the next startup resumes it");
             Ok(ExitCode::SUCCESS)
@@ -126,17 +138,54 @@ fn set_up_process(options: &NodeOptions, stderr: &BackgroundWriter) -> Result<Ru
         .map_err(|error| Failure::usage(error).at("ottla.log.filter"))?;
     descriptors::raise_limit();
     let budget = MemoryBudget::from_config(&options.config, &Files::Real);
-    if let Some(ceiling_bytes) = budget.ceiling_bytes {
+    if let Some(ceiling_bytes) = budget.process_ceiling_bytes() {
         heap::tune_for_ceiling(ceiling_bytes);
     }
     let stderr = stderr.clone();
     std::panic::set_hook(Box::new(move |panic| exit_for_lack_of_threads(panic, &stderr)));
-    let runtimes = Runtimes::new(&options.config, budget).map_err(runtime_failure)?;
+    let runtimes =
+        Runtimes::new(RuntimeSettings::from_config(&options.config)).map_err(runtime_failure)?;
     std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "panic")));
     Ok(runtimes)
 }
 
-async fn run_node(
+/// What the process runs.
+enum Server {
+    Node(Box<Node>),
+    Cluster(Box<LocalCluster>),
+}
+
+impl Server {
+    async fn start(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
+        Ok(match options.config.ottla.brokers {
+            None => Self::Node(Box::new(Node::start(options, env).await?)),
+            Some(_) => Self::Cluster(Box::new(LocalCluster::start(options, env).await?)),
+        })
+    }
+
+    fn addresses(&self) -> Vec<SocketAddr> {
+        match self {
+            Self::Node(node) => vec![node.address()],
+            Self::Cluster(cluster) => cluster.addresses().to_vec(),
+        }
+    }
+
+    fn ready_line(&self) -> String {
+        match self {
+            Self::Node(node) => node.ready_line(),
+            Self::Cluster(cluster) => cluster.ready_line(),
+        }
+    }
+
+    async fn shut_down(self) -> Result<(), NodeError> {
+        match self {
+            Self::Node(node) => node.shut_down(SHUTDOWN_GRACE).await,
+            Self::Cluster(cluster) => cluster.shut_down().await,
+        }
+    }
+}
+
+async fn run_server(
     options: NodeOptions,
     env: Env,
     lifecycle: Arc<Lifecycle>,
@@ -144,23 +193,28 @@ async fn run_node(
 ) -> Result<(), NodeError> {
     options.notices.log();
     let is_image = options.is_image;
-    let node_id = options.config.node.node_id;
-    let node = Node::start(options, env.clone()).await?;
+    let (node_id, is_broker) = (options.config.node.node_id, options.config.node.has_broker_role());
+    let server = tokio::select! {
+        biased;
+        server = Server::start(options, env.clone()) => server?,
+        // A node of several may wait for its quorum for ever.
+        () = lifecycle.wait_for_stop_request() => return Ok(()),
+    };
     if lifecycle.mark_running() {
         if is_image {
-            cli::image::publish_address(&env.files, node.address());
-            stdout.write(cli::image::ready_lines(node_id).as_bytes());
-        } else {
+            cli::image::publish_addresses(&env.files, &server.addresses());
+            stdout.write(cli::image::ready_lines(node_id, is_broker).as_bytes());
+        } else if is_broker {
             tracing::info!(target: "ottla::node", "{}", cli::image::unfenced_line(node_id));
         }
-        stdout.write(format!("{}\n", node.ready_line()).as_bytes());
+        stdout.write(format!("{}\n", server.ready_line()).as_bytes());
     }
     tokio::select! {
         () = lifecycle.wait_for_stop_request() => {}
         () = heap::trim_periodically(&env) => {}
     }
     tracing::info!("stopping");
-    node.shut_down(SHUTDOWN_GRACE).await
+    server.shut_down().await
 }
 
 fn run_healthcheck(bootstrap: &str, stdout: &BackgroundWriter) -> Result<(), Failure> {
@@ -185,11 +239,5 @@ fn exit_for_lack_of_threads(panic: &PanicHookInfo<'_>, stderr: &BackgroundWriter
 }
 
 fn runtime_failure(error: io::Error) -> Failure {
-    let failure = Failure::runtime(format!("cannot start the runtime: {error}"));
-    match error.kind() {
-        io::ErrorKind::WouldBlock => {
-            failure.hint("raise the limit on processes (`ulimit -u`, `pids.max`) or on memory")
-        }
-        _ => failure,
-    }
+    NodeError::Runtime(error).into_failure()
 }

@@ -1,14 +1,42 @@
-"""Compose files of one broker, the service `kafka`, run by Docker Compose."""
+"""Compose files of one broker or of a cluster, run by Docker Compose."""
 
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from clients import GREETINGS, HOST, equal, exchange, expect_records, partitions
+from clients import GREETINGS, HOST, equal, exchange, expect_records, metadata, partitions
 from podman import READY, Container, containers, run, wait_until
+
+
+def compose(path: str, *arguments: str) -> str:
+    file = Path(__file__).parent / path
+    return run("docker-compose", "--project-name", file.stem, "--file", file, *arguments)
+
+
+def service(name: str) -> list[Container]:
+    return containers(f"--filter=label=com.docker.compose.service={name}")
+
+
+def up(path: str, *names: str) -> list[Container]:
+    """Starts a file, and waits until the services `names` are healthy and its topics are created."""
+    compose(path, "up", "--detach")
+    nodes = [node for name in names for node in service(name)]
+    for node in nodes:
+        node.wait_for(READY)
+        wait_until(lambda: node.inspect()["State"]["Health"]["Status"] == "healthy", "it is healthy")
+    for helper in service("topics"):
+        assert helper.exit_code() == 0, f"the helper failed: {helper.log()}"
+    return nodes
+
+
+def leaders(topic: str, bootstrap: str = HOST) -> set[int]:
+    topics = [it for it in metadata(bootstrap)["topics"] if it["topic"] == topic]
+    return {partition["leader"] for it in topics for partition in it["partitions"]}
 
 
 @dataclass(frozen=True)
 class ComposeFile:
+    """A file whose service `kafka` is a single node."""
+
     # Relative to this folder.
     path: str
     inside: str = "kafka:9092"
@@ -17,29 +45,52 @@ class ComposeFile:
     topics: dict[str, int] = field(default_factory=dict)
     has_volume: bool = False
 
-    def compose(self, *arguments: str) -> str:
-        path = Path(__file__).parent / self.path
-        return run("docker-compose", "--project-name", path.stem, "--file", path, *arguments)
-
-    def up(self) -> Container:
-        self.compose("up", "--detach")
-        [kafka] = containers("--filter=label=com.docker.compose.service=kafka")
-        kafka.wait_for(READY)
-        wait_until(lambda: kafka.inspect()["State"]["Health"]["Status"] == "healthy", "it is healthy")
-        for helper in containers("--filter=label=com.docker.compose.service=topics"):
-            assert helper.exit_code() == 0, f"the helper failed: {helper.log()}"
-        return kafka
-
     def check(self) -> None:
-        kafka = self.up()
+        [kafka] = up(self.path, "kafka")
         equal(partitions(self.outside), self.topics)
         exchange(self.outside, self.inside, kafka.network())
-        self.compose("restart", "kafka")
+        compose(self.path, "restart", "kafka")
         kafka.wait_for(READY, times=2)
         expect_records(GREETINGS, self.outside)
         if self.has_volume:
-            self.compose("down")
-            kafka = self.up()
+            compose(self.path, "down")
+            [kafka] = up(self.path, "kafka")
             expect_records(GREETINGS, self.outside)
         kafka.stop()
-        self.compose("down", "--volumes")
+        compose(self.path, "down", "--volumes")
+
+
+@dataclass(frozen=True)
+class ClusterComposeFile:
+    """A file with the brokers `kafka-1`, `kafka-2`, … on consecutive ports, and the topic `orders`."""
+
+    path: str
+    broker_count: int
+    # The services that are only controllers.
+    controllers: tuple[str, ...] = ()
+
+    def up(self) -> list[Container]:
+        ids = range(1, self.broker_count + 1)
+        nodes = up(self.path, *(f"kafka-{node_id}" for node_id in ids), *self.controllers)
+        self.wait_for_leaders(set(ids))
+        return nodes
+
+    def wait_for_leaders(self, ids: set[int]) -> None:
+        wait_until(lambda: leaders("orders", "localhost:9093") == ids, f"the leaders are {ids}")
+
+    def check(self) -> None:
+        ids = set(range(1, self.broker_count + 1))
+        [first, *_] = self.up()
+        exchange(HOST, "kafka-2:19092", first.network())
+        first.stop()
+        self.wait_for_leaders(ids - {1} | {-1})
+        compose(self.path, "start", "kafka-1")
+        self.wait_for_leaders(ids)
+        expect_records(GREETINGS)
+        # New containers may get other addresses.
+        compose(self.path, "down")
+        nodes = self.up()
+        expect_records(GREETINGS)
+        for node in nodes:
+            node.stop()
+        compose(self.path, "down", "--volumes")

@@ -3,8 +3,9 @@
 from functools import partial
 
 import docker_api
-from compose_files import ComposeFile
+from compose_files import ClusterComposeFile, ComposeFile
 from dotnet import KRAFT, ZOOKEEPER, replay
+from local_cluster import check_local_cluster
 from modules import STARTERS, check_module
 from podman import IMAGE, NUMBERED_IMAGE, podman
 from runner import FORGETFUL_START, Defect, Test, main
@@ -56,6 +57,13 @@ TESTS: dict[str, Test] = {
     "compose: deploy/compose": ComposeFile(
         "../../deploy/compose/compose.yaml", topics=TOPICS, has_volume=True
     ).check,
+    "compose: three nodes of deploy/compose": ClusterComposeFile(
+        "../../deploy/compose/cluster.yaml", 3
+    ).check,
+    "compose: a controller and two brokers": ClusterComposeFile(
+        "compose/separate-roles.yaml", 2, controllers=("controller",)
+    ).check,
+    "a local cluster in one container": check_local_cluster,
 }
 
 DEFECTS = [

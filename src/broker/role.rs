@@ -37,8 +37,9 @@ pub trait Role: Send + Sync + 'static {
     ) -> Option<Endpoint> {
         let mut endpoint =
             endpoints.iter().find(|endpoint| endpoint.name == listener.name)?.clone();
+        // The nodes of a local cluster are all on this host.
         if let AdvertisedHost::Chosen(host) = &listener.host
-            && node == self.id()
+            && (node == self.id() || self.config().ottla.brokers.is_some())
         {
             endpoint.host = host.clone();
         }

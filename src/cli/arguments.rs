@@ -32,6 +32,9 @@ pub(super) struct Arguments {
     /// Listen for clients on this port; 0 picks a free one
     #[arg(long, value_name = "N", value_parser = parse_port)]
     pub port: Option<u16>,
+    /// Run a local cluster of N nodes in this process, on consecutive ports (OTTLA_BROKERS)
+    #[arg(long, value_name = "N")]
+    brokers: Option<String>,
     /// Serve /health and /metrics on this port; 0 picks a free one, -1 is none (ottla.http.port)
     #[arg(long, value_name = "N", value_parser = parse_http_port, allow_negative_numbers = true)]
     http_port: Option<i32>,
@@ -52,7 +55,7 @@ pub(super) struct Arguments {
 enum Subcommand {
     /// Ask a running broker whether it serves: exit code 0 if it does, 1 if not
     Healthcheck {
-        /// Address of the broker [default: localhost:9092, in the image the container's own broker]
+        /// Address of the broker, or several separated by commas of which one must serve [default: localhost:9092, in the image the container's own broker]
         #[arg(long, value_name = "HOST:PORT")]
         bootstrap: Option<String>,
     },
@@ -137,6 +140,13 @@ impl Arguments {
         }
         if let Some(dir) = &self.data_dir {
             settings.push((format!("--data-dir {dir}"), "log.dirs".to_owned(), dir.clone()));
+        }
+        if let Some(count) = &self.brokers {
+            settings.push((
+                format!("--brokers {count}"),
+                "ottla.brokers".to_owned(),
+                count.clone(),
+            ));
         }
         if let Some(port) = self.http_port {
             let argument = format!("--http-port {port}");

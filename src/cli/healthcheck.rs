@@ -19,8 +19,20 @@ const METADATA: i16 = 3;
 const API_VERSIONS: i16 = 18;
 const DESCRIBE_CLUSTER: i16 = 60;
 
-/// Checks that the broker at `bootstrap` (`host:port`) responds, and returns a one-line summary.
+/// Checks that one of the nodes in `bootstrap` (`host:port`, separated by commas) responds, and
+/// returns a one-line summary.
 pub async fn healthcheck(env: &Env, bootstrap: &str) -> Result<String, Failure> {
+    let (first, others) = bootstrap.split_once(',').unwrap_or((bootstrap, ""));
+    let mut result = check_node(env, first).await;
+    for address in others.split_terminator(',') {
+        if result.is_err() {
+            result = check_node(env, address).await;
+        }
+    }
+    result
+}
+
+async fn check_node(env: &Env, bootstrap: &str) -> Result<String, Failure> {
     let deadline = env.clock.deadline_in(TIMEOUT);
     let exchange = async {
         let mut stream = env.net.connect(bootstrap).await?;

@@ -27,20 +27,22 @@ pub(super) fn settings_file(files: &Files) -> Option<String> {
     SETTINGS_FILES.iter().find(|path| files.exists(path.as_ref())).map(|path| (*path).to_owned())
 }
 
-/// Records the client listener's address for the health check.
-pub fn publish_address(files: &Files, mut address: SocketAddr) {
-    if address.ip().is_unspecified() {
-        address.set_ip(Ipv4Addr::LOCALHOST.into());
-    }
-    let text = address.to_string();
+/// Records the address of each node's first listener for the health check.
+pub fn publish_addresses(files: &Files, addresses: &[SocketAddr]) {
+    let reachable = |address: &SocketAddr| match address.ip().is_unspecified() {
+        true => SocketAddr::from((Ipv4Addr::LOCALHOST, address.port())).to_string(),
+        false => address.to_string(),
+    };
+    let text = addresses.iter().map(reachable).collect::<Vec<_>>().join(",");
     if !ADDRESS_FILES.iter().any(|path| files.write(path.as_ref(), text.as_bytes()).is_ok()) {
         tracing::warn!("/tmp and /dev/shm are not writable: the health check asks localhost:9092");
     }
 }
 
-pub(super) fn published_address(files: &Files) -> Option<String> {
+pub(super) fn published_addresses(files: &Files) -> Option<String> {
     let read = |path: &&str| String::from_utf8(files.read(path.as_ref()).ok()?).ok();
-    ADDRESS_FILES.iter().filter_map(read).find(|text| text.parse::<SocketAddr>().is_ok())
+    let is_valid = |text: &String| text.split(',').all(|it| it.parse::<SocketAddr>().is_ok());
+    ADDRESS_FILES.iter().filter_map(read).find(is_valid)
 }
 
 /// The line with which Kafka's log announces that the broker serves clients.
@@ -52,11 +54,16 @@ pub fn unfenced_line(node_id: i32) -> String {
 }
 
 /// The lines of Kafka's log that Testcontainers' modules and Quarkus wait for on standard output.
-pub fn ready_lines(node_id: i32) -> String {
+pub fn ready_lines(node_id: i32, is_broker: bool) -> String {
+    let started = format!(
+        "[KafkaRaftServer nodeId={node_id}] Kafka Server started (kafka.server.KafkaRaftServer)\n"
+    );
+    if !is_broker {
+        return started;
+    }
     let unfenced = unfenced_line(node_id);
     format!(
-        "{unfenced}\n\
-         [KafkaRaftServer nodeId={node_id}] Kafka Server started (kafka.server.KafkaRaftServer)\n\
+        "{unfenced}\n{started}\
          [KafkaServer id={node_id}] started (kafka.server.KafkaServer)\n\
          Kafka broker started\n"
     )

@@ -41,7 +41,7 @@ pub enum Command {
     Show(String),
 }
 
-/// Everything that is needed to start a node.
+/// Everything that is needed to start a node, or with `ottla.brokers` a local cluster.
 #[derive(Debug)]
 pub struct NodeOptions {
     pub config: BrokerConfig,
@@ -55,6 +55,13 @@ pub struct NodeOptions {
     pub is_image: bool,
     /// Whether the node shares its process with another program.
     pub is_embedded: bool,
+}
+
+impl NodeOptions {
+    /// The data directory, if it is to be removed at the end.
+    pub fn ephemeral_dir(&self) -> Option<PathBuf> {
+        self.is_ephemeral.then(|| PathBuf::from(&self.config.log.directories()[0]))
+    }
 }
 
 /// The parts of the process's environment that parsing depends on. Tests supply their own.
@@ -100,7 +107,7 @@ pub fn parse(
         Invocation::Run(arguments) => arguments,
         Invocation::Healthcheck { bootstrap } => {
             let published =
-                || sources.is_image().then(|| image::published_address(&context.files))?;
+                || sources.is_image().then(|| image::published_addresses(&context.files))?;
             let bootstrap =
                 bootstrap.or_else(published).unwrap_or_else(|| "localhost:9092".to_owned());
             return Ok(Command::Healthcheck { bootstrap });

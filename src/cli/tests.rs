@@ -142,6 +142,10 @@ fn invalid_settings_are_reported_with_their_origin_and_a_hint() {
         "--set offsets.topic.compression.codec=9",
         "--set ottla.http.port=99999",
         "--port 1 --set listeners=PLAINTEXT://:1,SSL://:2",
+        "--brokers 0",
+        "--brokers 3 --set node.id=2",
+        "--brokers 3 --set listeners=PLAINTEXT://:1,CONTROLLER://:2",
+        "--brokers 3 --port 65534",
     ];
     let output: Vec<_> =
         lines.iter().map(|line| format!("$ ottla {line}\n{}", failure_text(line))).collect();

@@ -10,6 +10,7 @@ use super::broker::{LogKeys, NodeKeys};
 use super::error::ConfigError;
 use super::legacy::read_meta_properties;
 use super::load::StartupSources;
+use super::local_cluster::BROKERS_KEY;
 use super::roles::HostAndPort;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
@@ -134,7 +135,9 @@ pub(super) fn expose_listeners(statics: &mut StaticConfig, client_port: Option<u
     let controller_listener = format!("{controller}://:{controller_port}");
     let default = match &cluster_node {
         Some(node) if !node.has_broker_role() => controller_listener.clone(),
-        None if is_mapped => format!("PLAINTEXT://:9092,{controller_listener}"),
+        None if is_mapped && !statics.contains(BROKERS_KEY) => {
+            format!("PLAINTEXT://:9092,{controller_listener}")
+        }
         _ => "PLAINTEXT://:9092".to_owned(),
     };
     let (mut listeners, origin) =

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use super::broker::NodeKeys;
 use super::error::ConfigError;
 use super::roles::{HostAndPort, is_wildcard};
+use crate::common::format_address;
 
 /// A listener's security protocol. The discriminant is Kafka's id, as used in registration records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,11 +66,7 @@ impl EndPoint {
 
 impl fmt::Display for EndPoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') {
-            write!(f, "{}://[{}]:{}", self.name, self.host, self.port)
-        } else {
-            write!(f, "{}://{}:{}", self.name, self.host, self.port)
-        }
+        write!(f, "{}://{}", self.name, format_address(&self.host, self.port))
     }
 }
 
@@ -216,7 +213,8 @@ pub(super) fn is_controller(name: &str, node: &NodeKeys) -> bool {
 /// What a controller listener advertises if `advertised.listeners` does not mention it.
 fn default_controller_address(listener: &EndPoint, node: &NodeKeys) -> EndPoint {
     // A single node leaves an empty host as it is, so that it can be chosen for each client.
-    if !is_wildcard(&listener.host) && !(listener.host.is_empty() && node.needs_other_nodes()) {
+    let needs_host = listener.host.is_empty() && node.needs_other_nodes();
+    if !needs_host && !is_wildcard(&listener.host) {
         return listener.clone();
     }
     let first_name = node.controller_listener_names.first();

@@ -8,7 +8,10 @@ use super::listeners::is_controller;
 use super::providers::PROVIDERS_KEY;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::warnings::ConfigWarnings;
-use super::{container_image, encoding, known, legacy, properties, providers, roles, variables};
+use super::{
+    container_image, encoding, known, legacy, local_cluster, properties, providers, roles,
+    variables,
+};
 use crate::env::{Files, SimFiles};
 
 /// The inputs of a node's static configuration.
@@ -101,6 +104,7 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         legacy_overrides = legacy::preserve_identity(&mut statics, sources);
     }
     check_identity_is_resolved(&statics, &unresolved, sources)?;
+    local_cluster::check_per_node_keys(&statics)?;
     let mut warnings = ConfigWarnings {
         unresolved,
         legacy_overrides,
@@ -124,6 +128,7 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         warnings.cluster.push(format!("ignoring {}: {error}", roles::BOOTSTRAP_SERVERS_KEY));
         Ok(config)
     })?;
+    local_cluster::check(&config, &sources.files)?;
     warnings.cluster.extend(roles::warnings(&config));
     Ok((config, warnings))
 }

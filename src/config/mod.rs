@@ -13,6 +13,7 @@
 //! At startup, [`load()`] merges the file (`encoding`, `properties`), the environment (`variables`)
 //! and the arguments into a `static_config`. It resolves `providers`, applies `container_image`
 //! conventions, validates the result (`rules`, `roles`, `listeners`) and collects `warnings`.
+//! `local_cluster` derives the settings of each node of `--brokers`.
 //!
 //! Dynamic values come from the metadata log. `dynamic` and `changes` validate a requested change,
 //! and `stored` handles stored values that this version cannot use. Other modules see one live
@@ -48,6 +49,7 @@ mod known;
 mod legacy;
 mod listeners;
 mod load;
+mod local_cluster;
 mod properties;
 mod providers;
 #[cfg(test)]
@@ -80,6 +82,7 @@ pub use known::broker_key;
 pub use legacy::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 pub use listeners::EndPoint;
 pub use load::{StartupSources, load};
+pub use local_cluster::{LOCAL_PEER_HOST, LocalNodePorts};
 #[cfg(test)]
 pub(crate) use reference::UNUSED_TOPIC_KEYS;
 pub use roles::Voter;

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 
 use super::broker::{BrokerConfig, NodeKeys};
 use super::error::ConfigError;
+use crate::common::format_address;
 
 const VOTERS_KEY: &str = "controller.quorum.voters";
 pub(super) const BOOTSTRAP_SERVERS_KEY: &str = "controller.quorum.bootstrap.servers";
@@ -38,13 +39,6 @@ impl<'a> HostAndPort<'a> {
     fn has_valid_host(self) -> bool {
         let is_host_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-%._:".contains(&byte);
         !self.host.is_empty() && self.host.bytes().all(is_host_byte)
-    }
-
-    fn to_address(self) -> String {
-        match self.host.contains(':') {
-            true => format!("[{}]:{}", self.host, self.port),
-            false => format!("{}:{}", self.host, self.port),
-        }
     }
 }
 
@@ -88,7 +82,7 @@ impl NodeKeys {
                      {BOOTSTRAP_SERVERS_KEY}. Each entry should be in the form \"{{host}}:{{port}}\""
                 ))
             })?;
-            *server = address.to_address();
+            *server = format_address(address.host, address.port);
         }
         Ok(())
     }
@@ -107,7 +101,7 @@ fn parse_voter(entry: &str) -> Result<Voter, ConfigError> {
         )));
     };
     let address = HostAndPort::parse(address).ok_or_else(|| voter_host_error(entry))?;
-    Ok(Voter { id, address: address.to_address() })
+    Ok(Voter { id, address: format_address(address.host, address.port) })
 }
 
 fn voter_host_error(entry: &str) -> ConfigError {
@@ -256,7 +250,7 @@ fn check_broker_only(config: &BrokerConfig) -> Result<(), ConfigError> {
 pub(super) fn warnings(config: &BrokerConfig) -> Vec<String> {
     let node = &config.node;
     let mut warnings = Vec::new();
-    if !node.needs_other_nodes() {
+    if !node.needs_other_nodes() && config.process_node_count() == 1 {
         return warnings;
     }
     let (interval, timeout) = (node.broker_heartbeat_interval_ms, node.broker_session_timeout_ms);

@@ -201,8 +201,9 @@ impl Tasks {
         // The data runtime's shutdown waits for the standby job, and so for this thread to release
         // its files and locks.
         let standby = self.standby.clone();
+        let span = tracing::Span::current();
         let run = move || {
-            work();
+            span.in_scope(work);
             drop(standby);
         };
         builder.spawn(run).map(|_| ())
@@ -259,7 +260,9 @@ pub fn try_map_parallel<T: Send, R: Send, E: Send>(
     let remaining = Mutex::new(items.into_iter().enumerate());
     let failed = AtomicBool::new(false);
     let next_item = || remaining.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let span = tracing::Span::current();
     let worker = || {
+        let _entered = span.enter();
         let mut results = Vec::new();
         while let Some((index, item)) = next_item() {
             if failed.load(Ordering::Relaxed) {

@@ -1,31 +1,35 @@
-//! The HTTP server for operators: `/health` and `/metrics`.
+//! The HTTP server for operators: `/health`, `/metrics`, and for a local cluster `/nodes`.
 //!
 //! This file has the routes and the server's lifecycle. `connections` limits the number of open
 //! connections, and `renderer` renders one metrics page at a time, off the control runtime.
+//! `nodes` has the routes of a local cluster.
 //!
 //! The Kafka protocol, the definition of health (the caller supplies a probe) and the metrics
 //! themselves do not belong here.
 
 mod connections;
+mod nodes;
 mod renderer;
 
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
+use axum::extract::connect_info::Connected;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::serve::IncomingStream;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::env::{Env, Listener};
-use crate::telemetry::Metrics;
 use connections::{HttpConnection, HttpConnections};
+pub use nodes::{ActionFuture, ActionOutcome, NodeAction, NodeControl, NodeRoutes};
 use renderer::MetricsRenderer;
 
 /// The node's health, as reported by `/health`.
@@ -33,12 +37,23 @@ use renderer::MetricsRenderer;
 pub struct Health {
     /// Selects the status code: 200 if ready, otherwise 503.
     pub is_ready: bool,
-    /// The lifecycle phase, for human readers: `starting`, `running` or `draining`.
+    /// The lifecycle phase, for human readers: `running`, `draining` or `stopped`.
     pub phase: &'static str,
 }
 
 /// Returns the node's health. It is called for every request and must not block.
 pub type HealthProbe = Arc<dyn Fn() -> Health + Send + Sync>;
+
+/// Renders the metrics page. It is called on the blocking pool.
+pub type MetricsSource = Arc<dyn Fn() -> String + Send + Sync>;
+
+/// What the server answers with.
+pub struct HttpRoutes {
+    pub metrics: MetricsSource,
+    pub probe: HealthProbe,
+    /// Only a local cluster has these.
+    pub nodes: Option<NodeRoutes>,
+}
 
 #[derive(Clone)]
 struct HttpContext {
@@ -57,15 +72,13 @@ pub struct HttpServer {
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Serves HTTP on the control runtime until [`HttpServer::close`] is called.
-pub fn serve(
-    listener: Listener,
-    env: &Env,
-    metrics: Arc<Metrics>,
-    probe: HealthProbe,
-) -> HttpServer {
+pub fn serve(listener: Listener, env: &Env, routes: HttpRoutes) -> HttpServer {
+    let HttpRoutes { metrics, probe, nodes } = routes;
     let (stop, stopped) = oneshot::channel::<Infallible>();
     let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
-    let router = router(HttpContext { renderer, probe });
+    let router = router(HttpContext { renderer, probe })
+        .merge(nodes.map(NodeRoutes::into_router).unwrap_or_default())
+        .into_make_service_with_connect_info::<PeerAddress>();
     let incoming =
         HttpListener { listener, env: env.clone(), connections: HttpConnections::default() };
     let task = env.tasks.spawn_control(async move {
@@ -144,12 +157,24 @@ impl axum::serve::Listener for HttpListener {
     }
 }
 
+/// The address from which a connection came.
+#[derive(Clone, Copy)]
+struct PeerAddress(IpAddr);
+
+impl Connected<IncomingStream<'_, HttpListener>> for PeerAddress {
+    fn connect_info(stream: IncomingStream<'_, HttpListener>) -> Self {
+        Self(stream.remote_addr().ip())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::telemetry::Metrics;
 
     fn context_with(health: Health) -> State<HttpContext> {
-        let renderer = Arc::new(MetricsRenderer::new(Arc::default(), crate::env::Tasks::current()));
+        let metrics = Arc::new(|| Metrics::new().render());
+        let renderer = Arc::new(MetricsRenderer::new(metrics, crate::env::Tasks::current()));
         State(HttpContext { renderer, probe: Arc::new(move || health) })
     }
 

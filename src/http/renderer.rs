@@ -10,11 +10,11 @@ use bytes::Bytes;
 use tokio::sync::Mutex;
 use tokio::task::JoinError;
 
+use super::MetricsSource;
 use crate::env::Tasks;
-use crate::telemetry::Metrics;
 
 pub struct MetricsRenderer {
-    metrics: Arc<Metrics>,
+    metrics: MetricsSource,
     tasks: Tasks,
     /// Held until rendering finishes, even if the scraper has disconnected.
     render_lock: Arc<Mutex<()>>,
@@ -23,7 +23,7 @@ pub struct MetricsRenderer {
 }
 
 impl MetricsRenderer {
-    pub fn new(metrics: Arc<Metrics>, tasks: Tasks) -> Self {
+    pub fn new(metrics: MetricsSource, tasks: Tasks) -> Self {
         Self { metrics, tasks, render_lock: Arc::default(), next_page: ArcSwap::default() }
     }
 
@@ -41,7 +41,7 @@ impl MetricsRenderer {
         let metrics = self.metrics.clone();
         let work = move || {
             let _guard = guard;
-            page.get_or_init(|| metrics.render().into()).clone()
+            page.get_or_init(|| metrics().into()).clone()
         };
         self.tasks.spawn_blocking(work).await
     }
@@ -53,19 +53,20 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::telemetry::ScrapedMetric;
+    use crate::telemetry::{Metrics, ScrapedMetric};
 
     #[tokio::test]
     async fn waiting_scrapes_share_one_fresh_page_and_cancelled_scrapes_render_none() {
-        let renderer = MetricsRenderer::new(Arc::default(), Tasks::current());
+        let metrics = Metrics::new();
         let (release, blocker) = std::sync::mpsc::channel::<()>();
         let mut pages = 0;
-        renderer.metrics.on_scrape(move |page| {
+        metrics.on_scrape(move |page| {
             // This times out only if the page is rendered on the runtime's own thread.
             let _ = blocker.recv_timeout(Duration::from_secs(60));
             pages += 1;
             page.put(ScrapedMetric::Leaders, pages);
         });
+        let renderer = MetricsRenderer::new(Arc::new(move || metrics.render()), Tasks::current());
         let start_scrape = |_| {
             let mut page = Box::pin(renderer.render());
             assert!(page.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());

@@ -7,8 +7,9 @@
 //! A reserve is set aside first: [`RESERVED_PER_NODE`] for the runtimes, listeners and metadata
 //! log, and [`RESERVED_PER_DIR`] for checkpoints, flushes and new files. Connections get three
 //! quarters of the rest, because a closed segment can be reopened while a client without a
-//! descriptor is locked out.
+//! descriptor is locked out. The nodes of a local cluster each get an equal part of the limit.
 
+use crate::config::BrokerConfig;
 use crate::env::descriptors;
 
 /// An idle node has about thirty descriptors open. The rest are for HTTP and short-lived files.
@@ -24,12 +25,12 @@ const SHARED_MIN: usize = 24;
 /// An embedded node assumes that this many share its process, as they do in parallel tests.
 const EMBEDDED_NODES: usize = 16;
 
-/// Segments that may be open at once in each of `dirs` log directories.
-pub fn segments_max(dirs: usize, is_embedded: bool) -> usize {
-    if let Some(reason) = shortage_reason(dirs) {
+/// Segments that may be open at once in each log directory.
+pub fn segments_max(config: &BrokerConfig, is_embedded: bool) -> usize {
+    if let Some(reason) = shortage_reason(config) {
         tracing::error!(reason, "too few file descriptors, the node may fail; raise the limit");
     }
-    segments_within(shared_count(limit(), dirs), dirs, is_embedded)
+    segments_within(node_shared_count(config), config.log.directories().len(), is_embedded)
 }
 
 fn segments_within(shared: usize, dirs: usize, is_embedded: bool) -> usize {
@@ -37,14 +38,15 @@ fn segments_within(shared: usize, dirs: usize, is_embedded: bool) -> usize {
     ((shared / nodes).max(SHARED_MIN) / 4 / dirs.max(1)).max(1)
 }
 
-/// Connections that fit beside `dirs` log directories and the configured number of `listeners`.
-pub fn connections_max(dirs: usize, listeners: usize) -> usize {
-    connections_within(shared_count(limit(), dirs), listeners)
+/// Connections that fit beside the configured log directories and listeners.
+pub fn connections_max(config: &BrokerConfig) -> usize {
+    let listeners = config.listeners.client.len() + config.listeners.controller.len();
+    connections_within(node_shared_count(config), listeners)
 }
 
 /// The number of open listeners at which no further one is added.
-pub fn listeners_max(dirs: usize) -> usize {
-    listeners_within(shared_count(limit(), dirs))
+pub fn listeners_max(config: &BrokerConfig) -> usize {
+    listeners_within(node_shared_count(config))
 }
 
 fn connections_within(shared: usize, listeners: usize) -> usize {
@@ -58,9 +60,10 @@ fn listeners_within(shared: usize) -> usize {
 }
 
 /// Returns a message for the operator if the descriptor limit is too low to run.
-pub fn shortage_reason(dirs: usize) -> Option<String> {
+fn shortage_reason(config: &BrokerConfig) -> Option<String> {
     let limit = limit();
-    let required = reserved_count(dirs) + SHARED_MIN;
+    let per_node = reserved_count(config.log.directories().len()) + SHARED_MIN;
+    let required = per_node * config.process_node_count();
     (limit < required).then(|| {
         format!("the limit on open files (`ulimit -Hn`) is {limit}, at least {required} are needed")
     })
@@ -72,6 +75,10 @@ fn limit() -> usize {
 
 fn reserved_count(dirs: usize) -> usize {
     RESERVED_PER_NODE + RESERVED_PER_DIR * dirs.max(1)
+}
+
+fn node_shared_count(config: &BrokerConfig) -> usize {
+    shared_count(limit() / config.process_node_count(), config.log.directories().len())
 }
 
 fn shared_count(limit: usize, dirs: usize) -> usize {

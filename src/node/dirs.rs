@@ -222,10 +222,7 @@ impl LockedDirs {
     fn open(self, context: &NodeContext, written_by_kafka: bool) -> Result<LogDirs, NodeError> {
         let NodeContext { env, config, is_embedded, .. } = context;
         let options = &LogDirOptions {
-            open_segments_max: descriptors::segments_max(
-                config.log.directories().len(),
-                *is_embedded,
-            ),
+            open_segments_max: descriptors::segments_max(config, *is_embedded),
             reserve_bytes: config.ottla.disk_reserve_bytes.map(i64::unsigned_abs),
             written_by_kafka,
         };

@@ -64,6 +64,14 @@ pub enum NodeError {
     Close(tokio::task::JoinError),
     #[error("cannot create topic `{name}`: {reason}")]
     Topic { name: String, reason: String },
+    #[error(transparent)]
+    Config(#[from] crate::config::ConfigError),
+    #[error("{node_count} nodes need a memory ceiling of at least {required_mib} MiB")]
+    MemoryCeiling { node_count: u64, required_mib: u64 },
+    #[error("cannot start the runtime: {0}")]
+    Runtime(io::Error),
+    #[error("the node has panicked, see the log")]
+    Panic,
 }
 
 impl NodeError {
@@ -114,6 +122,12 @@ impl NodeError {
             ),
             Self::NoMetadata { .. } | Self::ForeignMetadata { .. } => {
                 failure.hint("mount its disk, or correct `metadata.log.dir` or `log.dirs`")
+            }
+            Self::MemoryCeiling { .. } => {
+                failure.hint("raise `ottla.memory.max.bytes` or the container's limit")
+            }
+            Self::Runtime(source) if source.kind() == io::ErrorKind::WouldBlock => {
+                failure.hint("raise the limit on processes (`ulimit -u`, `pids.max`) or on memory")
             }
             _ => failure,
         }

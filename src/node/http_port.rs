@@ -28,6 +28,7 @@ impl HttpPort {
         reservation.map(Some)
     }
 
+    /// Serves the health and the metrics of one node.
     pub fn open(
         self,
         config: &BrokerConfig,
@@ -35,16 +36,26 @@ impl HttpPort {
         metrics: &Arc<Metrics>,
         draining: &Arc<AtomicBool>,
     ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
-        // Two nodes that start together can both bind a port, but only one can listen on it.
-        let (listener, address) = self
-            .listen()
-            .or_else(|error| Self::fall_back_to_free_port(error, config, env)?.listen())?;
-        let draining = draining.clone();
+        let (metrics, draining) = (metrics.clone(), draining.clone());
         let probe = Arc::new(move || match draining.load(Ordering::Relaxed) {
             false => http::Health { is_ready: true, phase: "running" },
             true => http::Health { is_ready: false, phase: "draining" },
         });
-        Ok((http::serve(listener, env, metrics.clone(), probe), address))
+        let metrics = Arc::new(move || metrics.render());
+        self.serve(config, env, http::HttpRoutes { metrics, probe, nodes: None })
+    }
+
+    pub fn serve(
+        self,
+        config: &BrokerConfig,
+        env: &Env,
+        routes: http::HttpRoutes,
+    ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
+        // Two nodes that start together can both bind a port, but only one can listen on it.
+        let (listener, address) = self
+            .listen()
+            .or_else(|error| Self::fall_back_to_free_port(error, config, env)?.listen())?;
+        Ok((http::serve(listener, env, routes), address))
     }
 
     fn bind(port: u16, config: &BrokerConfig, env: &Env) -> Result<Self, NodeError> {

@@ -1,6 +1,7 @@
 //! Derives limits from the memory ceiling (D12). Long-lived state may use half of the ceiling. The
 //! other half is for requests, responses and the cleaner, whose limits shrink to fit.
 
+use super::NodeError;
 use crate::broker::{FetchMemoryLimit, PartitionMemoryLimit};
 use crate::config::{BrokerConfig, CleanerKeys, MEMORY_BYTES_MIN};
 use crate::env::{Env, Files, Headroom, container, heap};
@@ -24,20 +25,38 @@ const BYTES_PER_CONNECTION: u64 = 128 << 10;
 /// A socket's send buffer grows to a quarter of this.
 const BYTES_PER_SENDFILE_CONNECTION: u64 = 16 << 20;
 
-/// The memory ceiling, if there is one, and the limits that follow from it.
+/// A node's part of the memory ceiling, if there is one, and the limits that follow from it.
 #[derive(Debug, Clone, Copy)]
 pub struct MemoryBudget {
     pub ceiling_bytes: Option<u64>,
+    /// How many nodes have such a part.
+    node_count: u64,
 }
 
 impl MemoryBudget {
     /// Takes the lower of `ottla.memory.max.bytes` and the limit of the container or service.
     pub fn from_config(config: &BrokerConfig, files: &Files) -> Self {
+        let node_count = config.process_node_count() as u64;
         let Ok(setting) = config.ottla.memory_max_bytes.map(u64::try_from).transpose() else {
-            return Self { ceiling_bytes: None };
+            return Self { ceiling_bytes: None, node_count };
         };
         let lowest = setting.into_iter().chain(container::memory_limit(files)).min();
-        Self { ceiling_bytes: lowest.map(|bytes| bytes.max(MEMORY_BYTES_MIN as u64)) }
+        let ceiling_bytes = lowest.map(|bytes| bytes.max(MEMORY_BYTES_MIN as u64) / node_count);
+        Self { ceiling_bytes, node_count }
+    }
+
+    /// The ceiling of all nodes in the process together.
+    pub fn process_ceiling_bytes(self) -> Option<u64> {
+        self.ceiling_bytes.map(|bytes| bytes * self.node_count)
+    }
+
+    /// Fails if a node's part does not even allow it one thread.
+    pub(super) fn check_share(self) -> Result<(), NodeError> {
+        if self.ceiling_bytes.is_some_and(|bytes| bytes < BYTES_PER_THREAD) {
+            let required_mib = (self.node_count * BYTES_PER_THREAD) >> 20;
+            return Err(NodeError::MemoryCeiling { node_count: self.node_count, required_mib });
+        }
+        Ok(())
     }
 
     /// The ceiling divided by `divisor`, capped at `max`.
@@ -47,7 +66,8 @@ impl MemoryBudget {
 
     /// How many threads may serve clients, if that is fewer than `cores`.
     pub fn thread_limit(self, cores: usize) -> Option<usize> {
-        Some(self.share(BYTES_PER_THREAD, cores as u64) as usize).filter(|threads| *threads < cores)
+        let threads = self.share(BYTES_PER_THREAD, cores as u64).max(1);
+        Some(threads as usize).filter(|threads| *threads < cores)
     }
 
     /// The size of the largest request.
@@ -134,7 +154,8 @@ impl MemoryBudget {
 
     pub(super) fn headroom(self, env: &Env, frames: &MemoryPool) -> Headroom {
         let frames = frames.clone();
-        self.ceiling_bytes.map_or_else(Headroom::default, |ceiling| {
+        // The meter sees the state of all nodes in the process.
+        self.process_ceiling_bytes().map_or_else(Headroom::default, |ceiling| {
             Headroom::new(env.clone(), ceiling / 2, move || frames.used_bytes())
         })
     }
@@ -157,9 +178,25 @@ mod tests {
 
     #[test]
     fn a_low_ceiling_on_a_large_machine_has_fewer_threads_than_cores() {
-        let limit = |ceiling_bytes, cores| MemoryBudget { ceiling_bytes }.thread_limit(cores);
+        let limit = |ceiling_bytes, cores| {
+            MemoryBudget { ceiling_bytes, node_count: 1 }.thread_limit(cores)
+        };
         assert_eq!(limit(Some(64 << 20), 32), Some(4));
         assert_eq!((limit(Some(64 << 20), 4), limit(None, 32)), (None, None));
+    }
+
+    #[test]
+    fn the_nodes_of_a_local_cluster_divide_the_ceiling() {
+        let budget = |brokers: &str| {
+            let variables = [("OTTLA_MEMORY_MAX_BYTES", "60000000"), ("OTTLA_BROKERS", brokers)];
+            let variables = variables.map(|(name, value)| (name.into(), value.into())).into();
+            let (config, _) =
+                load(&StartupSources { variables, ..StartupSources::default() }).unwrap();
+            MemoryBudget::from_config(&config, &Files::with_contents(&[]))
+        };
+        assert_eq!(budget("3").ceiling_bytes, Some(20_000_000));
+        assert_eq!(budget("3").process_ceiling_bytes(), Some(60_000_000));
+        assert!(budget("3").check_share().is_ok() && budget("4").check_share().is_err());
     }
 
     #[test]

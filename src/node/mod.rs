@@ -18,7 +18,8 @@
 //!
 //! `settings.rs`, `memory.rs` and `descriptors.rs` derive each module's limits, `reconfigure.rs`
 //! applies dynamic settings, and `gauges/` reads node-wide metrics. `sim/` runs a whole node on the
-//! simulated `env`.
+//! simulated `env`. `control_thread.rs` gives a node threads of its own, and `local_cluster/` runs
+//! several such nodes in one process.
 
 #[cfg(test)]
 mod api_tests;
@@ -26,6 +27,7 @@ mod api_tests;
 mod authorization_tests;
 mod broker_server;
 mod context;
+mod control_thread;
 mod controller_link;
 mod controller_server;
 mod coordinators;
@@ -39,6 +41,7 @@ mod import;
 mod lifecycle;
 mod listener_group;
 mod listeners;
+mod local_cluster;
 mod membership;
 mod memory;
 #[cfg(test)]
@@ -80,10 +83,12 @@ use context::NodeContext;
 use http_port::HttpPort;
 use startup::{Servers, Startup};
 
+pub use control_thread::{ControlThread, StopMode, StopSignal};
 pub use error::NodeError;
 pub use lifecycle::{ExitReason, Lifecycle};
+pub use local_cluster::{LocalCluster, LocalNodes, NodeActionError};
 pub use memory::MemoryBudget;
-pub use runtimes::Runtimes;
+pub use runtimes::{RuntimeSettings, Runtimes};
 
 /// How long connections may take to finish their requests at shutdown.
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);

@@ -4,13 +4,38 @@ use std::time::Duration;
 use std::{io, thread};
 
 use tokio::runtime::{Builder, Runtime};
+use tracing::Span;
 
 use super::MemoryBudget;
 use crate::config::BrokerConfig;
-use crate::env::{Env, Net, Tasks};
+use crate::env::{Env, Files, Net, Tasks};
 
 /// The control thread gets as large a stack as a process's main thread.
 const CONTROL_STACK_BYTES: usize = 8 << 20;
+
+/// The sizes that a node's settings give to its [`Runtimes`].
+#[derive(Clone, Copy)]
+pub struct RuntimeSettings {
+    /// `None` is a thread per core.
+    data_threads: Option<usize>,
+    backlog: u32,
+}
+
+impl RuntimeSettings {
+    pub fn from_config(config: &BrokerConfig) -> Self {
+        let budget = MemoryBudget::from_config(config, &Files::Real);
+        let node_count = config.process_node_count();
+        let mut data_threads = None;
+        if budget.ceiling_bytes.is_some() || node_count > 1 {
+            let cores = thread::available_parallelism().map_or(1, usize::from);
+            // The nodes of a local cluster divide the cores, but a second thread keeps one of them
+            // serving while the first waits for the disk.
+            let share = (node_count > 1).then(|| cores.div_ceil(node_count).max(cores.min(2)));
+            data_threads = budget.thread_limit(share.unwrap_or(cores)).or(share);
+        }
+        Self { data_threads, backlog: config.network.socket_listen_backlog_size.max(1) as u32 }
+    }
+}
 
 /// Two runtimes, so that a slow disk can delay clients but never the quorum.
 pub struct Runtimes {
@@ -24,18 +49,19 @@ pub struct Runtimes {
 }
 
 impl Runtimes {
-    pub fn new(config: &BrokerConfig, budget: MemoryBudget) -> io::Result<Self> {
+    /// The threads of the data runtime log inside the caller's span.
+    pub fn new(settings: RuntimeSettings) -> io::Result<Self> {
+        let RuntimeSettings { data_threads, backlog } = settings;
         let mut builder = Builder::new_multi_thread();
-        if budget.ceiling_bytes.is_some() {
-            let cores = thread::available_parallelism().map_or(1, usize::from);
-            if let Some(threads) = budget.thread_limit(cores) {
-                builder.worker_threads(threads);
-            }
+        if let Some(threads) = data_threads {
+            builder.worker_threads(threads);
         }
+        let [entering, leaving] = [Span::current(), Span::current()];
+        builder.on_thread_start(move || _ = entering.with_subscriber(|(id, log)| log.enter(id)));
+        builder.on_thread_stop(move || _ = leaving.with_subscriber(|(id, log)| log.exit(id)));
         let data = builder.thread_name("ottla-data").enable_all().build()?;
         let control = Builder::new_current_thread().enable_all().build()?;
         let tasks = Tasks::new(data.handle().clone(), control.handle().clone());
-        let backlog = config.network.socket_listen_backlog_size.max(1) as u32;
         Ok(Self { data, control, env: Env::real(Net::Real { backlog }, tasks) })
     }
 

@@ -65,10 +65,7 @@ pub fn connection_limits(
     };
     let listeners = &config.listeners;
     ConnectionLimits {
-        descriptors: descriptors::connections_max(
-            config.log.directories().len(),
-            listeners.client.len() + listeners.controller.len(),
-        ),
+        descriptors: descriptors::connections_max(config),
         memory: budget.connections_max(),
         broker: limit(
             [network.max_connections, network.max_connection_creation_rate].map(i64::from),

@@ -102,7 +102,7 @@ impl SocketServer {
     /// Only logs a listener that cannot be opened. The setting is already stored, and if the node
     /// stopped, the operator could not reach it to undo the change.
     fn open_added(&self, config: &BrokerConfig) {
-        let listeners_max = descriptors::listeners_max(config.log.directories().len());
+        let listeners_max = descriptors::listeners_max(config);
         for endpoint in &config.listeners.client {
             let open = self.listeners.endpoints();
             if open.iter().any(|open| open.name == endpoint.name) {

@@ -2,7 +2,7 @@
 //!
 //! - `table`: the declaration of every metric.
 //! - `metrics`, `distribution`: storage for counters, gauges and quantiles.
-//! - `page`: the Prometheus text format.
+//! - `page`, `node_pages`: the Prometheus text format, of one node and of a local cluster.
 //! - `logging`, `loggers`: the `tracing` subscriber and its run-time levels.
 //! - `rate_limit`: the limit on repeated warnings.
 //!
@@ -19,6 +19,7 @@ mod distribution;
 pub mod loggers;
 mod logging;
 mod metrics;
+mod node_pages;
 mod page;
 mod rate_limit;
 mod table;
@@ -26,6 +27,7 @@ mod table;
 pub use distribution::Distribution;
 pub use logging::init_logging;
 pub use metrics::TopicCounter;
+pub use node_pages::merge_node_pages;
 pub use page::MetricsPage;
 pub use rate_limit::RateLimit;
 pub use table::{Metrics, ScrapedMetric};

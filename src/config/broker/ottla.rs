@@ -6,12 +6,20 @@ config_keys! {
     /// Settings that have no equivalent in Kafka.
     OttlaKeys;
 
+    /// Number of nodes of a local cluster in this process. If it is not set, the process is one
+    /// node.
+    brokers: Option<i32> = null, Between(1, 32);
+        key "ottla.brokers", dynamic ReadOnly;
     /// Host of the HTTP listener for `/health` and `/metrics`.
     http_host: String = "localhost", NotEmpty;
         key "ottla.http.host", dynamic ReadOnly;
     /// Port of the HTTP listener. 0 picks a free port, and -1 disables HTTP.
     http_port: i32 = "9664", Between(-1, 65_535);
         key "ottla.http.port", dynamic ReadOnly;
+    /// Whether a local cluster's nodes may be stopped and started over HTTP from other addresses
+    /// than loopback.
+    http_remote_control: bool = "false", Any;
+        key "ottla.http.remote.control", dynamic ReadOnly;
     /// Cluster id, 22 characters of base64url. By default a random id is generated at first
     /// startup.
     cluster_id: Option<String> = null, NotEmpty;

@@ -2,6 +2,7 @@
 //! Apache Kafka 4.4.
 
 mod container_image;
+mod local_cluster;
 mod roles;
 mod sources;
 mod startup;

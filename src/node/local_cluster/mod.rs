@@ -1,0 +1,94 @@
+//! A local cluster (`--brokers N`): several nodes in one process, for development and tests.
+//!
+//! The nodes are ordinary ones that talk over loopback TCP. Each has its own threads, so that it
+//! can be stopped, killed and started again while the others run. They share the process's memory
+//! ceiling, its descriptors and its fate: a node that must abort ends them all.
+//!
+//! This file starts and stops the whole cluster. `ports` holds each node's ports, `nodes` starts
+//! and stops single nodes, and `routes` connects them to the HTTP server.
+
+mod nodes;
+mod ports;
+mod routes;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::http_port::HttpPort;
+use super::{HTTP_GRACE, MemoryBudget, NodeError};
+use crate::cli::NodeOptions;
+use crate::env::Env;
+use crate::http::HttpServer;
+
+pub use nodes::{LocalNodes, NodeActionError};
+use ports::ReservedPorts;
+
+/// A running local cluster. Dropping it stops the nodes, and blocks until they have ended.
+pub struct LocalCluster {
+    nodes: Arc<LocalNodes>,
+    ports: ReservedPorts,
+    http: Option<HttpServer>,
+    http_address: Option<SocketAddr>,
+    data_dir: String,
+}
+
+impl LocalCluster {
+    /// Starts all nodes, and returns when each of them knows all brokers and the initial topics.
+    /// Dropping the future abandons the startup.
+    pub async fn start(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
+        let NodeOptions { config, topics, is_embedded, .. } = options;
+        MemoryBudget::from_config(&config, &env.files).check_share()?;
+        let ports = ReservedPorts::reserve(&config, &env)?;
+        let http_port = HttpPort::reserve(&config, &env)?;
+        let nodes = LocalNodes::new(config.local_nodes(&ports.numbers)?, is_embedded);
+        let data_dir = config.log.directories()[0].clone();
+        let mut cluster = Self { nodes, ports, http: None, http_address: None, data_dir };
+        cluster.nodes.start_all(topics).await?;
+        let open = |port: HttpPort| port.serve(&config, &env, routes::new(&cluster.nodes, &config));
+        (cluster.http, cluster.http_address) = http_port.map(open).transpose()?.unzip();
+        Ok(cluster)
+    }
+
+    pub fn nodes(&self) -> &Arc<LocalNodes> {
+        &self.nodes
+    }
+
+    /// Where each node's client listener is bound, in the order of their ids.
+    pub fn addresses(&self) -> &[SocketAddr] {
+        &self.ports.client_addresses
+    }
+
+    /// The `ottla ready {…}` line, with the fields of a single node's and `nodes`.
+    pub fn ready_line(&self) -> String {
+        let ready = serde_json::json!({
+            "bootstrap": self.nodes.bootstrap_servers(),
+            "http": self.http_address,
+            "cluster_id": self.nodes.cluster_id(),
+            "node_id": 1,
+            "data_dir": self.data_dir,
+            "nodes": self.nodes.describe(),
+        });
+        format!("ottla ready {ready}")
+    }
+
+    /// Shuts all nodes down together.
+    ///
+    /// # Errors
+    /// A node could not make something durable. It recovers as after a crash.
+    pub async fn shut_down(mut self) -> Result<(), NodeError> {
+        self.nodes.close();
+        self.nodes.wait_until_stopped().await;
+        if let Some(http) = self.http.take() {
+            http.close(HTTP_GRACE).await;
+        }
+        self.nodes.join()
+    }
+}
+
+impl Drop for LocalCluster {
+    fn drop(&mut self) {
+        self.nodes.close();
+        // The node's own thread has logged the error.
+        let _ = self.nodes.join();
+    }
+}

@@ -1,0 +1,62 @@
+//! What the HTTP server shows of a local cluster, and what it may do to its nodes.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::nodes::{LocalNodes, NodeActionError, NodeState};
+use crate::config::BrokerConfig;
+use crate::http::{
+    ActionFuture, ActionOutcome, Health, HttpRoutes, NodeAction, NodeControl, NodeRoutes,
+};
+use crate::node::StopMode;
+use crate::telemetry::merge_node_pages;
+
+pub fn new(nodes: &Arc<LocalNodes>, config: &BrokerConfig) -> HttpRoutes {
+    let (measured, probed) = (nodes.clone(), nodes.clone());
+    let render = move || merge_node_pages(measured.metrics().map(|(id, it)| (id, it.render())));
+    HttpRoutes {
+        metrics: Arc::new(render),
+        probe: Arc::new(move || health(&probed)),
+        nodes: Some(NodeRoutes {
+            control: nodes.clone(),
+            allows_remote_peers: config.ottla.http_remote_control,
+        }),
+    }
+}
+
+/// One running node suffices, so that a test that stops another does not get its container replaced.
+fn health(nodes: &LocalNodes) -> Health {
+    let is_running = nodes.describe().iter().any(|node| node.state == NodeState::Running);
+    match (nodes.is_closed(), is_running) {
+        (true, _) => Health { is_ready: false, phase: "draining" },
+        (false, true) => Health { is_ready: true, phase: "running" },
+        (false, false) => Health { is_ready: false, phase: "stopped" },
+    }
+}
+
+impl NodeControl for LocalNodes {
+    fn list(&self) -> Value {
+        serde_json::json!(self.describe())
+    }
+
+    fn apply(self: Arc<Self>, id: i32, action: NodeAction) -> ActionFuture {
+        Box::pin(async move {
+            let result = match action {
+                NodeAction::Start => self.start(id).await,
+                NodeAction::Stop => self.stop(id, StopMode::Controlled).await,
+                NodeAction::Kill => self.stop(id, StopMode::Kill).await,
+            };
+            let node = self.describe().into_iter().find(|node| node.node_id == id);
+            let is_starting = node.as_ref().is_some_and(|node| node.state == NodeState::Starting);
+            match result {
+                Ok(()) if is_starting => ActionOutcome::Pending(serde_json::json!(node)),
+                Ok(()) => ActionOutcome::Done(serde_json::json!(node)),
+                Err(error @ NodeActionError::UnknownNode(_)) => {
+                    ActionOutcome::UnknownNode(error.to_string())
+                }
+                Err(error) => ActionOutcome::Failure(error.to_string()),
+            }
+        })
+    }
+}
