@@ -176,6 +176,21 @@ fn a_refused_start_changes_nothing() {
 }
 
 #[test]
+fn the_directory_of_a_later_release_is_refused_with_the_reason_and_not_touched() {
+    // An intact frame of an unknown kind. Releases without clusters refuse a voter's log this way.
+    let frame = [&1u32.to_le_bytes()[..], &crc32c::crc32c(&[255]).to_le_bytes(), &[255]].concat();
+    let log = Path::new(OWN_METADATA).join("quorum.log");
+    for is_killed in [false, true] {
+        let mut host = TestHost::with_records(is_killed);
+        host.files.write(&log, &[host.files.read(&log).unwrap(), frame.clone()].concat()).unwrap();
+        let before = host.file_tree();
+        let message = host.startup_error(&[("log.dirs", "/a,/b,/new")]);
+        assert!(message.contains("written by a later version of Ottla"), "{message}");
+        assert!(host.file_tree() == before);
+    }
+}
+
+#[test]
 fn a_directory_that_is_in_use_is_refused_and_not_touched() {
     for lock_file in ["/a/.lock", "/b/.lock", "/a/__ottla_metadata/.lock"] {
         let mut host = TestHost::with_records(false);
