@@ -84,7 +84,14 @@ impl Admin {
             }
         };
         let node = cluster.nodes.into_iter().find(|node| node.id == id);
-        node.ok_or_else(|| AttemptError::Network(format!("The cluster has no live node {id}")))
+        node.ok_or_else(|| {
+            // The node that answered may be cut off from the others, so ask another one next.
+            self.bootstrap.rotate_left(1);
+            AttemptError::Network(match id {
+                -1 => "The cluster has no active controller".to_owned(),
+                _ => format!("The cluster has no live node {id}"),
+            })
+        })
     }
 
     fn find_coordinator(&mut self, key_type: i8, key: &str) -> Result<Node, AttemptError> {

@@ -5,10 +5,11 @@ use std::net::TcpListener;
 
 use bytes::Bytes;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{
-    ApiKey, DescribeAclsRequest, FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse,
-    MetadataResponse, ResponseHeader, ResponseKind,
+    ApiKey, DescribeAclsRequest, DescribeClusterResponse, FindCoordinatorResponse,
+    HeartbeatRequest, HeartbeatResponse, MetadataResponse, ResponseHeader, ResponseKind,
 };
 use kafka_protocol::protocol::{Encodable, decode_request_header_from_buffer};
 
@@ -63,7 +64,8 @@ fn frame(mut request: Bytes, body: &ResponseKind) -> Vec<u8> {
 }
 
 fn versions() -> ScriptStep {
-    let keys = [ApiKey::Metadata, ApiKey::FindCoordinator, ApiKey::Heartbeat];
+    let keys =
+        [ApiKey::Metadata, ApiKey::FindCoordinator, ApiKey::Heartbeat, ApiKey::DescribeCluster];
     let apis = keys.map(|key| ApiVersion::default().with_api_key(key as i16).with_max_version(4));
     response(ApiVersionsResponse::default().with_api_keys(apis.into()))
 }
@@ -150,6 +152,22 @@ fn a_request_follows_a_coordinator_that_moves() {
     let result = admin.call_with_retries(target, &request, |it| [it.error_code]);
     assert_eq!(result.unwrap().error_code, ErrorCode::UnknownMemberId as i16);
     assert_eq!(admin.node(target).unwrap().port, new, "it is remembered");
+}
+
+#[test]
+fn a_controller_that_knows_no_leader_is_passed_over() {
+    let controller = |leader: i32| {
+        broker(|port| {
+            let node = DescribeClusterBroker::default().with_host(str_bytes(HOST)).with_port(port);
+            let cluster = DescribeClusterResponse::default().with_brokers(vec![node]);
+            vec![versions(), response(cluster.with_controller_id(leader.into()))]
+        })
+    };
+    let (cut_off, leader) = (controller(-1), controller(0));
+    let list = format!("{HOST}:{cut_off},{HOST}:{leader}");
+    let mut admin = Admin::new(Bootstrap::Controllers(&list), ClientProperties::default()).unwrap();
+    assert_eq!(admin.node(RequestTarget::Controller).unwrap().port, leader);
+    assert!(admin.outages.is_empty(), "the first one was asked again");
 }
 
 #[test]
