@@ -8,8 +8,10 @@ use crate::controller::{RegisterControllerParams, supports_controller_registrati
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Registers once the metadata version allows it. A node that `is_combined` waits until there is
-/// a second voter, so that a single node's metadata log stays one that earlier releases read.
+/// Registers once the metadata version allows it, and again if an operator unregisters this running
+/// controller, since no feature can change while a voter is unregistered. A node that `is_combined`
+/// waits until there is a second voter, so that a single node's metadata log stays one that earlier
+/// releases read.
 pub async fn register_controller(
     controller: ControllerClient,
     registration: RegisterControllerParams,
@@ -27,7 +29,10 @@ pub async fn register_controller(
     }
     loop {
         match controller.submit(registration.clone(), clock.deadline_in(ATTEMPT_TIMEOUT)).await {
-            Ok(()) => return,
+            Ok(()) => {
+                let is_unregistered = || controller.image().controller(registration.id).is_none();
+                while applied.changed().await.is_ok() && !is_unregistered() {}
+            }
             Err(ControllerClientError::Unavailable(_)) => clock.sleep(RETRY_PAUSE).await,
             Err(error) => return tracing::error!(%error, "this controller cannot register"),
         }

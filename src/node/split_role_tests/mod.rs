@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::Node;
 use super::testing::{NOW_MS, node_options};
 use crate::common::BrokerId;
-use crate::controller::{CreateTopicsParams, NewTopic};
+use crate::controller::{CreateTopicsParams, NewTopic, UnregisterControllerParams};
 use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNetwork, Tasks};
 use crate::net::PeerPool;
 use crate::protocol::peer::PeerRequest;
@@ -83,5 +83,16 @@ impl TestCluster {
     /// Makes a node fall silent without closing its connections, or brings it back.
     fn set_unplugged(&self, id: i32, is_unplugged: bool) {
         self.network.set_unplugged(ip(id), is_unplugged);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_controller_that_is_unregistered_registers_again() {
+    let cluster = TestCluster::start().await;
+    let controller = cluster.nodes[&CONTROLLER].controller_apis();
+    for _ in 0..2 {
+        cluster.clock.sleep(Duration::from_secs(2)).await;
+        let removal = UnregisterControllerParams { id: BrokerId(CONTROLLER) };
+        assert_eq!(controller.handle.submit(removal).await.unwrap(), Ok(()));
     }
 }
