@@ -189,6 +189,31 @@ fn a_leaving_broker_waits_neither_for_other_leaving_ones_nor_for_one_without_hea
 }
 
 #[test]
+fn the_steady_reports_of_a_broker_do_not_look_at_the_partitions() {
+    let mut fixture = with_topics(ControllerFixture::new(3));
+    // Whoever looked would find that the fenced broker 1 still leads.
+    fixture.replay(&[crate::controller::brokers::fence_record(fixture.broker(1))]);
+    let heartbeat = fixture.heartbeat(2);
+    let failure = FailDirectoriesParams {
+        broker: heartbeat.id,
+        broker_epoch: heartbeat.broker_epoch,
+        failed_dirs: vec![Uuid::from_u128(1 << 90)],
+    };
+    assert_eq!((fixture.decide(&heartbeat).1, fixture.decide(&failure).1), (vec![], vec![]));
+    fixture.replace_controller();
+    assert_eq!(fixture.fire_timers().len(), 3);
+}
+
+#[test]
+fn a_leaving_broker_that_asks_to_be_fenced_waits_no_longer() {
+    let mut fixture = with_topics(ControllerFixture::new(3));
+    assert!(!fixture.ask_to_shut_down(1));
+    let request =
+        BrokerHeartbeatParams { wants_fence: true, wants_shutdown: true, ..fixture.heartbeat(1) };
+    assert!(fixture.submit(request).unwrap().should_shut_down && fixture.broker(1).is_fenced);
+}
+
+#[test]
 fn a_paused_controller_counts_sessions_anew() {
     // The second pause ends just after the sessions would have, so no expiry is very late.
     for (pause_end, is_heartbeat_first) in [(30, false), (30, true), (10, false)] {
