@@ -189,6 +189,13 @@ async fn load_and_register(
     }
     registration.previous_broker_epoch =
         previous_epoch.filter(|_| replicas.log_dirs.had_clean_shutdown()).unwrap_or(-1);
+    if let Some(own_controller) = link.local.as_ref().filter(|_| registration.is_caught_up) {
+        // No other controller could take over, so a failure is final.
+        let result = own_controller.handle.submit(registration).await?;
+        let epoch = result.map_err(|error| NodeError::Register(error.into()))?.broker_epoch;
+        link.client.wait_for_offset(epoch + 1).await;
+        return Ok((replicas, epoch));
+    }
     let patience = settings::millis(context.config.node.initial_broker_registration_timeout_ms);
     let epoch = cluster::register_broker(&link.client, registration, patience).await;
     Ok((replicas, epoch.map_err(NodeError::Register)?))
