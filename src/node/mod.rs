@@ -216,7 +216,9 @@ impl Node {
         self.context.draining.store(true, Ordering::Relaxed);
         let clock = &self.context.env.clock;
         let deadline = clock.deadline_in(grace);
-        if let Some(server) = &self.servers.broker {
+        if let Some(server) = &self.servers.broker
+            && self.context.config.node.controlled_shutdown_enable
+        {
             server.lifecycle.shut_down(clock.deadline_in(grace / 2)).await;
         }
         let remaining = deadline - clock.now();

@@ -58,6 +58,9 @@ config_keys! {
     /// Time between a broker's heartbeats to the active controller.
     broker_heartbeat_interval_ms: i32 = "2000", Any;
         key "broker.heartbeat.interval.ms", dynamic ReadOnly;
+    /// Whether a broker hands its leaderships over before it shuts down.
+    controlled_shutdown_enable: bool = "true", Any;
+        key "controlled.shutdown.enable", dynamic ReadOnly;
     /// How long a starting broker tries to register before it gives up.
     initial_broker_registration_timeout_ms: i32 = "60000", Any;
         key "initial.broker.registration.timeout.ms", dynamic ReadOnly;

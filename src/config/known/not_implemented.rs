@@ -139,7 +139,6 @@ untyped_keys! {
     CLUSTER, NotImplemented;
 
     "auto.leader.rebalance.enable": Boolean = "true", Any, ReadOnly;
-    "controlled.shutdown.enable": Boolean = "true", Any, ReadOnly;
     "controller.quorum.election.backoff.max.ms": Int = "1000", AtLeast(0), ReadOnly;
     "controller.quorum.election.timeout.ms": Int = "1000", AtLeast(0), ReadOnly;
     "controller.quorum.fetch.max.bytes": Int = "1048576", AtLeast(1), ReadOnly;
