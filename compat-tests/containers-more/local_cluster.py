@@ -16,7 +16,8 @@ def check_local_cluster() -> None:
     equal(sorted(it["name"] for it in metadata()["brokers"]), [f"localhost:{9092 + n}" for n in range(3)])
     equal(leaders("orders"), {1, 2, 3})
     exchange()
-    post = "curl -s -o /dev/null -w %{http_code} -X POST http://127.0.0.1:9664/nodes/1/stop"
+    url = "http://127.0.0.1:9664/nodes/1/stop"
+    post = f"curl -s --noproxy '*' -o /dev/null -w %{{http_code}} -X POST {url}"
     equal(subprocess.getoutput(post), "403")
     equal(kafka.shell(post), "200")
     podman("exec", kafka.name, "ottla", "healthcheck")
