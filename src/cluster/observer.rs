@@ -158,7 +158,8 @@ impl MetadataObserver {
                 backoff = Backoff::new();
                 warn_at = self.env.clock.deadline_in(WARNING_INTERVAL);
             };
-            if self.set_leader(None) {
+            let epoch = self.leader.borrow().epoch;
+            if self.set_leader(QuorumLeader { epoch, ..QuorumLeader::default() }) {
                 // It led until now, so the others are asked first.
                 candidates = self.known_controllers();
                 candidates.retain(|other| *other != address);
@@ -199,12 +200,10 @@ impl MetadataObserver {
     }
 
     /// Returns whether that is a change.
-    fn set_leader(&self, address: Option<&str>) -> bool {
-        self.leader.send_if_modified(|leader| {
-            let is_change = leader.address.as_deref() != address;
-            if is_change {
-                leader.address = address.map(str::to_owned);
-            }
+    fn set_leader(&self, leader: QuorumLeader) -> bool {
+        self.leader.send_if_modified(|known| {
+            let is_change = *known != leader;
+            *known = leader;
             is_change
         })
     }
@@ -223,7 +222,12 @@ impl MetadataObserver {
         let response =
             self.pool.call(address, &request, FETCH_VERSION, self.deadline(wait)).await?;
         let partition = metadata_partition(response)?;
-        self.set_leader(Some(address));
+        self.set_leader(QuorumLeader {
+            epoch: partition.current_leader.leader_epoch,
+            node_id: Some(partition.current_leader.leader_id).filter(|id| *id >= 0),
+            address: Some(address.to_owned()),
+            ..QuorumLeader::default()
+        });
 
         if partition.snapshot_id.end_offset > offset {
             let end_offset = partition.snapshot_id.end_offset;

@@ -32,17 +32,20 @@ fn ip(id: i32) -> IpAddr {
     [10, 0, 0, id as u8].into()
 }
 
+fn host_env(network: &SimNetwork, clock: &Clock, id: i32) -> Env {
+    Env {
+        clock: clock.clone(),
+        files: Files::Sim(SimFiles::default()),
+        net: Net::Sim(network.host(ip(id))),
+        tasks: Tasks::simulated(Random::seeded(id as u64)),
+        random: Random::seeded(id as u64),
+    }
+}
+
 impl TestCluster {
     async fn start() -> Self {
         let network = SimNetwork::new(Random::seeded(1), Duration::ZERO);
         let clock = Clock::simulated(NOW_MS);
-        let env = |id: i32| Env {
-            clock: clock.clone(),
-            files: Files::Sim(SimFiles::default()),
-            net: Net::Sim(network.host(ip(id))),
-            tasks: Tasks::simulated(Random::seeded(id as u64)),
-            random: Random::seeded(id as u64),
-        };
         let mut nodes = BTreeMap::new();
         for id in 1..=4 {
             let (role, listener) = match id {
@@ -59,9 +62,9 @@ impl TestCluster {
             ];
             let mut options = node_options(&settings, "unused");
             options.topics.clear();
-            nodes.insert(id, Node::start(options, env(id)).await.unwrap());
+            nodes.insert(id, Node::start(options, host_env(&network, &clock, id)).await.unwrap());
         }
-        let client = PeerPool::new(&env(CLIENT), "test", 4);
+        let client = PeerPool::new(&host_env(&network, &clock, CLIENT), "test", 4);
         Self { network, clock, nodes, client }
     }
 
@@ -89,10 +92,23 @@ impl TestCluster {
 #[tokio::test(start_paused = true)]
 async fn a_running_controller_that_is_unregistered_registers_again() {
     let cluster = TestCluster::start().await;
+    // The active controller cannot be unregistered, so this takes a second one.
+    let settings = [
+        ("node.id", "5"),
+        ("process.roles", "controller"),
+        ("listeners", "CONTROLLER://10.0.0.5:9093"),
+        ("controller.listener.names", "CONTROLLER"),
+        ("controller.quorum.bootstrap.servers", "10.0.0.1:9093"),
+        ("log.dirs", "/data"),
+    ];
+    let mut options = node_options(&settings, "unused");
+    options.topics.clear();
+    let _standby =
+        Node::start(options, host_env(&cluster.network, &cluster.clock, 5)).await.unwrap();
     let controller = cluster.nodes[&CONTROLLER].controller_apis();
     for _ in 0..2 {
         cluster.clock.sleep(Duration::from_secs(2)).await;
-        let removal = UnregisterControllerParams { id: BrokerId(CONTROLLER) };
+        let removal = UnregisterControllerParams { id: BrokerId(5) };
         assert_eq!(controller.handle.submit(removal).await.unwrap(), Ok(()));
     }
 }
