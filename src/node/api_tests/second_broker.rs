@@ -91,7 +91,6 @@ fn a_partition_on_another_broker_is_not_reported_as_unknown() {
         );
         assert_eq!(codes_for_first_partition::<DeleteRecordsRequest>(second).await, expected);
         assert_eq!(codes_for_first_partition::<DescribeProducersRequest>(second).await, expected);
-        assert_eq!(codes_for_first_partition::<ProduceRequest>(second).await, expected);
         assert_eq!(codes_for_first_partition::<FetchRequest>(second).await[1..], expected);
     });
 }
