@@ -22,6 +22,14 @@ pub enum QuorumError {
     /// An I/O operation failed. If it was a write, the change may or may not be on disk.
     #[error("`{}`: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
+    /// This node is the only voter of its cluster, and a configured voter has another cluster.
+    #[error(
+        "`{}` holds a cluster of its own, which the voter at {address} in controller.quorum.voters \
+         cannot join, because {reason}. Two clusters cannot be merged: keep the directories of one \
+         node and start the others with empty ones, or correct controller.quorum.voters",
+        path.display()
+    )]
+    RivalCluster { path: PathBuf, address: String, reason: String },
     /// openraft stopped unexpectedly.
     #[error("Raft failed: {0}")]
     Raft(String),

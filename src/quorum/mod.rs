@@ -27,6 +27,7 @@
 //! - `leader.rs`, `lease.rs`, `promise.rs`: heartbeats and resignation, and the two sides of the
 //!   lease. openraft 0.9 has no pre-vote and no way to step down, so all timers are ours.
 //! - `membership.rs`: learners, voters and their addresses.
+//! - `rivals.rs`: stops a sole voter whose configured voters have a cluster of their own.
 //! - `config.rs`, `describe.rs`: what the node tells the quorum, and what it can ask.
 //! - `message.rs`, `codec.rs`: the messages between members, and their format.
 //! - `wal.rs`, `frame.rs`: loading and recovery of the WAL, and its file format (decision D3).
@@ -45,7 +46,7 @@
 //!   within its cluster. A node with a wiped disk is a new member, and never votes for the old one.
 //! - A leader serves only while a majority has promised to elect nobody else, which is checked
 //!   against the clock each time. Only a sole voter ever resumes a leadership that was interrupted.
-//! - A sole voter without other members has no timers and sends nothing.
+//! - A sole voter that neither has nor awaits other members has no timers and sends nothing.
 //! - A failed write or fsync terminates the process. A full disk or a resource shortage only stalls
 //!   the writer, and makes a leader resign.
 //! - No other module refers to openraft.
@@ -78,6 +79,7 @@ mod observers;
 mod peers;
 mod promise;
 mod responder;
+mod rivals;
 mod state;
 mod state_machine;
 mod storage;

@@ -45,7 +45,8 @@ impl Quorum {
     /// This takes no fsync after a clean shutdown, and two for a new log or after a crash.
     ///
     /// # Errors
-    /// [`QuorumError`] if the log cannot be opened or Raft fails to start. Nothing is left running.
+    /// [`QuorumError`] if the log cannot be opened, Raft fails to start, or a configured voter has
+    /// another cluster. Nothing is left running.
     pub async fn open(
         config: QuorumConfig,
         storage: QuorumStorage,
@@ -66,7 +67,9 @@ impl Quorum {
         let (on_fatal, inbox) = (config.on_fatal.clone(), config.member.inbox.clone());
         let member = start_raft(config, storage, env).await?;
         let quorum = Arc::new(Self { member: member.clone() });
-        let mut monitor = RaftMonitor::new(member.clone(), on_fatal);
+        // The inbox is attached afterwards, so that only the later of two rivals stops.
+        member.check_for_rivals().await?;
+        let mut monitor = RaftMonitor::new(member.clone(), on_fatal.clone());
         monitor.reconcile().await?;
         member.spawn(monitor.run());
         member.spawn(member.gate.clone().run_proposer(member.raft.clone()));
@@ -81,9 +84,9 @@ impl Quorum {
                     return Err(QuorumError::raft("stopped before this node became the leader"));
                 }
             }
-            // If other controllers are configured, this wakes those that wait for a cluster and
-            // reports those that have another.
+            // If other controllers are configured, this wakes those that wait for a cluster.
             member.announce();
+            member.spawn(member.clone().watch_for_rivals(on_fatal));
         }
         Ok(quorum)
     }

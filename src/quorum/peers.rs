@@ -41,8 +41,8 @@ pub(super) enum CallError {
     Unreachable(#[from] io::Error),
     #[error(transparent)]
     Refused(#[from] Refusal),
-    #[error("it is node {node_id} of another cluster, which has the id {cluster_id}")]
-    Foreign { node_id: i32, cluster_id: String },
+    #[error("it is node {node_id} of another cluster, which {difference}")]
+    Foreign { node_id: i32, difference: String, has_log: bool },
     #[error("its release of Ottla reads only versions {} to {} of the messages", .0.min, .0.max)]
     Version(VersionRange),
     #[error("its response makes no sense")]
@@ -230,14 +230,17 @@ impl Peers {
     }
 
     fn report_foreign_node(&self, address: &str, peer: Sender) -> CallError {
-        let cluster_id = peer.cluster_id.unwrap_or_default();
-        let error = CallError::Foreign { node_id: peer.key.node_id, cluster_id };
+        let own_id = self.local().cluster_id.unwrap_or_default();
+        let difference = match peer.cluster_id.filter(|id| *id != own_id) {
+            Some(id) => format!("has the id {id} and not {own_id}"),
+            None => format!("has the same id {own_id} but was founded separately"),
+        };
+        let has_log = peer.origin.is_some();
+        let error = CallError::Foreign { node_id: peer.key.node_id, difference, has_log };
         if !self.with_history(address, |history| std::mem::replace(&mut history.has_warned, true)) {
-            let own_id = self.local().cluster_id.unwrap_or_default();
             tracing::warn!(
-                "the controller at {address} is ignored, because {error}; this node belongs to a \
-                 cluster with the id {own_id}: correct the address, or empty the directories of \
-                 the node that is wrong"
+                "the controller at {address} is ignored, because {error}: correct the address, or \
+                 empty the directories of the node that is wrong"
             );
         }
         error

@@ -204,17 +204,56 @@ fn a_single_node_grows_to_three_and_only_then_marks_its_log() {
     });
 }
 
+/// Adds two nodes that each found a cluster alone, although `voters` names both.
+fn add_rivals(cluster: &mut TestCluster, voters: &VoterSource, second_id: &str) {
+    for (id, cluster_id) in [(1, "first"), (2, second_id)] {
+        let node = cluster.add(id, voters.clone());
+        node.founding = Founding::Alone;
+        *lock(&node.cluster_id) = Some(cluster_id.into());
+    }
+}
+
 #[test]
-fn two_clusters_stay_apart_even_with_the_same_cluster_id() {
+fn the_later_of_two_single_nodes_that_are_configured_as_one_quorum_does_not_start() {
+    for (second_id, reason) in [("first", "founded separately"), ("second", "first and not second")]
+    {
+        on_virtual_time(async {
+            let mut cluster = TestCluster::new(1);
+            add_rivals(&mut cluster, &static_voters(&[1, 2]), second_id);
+            cluster.start(1);
+            cluster.commit().await;
+            cluster.start(2);
+            cluster.sleep(ms(5_000)).await;
+            let failures = lock(&cluster.failures).clone();
+            assert!(failures.len() == 1 && failures[&2].contains(reason), "{failures:?}");
+            assert!(cluster.leader() == Some(1) && cluster.try_quorum(2).is_none());
+        });
+    }
+}
+
+#[test]
+fn two_single_nodes_that_meet_only_after_their_start_do_not_both_go_on() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::new(1);
+        add_rivals(&mut cluster, &static_voters(&[1, 2]), "second");
+        cluster.isolate(1);
+        (1..=2).for_each(|id| cluster.start(id));
+        cluster.sleep(ms(5_000)).await;
+        assert!(lock(&cluster.failures).is_empty());
+        cluster.heal();
+        cluster.sleep(ms(2_000)).await;
+        assert!(!lock(&cluster.failures).is_empty());
+        assert!((1..=2).any(|id| cluster.quorum(id).check_ready().is_err()));
+    });
+}
+
+#[test]
+fn two_clusters_among_the_bootstrap_servers_stay_apart_even_with_the_same_cluster_id() {
     for second_id in ["first", "second"] {
         on_virtual_time(async {
             let mut cluster = TestCluster::new(1);
-            for (id, cluster_id) in [(1, "first"), (2, second_id)] {
-                let node = cluster.add(id, static_voters(&[1, 2]));
-                node.founding = Founding::Alone;
-                *lock(&node.cluster_id) = Some(cluster_id.into());
-                cluster.start(id);
-            }
+            add_rivals(&mut cluster, &bootstrap_servers(&[1, 2], true), second_id);
+            (1..=2).for_each(|id| cluster.start(id));
             cluster.sleep(ms(5_000)).await;
             for id in [1, 2] {
                 let description = cluster.quorum(id).describe();

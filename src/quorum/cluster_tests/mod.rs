@@ -150,12 +150,20 @@ struct TestCluster {
     nodes: BTreeMap<i32, TestNode>,
     /// The values that have been acknowledged, after the bootstrap records.
     values: Vec<String>,
+    /// The fatal errors by node, but for those that a power loss has caused.
+    failures: Arc<Mutex<BTreeMap<i32, String>>>,
 }
 
 impl TestCluster {
     fn new(seed: u64) -> Self {
         let (links, nodes) = (Arc::default(), BTreeMap::new());
-        Self { env: simulated_env(seed), links, nodes, values: Vec::new() }
+        Self {
+            env: simulated_env(seed),
+            links,
+            nodes,
+            values: Vec::new(),
+            failures: Arc::default(),
+        }
     }
 
     /// Starts nodes 1 to 3 with `voters`, and waits until all have one acknowledged value.
@@ -223,7 +231,10 @@ impl TestCluster {
         let quorum = Arc::new(Mutex::new(None));
         let (slot, stored_id, write_mode) =
             (quorum.clone(), node.cluster_id.clone(), node.write_mode);
-        let disk = node.disk.clone();
+        let (disk, failures) = (node.disk.clone(), self.failures.clone());
+        let report = move |error: &QuorumError| {
+            lock(&failures).extend(disk.has_power().then(|| (id, error.to_string())));
+        };
         let startup = self.env.tasks.spawn_control(async move {
             let mut storage = storage;
             let discovery = storage.discover(&member, &env).await.expect("discovered");
@@ -235,12 +246,10 @@ impl TestCluster {
                 discovery,
                 bootstrap_batches: vec![batch(&with_bootstrap(&[]))],
                 write_mode,
-                on_fatal: Arc::new(move |error: &QuorumError| {
-                    assert!(!disk.has_power(), "{error}")
-                }),
+                on_fatal: Arc::new(report.clone()),
             };
-            let quorum = Quorum::open(config, storage, env).await.expect("opened");
-            *lock(&slot) = Some(quorum);
+            let opened = Quorum::open(config, storage, env).await;
+            *lock(&slot) = opened.inspect_err(report).ok();
         });
         self.node(id).run = Some(NodeRun { startup, quorum, sink, is_running });
     }
@@ -316,6 +325,7 @@ impl TestCluster {
         while !condition(self) {
             self.leader();
             assert_eq!(self.env.tasks.panicked_count(), 0);
+            assert_eq!(*lock(&self.failures), BTreeMap::new());
             let elapsed = self.now() - start;
             assert!(elapsed < Duration::from_secs(60), "waited in vain until {what}");
             self.sleep((elapsed / 100).max(ms(1))).await;

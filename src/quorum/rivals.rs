@@ -1,0 +1,57 @@
+//! A sole voter's check that the other configured voters have no cluster of their own.
+//!
+//! Directories that have each run as a single node hold a cluster each. When they are configured as
+//! voters of one, each would go on leading alone and accept changes, so the mistake stops the node.
+//! A cluster of several voters is not stopped by a stray one, which finds it and stops itself.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::config::FatalErrorHandler;
+use super::error::QuorumError;
+use super::member::Member;
+use super::message::Request;
+use super::peers::{CallError, CallOutcome, CallTarget, RetryBackoff};
+use super::types::has_sole_voter;
+
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+impl Member {
+    /// The other voters of `controller.quorum.voters`, for as long as this member votes alone.
+    fn awaited_voters(&self) -> Vec<CallTarget> {
+        if !has_sole_voter(self.membership().membership(), self.key) {
+            return Vec::new();
+        }
+        let contacts = self.peers.voters.contacts().iter();
+        let others =
+            contacts.filter(|other| other.node_id.is_some_and(|id| id != self.key.node_id));
+        others.map(|other| CallTarget::anybody_at(&other.address)).collect()
+    }
+
+    /// Asks the awaited voters once.
+    ///
+    /// # Errors
+    /// [`QuorumError::RivalCluster`] if one of them runs with the log of another cluster.
+    pub async fn check_for_rivals(&self) -> Result<(), QuorumError> {
+        let mut outcomes = self.peers.call_all(self.awaited_voters(), &Request::Hello);
+        while let Some(CallOutcome { target, result }) = outcomes.recv().await {
+            if let Err(error @ CallError::Foreign { has_log: true, .. }) = result {
+                let (path, reason) = (self.dir.clone(), error.to_string());
+                return Err(QuorumError::RivalCluster { path, address: target.address, reason });
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats the check until there are other voters, since a rival may start later.
+    pub async fn watch_for_rivals(self: Arc<Self>, on_fatal: FatalErrorHandler) {
+        let mut backoff = RetryBackoff::default();
+        while !self.awaited_voters().is_empty() {
+            if let Err(error) = self.check_for_rivals().await {
+                self.stop();
+                return on_fatal(&error);
+            }
+            self.env.clock.sleep(backoff.next_delay(CHECK_INTERVAL_MAX)).await;
+        }
+    }
+}
