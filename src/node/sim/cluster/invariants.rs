@@ -176,6 +176,11 @@ impl ClusterObserver {
         self.history.images.values().next_back().cloned().unwrap_or_default()
     }
 
+    /// The image of the first side of `node` that has started.
+    pub fn image(&self, node: NodeId) -> Arc<Image> {
+        self.processes[&node].images[0].image.clone()
+    }
+
     /// Whether any image since `since` has shown `node` fenced.
     pub fn was_fenced(&self, node: NodeId, since: &Image) -> bool {
         let mut images = self.history.images.range(since.end_offset..);

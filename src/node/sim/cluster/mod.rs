@@ -14,6 +14,8 @@
 //! - `seeds.rs`: the tests of random runs. `scenarios.rs`: the tests of particular faults.
 //! - `log.rs`: the nodes' log, for finding out why a seed fails.
 //!
+//! A seed replays as long as the code is the same. Keep a bug that it finds as a scenario.
+//!
 //! To run one seed with its log:
 //!
 //! ```text

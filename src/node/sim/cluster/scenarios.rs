@@ -10,7 +10,7 @@ use super::client::Destination;
 use super::hosts::{NodeStatus, SimCluster};
 use super::topology::{CONTROLLER_PORT, NodeId, Topology, ip};
 use super::{RECOVERY_TIME, topics};
-use crate::common::BrokerId;
+use crate::common::{BrokerId, TopicId};
 use crate::env::{Files, LinkState, seeds};
 use crate::machine::Journal;
 use crate::metadata::Image;
@@ -116,6 +116,8 @@ fn a_node_with_an_old_image_touches_no_log_until_it_has_caught_up() {
         cluster.start(2).await;
         cluster.clock.sleep(15 * SECOND).await;
         assert_eq!(cluster.status(2), NodeStatus::Starting);
+        let known_id = cluster.observer().image(2).topics().id("t");
+        assert_eq!(known_id, Some(TopicId(old_id)), "the image is too new for this test");
         assert_eq!(cluster.log_files(2), logs);
         cluster.heal_and_verify().await;
     });

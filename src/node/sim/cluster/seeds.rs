@@ -16,9 +16,6 @@ const TIME_BUDGET: Duration = Duration::from_secs(40);
 /// Bounds the memory that killed nodes leak, on a machine that is fast enough to get here.
 const SEED_COUNT_MAX: u64 = 2_000;
 
-/// Seeds outside the regular range that have exposed bugs.
-const REGRESSION_SEEDS: &[u64] = &[];
-
 /// Prints a summary that the test runner does not capture.
 fn summarize(first_seed: u64, results: &[ClusterSimResult]) {
     let total = |count: fn(&ClusterSimResult) -> u64| results.iter().map(count).sum::<u64>();
@@ -43,13 +40,6 @@ fn as_many_seeds_as_time_allows_keep_the_invariants() {
     results.extend(more.take_while(|_| has_time()));
     summarize(0, &results);
     assert!(results.iter().any(|it| it.acknowledged_batches > 0 && it.committed_txns > 0));
-}
-
-#[test]
-fn regression_seeds_keep_the_invariants() {
-    for seed in REGRESSION_SEEDS {
-        seeds::run_each(*seed..seed + 1, run_seed).for_each(drop);
-    }
 }
 
 /// The digests cover every byte between any two hosts with its time, and every disk operation.
