@@ -317,6 +317,27 @@ impl GroupMachine {
         topics.iter().map(fetch).collect()
     }
 
+    /// Hides the offsets that were committed for an earlier topic of the same name, from which a
+    /// consumer would skip records. They are left over if the group had no coordinator when that
+    /// topic was deleted. A listing omits them, and otherwise they count as not committed.
+    pub fn hide_offsets_of_predecessor(
+        &self,
+        group_id: &GroupId,
+        topic: &mut FetchedTopicOffsets,
+        current_id: TopicId,
+        is_listing: bool,
+    ) {
+        topic.partitions.retain_mut(|fetched| {
+            let key = OffsetKey::new(group_id.clone(), topic.name.clone(), fetched.partition);
+            let is_stale = fetched.result.is_ok()
+                && self.committed_offset(&key).is_some_and(|it| !it.matches_topic_id(current_id));
+            if is_stale {
+                *fetched = FetchedOffset::new(fetched.partition, None);
+            }
+            !(is_stale && is_listing)
+        });
+    }
+
     fn fetch_all_offsets(
         &self,
         group_id: &GroupId,

@@ -131,7 +131,20 @@ impl GroupCoordinator {
                     params.member_epoch,
                 )?;
             }
-            Ok(machine.fetch_offsets(&params.group_id, requested.as_deref(), params.require_stable))
+            let group_id = &params.group_id;
+            let mut fetched =
+                machine.fetch_offsets(group_id, requested.as_deref(), params.require_stable);
+            for topic in &mut fetched {
+                let current_id = image.topics().id(&topic.name).unwrap_or(TopicId::NONE);
+                machine.hide_offsets_of_predecessor(
+                    group_id,
+                    topic,
+                    current_id,
+                    requested.is_none(),
+                );
+            }
+            fetched.retain(|topic| requested.is_some() || !topic.partitions.is_empty());
+            Ok(fetched)
         });
         let fetched: Result<_, GroupError> =
             fetch.await.map_err(|error| match to_group_error(&error) {

@@ -235,6 +235,39 @@ fn deleting_a_topic_or_a_group_deletes_its_offsets() {
 }
 
 #[test]
+fn offsets_do_not_pass_to_a_topic_that_was_recreated_while_the_coordinator_was_down() {
+    on_virtual_time(async {
+        let mut fixture = CoordinatorFixture::start().await;
+        let group_id = fixture.group_id_for_partition(0);
+        let commit = OffsetCommitParams { group_id: group_id.clone(), ..commit_as("", -1, 5) };
+        assert_eq!(fixture.commit(commit).await, ["t: ok"]);
+        fixture.coordinator.stop();
+        let topic_id = uuid::Uuid::from_u128(2);
+        fixture.publish(&[MetadataRecord::RemoveTopic(records::RemoveTopicRecord { topic_id })]);
+        fixture.add_topic("t", 7, &[1]);
+        fixture.restart();
+        fixture.settle().await;
+        assert_eq!(counts(&fixture.coordinator), (1, 1), "nobody deleted the offset");
+
+        let by_name = OffsetFetchTopic { id: TopicId::NONE, name: "t".into(), partitions: vec![0] };
+        for (topics, expected) in [(Some(vec![by_name]), &[-1][..]), (None, &[])] {
+            let params = OffsetFetchParams {
+                group_id: group_id.clone(),
+                topics,
+                member_id: None,
+                member_epoch: -1,
+                require_stable: true,
+                by_topic_id: false,
+            };
+            let fetched = fixture.coordinator.fetch_offsets(params).await.expect("offsets");
+            let offsets: Vec<_> = fetched.iter().map(|topic| topic.partitions[0].offset).collect();
+            assert_eq!(offsets, expected);
+        }
+        fixture.coordinator.stop();
+    });
+}
+
+#[test]
 fn routing_uses_the_configured_partition_count_without_an_offsets_topic() {
     on_virtual_time(async {
         let mut fixture = CoordinatorFixture::start().await;
