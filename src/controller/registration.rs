@@ -139,9 +139,13 @@ impl RegisterBrokerParams {
             let count = image.brokers().count() + usize::from(previous.is_none());
             check_count("registered brokers", count, BROKERS_MAX)?;
         }
-        // A process locks its log directories, so whoever has one of them now is its successor.
+        // A process locks its log directories, so whoever has one of them now is its successor. But
+        // a directory can be copied, which shows if the original is heard from at another address.
+        let is_heard = soft.sessions.has_heard_from(self.id);
         let is_successor = |previous: &BrokerRegistration| {
-            self.is_caught_up || self.log_dirs.iter().any(|dir| previous.log_dirs.contains(dir))
+            let shares_directory = self.log_dirs.iter().any(|dir| previous.log_dirs.contains(dir));
+            let may_be_copy = is_heard && self.endpoints != previous.endpoints;
+            self.is_caught_up || (shares_directory && !may_be_copy)
         };
         if let Some(previous) = previous
             && previous.incarnation_id != self.incarnation_id

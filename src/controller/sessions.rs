@@ -68,6 +68,11 @@ impl BrokerSessions {
         self.by_broker.remove(&id);
     }
 
+    /// Whether this controller has had a heartbeat of the broker's current registration.
+    pub fn has_heard_from(&self, id: BrokerId) -> bool {
+        self.by_broker.get(&id).is_some_and(|session| session.metadata_offset >= 0)
+    }
+
     pub fn is_valid(&mut self, id: BrokerId, cx: &ControllerContext<'_>) -> bool {
         self.check_clock(cx);
         let session = self.by_broker.get(&id);

@@ -245,6 +245,16 @@ fn the_session_of_a_broker_in_this_process_cannot_expire_before_its_first_heartb
 }
 
 #[test]
+fn a_copy_of_a_live_brokers_directory_does_not_evict_it() {
+    let mut fixture = ControllerFixture::new(2);
+    fixture.keep_alive(&[2]);
+    let mut copy = remote_registration(2, 7);
+    copy.endpoints[0].port += 1;
+    assert_eq!(code_and_message(&fixture.submit(copy)).0, 101);
+    assert!(fixture.submit(remote_registration(2, 8)).is_ok(), "a restart at its own address");
+}
+
+#[test]
 fn an_unregistered_broker_leaves_its_partitions() {
     let mut fixture = with_topics(ControllerFixture::new(3));
     assert_eq!(fixture.submit(UnregisterBrokerParams { id: BrokerId(1) }), Ok(()));
