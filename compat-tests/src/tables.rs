@@ -11,7 +11,7 @@ use std::process::Command;
 
 /// The messages and fields that only Ottla's nodes send to each other.
 const PRIVATE_MESSAGES: &str = "OttlaQuorum";
-const PRIVATE_FIELDS: &[(&str, &str)] = &[("EnvelopeResponse", "metadata_offset")];
+const PRIVATE_TAG: u32 = 20_000;
 
 pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let kafka = Schemas::load(&context.schemas_dir())?;
@@ -32,8 +32,6 @@ fn compare_schema(kafka: &Schemas, ours: &Message) -> Result<(), String> {
     if ![theirs.valid, theirs.declared].contains(&ours.valid) {
         return Err(format!("Kafka's versions are {:?}, ours {:?}", theirs.valid, ours.valid));
     }
-    let mut fields = ours.fields.clone();
-    fields.retain(|field| !PRIVATE_FIELDS.contains(&(&ours.name, &field.name)));
     for version in ours.valid.min..=ours.valid.max {
         let flexible = |message: &Message| message.flexible.contains(version);
         if flexible(theirs) != flexible(ours) {
@@ -42,7 +40,7 @@ fn compare_schema(kafka: &Schemas, ours: &Message) -> Result<(), String> {
         let mut left = Vec::new();
         let mut right = Vec::new();
         describe_fields(&theirs.fields, version, "", &mut left);
-        describe_fields(&fields, version, "", &mut right);
+        describe_fields(&ours.fields, version, "", &mut right);
         let index = left.iter().zip(&right).position(|(l, r)| l != r);
         if let Some(index) =
             index.or((left.len() != right.len()).then_some(left.len().min(right.len())))
@@ -59,7 +57,7 @@ fn compare_schema(kafka: &Schemas, ours: &Message) -> Result<(), String> {
 fn describe_fields(fields: &[Field], version: i16, path: &str, out: &mut Vec<String>) {
     let present = fields.iter().filter(|f| f.versions.contains(version));
     let tag = |f: &Field| f.tagged.filter(|(_, v)| v.contains(version)).map(|(tag, _)| tag);
-    let mut present: Vec<&Field> = present.collect();
+    let mut present: Vec<&Field> = present.filter(|f| tag(f) != Some(PRIVATE_TAG)).collect();
     present.sort_by_key(|f| tag(f).map_or(-1, i64::from));
     for field in present {
         // Kafka writes camelCase, we write snake_case.

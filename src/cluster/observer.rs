@@ -52,7 +52,7 @@ enum ObserverError {
     Code(ErrorCode),
     #[error("its metadata is corrupt: {0}")]
     Corrupt(String),
-    #[error("its metadata log is shorter than what this broker has applied")]
+    #[error("its metadata log is not the one that this broker has applied")]
     LogReplaced,
     #[error("the node is stopping")]
     Stopped,
@@ -106,6 +106,8 @@ pub struct MetadataObserver {
     /// Set when every contact has turned out to belong to another cluster.
     is_foreign: watch::Sender<bool>,
     timeout: Duration,
+    /// The origin of the log that the image comes from.
+    origin: Option<Uuid>,
 }
 
 impl MetadataObserver {
@@ -126,6 +128,7 @@ impl MetadataObserver {
             leader: watch::Sender::default(),
             is_foreign: watch::Sender::new(false),
             timeout: TIMEOUT_MIN,
+            origin: None,
         }
     }
 
@@ -213,7 +216,7 @@ impl MetadataObserver {
     }
 
     /// Fetches once and publishes what has arrived.
-    async fn fetch(&self, address: &str) -> Result<(), ObserverError> {
+    async fn fetch(&mut self, address: &str) -> Result<(), ObserverError> {
         // The first Fetch to a controller only finds out whether it leads.
         let is_known_leader = self.leader.borrow().address.is_some();
         let wait = if is_known_leader { FETCH_WAIT } else { Duration::ZERO };
@@ -221,7 +224,14 @@ impl MetadataObserver {
         let request = self.fetch_request(offset, wait);
         let response =
             self.pool.call(address, &request, FETCH_VERSION, self.deadline(wait)).await?;
+        let origin = response.node_endpoints.first().map(|leader| leader.metadata_origin);
         let partition = metadata_partition(response)?;
+        // To this broker, the snapshot of another log would say that all its topics are deleted.
+        let origin = origin.filter(|origin| !origin.is_nil());
+        let origin = origin.ok_or(ObserverError::NotLeader(None))?;
+        if *self.origin.get_or_insert(origin) != origin {
+            return Err(ObserverError::LogReplaced);
+        }
         self.set_leader(QuorumLeader {
             epoch: partition.current_leader.leader_epoch,
             node_id: Some(partition.current_leader.leader_id).filter(|id| *id >= 0),

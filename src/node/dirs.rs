@@ -413,6 +413,20 @@ impl LockedDirs {
         Ok(metadata.dedicated_parent.insert(home))
     }
 
+    /// Fails if there are logs although the cluster has never heard of this broker. They are then
+    /// those of an earlier cluster with the same id, and serving would hide them.
+    fn check_known_to_cluster(&self, image: &Image) -> Result<(), NodeError> {
+        let id = self.identity.node_id;
+        let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions.values());
+        let is_known = image.broker(id).is_some() || partitions.any(|it| it.replicas.contains(&id));
+        match self.dirs.iter().find(|dir| dir.summary().has_logs && !is_known) {
+            Some(used) => {
+                Err(NodeError::UnknownToCluster { dir: used.path().display().to_string() })
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Opens the directories of a broker among other nodes, given the cluster's current `image`.
     pub fn open_in_cluster(
         mut self,
@@ -420,6 +434,7 @@ impl LockedDirs {
         cluster_id: &str,
         image: &Image,
     ) -> Result<LogDirs, NodeError> {
+        self.check_known_to_cluster(image)?;
         let registered = image.broker(context.id).map_or(&[][..], |broker| &broker.log_dirs);
         let is_registered =
             |dir: &LockedDir| dir.summary().directory_id.is_some_and(|id| registered.contains(&id));

@@ -56,6 +56,8 @@ pub enum NodeError {
     ForeignControllers { cluster_id: String },
     #[error("`{dir}` has a metadata log, but no `meta.properties` with the id of its cluster")]
     NoClusterId { dir: String },
+    #[error("log directory `{dir}` has partitions, but the controllers do not know this broker")]
+    UnknownToCluster { dir: String },
     #[error("opening the logs did not finish: {0}")]
     Open(tokio::task::JoinError),
     #[error("the controller does not answer: {0}")]
@@ -112,6 +114,10 @@ impl NodeError {
             Self::ForeignControllers { .. } => {
                 failure.hint("name this cluster's controllers, or give an empty `--data-dir`")
             }
+            Self::UnknownToCluster { .. } => failure.hint(
+                "if the controllers have lost their metadata, restore it; if these partitions are \
+                 not needed, empty the directory",
+            ),
             Self::NoClusterId { .. } => {
                 failure.hint("restore that file, or set `ottla.cluster.id`")
             }

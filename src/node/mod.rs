@@ -51,6 +51,8 @@ mod metadata_publisher;
 #[cfg(test)]
 mod producer_id_tests;
 mod reconfigure;
+#[cfg(test)]
+mod replaced_cluster_tests;
 mod runtimes;
 mod settings;
 #[cfg(test)]

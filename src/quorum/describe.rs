@@ -56,6 +56,11 @@ impl Quorum {
         self.member.state.high_watermark()
     }
 
+    /// Identifies the founding of this member's log, which a configured cluster id does not.
+    pub fn origin(&self) -> Option<Uuid> {
+        self.member.peers.local().origin
+    }
+
     pub fn describe(&self) -> QuorumDescription {
         let member = &self.member;
         let leader = member.leader.borrow().clone();

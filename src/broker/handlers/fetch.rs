@@ -217,6 +217,7 @@ fn to_response(
         host: node.host,
         port: node.port,
         rack: node.rack,
+        ..NodeEndpoint::default()
     });
     let mut node_endpoints: Vec<NodeEndpoint> = node_endpoints.collect();
     if is_follower(&call.request) {

@@ -75,6 +75,7 @@ impl Handler<ControllerApis> for Api {
             host: wire_str(&endpoint.host),
             port: endpoint.port.into(),
             rack: None,
+            metadata_origin: controller.quorum.origin().unwrap_or_default(),
         });
         let topic = FetchableTopicResponse {
             topic: wire_str(METADATA_TOPIC),

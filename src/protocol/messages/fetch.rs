@@ -94,10 +94,13 @@ messages! {
         first_offset: int64, "4+";
     }
 
+    /// `metadata_origin` is Ottla's own field, set by controllers only. It tells their log from that
+    /// of a cluster that was founded anew under the same cluster id.
     struct NodeEndpoint {
         node_id: int32, "16+";
         host: string, "16+";
         port: int32, "16+";
         rack: string, "16+", null "16+" = None;
+        metadata_origin: uuid, "16+", tag 20000;
     }
 }
