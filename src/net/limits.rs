@@ -15,7 +15,7 @@ use crate::env::Clock;
 const LOCAL_RESERVE: usize = 8;
 /// Extra connections above the limits of memory and descriptors, for the controller listeners, so
 /// that clients cannot lock the other nodes out.
-const CONTROLLER_RESERVE: usize = 16;
+const CONTROLLER_RESERVE: usize = 32;
 
 fn controller_reserve(listener: &ListenerInfo) -> usize {
     if listener.is_controller { CONTROLLER_RESERVE } else { 0 }

@@ -258,6 +258,8 @@ fn abort_if_replaced(context: &NodeContext) -> impl Fn(&MetadataDelta) + Send + 
         if delta.after.broker(id).is_some_and(|broker| broker.incarnation_id != incarnation_id) {
             tracing::error!(node.id = id.0, "another broker has taken this `node.id`, stopping");
             tasks.abort_process();
+        } else if delta.before.broker(id).is_some() && delta.after.broker(id).is_none() {
+            tracing::error!("this broker was unregistered, and serves nothing until it restarts");
         }
     }
 }

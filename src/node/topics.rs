@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::error::NodeError;
+use super::membership;
 use crate::broker::Broker;
 use crate::cli::TopicSpec;
 use crate::config::{BrokerConfig, TopicConfig};
@@ -25,6 +26,9 @@ pub fn check(config: &BrokerConfig, topics: &[TopicSpec], image: &Image) -> Resu
         let requested = topic.replicas.map_or(default, i32::from);
         let placement_check = match requested {
             1 => Ok(()),
+            2.. if !membership::other_controllers(config).is_empty() => {
+                Err(PlacementError::AboveLimit { requested, max: 1 })
+            }
             2.. => Err(PlacementError::TooFewBrokers { requested, brokers: 1 }),
             _ => Err(PlacementError::NotPositive),
         };

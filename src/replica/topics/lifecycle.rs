@@ -18,6 +18,9 @@ use crate::replica::partition::{FlushScope, Partition, PartitionCloseReason, Rep
 use crate::storage::DiskError;
 use crate::telemetry::Metrics;
 
+/// The warning about logs of unknown partitions names this many.
+const STRAYS_NAMED_MAX: usize = 100;
+
 /// Serializes every change to the set of replicas on this broker.
 pub struct ReplicaLifecycle {
     broker_id: BrokerId,
@@ -90,6 +93,7 @@ impl ReplicaLifecycle {
         if is_startup && unclaimed_count > 0 {
             tracing::warn!(
                 strays = unclaimed_count,
+                first = unclaimed.first_partitions(STRAYS_NAMED_MAX),
                 "logs that belong to no known partition are left untouched"
             );
         }
