@@ -209,7 +209,10 @@ fn to_response(
     call: &Call<MetadataRequest>,
     topics: Vec<MetadataResponseTopic>,
 ) -> MetadataResponse {
-    let brokers = image.alive_brokers().filter_map(|node| {
+    // When all brokers shut down together, all are fenced. librdkafka would take an empty list for
+    // an order to forget every address, and never connect again.
+    let last_resort = image.broker(broker.id).filter(|_| image.alive_brokers().next().is_none());
+    let brokers = image.alive_brokers().chain(last_resort).filter_map(|node| {
         let endpoint = broker.endpoint_for(&call.listener, node.id, &node.endpoints)?;
         let entry = MetadataResponseBroker::default()
             .with_node_id(BrokerId(node.id.0))

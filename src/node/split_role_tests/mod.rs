@@ -10,9 +10,12 @@ use std::time::Duration;
 use super::Node;
 use super::testing::{NOW_MS, node_options};
 use crate::common::BrokerId;
-use crate::controller::{CreateTopicsParams, NewTopic, UnregisterControllerParams};
+use crate::controller::{
+    BrokerHeartbeatParams, CreateTopicsParams, NewTopic, UnregisterControllerParams,
+};
 use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNetwork, Tasks};
 use crate::net::PeerPool;
+use crate::protocol::messages::MetadataRequest;
 use crate::protocol::peer::PeerRequest;
 
 const CONTROLLER: i32 = 1;
@@ -111,4 +114,31 @@ async fn a_running_controller_that_is_unregistered_registers_again() {
         let removal = UnregisterControllerParams { id: BrokerId(5) };
         assert_eq!(controller.handle.submit(removal).await.unwrap(), Ok(()));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_lists_itself_when_all_are_fenced() {
+    let cluster = TestCluster::start().await;
+    let controller = cluster.nodes[&CONTROLLER].controller_apis();
+    let fence = async |id: i32| {
+        let broker_epoch = controller.publisher.image().broker(BrokerId(id)).unwrap().epoch;
+        let heartbeat = BrokerHeartbeatParams {
+            id: BrokerId(id),
+            broker_epoch,
+            metadata_offset: broker_epoch,
+            wants_fence: true,
+            wants_shutdown: false,
+        };
+        assert!(controller.handle.submit(heartbeat).await.unwrap().unwrap().is_fenced);
+    };
+    for id in [3, 4] {
+        cluster.set_unplugged(id, true);
+    }
+    for id in [3, 4, 2] {
+        fence(id).await;
+    }
+    cluster.clock.sleep(Duration::from_millis(1)).await;
+    let listed = cluster.call(2, &MetadataRequest::default(), 12).await;
+    assert_eq!(listed.controller_id.0, -1);
+    assert_eq!(listed.brokers.iter().map(|broker| broker.node_id.0).collect::<Vec<_>>(), [2]);
 }
