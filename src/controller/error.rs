@@ -262,6 +262,8 @@ pub enum RegistrationError {
     DuplicateDirectory,
     #[error("Broker {owner} is already registered with directory {directory}")]
     ForeignDirectory { owner: BrokerId, directory: String },
+    #[error("Request features do not contain 'metadata.version'")]
+    NoMetadataVersion,
     #[error("Node id {0} is negative.")]
     NegativeId(BrokerId),
     #[error("Unknown security protocol {0}")]

@@ -155,6 +155,9 @@ impl RegisterBrokerParams {
             return Err(BrokerRequestError::DuplicateRegistration.into());
         }
         self.check_directories(image)?;
+        if !self.features.iter().any(|range| *range.name == *METADATA_FEATURE) {
+            return Err(RegistrationError::NoMetadataVersion.into());
+        }
         Ok(check_features(image, &self.features)?)
     }
 

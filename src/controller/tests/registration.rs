@@ -53,7 +53,7 @@ fn invalid_registrations_are_rejected() {
         (with_more_features("f", 0, 32),   119, "There may be at most 32 features."),
         (with_more_features(&long, 0, 1),  119, "A feature name may have at most 255 bytes."),
         (with_more_features("f", 1, 1),    35,  "Unable to register because the broker does not support finalized version 0 of f. The broker wants a version between 1 and 1, inclusive."),
-        (RegisterBrokerParams { features: vec![], ..valid() }, 35, "Unable to register because the broker does not support finalized version 1 of eligible.leader.replicas.version. The broker wants a version between 0 and 0, inclusive."),
+        (RegisterBrokerParams { features: vec![], ..valid() }, 119, "Request features do not contain 'metadata.version'"),
     ];
     let mut fixture = ControllerFixture::with_elr(2);
     for (request, code, message) in table {

@@ -108,7 +108,7 @@ fn a_bad_registration_is_rejected_and_the_controller_goes_on() {
         (|it| it.cluster_id = text("other"),                          InconsistentClusterId),
         (|it| it.is_migrating_zk_broker = true,                       BrokerIdNotRegistered),
         (|it| it.broker_id = -1,                                      InvalidRegistration),
-        (|it| it.features.clear(),                                    UnsupportedVersion),
+        (|it| it.features.clear(),                                    InvalidRegistration),
         (|it| it.log_dirs.clear(),                                    InvalidRegistration),
         (|it| it.log_dirs = (900..90_000).map(Uuid::from_u128).collect(), InvalidRegistration),
         (|it| it.listeners = vec![it.listeners[0].clone(); 90_000],   InvalidRegistration),
