@@ -60,6 +60,9 @@ pub fn run(options: &ExportOptions, files: &Files, out: &mut Output) -> ToolResu
     for backup in backups {
         writeln!(out, "Ottla's metadata is kept in {}.", backup.display())?;
     }
+    if !snapshot.names_voters {
+        writeln!(out, "Kafka needs controller.quorum.voters, since no controller has registered.")?;
+    }
     writeln!(out, "Start Kafka 4.4 with the same node.id, log.dirs and metadata.log.dir.")
 }
 

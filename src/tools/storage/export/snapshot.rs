@@ -1,7 +1,7 @@
 //! The snapshot from which Kafka's controllers start.
 //!
-//! It always names the voters (`kraft.version` 1). Kafka then starts both with
-//! `controller.quorum.bootstrap.servers` and with `controller.quorum.voters`, and needs no
+//! It names the voters (`kraft.version` 1) wherever it can. Kafka then starts both with
+//! `controller.quorum.bootstrap.servers` and with `controller.quorum.voters`. It needs no
 //! `quorum-state` file.
 
 use super::inspection::StoppedCluster;
@@ -18,12 +18,12 @@ use crate::tools::{ToolError, ToolResult};
 /// directories (4.3-IV0). Ottla keeps both at any level, but Kafka fails on what it cannot write.
 const DIRECTORIES_LEVEL_MIN: i16 = 17;
 const CORDONS_LEVEL_MIN: i16 = 30;
-/// Kafka's customary name, assumed for a controller that has not registered its listeners.
-const CONTROLLER_LISTENER: &str = "CONTROLLER";
 
 pub struct KafkaSnapshot {
     pub file_name: String,
     pub content: Vec<u8>,
+    /// If `false`, Kafka must find the voters in `controller.quorum.voters`.
+    pub names_voters: bool,
 }
 
 impl KafkaSnapshot {
@@ -31,13 +31,15 @@ impl KafkaSnapshot {
         let image = &cluster.image;
         let level = image.feature_level(METADATA_VERSION);
         let records = image.to_records().filter_map(|record| adapt_for_kafka(record, level));
+        let voters = voters(cluster);
+        let control_records = voters.as_deref().map(dynamic_quorum_records).transpose();
         let checkpoint = KafkaCheckpoint {
             end_offset: image.end_offset,
-            control_records: dynamic_quorum_records(&voters(cluster))
-                .map_err(ToolError::message)?,
+            control_records: control_records.map_err(ToolError::message)?.unwrap_or_default(),
             records: records.map(|record| Record::encode(&record)).collect(),
         };
-        Ok(Self { file_name: checkpoint.file_name(), content: checkpoint.encode(now_ms) })
+        let (file_name, content) = (checkpoint.file_name(), checkpoint.encode(now_ms));
+        Ok(Self { file_name, content, names_voters: voters.is_some() })
     }
 }
 
@@ -64,31 +66,30 @@ fn adapt_for_kafka(mut record: MetadataRecord, level: i16) -> Option<MetadataRec
     Some(record)
 }
 
-fn voters(cluster: &StoppedCluster<'_>) -> Vec<Voter> {
+/// Returns `None` if the name of the controller listener is unknown, because no controller has
+/// registered. None does below `metadata.version` 3.7-IV0.
+fn voters(cluster: &StoppedCluster<'_>) -> Option<Vec<Voter>> {
     let voter_for = |key: &ReplicaKey| {
         let controller = cluster.controllers.iter().find(|it| it.log.owner == *key)?;
-        Some(voter(key.node_id, controller.directory_id, endpoints(cluster, key)))
+        Some(voter(key.node_id, controller.directory_id, endpoints(cluster, key)?))
     };
-    cluster.newest_log().voters.iter().filter_map(voter_for).collect()
+    cluster.newest_log().voters.iter().map(voter_for).collect()
 }
 
-fn endpoints(cluster: &StoppedCluster<'_>, key: &ReplicaKey) -> Vec<Endpoint> {
+fn endpoints(cluster: &StoppedCluster<'_>, key: &ReplicaKey) -> Option<Vec<Endpoint>> {
     let log = cluster.newest_log();
     if log.voters.len() == 1 {
         // A sole voter may have had no controller listener. Kafka's leader adds its own.
-        return Vec::new();
+        return Some(Vec::new());
     }
     let Some(registration) = cluster.image.controller(BrokerId(key.node_id)) else {
-        let address = log.members.get(key);
-        return address
-            .and_then(|it| parse_endpoint(CONTROLLER_LISTENER, it))
-            .into_iter()
-            .collect();
+        let listener = &cluster.image.controllers().find_map(|it| it.endpoints.first())?.name;
+        return Some(vec![parse_endpoint(listener, log.members.get(key)?)?]);
     };
     let endpoint = |it: &crate::metadata::Endpoint| Endpoint {
         name: it.name.clone(),
         host: it.host.clone(),
         port: it.port,
     };
-    registration.endpoints.iter().map(endpoint).collect()
+    Some(registration.endpoints.iter().map(endpoint).collect())
 }

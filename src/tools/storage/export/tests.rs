@@ -93,13 +93,20 @@ impl Disk {
         disk
     }
 
-    /// Three voters in `/1` to `/3`. Only the second one has the latest topic.
+    /// Three voters in `/1` to `/3`. Only the second one has the latest topic, and only the first
+    /// one has registered.
     fn with_cluster() -> Self {
         let disk = Self::new();
         for (id, topics) in [(1, &["t"][..]), (2, &["t", "u"]), (3, &["t"])] {
             let dir = format!("/{id}");
             disk.format(&dir, id, id);
-            disk.add_log(&dir, id, &[1, 2, 3], &metadata(33, &[1], topics));
+            let mut records = metadata(33, &[1], topics);
+            let (name, host) = ("QUORUM".into(), "registered".into());
+            let end_points = vec![ControllerEndpoint { name, host, ..Default::default() }];
+            let controller =
+                RegisterControllerRecord { controller_id: 1, end_points, ..Default::default() };
+            records.insert(2, controller.into());
+            disk.add_log(&dir, id, &[1, 2, 3], &records);
         }
         disk
     }
@@ -280,6 +287,25 @@ fn a_cluster_needs_all_its_voters_and_no_strangers() {
 }
 
 #[test]
+fn an_unregistered_voter_gets_the_listener_name_of_the_others() {
+    let disk = Disk::with_cluster();
+    disk.export("/1 /2 /3").unwrap();
+    let url = |it: &control::Voter| format!("{}://{}", it.endpoints[0].name, it.endpoints[0].host);
+    let urls: Vec<_> = disk.snapshot("/3").voters.iter().map(url).collect();
+    assert_eq!(urls, ["QUORUM://registered", "QUORUM://host2", "QUORUM://host3"]);
+}
+
+#[test]
+fn a_quorum_whose_listener_name_is_unknown_becomes_a_static_one() {
+    let disk = Disk::with_cluster();
+    for id in 1..=3 {
+        disk.add_log(&format!("/{id}"), id, &[1, 2, 3], &metadata(14, &[1], &["t"]));
+    }
+    disk.export("/1 /2 /3").unwrap();
+    assert_eq!(disk.snapshot("/1").voters, []);
+}
+
+#[test]
 fn a_half_exported_cluster_is_refused_once_kafka_has_run() {
     let disk = Disk::with_cluster();
     disk.export("/1 /2 /3").unwrap();
@@ -304,8 +330,6 @@ fn all_voters_get_the_newest_metadata_wherever_the_power_fails() {
         disk.export("/1 /2 /3").unwrap();
         let first = disk.snapshot("/1");
         assert_eq!(first.topics(), ["t", "u"], "after {calls} calls");
-        let hosts: Vec<_> = first.voters.iter().map(|it| &*it.endpoints[0].host).collect();
-        assert_eq!(hosts, ["host1", "host2", "host3"]);
         assert!(dirs.iter().all(|dir| disk.snapshot(dir) == first && !has_ottla_log(dir)));
         if is_finished {
             break;
