@@ -2,6 +2,7 @@
 //! on a controller listener only (KIP-919); v2 can include fenced brokers (KIP-1073).
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::{Call, Handler};
 use crate::broker::convert::{
@@ -20,6 +21,8 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 /// The first metadata version (3.7-IV0) in which controllers register their endpoints.
 const CONTROLLER_REGISTRATION_VERSION: i16 = 15;
+/// Longer than an election takes.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub struct Api;
 
@@ -69,12 +72,21 @@ impl Handler<ControllerApis> for Api {
             Ok(response) => response,
             Err((code, message)) => return error_response(code, &message),
         };
+        let leader = wait_for_leader(controller).await;
         let nodes = controller_endpoints(controller, &call.listener);
-        let leader = controller.quorum.leader().borrow().node_id;
         let leader = leader.filter(|id| nodes.contains_key(&common::BrokerId(*id)));
         let nodes = nodes.iter().map(|(id, endpoint)| described_node(*id, endpoint));
         response.with_controller_id(BrokerId(leader.unwrap_or(-1))).with_brokers(nodes.collect())
     }
+}
+
+/// Waits out an election. Java's admin client does not ask again for minutes after a response
+/// without an active controller, so every tool with `--bootstrap-controller` would time out.
+async fn wait_for_leader(controller: &ControllerApis) -> Option<i32> {
+    let clock = &controller.env.clock;
+    let mut leader = controller.quorum.leader();
+    let elected = async { leader.wait_for(|it| it.node_id.is_some()).await.ok()?.node_id };
+    clock.timeout_at(clock.deadline_in(LEADER_WAIT_MAX), elected).await.flatten()
 }
 
 /// Where a client of `listener` reaches each controller. A voter that has not registered yet is

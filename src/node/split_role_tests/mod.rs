@@ -15,7 +15,7 @@ use crate::controller::{
 };
 use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNetwork, Tasks};
 use crate::net::PeerPool;
-use crate::protocol::messages::MetadataRequest;
+use crate::protocol::messages::{DescribeClusterRequest, MetadataRequest};
 use crate::protocol::peer::PeerRequest;
 
 const CONTROLLER: i32 = 1;
@@ -141,4 +141,34 @@ async fn a_broker_lists_itself_when_all_are_fenced() {
     let listed = cluster.call(2, &MetadataRequest::default(), 12).await;
     assert_eq!(listed.controller_id.0, -1);
     assert_eq!(listed.brokers.iter().map(|broker| broker.node_id.0).collect::<Vec<_>>(), [2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_asks_during_an_election_is_told_the_new_controller() {
+    let network = SimNetwork::new(Random::seeded(1), Duration::ZERO);
+    let clock = Clock::simulated(NOW_MS);
+    let start = async |id: i32| {
+        let settings = [
+            ("node.id", &*id.to_string()),
+            ("process.roles", "controller"),
+            ("controller.listener.names", "CONTROLLER"),
+            ("listeners", &format!("CONTROLLER://{}:9093", ip(id))),
+            ("controller.quorum.voters", "1@10.0.0.1:9093,2@10.0.0.2:9093,3@10.0.0.3:9093"),
+            ("log.dirs", "/data"),
+        ];
+        let mut options = node_options(&settings, "unused");
+        options.topics.clear();
+        Node::start(options, host_env(&network, &clock, id)).await.unwrap()
+    };
+    let (_founder, second, _third) = tokio::join!(start(1), start(2), start(3));
+    clock.sleep(Duration::from_secs(2)).await;
+    network.set_unplugged(ip(1), true);
+    let mut leader = second.controller_apis().quorum.leader();
+    let deadline = clock.deadline_in(SESSION_END);
+    let election = async { leader.wait_for(|it| it.node_id != Some(1)).await.is_ok() };
+    assert_eq!(clock.timeout_at(deadline, election).await, Some(true));
+    let client = PeerPool::new(&host_env(&network, &clock, CLIENT), "test", 1);
+    let request = DescribeClusterRequest::default().with_endpoint_type(2);
+    let response = client.call("10.0.0.2:9093", &request, 1, deadline).await.unwrap();
+    assert!([2, 3].contains(&response.controller_id.0), "{response:?}");
 }
