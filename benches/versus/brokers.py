@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import time
+from dataclasses import dataclass
 from pathlib import Path
 
 import wire
@@ -40,6 +41,25 @@ def cpu_s(pid):
     return time.clock_gettime(~pid << 3 | 2)
 
 
+@dataclass
+class Membership:
+    """A combined node's place in a quorum of static voters."""
+
+    id: int
+    controller_ports: dict
+
+    def settings(self, port):
+        voters = ",".join(f"{id}@127.0.0.1:{port}" for id, port in self.controller_ports.items())
+        controller = f"CONTROLLER://127.0.0.1:{self.controller_ports[self.id]}"
+        return [
+            f"node.id={self.id}",
+            "process.roles=broker,controller",
+            f"controller.quorum.voters={voters}",
+            f"listeners=PLAINTEXT://127.0.0.1:{port},{controller}",
+            "controller.listener.names=CONTROLLER",
+        ]
+
+
 class Broker:
     """A broker process. After `stop`, `start` restarts it on the same port and data."""
 
@@ -47,8 +67,9 @@ class Broker:
     # Tracks every broker, so that none outlives the benchmark.
     instances = []
 
-    def __init__(self, work):
+    def __init__(self, work, membership=None):
         self.instances.append(self)
+        self.membership = membership
         self.port = free_port()
         self.work_dir = Path(work) / f"{self.name}-{self.port}"
         self.work_dir.mkdir(parents=True)
@@ -60,14 +81,19 @@ class Broker:
     def start(self, wrapper=()):
         """Starts the broker and returns the milliseconds from exec to the first Metadata
         response."""
+        start_time = self.spawn(wrapper)
+        wire.metadata(self.port, TIMEOUT_S, lambda: self.process.poll() is None)
+        return (time.perf_counter() - start_time) * 1e3
+
+    def spawn(self, wrapper=()):
+        """Starts the process without waiting for it, and returns the time of the exec."""
         command = [*wrapper, *self.command()]
         with open(self.work_dir / "log", "ab") as log:
             start_time = time.perf_counter()
             self.process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
-        wire.metadata(self.port, TIMEOUT_S, lambda: self.process.poll() is None)
-        return (time.perf_counter() - start_time) * 1e3
+        return start_time
 
     def stop(self):
         """Stops the broker and returns the milliseconds from SIGTERM to exit."""
@@ -118,10 +144,13 @@ class Broker:
     def delete_topic(self, name):
         wire.delete_topic(self.port, name)
 
-    def discard(self):
+    def kill(self):
         if self.process and self.process.poll() is None:
             self.process.kill()
             self.process.wait()
+
+    def discard(self):
+        self.kill()
         shutil.rmtree(self.work_dir, ignore_errors=True)
 
 
@@ -138,7 +167,23 @@ class Ottla(Broker):
             "--set",
             "group.initial.rebalance.delay.ms=0",
         ]
-        return [binary, "--data-dir", data, "--port", str(self.port), "--http-port", "0", *delays]
+        place = ["--port", str(self.port)]
+        if self.membership:
+            place = [word for one in self.membership.settings(self.port) for word in ("--set", one)]
+        return [binary, "--data-dir", data, *place, "--http-port", "0", *delays]
+
+
+class LocalOttla(Ottla):
+    """Several nodes in one process, on consecutive ports."""
+
+    def __init__(self, work, nodes):
+        super().__init__(work)
+        self.nodes = nodes
+        while [free_port() - self.port for _ in range(1, nodes)] != list(range(1, nodes)):
+            self.port = free_port()
+
+    def command(self):
+        return [*super().command(), "--brokers", str(self.nodes)]
 
 
 class Null(Broker):
@@ -178,14 +223,14 @@ class Kafka(Broker):
         -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent
         -Djava.awt.headless=true""".split()
 
-    def __init__(self, work):
-        super().__init__(work)
-        controller = free_port()
+    def __init__(self, work, membership=None):
+        super().__init__(work, membership)
+        place = (membership or Membership(1, {1: free_port()})).settings(self.port)
+        if membership:
+            # When all nodes stop, the last would wait five minutes for a quorum that is gone.
+            place.append("controlled.shutdown.enable=false")
         (self.work_dir / "server.properties").write_text(
-            "node.id=1\nprocess.roles=broker,controller\n"
-            f"controller.quorum.voters=1@127.0.0.1:{controller}\n"
-            f"listeners=PLAINTEXT://127.0.0.1:{self.port},CONTROLLER://127.0.0.1:{controller}\n"
-            "controller.listener.names=CONTROLLER\n"
+            "\n".join(place) + "\n"
             f"log.dirs={self.work_dir / 'data'}\noffsets.topic.replication.factor=1\n"
             "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n"
             # Delete files promptly, so that deleted topics do not share the disk with later runs.

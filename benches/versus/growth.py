@@ -9,6 +9,7 @@ import urllib.request
 from pathlib import Path
 
 import wire
+from wire import array
 
 STEPS = 3
 # The sizes of the last step. The first step is a hundredth of these.
@@ -119,24 +120,15 @@ class MeteredBroker:
         self.broker.discard()
 
 
-def array(items):
-    return struct.pack(">i", len(items)) + b"".join(items)
-
-
 def chunks(items, size):
     return [items[position : position + size] for position in range(0, len(items), size)]
 
 
 def create_topics(broker, names, count):
     for chunk in chunks(names, TOPICS_PER_REQUEST):
-        body = array([wire.text(name) + struct.pack(">ihii", count, 1, 0, 0) for name in chunk])
-        response = broker.call(wire.CREATE_TOPICS, 2, body + struct.pack(">i?", 600_000, False))
-        position = 8
-        for name in chunk:
-            code, message_len = struct.unpack_from(">hh", response, position + 2 + len(name))
-            if code != 0:
-                raise RuntimeError(f"topic {name} could not be created: error {code}")
-            position += 2 + len(name) + 4 + max(message_len, 0)
+        codes = set(wire.create_topics(broker.connection, chunk, count))
+        if codes != {0}:
+            raise RuntimeError(f"topics from {chunk[0]} could not be created: errors {codes}")
 
 
 def delete_topics(broker, names):

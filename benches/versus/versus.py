@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 
 import brokers
+import cluster
 import cold
 import commit
 import counts
@@ -37,6 +38,7 @@ LIFECYCLE_ROWS = {
     **groups.LIFECYCLE_ROWS,
     **transactions.LIFECYCLE_ROWS,
     **growth.LIFECYCLE_ROWS,
+    **cluster.LIFECYCLE_ROWS,
 }
 # Rows that share running brokers: name → (description, function of broker, scale and run id).
 LOAD_ROWS = {
@@ -57,7 +59,7 @@ LOAD_ROWS = {
 # Rows that write little, and so need neither the produce warm-up nor a prefaulted page cache.
 LIGHT_ROWS = {*groups.LOAD_ROWS, *transactions.LOAD_ROWS}
 # Aliases that --rows accepts.
-ROW_SETS = {"groups": groups.ROWS, "transactions": transactions.ROWS}
+ROW_SETS = {"groups": groups.ROWS, "transactions": transactions.ROWS, "cluster": cluster.ROWS}
 WARM_UP = loads.Load("warm-up", 100, 1_500_000, partitions=1)
 
 
@@ -66,7 +68,7 @@ def parse_options():
     parser.add_argument(
         "--rows",
         default="",
-        help="comma-separated rows, or `groups` or `transactions`; default: all (see --list)",
+        help="comma-separated rows, or `groups`, `transactions` or `cluster`; default: all (see --list)",
     )
     parser.add_argument("--brokers", help="comma-separated, in this order (null,kafka,ottla)")
     parser.add_argument("--runs", type=int, default=3, help="runs of each load, interleaved (3)")
@@ -167,6 +169,7 @@ def measure(rows, kinds, options, work):
             groups.rows(kind, work, rows, options.scale),
             transactions.rows(kind, work, rows, options.scale),
             growth.rows(kind, work, rows, options.scale),
+            cluster.rows(kind, work, rows, options.scale),
         )
         for name, unit, text in itertools.chain(*results):
             table.put(name, unit, kind.name, text)
@@ -214,7 +217,7 @@ def describe_conditions(options):
     producer = " ".join(f"{key}={value}" for key, value in loads.PRODUCER.items())
     return (
         f"{lifecycle.describe_machine()}; {kafka}; {ottla.strip()}.\n"
-        f"One node, one client (rdkafka_performance of librdkafka), acks=all, no fsync, {producer}.\n"
+        f"One node unless a row says otherwise, one client (rdkafka_performance of librdkafka), acks=all, no fsync, {producer}.\n"
         f"Broker CPU = utime + stime; GB = 10⁹ bytes of values. Median of {options.runs} interleaved runs, the slowest\n"
         f"in brackets, then MB/s. `others` is the share of the machine that neither broker nor client used.\n"
         f"Load average at the end: {load}.\n"

@@ -6,20 +6,25 @@ import struct
 import time
 
 FETCH, LIST_OFFSETS, METADATA, API_VERSIONS, CREATE_TOPICS, DELETE_TOPICS = 1, 2, 3, 18, 19, 20
+DESCRIBE_QUORUM = 55
 
 
 def text(value):
     return struct.pack(">h", len(value)) + value.encode()
 
 
-def connect(port, timeout_s, is_alive=lambda: True):
-    """Connects as soon as the port opens, retrying every 100 µs while `is_alive()` holds."""
+def array(items):
+    return struct.pack(">i", len(items)) + b"".join(items)
+
+
+def connect(port, timeout_s, is_alive=lambda: True, pause_s=0.0001):
+    """Connects as soon as the port opens, retrying while `is_alive()` holds."""
     deadline = time.monotonic() + timeout_s
     while time.monotonic() < deadline and is_alive():
         try:
             connection = socket.create_connection(("127.0.0.1", port), timeout=timeout_s)
         except OSError:
-            time.sleep(0.0001)
+            time.sleep(pause_s)
             continue
         # Connecting to a closed port in the ephemeral range can connect the socket to itself.
         if connection.getsockname() != connection.getpeername():
@@ -100,6 +105,19 @@ def create_topic(port, name, partitions, configs):
     code = struct.unpack_from(">h", response, 4 + 4 + 2 + len(name))[0]
     if code != 0:
         raise RuntimeError(f"topic {name} could not be created: error {code}")
+
+
+def create_topics(connection, names, partitions):
+    """Creates topics without configs in one request (v2), and returns their error codes."""
+    body = array([text(name) + struct.pack(">ihii", partitions, 1, 0, 0) for name in names])
+    response = call(connection, CREATE_TOPICS, 2, body + struct.pack(">i?", 600_000, False))
+    codes, position = [], 8
+    for _ in names:
+        position += 2 + struct.unpack_from(">h", response, position)[0]
+        code, message_len = struct.unpack_from(">hh", response, position)
+        codes.append(code)
+        position += 4 + max(message_len, 0)
+    return codes
 
 
 def delete_topic(port, name):
