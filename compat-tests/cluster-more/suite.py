@@ -1,5 +1,6 @@
 """The suite `cluster-more`: longer outages, and clusters whose members change."""
 
+import re
 import time
 
 import ask
@@ -7,8 +8,10 @@ import stage
 from answers import check_quorum_tool, cluster_ids
 from cluster import COMBINED, Cluster, address_list, voters
 from faults import fault, go_on_without, wait_until_fenced
-from nodes import SESSION_SECONDS, Node, cut, start, stop, tool
+from nodes import SESSION_SECONDS, Node, cut, start, stop, tool, try_tool
 from runner import eventually, expect, main, only_on_ottla, timed
+
+REFUSAL = r"(?i)inconsistent.?cluster.?id|its controllers to another"
 
 
 def voter_directories(cluster: Cluster) -> dict[int, bytes]:
@@ -96,7 +99,7 @@ def broker_of_another_cluster() -> None:
         stop(stray)
         stray.settings |= voters(ours.start().nodes)
         stray.launch()
-        eventually(lambda: expect("cluster" in stray.output().lower(), True, f"{stray} names the reason"))
+        eventually(lambda: expect(bool(re.search(REFUSAL, stray.output())), True, f"{stray} names the reason"))
         time.sleep(SESSION_SECONDS)
         assert not stray.is_ready(), f"{stray} serves another cluster than its directory's"
         ours.wait_until_whole()
@@ -114,13 +117,18 @@ def voters_change() -> None:
         cluster.start()
         eventually(lambda: expect(sorted(voter_directories(cluster)), [1, 3], "voters"))
         server = ["--bootstrap-server", cluster.bootstrap()]
-        eventually(lambda: tool("metadata-quorum", *server, "--command-config", second.config, "add-controller"))
+
+        # An attempt that timed out may have succeeded, so the result decides and not the tool's exit code.
+        def change(order: list[object], expected: list[int]) -> None:
+            outcome = try_tool("metadata-quorum", *server, *order)
+            expect(sorted(voter_directories(cluster)), expected, f"voters after {outcome}")
+
+        eventually(lambda: change(["--command-config", second.config, "add-controller"], [1, 2, 3]))
         eventually(lambda: check_quorum_tool(cluster, *server))
 
         directory = (first.data / "meta.properties").read_text().partition("directory.id=")[2].split()[0]
         removal = ["remove-controller", "--controller-id", 1, f"--controller-directory-id={directory}"]
-        eventually(lambda: tool("metadata-quorum", *server, *removal))
-        eventually(lambda: expect(sorted(voter_directories(cluster)), [2, 3], "voters"))
+        eventually(lambda: change(removal, [2, 3]))
         first.kill()
         cluster.create_topic([second, third])
 

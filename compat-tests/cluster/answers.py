@@ -81,7 +81,7 @@ def second_replica_refused() -> None:
         outcome = try_tool("topics", *topic, "--create", "--replication-factor", 2)
         printed = outcome.stdout + outcome.stderr
         assert outcome.code == 1 and "InvalidReplicationFactorException" in printed, printed
-        assert re.search(r"(?i)one replica|not (yet )?replicate|replication is not", printed), f"no reason: {printed}"
+        assert "keeps at most 1 replica" in printed, f"no reason: {printed}"
 
     eventually(check)
 

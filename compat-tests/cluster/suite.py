@@ -14,7 +14,7 @@ from workload import Workload
 
 
 def lose_partitions(pattern: str) -> None:
-    with Cluster(COMBINED) as cluster, Workload(cluster.start(), ("librdkafka",)) as workload:
+    with Cluster(COMBINED) as cluster, Workload(cluster.start(), ("java",)) as workload:
         workload.work()
         workload.close()
         (node,) = cluster.nodes
@@ -34,8 +34,8 @@ def form_two_clusters() -> None:
 
 
 SELF_CHECKS = {
-    "lost records are noticed": detects(lambda: lose_partitions("librdkafka-0"), "lost records of librdkafka-0"),
-    "lost offsets are noticed": detects(lambda: lose_partitions("__consumer_offsets-*"), "the offsets of librdkafka"),
+    "lost records are noticed": detects(lambda: lose_partitions("java-0"), "lost records of java-0"),
+    "lost offsets are noticed": detects(lambda: lose_partitions("__consumer_offsets-*"), "the offsets of java"),
     "nodes that are no cluster are noticed": detects(form_two_clusters, "fencing according to node 1"),
 }
 

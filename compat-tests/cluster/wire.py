@@ -50,7 +50,7 @@ class Message:
     def __init__(self, name: str, version: int) -> None:
         self.schema = json.loads(re.sub(r"(?m)^\s*//.*", "", (SCHEMAS / f"{name}.json").read_text()))
         self.version = version
-        self.is_flexible = includes(self.schema["flexibleVersions"], version)
+        self.is_flexible = includes(self.schema.get("flexibleVersions"), version)
         self.structs = {struct["name"]: struct for struct in self.schema.get("commonStructs", [])}
 
     def fields_of(self, owner: dict) -> dict[str, dict]:

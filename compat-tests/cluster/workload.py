@@ -108,7 +108,7 @@ class Client:
             self.program.carry_out(verb, id)
             for partition in partitions if verb == "commit" else []:
                 self.records[partition][value] = None
-                if self.name != "franz-go":
+                if self.name == "java":
                     self.offsets[group][partition] = number
 
         return end

@@ -1,5 +1,4 @@
-// client BOOTSTRAP TOPIC : what client.py does, with franz-go. Its transactions carry no offsets, because franz-go
-// commits only those of its own group session.
+// client BOOTSTRAP TOPIC : what client.py does, with franz-go.
 package main
 
 import (

@@ -8,6 +8,8 @@
 
 The answer is `done N RESULT` or `failed N REASON`. Members print `read GROUP VALUE` and `committed GROUP PARTITION
 OFFSET`. Producers have minutes to deliver, so an order fails only on an error that the client does not retry.
+
+Only the Java client adds the offsets. librdkafka can hang there after the group's coordinator was fenced (FINDINGS.md).
 """
 
 import os
@@ -23,8 +25,6 @@ COMMON = {
     "retry.backoff.ms": 20,
     "retry.backoff.max.ms": 200,
     "socket.timeout.ms": 5000,
-    # A transactional producer that has bootstrapped again after all brokers were down can hang, also on Kafka.
-    "metadata.recovery.strategy": "none",
 }
 producer = Producer(COMMON | {"enable.idempotence": True})
 transactional = {}
@@ -60,7 +60,7 @@ def produce(value, partition):
     return deliver(producer, value, [int(partition)])
 
 
-def begin(name, value, partitions, group, offset):
+def begin(name, value, partitions, *_):
     if name not in transactional:
         transactional[name] = Producer(COMMON | {"transactional.id": name, "transaction.timeout.ms": 300_000})
         finish(transactional[name].init_transactions, 30)
@@ -69,9 +69,6 @@ def begin(name, value, partitions, group, offset):
     partitions = [int(partition) for partition in partitions.split(",")]
     transactional[name].begin_transaction()
     deliver(transactional[name], value, partitions)
-    outsider = Consumer({"group.id": group, "log_level": 3})
-    offsets = [TopicPartition(topic, partition, int(offset)) for partition in partitions]
-    finish(transactional[name].send_offsets_to_transaction, offsets, outsider.consumer_group_metadata(), 30)
 
 
 def commit(name):
