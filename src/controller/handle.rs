@@ -8,7 +8,6 @@ use arc_swap::ArcSwap;
 
 use super::config::ControllerConfig;
 use super::machine::{Controller, ControllerRequest};
-use crate::common::Offset;
 use crate::env::Env;
 use crate::machine::{Journal, Runtime, SubmitError};
 use crate::metadata::{Image, Publisher};
@@ -53,18 +52,6 @@ impl ControllerHandle {
         &self,
         request: R,
     ) -> Result<R::Response, SubmitError> {
-        self.submit_with_offset(request).await.map(|(response, _)| response)
-    }
-
-    /// Like [`Self::submit`], and also returns the end offset of the metadata that the response
-    /// reflects. Another image agrees with the response once it has reached that offset.
-    ///
-    /// # Errors
-    /// As for [`Self::submit`].
-    pub async fn submit_with_offset<R: ControllerRequest>(
-        &self,
-        request: R,
-    ) -> Result<(R::Response, Offset), SubmitError> {
         loop {
             let decided = self.runtime.submit(&request);
             let (response, end_offset) = decided.await?;
@@ -72,7 +59,7 @@ impl ControllerHandle {
             let reached = applied.wait_for(|offset| *offset >= end_offset).await;
             reached.map_err(|_| SubmitError::Interrupted)?;
             if !R::is_in_progress(&response) {
-                return Ok((response, end_offset));
+                return Ok(response);
             }
         }
     }

@@ -34,7 +34,9 @@ use crate::protocol::records::metadata::MetadataRecord;
 use crate::storage::LogDirSummary;
 
 pub use lost_replicas::mark_lost_replicas;
-pub use voters::{InitialVoter, InitialVoters};
+#[cfg(test)]
+pub use voters::InitialVoter;
+pub use voters::InitialVoters;
 
 use replay::KafkaLogReplay;
 

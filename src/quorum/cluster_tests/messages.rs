@@ -5,6 +5,7 @@ use openraft::EntryPayload;
 use super::*;
 use crate::machine::testing::on_virtual_time;
 use crate::quorum::codec::{DecodeError, MessageBody};
+use crate::quorum::inbox::InvalidMessage;
 use crate::quorum::message::{
     AppendRequest, HeartbeatResponse, HelloResponse, Message, Refusal, Response, Sender,
     SnapshotRequest, VersionRange,
@@ -12,7 +13,7 @@ use crate::quorum::message::{
 use crate::quorum::types::{
     Membership, Proposal, RaftEntry, SnapshotMeta, StoredMembership, log_id,
 };
-use crate::quorum::{InvalidMessage, batches, fuzz};
+use crate::quorum::{batches, fuzz};
 
 const KEY: ReplicaKey = ReplicaKey { node_id: 4, directory_id: Uuid::from_u128(5) };
 

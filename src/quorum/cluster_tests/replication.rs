@@ -3,9 +3,8 @@
 use super::*;
 use crate::common::Offset;
 use crate::machine::testing::on_virtual_time;
-use crate::quorum::{
-    FetchSnapshotError, MetadataFetchParams, NotLeader, decode_batches, decode_checkpoint,
-};
+use crate::quorum::observers::NotLeader;
+use crate::quorum::{FetchSnapshotError, MetadataFetchParams, decode_batches, decode_checkpoint};
 
 fn fetch_from(offset: Offset) -> MetadataFetchParams {
     MetadataFetchParams { replica_id: 7, offset, bytes_max: 1 << 20, wait_max: ms(500) }
