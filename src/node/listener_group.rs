@@ -90,27 +90,19 @@ impl ListenerGroup {
             Some(open) => open.extract_if(.., |listener| is_removed(&listener.endpoint)).collect(),
             None => Vec::new(),
         };
-        removed.iter().for_each(|listener| listener.shutdown.trigger());
-        for listener in removed {
-            for acceptor in listener.acceptors {
-                let _ = acceptor.await;
-            }
-            tracing::info!(listener = %listener.endpoint, "listener closed");
-        }
+        let endpoints: Vec<_> = removed.iter().map(|listener| listener.endpoint.clone()).collect();
+        release_ports(removed).await;
+        endpoints.iter().for_each(|listener| tracing::info!(%listener, "listener closed"));
     }
 
     /// Closes all listeners, and waits until `deadline` for their requests in progress.
     pub async fn close(&self, deadline: Instant) {
-        self.stop_accepting();
+        let open = self.listeners().take();
+        release_ports(open.unwrap_or_default()).await;
         if self.context.env.clock.timeout_at(deadline, self.shutdown.drained()).await.is_none() {
             let connections = self.shutdown.connection_count();
             tracing::warn!(connections, "shutting down with requests still in progress");
         }
-    }
-
-    fn stop_accepting(&self) {
-        let open = self.listeners().take();
-        open.into_iter().flatten().for_each(|listener| listener.shutdown.trigger());
     }
 
     fn listeners(&self) -> MutexGuard<'_, Option<Vec<OpenListener>>> {
@@ -120,6 +112,14 @@ impl ListenerGroup {
 
 impl Drop for ListenerGroup {
     fn drop(&mut self) {
-        self.stop_accepting();
+        self.listeners().iter().flatten().for_each(|listener| listener.shutdown.trigger());
+    }
+}
+
+/// Closes `listeners`, and waits until their ports are free.
+async fn release_ports(listeners: Vec<OpenListener>) {
+    listeners.iter().for_each(|listener| listener.shutdown.trigger());
+    for acceptor in listeners.into_iter().flat_map(|listener| listener.acceptors) {
+        let _ = acceptor.await;
     }
 }
