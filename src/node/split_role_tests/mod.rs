@@ -134,10 +134,12 @@ async fn a_broker_lists_itself_when_all_are_fenced() {
     for id in [3, 4] {
         cluster.set_unplugged(id, true);
     }
+    // Like a broker that shuts down, it sends no heartbeat that would unfence it again.
+    cluster.nodes[&2].servers.broker.as_ref().unwrap().lifecycle.stop();
     for id in [3, 4, 2] {
         fence(id).await;
     }
-    cluster.clock.sleep(Duration::from_millis(1)).await;
+    cluster.clock.sleep(Duration::from_millis(100)).await;
     let listed = cluster.call(2, &MetadataRequest::default(), 12).await;
     assert_eq!(listed.controller_id.0, -1);
     assert_eq!(listed.brokers.iter().map(|broker| broker.node_id.0).collect::<Vec<_>>(), [2]);
