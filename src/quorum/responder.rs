@@ -177,11 +177,13 @@ impl Member {
 
     /// The position by which a candidate's log is judged.
     ///
-    /// A leader that has removed itself and left one voter may fail before it has sent that voter
-    /// the final membership. It cannot stand any more, and its longer log would keep the other from
-    /// ever winning. But nothing was committed without that voter, so its log is good enough.
+    /// A leader may fail after the final membership of a removal has reached only the member that
+    /// it removes, which may be the leader itself. That member cannot stand any more, and its longer
+    /// log would keep the others from ever winning. But nothing has been committed since without a
+    /// majority of the remaining voters, and the candidate needs their votes too.
     fn judged_position(&self, candidate: ReplicaKey, claimed: Option<LogId>) -> Option<LogId> {
-        if has_sole_voter(self.membership().membership(), candidate) {
+        let is_removed = claimed.is_some_and(|id| self.log.lock().removes_after(id, self.key));
+        if is_removed || has_sole_voter(self.membership().membership(), candidate) {
             claimed.max(self.log.lock().last_log_id())
         } else {
             claimed

@@ -86,6 +86,18 @@ impl RaftLog {
         in_entries.or_else(|| self.snapshot.as_ref().map(|meta| meta.last_membership.membership()))
     }
 
+    /// Whether this log has the entry `id`, and then only memberships in which `member` is no voter.
+    pub fn removes_after(&self, id: LogId, member: ReplicaKey) -> bool {
+        let later = self.entries.iter().skip_while(|entry| entry.log_id != id).skip(1);
+        let mut memberships = later
+            .filter_map(|entry| match &entry.payload {
+                EntryPayload::Membership(membership) => Some(membership),
+                EntryPayload::Blank | EntryPayload::Normal(_) => None,
+            })
+            .peekable();
+        memberships.peek().is_some() && memberships.all(|it| !super::types::is_voter(it, member))
+    }
+
     pub fn checkpoint_id(&self) -> Option<CheckpointId> {
         self.snapshot.as_ref().and_then(|meta| CheckpointId::parse(&meta.snapshot_id))
     }

@@ -179,3 +179,39 @@ fn members_find_each_other_when_all_come_back_at_new_addresses() {
         });
     }
 }
+
+#[test]
+fn a_removal_whose_last_entry_reached_only_the_removed_voter_ends_in_a_leader() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::new(1);
+        for id in 1..=4 {
+            cluster.add(id, bootstrap_servers(&[1, 2, 3, 4], false));
+            cluster.start(id);
+        }
+        cluster.wait_for_voters(&[1, 2, 3, 4]).await;
+        cluster.converge().await;
+        let leader = cluster.quorum(1);
+        leader.remove_voter(cluster.key(4)).await.expect("removed");
+        let last_entry = leader.member.log.lock().last_log_id();
+        drop(leader);
+        let has_entry =
+            |it: &TestCluster, id| it.quorum(id).member.log.lock().last_log_id() == last_entry;
+        cluster.wait_until("all have it", |it| (2..=4).all(|id| has_entry(it, id))).await;
+        let without_last_entry = [2, 3].map(|id| {
+            let member = cluster.quorum(id).member.clone();
+            let mut log = member.log.lock();
+            log.entries.pop_back();
+            log.committed = None;
+            (id, member.env.files.clone(), member.dir.clone(), log.encode_file(member.key))
+        });
+        for id in 1..=4 {
+            cluster.kill(id).await;
+        }
+        for (id, files, dir, content) in without_last_entry {
+            files.write_atomic(&dir.join(crate::quorum::LOG_FILE_NAME), &content).expect("written");
+            cluster.start(id);
+        }
+        cluster.start(4);
+        cluster.commit().await;
+    });
+}
