@@ -103,6 +103,7 @@ impl PeerClient {
         let timeout =
             WRITE_TIMEOUT + Duration::from_millis((bytes / SLOW_LINK_BYTES_PER_MS) as u64);
         let asked_at = self.network.peers.env.clock.now();
+        let known = lease.follower(term, self.key).and_then(|follower| follower.matched);
         let request = Request::Append(AppendRequest { term, previous, committed, entries });
         let (is_matching, has_promised) = match self.call(request, timeout).await? {
             Response::Append { is_matching, has_promised } => (is_matching, has_promised),
@@ -111,9 +112,13 @@ impl PeerClient {
             }
             _ => return Err(CallError::InvalidResponse),
         };
-        let known = lease.follower(term, self.key).and_then(|follower| follower.matched);
         if !is_matching && previous <= known {
-            // The follower has lost entries that it had synced, which openraft does not survive.
+            // openraft does not survive this, but a new leadership assumes nothing about followers.
+            tracing::warn!(
+                "controller {} has lost entries that it had synced; was it restored from a backup?",
+                self.key.node_id
+            );
+            lease.end(term);
             return Err(Refusal::Inconsistent.into());
         }
         let matched = last.filter(|_| is_matching);

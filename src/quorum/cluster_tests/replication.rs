@@ -197,3 +197,22 @@ fn the_leader_describes_the_lag_of_voters_and_brokers() {
         assert_eq!((of_follower.is_leader, of_follower.leader_id), (false, Some(1)));
     });
 }
+
+#[test]
+fn a_follower_that_is_restored_from_a_backup_catches_up() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::of_three_static(1).await;
+        cluster.converge().await;
+        let member = cluster.quorum(3).member.clone();
+        let (files, path) =
+            (member.env.files.clone(), member.dir.join(crate::quorum::LOG_FILE_NAME));
+        drop(member);
+        let backup = files.read(&path).expect("read");
+        cluster.commit().await;
+        cluster.converge().await;
+        cluster.kill(3).await;
+        files.write_atomic(&path, &backup).expect("written");
+        cluster.start(3);
+        cluster.converge().await;
+    });
+}
