@@ -30,6 +30,9 @@ const SUCCESSOR_HEAD_START: Duration = Duration::from_millis(100);
 const CANDIDATE_HEAD_START: Duration = Duration::from_millis(400);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_FAILURES_MAX: u32 = 2;
+/// No member misses this many elections. Terms are durable and end at 2³¹, so a single message with
+/// the last one would leave the cluster without a leader for good.
+const TERM_STEP_MAX: u64 = 1 << 24;
 
 /// The chunks of a snapshot that have arrived so far.
 pub(super) struct IncomingSnapshot {
@@ -80,6 +83,13 @@ impl Member {
                 let (resigned_term, voted_term) =
                     (self.promises.resigned_term(), self.voted_term());
                 Ok(Response::PreVote { is_granted, resigned_term, voted_term })
+            }
+            Request::Vote { term, .. }
+            | Request::Append(AppendRequest { term, .. })
+            | Request::Snapshot(SnapshotRequest { term, .. })
+                if term > self.term() + TERM_STEP_MAX =>
+            {
+                Err(Refusal::Inconsistent)
             }
             Request::Vote { term, last_log_id } => {
                 self.in_turn(async move { member.vote(sender.key, term, last_log_id).await }).await
@@ -258,6 +268,11 @@ impl Member {
 
     async fn append(&self, sender: &Sender, request: AppendRequest) -> Result<Response, Refusal> {
         let AppendRequest { term, previous, committed, entries } = request;
+        let last = entries.last().map(|entry| entry.log_id).or(previous);
+        if committed.zip(last).is_some_and(|(id, last)| id < last && id.index > last.index) {
+            // openraft orders by term first, and would commit an entry that does not exist.
+            return Err(Refusal::Inconsistent);
+        }
         let vote = self.accept_leader(sender, term)?;
         // The rest of an earlier leader's snapshot will never come.
         lock(&self.incoming_snapshot).take_if(|snapshot| snapshot.term < term);

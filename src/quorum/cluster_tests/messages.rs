@@ -145,7 +145,15 @@ fn a_member_refuses_what_is_foreign_misaddressed_or_impossible() {
             })
         };
         let vote = Request::Vote { term: 9, last_log_id: Some(log_id(9, 99)) };
+        let beyond_the_log = Request::Append(AppendRequest {
+            term: 2,
+            previous: Some(log_id(2, 3)),
+            committed: Some(log_id(1, 1 << 30)),
+            entries: vec![],
+        });
         let cases = [
+            (&leader, Some(two), entries(i32::MAX as u64), Refusal::Inconsistent),
+            (&leader, Some(two), beyond_the_log, Refusal::Inconsistent),
             (&foreign, Some(two), entries(9), Refusal::ForeignCluster),
             (&refounded, Some(two), entries(9), Refusal::ForeignCluster),
             (&leader, Some(ReplicaKey { node_id: 2, ..KEY }), entries(9), Refusal::WrongRecipient),
