@@ -160,7 +160,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, up_to: LogId) -> Result<(), RaftStorageError> {
-        let (content, snapshot) = {
+        let (mut content, snapshot) = {
             let mut log = self.log.lock();
             log.purge(up_to);
             let covered = log.snapshot.as_ref().and_then(|meta| meta.last_log_id);
@@ -173,18 +173,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         };
         let log = self.log.clone();
         let replacing = self.writer.run(move |file| {
-            file.replace(&content)?;
-            // A snapshot may have been saved since the new file was encoded. Its pointer went into
-            // the replaced file, so write it again.
+            // A snapshot may have been saved since the new file was encoded, and the one that this
+            // points to is then deleted.
             let latest = log.lock().snapshot.clone();
-            match latest {
-                Some(meta) if snapshot.as_ref() != Some(&meta) => {
-                    let mut frames = Vec::new();
-                    WalFrame::Snapshot(meta).encode(&mut frames);
-                    file.append(&frames, true)
-                }
-                _ => Ok(()),
+            if let Some(meta) = latest.filter(|meta| snapshot.as_ref() != Some(meta)) {
+                WalFrame::Snapshot(meta).encode(&mut content);
             }
+            file.replace(&content)
         });
         replacing.await.map_err(write_error)
     }
