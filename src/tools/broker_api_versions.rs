@@ -87,22 +87,18 @@ fn client_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
         ApiKey::ListPartitionReassignments
         | ApiKey::DescribeUserScramCredentials
         | ApiKey::AlterUserScramCredentials
-        | ApiKey::UnregisterBroker
         | ApiKey::GetTelemetrySubscriptions
         | ApiKey::PushTelemetry
-        | ApiKey::RemoveRaftVoter
         | ApiKey::InitializeShareGroupState
         | ApiKey::ReadShareGroupState
         | ApiKey::DeleteShareGroupState
         | ApiKey::AlterShareGroupOffsets
         | ApiKey::DeleteShareGroupOffsets
-        | ApiKey::StreamsGroupTopologyDescriptionUpdate
-        | ApiKey::UnregisterController => Some(0..=0),
+        | ApiKey::StreamsGroupTopologyDescriptionUpdate => Some(0..=0),
         ApiKey::SaslHandshake
         | ApiKey::AlterPartitionReassignments
         | ApiKey::DescribeClientQuotas
         | ApiKey::AlterClientQuotas
-        | ApiKey::AddRaftVoter
         | ApiKey::WriteShareGroupState
         | ApiKey::ReadShareGroupStateSummary
         | ApiKey::StreamsGroupHeartbeat
@@ -120,7 +116,10 @@ fn client_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
         | ApiKey::DeleteAcls
         | ApiKey::CreateDelegationToken
         | ApiKey::DescribeDelegationToken => Some(1..=3),
-        _ => key.spec().map(|spec| spec.min_version..=spec.max_version),
+        _ => {
+            let spec = key.spec().filter(|spec| spec.scope.has_broker())?;
+            Some(spec.min_version..=spec.max_version)
+        }
     }
 }
 
