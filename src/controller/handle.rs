@@ -70,6 +70,7 @@ impl ControllerHandle {
     }
 
     /// The committed image.
+    #[cfg(test)]
     pub fn image(&self) -> Arc<Image> {
         self.publisher.image()
     }
