@@ -28,9 +28,6 @@ use std::time::{Duration, Instant};
 /// The allowed growth of resident memory.
 const PEAK_ABOVE_IDLE_KIB: u64 = 32 * 1024;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
-/// `oracle.json` has no results for these yet. Remove them here and record it again.
-const UNRECORDED_APIS: [&str; 4] =
-    ["AddRaftVoter", "RemoveRaftVoter", "UnregisterBroker", "UnregisterController"];
 
 pub fn run(
     context: &RunContext,
@@ -42,9 +39,8 @@ pub fn run(
     let mut tests = Vec::new();
     let broker = Broker::start(kind, context, "hostile", &settings)?;
     let mut fixture = HostileFixture::new(&schemas, broker)?;
-    let mut api_versions =
+    let api_versions =
         differential::fetch_tested_versions(context, &schemas, &fixture.broker.bootstrap())?;
-    api_versions.retain(|api, _| !UNRECORDED_APIS.contains(&api.as_str()));
     for (name, attacks) in attacks::all(&schemas, &api_versions)? {
         let result = attacks.iter().try_for_each(|attack| fixture.send_attack(attack));
         tests.push(TestResult::new(name, result));
