@@ -66,6 +66,7 @@ const KAFKA_TESTS: &[Subject] = &[
     subject("kafka-tests-admin", "Kafka {KAFKA_TESTS}: admin client and tools"),
     subject("kafka-tests-streams", "Kafka {KAFKA_TESTS}: Streams"),
     subject("kafka-tests-connect", "Kafka {KAFKA_TESTS}: Connect"),
+    subject("kafka-tests-cluster", "Kafka {KAFKA_TESTS}: several brokers and controllers"),
 ];
 
 /// Third-party software in suites that have no `oracle.json`.
