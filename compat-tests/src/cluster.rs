@@ -23,11 +23,6 @@ pub fn run(
     Ok(tests)
 }
 
-/// Runs `cluster-more`, whose results on Kafka are not recorded, so that every test must pass.
-pub fn run_more(context: &RunContext) -> Result<Vec<TestResult>, String> {
-    run(context, &SuiteDir::built_in(context, "cluster-more"), BrokerKind::Ottla)
-}
-
 /// Loses data and splits a cluster on purpose, which the suite's checks must detect.
 pub fn self_check(
     context: &RunContext,

@@ -67,7 +67,7 @@ const BUILT_IN: &[(&str, Tier, SuiteKind)] = &[
     ("torture", Tier::Ci, SuiteKind::SingleBroker(torture::run)),
     ("jbod", Tier::Ci, SuiteKind::SingleBroker(jbod::run)),
     ("cluster", Tier::Ci, SuiteKind::SingleBroker(cluster::run)),
-    ("cluster-more", Tier::All, SuiteKind::Standalone(cluster::run_more)),
+    ("cluster-more", Tier::All, SuiteKind::SingleBroker(cluster::run)),
     ("from-kafka", Tier::Ci, SuiteKind::SingleBroker(from_kafka::run)),
     ("kafka-tests", Tier::Ci, SuiteKind::SingleBroker(kafka_tests::run)),
     ("kafka-tests-more", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),
