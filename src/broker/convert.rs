@@ -6,7 +6,7 @@ use crate::common::LeaderEpoch;
 use crate::metadata::{Endpoint, FeatureRange};
 use crate::protocol::StrBytes;
 use crate::protocol::messages::registration::{Feature, Listener};
-use crate::protocol::text::truncate_to_wire_limit;
+pub use crate::protocol::text::wire_str;
 
 /// The value of an `authorized_operations` field that the client did not request (KIP-430).
 pub const AUTHORIZED_OPERATIONS_OMITTED: i32 = i32::MIN;
@@ -22,12 +22,6 @@ pub fn arc_str(text: &str) -> Arc<str> {
 
 pub fn optional_arc_str(text: Option<&StrBytes>) -> Option<Arc<str>> {
     text.map(|text| Arc::from(&**text))
-}
-
-/// Truncates `text` to the protocol's string limit. Otherwise a message that quotes a long name
-/// would make the response unreadable.
-pub fn wire_str(text: &str) -> StrBytes {
-    StrBytes::from_string(truncate_to_wire_limit(text).to_owned())
 }
 
 pub fn optional_wire_str(text: Option<&Arc<str>>) -> Option<StrBytes> {
@@ -59,22 +53,5 @@ pub fn to_feature_range(feature: &Feature) -> FeatureRange {
         name: arc_str(&feature.name),
         min: feature.min_supported_version,
         max: feature.max_supported_version,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_string_is_truncated_at_a_character_boundary() {
-        for (letter, count, expected_count) in
-            [("x", 0, 0), ("x", 32_768, 32_767), ("é", 20_000, 16_383)]
-        {
-            assert!(
-                *wire_str(&letter.repeat(count)) == letter.repeat(expected_count),
-                "{count} of {letter}"
-            );
-        }
     }
 }

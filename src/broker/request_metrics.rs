@@ -2,10 +2,11 @@
 //! sampled, because reading the clock costs more than all the counting together.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use crate::common::lock;
 use crate::env::{Clock, Instant};
 use crate::protocol::api::{self, ApiKey};
 use crate::protocol::error::ErrorCode;
@@ -192,10 +193,6 @@ impl ApiCounters {
             }
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

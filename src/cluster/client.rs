@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use super::backoff::Backoff;
+use super::RETRY_DELAY_MAX;
 use super::requests::{self, NodeRequest};
-use crate::common::{BrokerId, Offset};
+use crate::common::{BrokerId, Offset, RetryBackoff};
 use crate::controller::{ControllerError, ControllerHandle};
 use crate::env::{Clock, Env, Instant};
 use crate::machine::{Journal, NotReadyError, SubmitError};
@@ -261,7 +261,7 @@ impl ControllerClient {
     ) -> Result<T, ControllerClientError> {
         let clock = &self.0.clock;
         let mut leaders = self.leader();
-        let mut backoff = Backoff::new();
+        let mut backoff = RetryBackoff::default();
         let mut reason = "no response in time".to_owned();
         let attempts = async {
             loop {
@@ -276,10 +276,10 @@ impl ControllerClient {
                     },
                     () = wait_for_successor(&mut leaders, &address) => continue,
                 }
-                let pause_end = clock.deadline_in(backoff.next_pause());
+                let pause_end = clock.deadline_in(backoff.next_delay(RETRY_DELAY_MAX));
                 let successor = wait_for_successor(&mut leaders, &address);
                 if clock.timeout_at(pause_end, successor).await.is_some() {
-                    backoff = Backoff::new();
+                    backoff = RetryBackoff::default();
                 }
             }
         };

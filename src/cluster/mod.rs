@@ -9,7 +9,6 @@
 //! - `controller_registration.rs`: a controller's registration.
 //! - `producer_ids.rs`: a broker's block of producer ids.
 //! - `raft_transport.rs`: carries the quorum's messages in Kafka frames.
-//! - `backoff.rs`: the pauses between retries.
 //!
 //! # Invariants
 //! - A request whose response was lost is sent again, so each must be safe to repeat.
@@ -18,7 +17,6 @@
 //! The controller's rules and the serving of these requests do not belong here; see `controller`
 //! and `broker`.
 
-mod backoff;
 mod client;
 mod controller_registration;
 mod lifecycle;
@@ -35,3 +33,6 @@ pub use local_feed::follow_local_controller;
 pub use observer::{MetadataObserver, discover_cluster_id};
 pub use producer_ids::ProducerIdAllocator;
 pub use raft_transport::RaftTransport;
+
+/// The longest pause before a controller is asked again, which a failover takes longer at worst.
+const RETRY_DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(100);

@@ -9,25 +9,24 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::backoff::Backoff;
+use super::RETRY_DELAY_MAX;
 use super::local_feed::run_subscribers;
-use super::requests::wire_text;
-use crate::common::{BrokerId, Offset};
+use crate::common::{BrokerId, Offset, RetryBackoff};
 use crate::env::{Env, Instant};
 use crate::machine::CommitSink;
-use crate::metadata::{Endpoint, METADATA_TOPIC, Publisher};
+use crate::metadata::{Endpoint, METADATA_TOPIC, METADATA_TOPIC_ID, Publisher};
 use crate::net::{PeerError, PeerPool};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData, ReplicaState};
 use crate::protocol::messages::fetch_snapshot::{PartitionSnapshot, SnapshotId, TopicSnapshot};
 use crate::protocol::messages::{
-    DescribeClusterRequest, FetchRequest, FetchResponse, FetchSnapshotRequest,
+    DescribeClusterRequest, FetchRequest, FetchResponse, FetchSnapshotRequest, endpoint_type,
 };
+use crate::protocol::text::wire_str;
 use crate::protocol::wire::ResponseRecords;
 use crate::quorum::{QuorumLeader, decode_batches, decode_checkpoint};
 
 const CLIENT_ID: &str = "ottla-observer";
-const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 const FETCH_VERSION: i16 = 17;
 const FETCH_BYTES_MAX: i32 = 1 << 20;
 /// How long the leader holds a Fetch while nothing is committed.
@@ -38,8 +37,6 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const TIMEOUT_MAX: Duration = Duration::from_secs(8);
 /// How often a node that reaches no controller says so. An election is shorter.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
-/// DescribeCluster's endpoint type for controllers.
-const CONTROLLERS: i8 = 2;
 
 #[derive(Debug, thiserror::Error)]
 enum ObserverError {
@@ -69,8 +66,8 @@ fn check_code(code: i16) -> Result<(), ObserverError> {
 /// Asks the controllers at `contacts` in turn for the cluster's id, until one knows it.
 pub async fn discover_cluster_id(env: &Env, contacts: &[String]) -> String {
     let pool = PeerPool::new(env, CLIENT_ID, 1);
-    let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
-    let mut backoff = Backoff::new();
+    let request = DescribeClusterRequest::default().with_endpoint_type(endpoint_type::CONTROLLERS);
+    let mut backoff = RetryBackoff::default();
     let mut warn_at = env.clock.deadline_in(WARNING_INTERVAL);
     loop {
         let mut failures = Vec::new();
@@ -89,7 +86,7 @@ pub async fn discover_cluster_id(env: &Env, contacts: &[String]) -> String {
             warn_at = env.clock.deadline_in(WARNING_INTERVAL);
             tracing::warn!(failures = failures.join("; "), "waiting for a controller");
         }
-        env.clock.sleep(backoff.next_pause()).await;
+        env.clock.sleep(backoff.next_delay(RETRY_DELAY_MAX)).await;
     }
 }
 
@@ -146,7 +143,7 @@ impl MetadataObserver {
     pub async fn run(mut self) {
         let mut candidates: Vec<String> = Vec::new();
         let mut foreign = BTreeSet::new();
-        let mut backoff = Backoff::new();
+        let mut backoff = RetryBackoff::default();
         let mut warn_at = self.env.clock.deadline_in(WARNING_INTERVAL);
         loop {
             if candidates.is_empty() {
@@ -158,7 +155,7 @@ impl MetadataObserver {
                     Ok(()) => self.timeout = TIMEOUT_MIN,
                     Err(error) => break error,
                 }
-                backoff = Backoff::new();
+                backoff = RetryBackoff::default();
                 warn_at = self.env.clock.deadline_in(WARNING_INTERVAL);
             };
             let epoch = self.leader.borrow().epoch;
@@ -190,7 +187,7 @@ impl MetadataObserver {
                 warn_at = self.env.clock.deadline_in(WARNING_INTERVAL);
                 tracing::warn!(controller = address, %error, "cannot fetch the cluster's metadata");
             }
-            self.env.clock.sleep(backoff.next_pause()).await;
+            self.env.clock.sleep(backoff.next_delay(RETRY_DELAY_MAX)).await;
         }
     }
 
@@ -267,7 +264,7 @@ impl MetadataObserver {
         };
         let partitions = vec![partition];
         FetchRequest {
-            cluster_id: Some(wire_text(&self.cluster_id)),
+            cluster_id: Some(wire_str(&self.cluster_id)),
             replica_state: ReplicaState { replica_id: self.id.0, replica_epoch: -1 },
             max_wait_ms: wait.as_millis() as i32,
             min_bytes: 1,
@@ -293,11 +290,11 @@ impl MetadataObserver {
             let partition =
                 PartitionSnapshot { snapshot_id: id.clone(), position, ..Default::default() };
             let request = FetchSnapshotRequest {
-                cluster_id: Some(wire_text(&self.cluster_id)),
+                cluster_id: Some(wire_str(&self.cluster_id)),
                 replica_id: self.id.0,
                 max_bytes: FETCH_BYTES_MAX,
                 topics: vec![TopicSnapshot {
-                    name: wire_text(METADATA_TOPIC),
+                    name: wire_str(METADATA_TOPIC),
                     partitions: vec![partition],
                 }],
             };

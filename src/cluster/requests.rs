@@ -12,7 +12,6 @@ use crate::controller::{
     RegisterControllerParams,
 };
 use crate::metadata::{Endpoint, FeatureRange, METADATA_TOPIC};
-use crate::protocol::StrBytes;
 use crate::protocol::messages::assign_replicas_to_dirs::{DirectoryData, PartitionData, TopicData};
 use crate::protocol::messages::registration::{Feature, Listener};
 use crate::protocol::messages::{
@@ -21,6 +20,7 @@ use crate::protocol::messages::{
     describe_quorum_request,
 };
 use crate::protocol::peer::PeerRequest;
+use crate::protocol::text::wire_str;
 use crate::protocol::wire::WireRequest;
 
 type WireResponseOf<R> = <<R as NodeRequest>::Wire as WireRequest>::Response;
@@ -40,14 +40,10 @@ pub trait NodeRequest:
     fn read_response(response: WireResponseOf<Self>) -> (i16, Self::Output);
 }
 
-pub(super) fn wire_text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
 fn to_listener(endpoint: &Endpoint) -> Listener {
     Listener {
-        name: wire_text(&endpoint.name),
-        host: wire_text(&endpoint.host),
+        name: wire_str(&endpoint.name),
+        host: wire_str(&endpoint.host),
         port: endpoint.port,
         security_protocol: endpoint.security_protocol,
     }
@@ -55,7 +51,7 @@ fn to_listener(endpoint: &Endpoint) -> Listener {
 
 fn to_feature(range: &FeatureRange) -> Feature {
     Feature {
-        name: wire_text(&range.name),
+        name: wire_str(&range.name),
         min_supported_version: range.min,
         max_supported_version: range.max,
     }
@@ -69,11 +65,11 @@ impl NodeRequest for RegisterBrokerParams {
     fn to_wire(&self, cluster_id: &str) -> Self::Wire {
         BrokerRegistrationRequest {
             broker_id: self.id.0,
-            cluster_id: wire_text(cluster_id),
+            cluster_id: wire_str(cluster_id),
             incarnation_id: self.incarnation_id,
             listeners: self.endpoints.iter().map(to_listener).collect(),
             features: self.features.iter().map(to_feature).collect(),
-            rack: self.rack.as_deref().map(wire_text),
+            rack: self.rack.as_deref().map(wire_str),
             is_migrating_zk_broker: false,
             log_dirs: self.log_dirs.clone(),
             previous_broker_epoch: self.previous_broker_epoch,
@@ -225,7 +221,7 @@ impl NodeRequest for AllocateProducerIdsParams {
 /// Asks the leader for the metadata log's high watermark.
 pub(super) fn describe_metadata_log() -> DescribeQuorumRequest {
     let topic = describe_quorum_request::TopicData::default()
-        .with_topic_name(TopicName(wire_text(METADATA_TOPIC)))
+        .with_topic_name(TopicName(wire_str(METADATA_TOPIC)))
         .with_partitions(vec![describe_quorum_request::PartitionData::default()]);
     DescribeQuorumRequest::default().with_topics(vec![topic])
 }

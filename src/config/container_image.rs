@@ -11,10 +11,10 @@ use super::error::ConfigError;
 use super::legacy::read_meta_properties;
 use super::load::StartupSources;
 use super::local_cluster::BROKERS_KEY;
-use super::roles::HostAndPort;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
 use super::variables::{BITNAMI_PREFIX, derive_listeners, strip_quotes};
+use crate::common::HostAndPort;
 use crate::env::{Files, container};
 
 /// The volume that Ottla's image declares, followed by the other images' default data directories.

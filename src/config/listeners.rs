@@ -6,8 +6,8 @@ use std::net::IpAddr;
 
 use super::broker::NodeKeys;
 use super::error::ConfigError;
-use super::roles::{HostAndPort, is_wildcard};
-use crate::common::format_address;
+use super::roles::is_wildcard;
+use crate::common::{HostAndPort, format_address};
 
 /// A listener's security protocol. The discriminant is Kafka's id, as used in registration records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use super::broker::{BrokerConfig, NodeKeys};
 use super::error::ConfigError;
-use crate::common::format_address;
+use crate::common::{HostAndPort, format_address};
 
 const VOTERS_KEY: &str = "controller.quorum.voters";
 pub(super) const BOOTSTRAP_SERVERS_KEY: &str = "controller.quorum.bootstrap.servers";
@@ -19,27 +19,6 @@ pub struct Voter {
     pub id: i32,
     /// The `host:port` of its first controller listener, with an IPv6 address in brackets.
     pub address: String,
-}
-
-/// The address of a controller, as the two quorum settings spell it.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct HostAndPort<'a> {
-    pub host: &'a str,
-    pub port: u16,
-}
-
-impl<'a> HostAndPort<'a> {
-    /// As in Kafka, a listener name may precede the host and is ignored.
-    pub(super) fn parse(text: &'a str) -> Option<Self> {
-        let address = text.split_once("://").map_or(text, |(_, address)| address);
-        let (host, port) = address.rsplit_once(':')?;
-        Some(Self { host: host.trim().trim_matches(['[', ']']), port: port.parse().ok()? })
-    }
-
-    fn has_valid_host(self) -> bool {
-        let is_host_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-%._:".contains(&byte);
-        !self.host.is_empty() && self.host.bytes().all(is_host_byte)
-    }
 }
 
 /// Whether `host` stands for every address of a machine, so that nobody can connect to it.

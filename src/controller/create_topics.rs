@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use uuid::Uuid;
-
 use super::brokers::ControllerSoftState;
 use super::config::ProposedConfigs;
 use super::error::{
@@ -15,7 +13,9 @@ use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTop
 use super::{PartitionCountError, placement, topic_name};
 use crate::common::{BrokerId, TopicId, TopicName, format_uuid};
 use crate::env::Random;
-use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image, METADATA_TOPIC};
+use crate::metadata::{
+    ConfigResource, ConfigResourceType, Configs, Image, METADATA_TOPIC, METADATA_TOPIC_ID,
+};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 
 /// The most partitions that one request may add.
@@ -232,7 +232,7 @@ fn validate_assignments(
 fn generate_topic_id(image: &Image, random: &Random) -> TopicId {
     loop {
         let id = TopicId(random.uuid());
-        let is_usable = id.0 != Uuid::from_u128(1) && !format_uuid(id.0).starts_with('-');
+        let is_usable = id.0 != METADATA_TOPIC_ID && !format_uuid(id.0).starts_with('-');
         if id != TopicId::NONE && is_usable && image.topics().by_id(id).is_none() {
             return id;
         }

@@ -320,6 +320,8 @@ pub const TXN_FEATURE: &str = "transaction.version";
 
 /// The name of the metadata log. Clients cannot create a topic with this name.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
+/// The id by which a Fetch names the metadata log.
+pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 /// The topic that stores groups and their committed offsets.
 pub const GROUP_TOPIC: &str = "__consumer_offsets";
 /// The topic that stores the state of transactions.

@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Waker};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::sync::Semaphore;
 
+use crate::common::lock;
 use crate::env::{Clock, Env, Instant, Net, Stream};
 use crate::protocol::peer::{PeerRequest, read_response, write_request};
 use crate::protocol::wire::{DecodeError, EncodeError};
@@ -174,10 +175,6 @@ impl PeerConnection {
         }
         Ok(frame.into())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

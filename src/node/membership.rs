@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use super::import::{ImportedMetadata, InitialVoters};
+use crate::common::HostAndPort;
 use crate::config::BrokerConfig;
 use crate::metadata::{Endpoint, Image};
 use crate::quorum::{Contact, Founding, VoterSource};
@@ -42,17 +43,12 @@ fn is_own_address(config: &BrokerConfig, address: &str) -> bool {
         // Nobody could reach this node's controller, so it can only be a single node.
         return config.node.has_controller_role();
     }
-    let Some((host, port)) = split_address(address) else { return false };
+    let Some(HostAndPort { host, port }) = HostAndPort::parse(address) else { return false };
     listeners.controller.iter().chain(&listeners.controller_advertised).any(|own| {
         let is_everywhere = matches!(own.host.as_str(), "" | "0.0.0.0" | "::");
         let is_local = is_everywhere || (own.host == "localhost" && host == "127.0.0.1");
         own.port == port && (own.host == host || (is_local && is_loopback(host)))
     })
-}
-
-fn split_address(address: &str) -> Option<(&str, u16)> {
-    let (host, port) = address.rsplit_once(':')?;
-    Some((host.trim_matches(['[', ']']), port.parse().ok()?))
 }
 
 fn is_loopback(host: &str) -> bool {
@@ -104,7 +100,7 @@ pub fn unreachable_reason(config: &BrokerConfig, own: &Endpoint, image: &Image) 
         return Some(format!("broker {} advertises {address} too", twin.id));
     }
     let is_remote =
-        |other: &String| split_address(other).is_some_and(|(host, _)| !is_loopback(host));
+        |other: &String| HostAndPort::parse(other).is_some_and(|it| !is_loopback(it.host));
     let peers = others().flat_map(|broker| &broker.endpoints).filter(|it| it.name == own.name);
     let remote = other_controllers(config)
         .into_iter()

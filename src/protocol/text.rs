@@ -8,8 +8,8 @@ use bytes::{Buf, Bytes};
 use kafka_protocol::protocol::buf::ByteBuf;
 
 use super::codec::STRING_BYTES_MAX;
-use super::guard;
 use super::schema::MessageSchema;
+use super::{StrBytes, guard};
 
 /// An upper bound on the heap use of an invalid string of `length` bytes. Each byte can expand to
 /// the three bytes of U+FFFD; the constant covers a reference count and an entry in [`LossyBody`].
@@ -41,6 +41,12 @@ pub fn decode_lossy(mut bytes: &[u8]) -> Cow<'_, str> {
 /// Truncates `text` to the protocol's string length limit, at a character boundary.
 pub fn truncate_to_wire_limit(text: &str) -> &str {
     (0..=text.len().min(STRING_BYTES_MAX)).rev().find_map(|end| text.get(..end)).unwrap_or_default()
+}
+
+/// Truncates `text` to the protocol's string limit. Otherwise a message that quotes a long name
+/// would make the response unreadable.
+pub fn wire_str(text: &str) -> StrBytes {
+    StrBytes::from_string(truncate_to_wire_limit(text).to_owned())
 }
 
 /// Wraps a request body for kafka-protocol, which rejects strings that are not UTF-8.
@@ -129,5 +135,17 @@ mod tests {
             (assignment.member_id.as_str(), &assignment.assignment[..]),
             ("\u{fffd}", &b"\xe9"[..])
         );
+    }
+
+    #[test]
+    fn a_long_string_is_truncated_at_a_character_boundary() {
+        for (letter, count, expected_count) in
+            [("x", 0, 0), ("x", 32_768, 32_767), ("é", 20_000, 16_383)]
+        {
+            assert!(
+                *wire_str(&letter.repeat(count)) == letter.repeat(expected_count),
+                "{count} of {letter}"
+            );
+        }
     }
 }

@@ -3,10 +3,9 @@
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::member::lock;
 use super::node::Quorum;
 use super::types::{ReplicaKey, is_voter};
-use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset};
+use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset, lock};
 use crate::env::Instant;
 
 /// The leader as far as this member knows.

@@ -16,12 +16,11 @@ use tokio::sync::Notify;
 
 use super::config::{Contact, Founding, MemberConfig};
 use super::error::QuorumError;
-use super::member::lock;
 use super::message::{HelloResponse, Message, Refusal, Request, Response, Sender};
-use super::peers::{CallError, CallOutcome, CallTarget, Peers, RetryBackoff};
+use super::peers::{CallError, CallOutcome, CallTarget, Peers};
 use super::storage::QuorumStorage;
 use super::types::ReplicaKey;
-use crate::common::format_uuid;
+use crate::common::{RetryBackoff, format_uuid, lock};
 use crate::env::{Env, Random};
 
 const HELLO_INTERVAL_MAX: Duration = Duration::from_millis(250);

@@ -10,9 +10,10 @@ use openraft::error::Fatal;
 
 use super::member::Member;
 use super::message::{Message, Request, Response};
-use super::peers::{CALL_TIMEOUT, CallOutcome, CallTarget, RetryBackoff};
+use super::peers::{CALL_TIMEOUT, CallOutcome, CallTarget};
 use super::promise::Stance;
 use super::types::{ReplicaKey, empty_snapshot, is_majority, is_voter, vote_for_nobody};
+use crate::common::RetryBackoff;
 use crate::env::Instant;
 
 /// Followers lose their leader at the same time, and wait up to this long so that one stands first.

@@ -7,11 +7,12 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 use super::lease::{FollowerAnswer, LEASE};
-use super::member::{Member, lock};
+use super::member::Member;
 use super::message::{Message, Request, Response};
 use super::monitor::RaftStatus;
 use super::peers::{CALL_TIMEOUT, CallError, CallOutcome, CallTarget};
 use super::types::{has_sole_voter, is_majority, is_voter};
+use crate::common::lock;
 use crate::env::Instant;
 
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);

@@ -13,12 +13,13 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::leader::HEARTBEAT_INTERVAL;
 use super::lease::FollowerProgress;
-use super::member::{Member, lock};
+use super::member::Member;
 use super::message::{Request, Sender};
 use super::monitor::RaftStatus;
 use super::node::Quorum;
 use super::peers::{CallTarget, is_usable_address};
 use super::types::{Membership, ReplicaKey, is_majority, is_voter};
+use crate::common::lock;
 use crate::env::Instant;
 use crate::machine::Leadership;
 

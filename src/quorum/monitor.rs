@@ -11,9 +11,10 @@ use super::config::FatalErrorHandler;
 use super::describe::QuorumLeader;
 use super::error::QuorumError;
 use super::leader::{Leader, ResignReason};
-use super::member::{Member, lock};
+use super::member::Member;
 use super::types::{StoredMembership, Vote, is_voter, term_to_epoch};
 use super::wal::payload_bytes;
+use crate::common::lock;
 use crate::env::Instant;
 
 /// A snapshot is taken once this many payload bytes have been appended since the last one.

@@ -19,9 +19,10 @@ use super::leader::HEARTBEAT_INTERVAL;
 use super::lease::{FollowerAnswer, Lease};
 use super::log_store::SharedRaftLog;
 use super::message::{AppendRequest, Refusal, Request, Response, SnapshotRequest};
-use super::peers::{CallError, CallTarget, Peers, RetryBackoff};
+use super::peers::{CallError, CallTarget, Peers};
 use super::types::{ReplicaKey, TypeConfig, Vote, vote_for_nobody};
 use super::wal::payload_bytes;
+use crate::common::RetryBackoff;
 
 /// The time that a follower has to sync a vote or a few entries.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,9 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::checkpoint::CheckpointId;
-use super::member::lock;
 use super::node::Quorum;
-use crate::common::Offset;
+use crate::common::{Offset, lock};
 use crate::env::{Instant, OpenMode};
 
 /// As in Kafka, an observer is forgotten when it has not fetched for this long.

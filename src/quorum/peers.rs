@@ -254,17 +254,3 @@ impl Peers {
         action(by_address.entry(address.to_owned()).or_default())
     }
 }
-
-/// Pauses between retries that start at a millisecond, since a peer that is starting will be there
-/// in a moment, and then double.
-#[derive(Default)]
-pub(super) struct RetryBackoff {
-    previous: Duration,
-}
-
-impl RetryBackoff {
-    pub fn next_delay(&mut self, delay_max: Duration) -> Duration {
-        self.previous = (self.previous * 2).clamp(Duration::from_millis(1), delay_max);
-        self.previous
-    }
-}

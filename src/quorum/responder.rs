@@ -11,7 +11,7 @@ use openraft::Snapshot;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 
 use super::checkpoint;
-use super::member::{Member, lock};
+use super::member::Member;
 use super::message::{
     AppendRequest, HeartbeatResponse, HelloResponse, Refusal, Request, Response, Sender,
     SnapshotRequest,
@@ -20,6 +20,7 @@ use super::peers::CALL_TIMEOUT;
 use super::types::{
     LogId, ReplicaKey, SnapshotMeta, Vote, empty_snapshot, has_sole_voter, is_voter,
 };
+use crate::common::lock;
 use crate::env::Instant;
 
 /// How long a request waits for Raft to finish the previous one.

@@ -11,8 +11,9 @@ use super::config::FatalErrorHandler;
 use super::error::QuorumError;
 use super::member::Member;
 use super::message::Request;
-use super::peers::{CallError, CallOutcome, CallTarget, RetryBackoff};
+use super::peers::{CallError, CallOutcome, CallTarget};
 use super::types::has_sole_voter;
+use crate::common::RetryBackoff;
 
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 

@@ -46,8 +46,6 @@ mod shortage_tests;
 mod testing;
 mod topics;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub use cleaner::LogCleaner;
 pub use error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 pub use fetch::{
@@ -70,9 +68,3 @@ pub use produce::{
 };
 pub use replicas::{Replicas, ReplicasConfig};
 pub use topics::{ReplicaLifecycle, Topic, TopicRef};
-
-/// Locks `mutex` and ignores poisoning. Use it only for data that a panic cannot leave
-/// inconsistent.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

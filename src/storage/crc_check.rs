@@ -9,11 +9,11 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::batch_reader::FileWindow;
-use crate::common::Offset;
+use crate::common::{Offset, lock};
 use crate::env::File;
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
@@ -204,10 +204,6 @@ fn verify_batches(
         verified.end_offset = next;
     }
     Ok(BatchVerification { verified, corruption: None })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

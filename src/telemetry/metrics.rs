@@ -1,6 +1,6 @@
 //! Storage for the counted metrics of `table.rs`, and the rendering of a scrape.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use prometheus::core::Collector;
@@ -10,6 +10,7 @@ use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 use super::distribution::Distribution;
 use super::page::{FamilySection, MetricsPage};
 use super::table::Metrics;
+use crate::common::lock;
 
 pub(super) type ScrapeCallbacks = Mutex<Vec<Box<dyn FnMut(&mut MetricsPage) + Send>>>;
 
@@ -180,10 +181,6 @@ impl MetricHandle for LatencyHistogram {
             section.put(&[quantile], &(micros as f64 / 1e3));
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

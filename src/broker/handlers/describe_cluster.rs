@@ -15,10 +15,9 @@ use crate::metadata::Endpoint;
 use crate::net::ListenerInfo;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use crate::protocol::messages::endpoint_type::{BROKERS, CONTROLLERS};
 use crate::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
-const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
 /// The first metadata version (3.7-IV0) in which controllers register their endpoints.
 const CONTROLLER_REGISTRATION_VERSION: i16 = 15;
 /// Longer than an election takes.
@@ -132,7 +131,9 @@ fn endpoint_type_error(
     requested: i8,
     version: i16,
 ) -> Option<(ErrorCode, String)> {
-    let name = |endpoint_type| if endpoint_type == BROKERS { "BROKER" } else { "CONTROLLER" };
+    let name = |endpoint_type| {
+        if endpoint_type == BROKERS { "BROKER" } else { "CONTROLLER" }
+    };
     let (code, message) = match requested {
         requested if requested == listener_type => return None,
         BROKERS | CONTROLLERS => {

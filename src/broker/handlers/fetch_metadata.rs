@@ -7,14 +7,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use uuid::Uuid;
 
 use super::{Call, Handler};
 use crate::broker::convert::wire_str;
 use crate::broker::voters::leader_hint;
 use crate::broker::{ControllerApis, Role};
 use crate::common::BrokerId;
-use crate::metadata::METADATA_TOPIC;
+use crate::metadata::{METADATA_TOPIC, METADATA_TOPIC_ID};
 use crate::protocol::api::ApiKey;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::fetch::{
@@ -25,7 +24,6 @@ use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::wire::{DecodeError, ResponseRecords, WireRequest};
 use crate::quorum::MetadataFetchParams;
 
-const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 /// The most bytes of the log or of a snapshot in one response, apart from a larger first batch.
 pub const RESPONSE_BYTES_MAX: i32 = 1 << 20;
 

@@ -35,6 +35,12 @@ pub mod raft_voters;
 pub mod registration;
 pub mod transactions;
 
+/// The values of DescribeCluster's `endpoint_type`.
+pub mod endpoint_type {
+    pub const BROKERS: i8 = 1;
+    pub const CONTROLLERS: i8 = 2;
+}
+
 /// kafka-protocol's newtypes for names and ids.
 pub use kafka_protocol::messages::{BrokerId, GroupId, ProducerId, TopicName, TransactionalId};
 

@@ -19,13 +19,13 @@ use bytes::Bytes;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use super::member::lock;
 use super::message::Request;
 use super::tests::{RecordingSink, append_all, batch, with_bootstrap};
 use super::{
     Contact, Founding, MemberConfig, Quorum, QuorumConfig, QuorumError, QuorumInbox, QuorumStorage,
     QuorumTransport, ReplicaKey, VoterSource, WalWriteMode, codec,
 };
+use crate::common::lock;
 use crate::env::{Clock, Env, Files, Instant, Random, SimFiles};
 use crate::machine::Journal;
 use crate::machine::testing::simulated_env;

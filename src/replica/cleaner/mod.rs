@@ -17,10 +17,9 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::common::{Offset, TopicId, TopicPartition};
+use crate::common::{Offset, TopicId, TopicPartition, lock};
 use crate::config::CleanerKeys;
 use crate::env::{Env, Instant};
-use crate::replica::lock;
 use crate::replica::log_dirs::{LogDirectories, ManagedLogDir};
 use crate::replica::partition::{FlushScope, Partition};
 use crate::replica::replicas::Replicas;

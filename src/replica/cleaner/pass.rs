@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{LogCleaner, LogToClean};
-use crate::replica::lock;
+use crate::common::lock;
 use crate::replica::log_dirs::DeletedFiles;
 use crate::replica::partition::Partition;
 use crate::storage::{

@@ -11,9 +11,8 @@ use hashbrown::HashMap;
 use prometheus::IntCounter;
 
 use super::planner::{FetchPartition, FetchResult, FetchedPartition};
-use crate::common::{Offset, TopicId, TopicName};
+use crate::common::{Offset, TopicId, TopicName, lock};
 use crate::env::{Instant, Random};
-use crate::replica::lock;
 use crate::replica::topics::TopicRef;
 
 /// A session that is unused for this long can be evicted by any new session. An active session that

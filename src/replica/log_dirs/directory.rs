@@ -7,8 +7,8 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::flusher::Flusher;
+use crate::common::lock;
 use crate::env::Instant;
-use crate::replica::lock;
 use crate::storage::{DeletedLog, DeletedSegments, DiskError, LogDir};
 
 /// The directory id of a replica whose log is in a missing directory with an unknown id.

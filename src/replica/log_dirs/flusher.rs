@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::common::TopicId;
+use crate::common::{TopicId, lock};
 use crate::env::{Clock, Env, Files, Instant};
-use crate::replica::lock;
 use crate::replica::partition::{FlushScope, Partition};
 use crate::storage::{DiskError, FlushPlan, run_flush_plans};
 use crate::telemetry::Metrics;

@@ -17,10 +17,9 @@ use uuid::Uuid;
 
 use super::directories::{LogDirectories, disk_failure};
 use super::directory::{DeletedFiles, ManagedLogDir};
-use crate::common::{TokenBucket, TopicId, TopicPartition};
+use crate::common::{TokenBucket, TopicId, TopicPartition, lock};
 use crate::env::Env;
 use crate::replica::error::{ReplicaClientError, ReplicaError};
-use crate::replica::lock;
 use crate::replica::partition::{MoveError, Partition};
 use crate::replica::topics::TopicTable;
 use crate::storage::LogDir;

@@ -6,11 +6,10 @@ use std::sync::{Arc, Mutex};
 
 use super::table::TopicTable;
 use super::topic::{PartitionSlot, Topic, TopicCounters};
-use crate::common::{BrokerId, TopicId, TopicPartition};
+use crate::common::{BrokerId, TopicId, TopicPartition, lock};
 use crate::config::{IgnoredSetting, TopicConfig};
 use crate::metadata::{ConfigResourceType, Image, MetadataDelta, PartitionChange, TopicImage};
 use crate::replica::error::ReplicaError;
-use crate::replica::lock;
 use crate::replica::log_dirs::{
     CleanShutdown, LogClaim, LogDirectories, ReplicaMover, UnclaimedLogs, to_log_config,
 };
