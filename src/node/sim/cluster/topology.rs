@@ -50,10 +50,11 @@ impl Topology {
     }
 
     pub fn pick(random: &Random) -> Self {
-        let mut topology = match random.below(8) {
-            0..3 => Self::combined(),
-            3..6 => Self::separate(),
-            6 => Self::new(&[1], &[2, 3]),
+        let mut topology = match random.below(16) {
+            0..6 => Self::combined(),
+            6..11 => Self::separate(),
+            11 => Self::new(&[1, 2, 3, 4, 5], &[4, 5]),
+            12 | 13 => Self::new(&[1], &[2, 3]),
             _ => Self::new(&[1], &[1, 2, 3]),
         };
         topology.uses_bootstrap_servers = random.below(4) == 0;
