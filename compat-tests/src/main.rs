@@ -58,12 +58,13 @@ fn main() -> ExitCode {
     {
         return to_exit_code(broker::control::send_command(socket.as_ref(), command).map(|()| 0));
     }
-    if let [subcommand, name] = args.as_slice()
+    if let [subcommand, name, options @ ..] = args.as_slice()
         && subcommand == "keep-format"
+        && (options.is_empty() || options == ["--cluster"])
     {
         return to_exit_code(
             RunContext::from_env()
-                .and_then(|context| formats::create_fixtures(&context, name))
+                .and_then(|context| formats::create_fixtures(&context, name, !options.is_empty()))
                 .map(|()| 0),
         );
     }

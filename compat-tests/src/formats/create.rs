@@ -2,7 +2,7 @@
 //! an on-disk format.
 
 use super::snapshot::{self, PRODUCER_KEY};
-use super::{ARCHIVE_SUFFIX, SNAPSHOT_FILE, SUITE_NAME};
+use super::{ARCHIVE_SUFFIX, FIRST_NODE_DIR, SNAPSHOT_FILE, SUITE_NAME, settings_for};
 use crate::broker::{Broker, BrokerKind, StopSignal, data_dir};
 use crate::context::RunContext;
 use crate::from_kafka::{idempotent_batch_spec, produce};
@@ -45,14 +45,18 @@ const STEP_MS: i64 = 10_000;
 const FAR_FUTURE_MS: i64 = 4_102_444_800_000;
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Creates the archives `NAME-clean` and `NAME-killed`.
-pub fn create_fixtures(context: &RunContext, name: &str) -> Result<(), String> {
+/// Creates the archives `NAME-clean` and `NAME-killed`, of a single node or of three.
+pub fn create_fixtures(context: &RunContext, name: &str, is_cluster: bool) -> Result<(), String> {
     for (signal, suffix) in [(StopSignal::Term, "clean"), (StopSignal::Kill, "killed")] {
         let settings = SuiteDir::built_in(context, SUITE_NAME).settings()?;
         let broker_name = format!("keep-{suffix}");
         let mut broker = Broker::start(BrokerKind::Ottla, context, &broker_name, &settings)?;
         let mut client = Client::open(context, &broker.bootstrap())?;
         let producer = populate(&mut client, &broker)?;
+        if is_cluster {
+            broker = grow_into_cluster(context, broker, &broker_name)?;
+            client = Client::open(context, &broker.bootstrap())?;
+        }
         let mut snapshot = snapshot::capture(&mut client)?;
         broker.stop(signal)?;
         snapshot.insert(PRODUCER_KEY.into(), json!(producer));
@@ -68,6 +72,22 @@ pub fn create_fixtures(context: &RunContext, name: &str) -> Result<(), String> {
         println!("created {}", archive.display());
     }
     Ok(())
+}
+
+/// Makes `single` the first node of a local cluster, so that one connection reaches all records.
+fn grow_into_cluster(
+    context: &RunContext,
+    mut single: Broker,
+    name: &str,
+) -> Result<Broker, String> {
+    single.stop(StopSignal::Term)?;
+    let data = single.data_dir();
+    let aside = single.work_dir.join(FIRST_NODE_DIR);
+    std::fs::rename(&data, &aside)
+        .and_then(|()| std::fs::create_dir(&data))
+        .and_then(|()| std::fs::rename(&aside, data.join(FIRST_NODE_DIR)))
+        .map_err(|e| format!("{data:?}: {e}"))?;
+    Broker::start(BrokerKind::Ottla, context, name, &settings_for(context, &data)?)
 }
 
 /// Creates topics, configs, records and commits. Returns the id of the idempotent producer.

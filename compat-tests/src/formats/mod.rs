@@ -2,12 +2,14 @@
 //! (`formats/*.tar.gz`). Topics, configs, records, offsets, producers and commits must be
 //! unchanged, and Kafka's log dumper must accept the files after further writes.
 //!
-//! `create` builds a fixture and `snapshot` captures what a client sees of it.
+//! `create` builds a fixture and `snapshot` captures what a client sees of it. A fixture is the
+//! directory of a single node, or of a local cluster whose first node has all partitions.
 
 mod create;
 mod snapshot;
 
-use crate::broker::{Broker, BrokerKind, StopSignal};
+use crate::broker::settings::Settings;
+use crate::broker::{Broker, BrokerKind, StopSignal, ports};
 use crate::context::RunContext;
 use crate::from_kafka::{compare_snapshots, idempotent_batch_spec, produce, produce_request};
 use crate::restart::capture_stdout;
@@ -26,6 +28,8 @@ const SUITE_NAME: &str = "formats";
 const ARCHIVE_SUFFIX: &str = ".tar.gz";
 /// Stored in each archive next to `data`. Holds the snapshot taken when the fixture was created.
 const SNAPSHOT_FILE: &str = "seen.json";
+const CLUSTER_NODES: u16 = 3;
+const FIRST_NODE_DIR: &str = "node-1";
 const OUT_OF_ORDER: &str = "\"errorCode\":45";
 
 pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
@@ -44,6 +48,18 @@ fn list_fixtures(context: &RunContext) -> Result<Vec<String>, String> {
     let mut names: Vec<String> = entries.filter_map(|entry| name(entry.path())).collect();
     names.sort();
     if names.is_empty() { Err(format!("{dir:?} has no *{ARCHIVE_SUFFIX}")) } else { Ok(names) }
+}
+
+/// The settings that open the directory `data`.
+fn settings_for(context: &RunContext, data: &Path) -> Result<Settings, String> {
+    let mut settings = SuiteDir::built_in(context, SUITE_NAME).settings()?;
+    if data.join(FIRST_NODE_DIR).exists() {
+        let listener = format!("PLAINTEXT://127.0.0.1:{}", ports::find_consecutive(CLUSTER_NODES)?);
+        settings.properties.remove("node.id");
+        settings.properties.insert("ottla.brokers".into(), CLUSTER_NODES.to_string());
+        settings.properties.insert("listeners".into(), listener);
+    }
+    Ok(settings)
 }
 
 /// A fixture extracted into the working directory of the broker that will open it.
@@ -71,8 +87,8 @@ fn unpack(context: &RunContext, fixture: &str, name: &str) -> Result<UnpackedFix
 
 fn check_fixture(context: &RunContext, fixture: &str) -> Result<Vec<TestResult>, String> {
     let name = format!("{SUITE_NAME}-{fixture}");
-    let UnpackedFixture { snapshot: before, producer, .. } = unpack(context, fixture, &name)?;
-    let settings = SuiteDir::built_in(context, SUITE_NAME).settings()?;
+    let UnpackedFixture { data, snapshot: before, producer } = unpack(context, fixture, &name)?;
+    let settings = settings_for(context, &data)?;
     let mut broker = Broker::start(BrokerKind::Ottla, context, &name, &settings)?;
     let mut client = Client::open(context, &broker.bootstrap())?;
     let test = |label: &str, outcome| TestResult::new(format!("{fixture}: {label}"), outcome);
@@ -153,8 +169,9 @@ pub fn self_check(context: &RunContext) -> Result<(), String> {
                 }
             }
         }
-        empty_last_segment(&data)?;
-        let settings = SuiteDir::built_in(context, SUITE_NAME).settings()?;
+        let first_node = data.join(FIRST_NODE_DIR);
+        empty_last_segment(if first_node.exists() { &first_node } else { &data })?;
+        let settings = settings_for(context, &data)?;
         let broker = Broker::start(BrokerKind::Ottla, context, &name, &settings)?;
         let mut client = Client::open(context, &broker.bootstrap())?;
         if compare_snapshots(&before, &snapshot::capture(&mut client)?).is_ok() {
