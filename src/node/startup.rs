@@ -86,11 +86,14 @@ impl Startup {
         if !context.config.node.has_broker_role() {
             let apis = &controller.apis;
             controller_link::catch_up(&client_for(apis, apis.publisher.clone())).await;
+            apis.quorum.wait_until_old_self_is_replaced().await;
             return Ok(Servers { broker: None, controller: Some(controller) });
         }
         let link = ControllerLink::local(&context, &controller.apis);
         link.catch_up().await?;
-        Ok(Servers { broker: Some(self.start_broker(link).await?), controller: Some(controller) })
+        let broker = self.start_broker(link).await?;
+        controller.apis.quorum.wait_until_old_self_is_replaced().await;
+        Ok(Servers { broker: Some(broker), controller: Some(controller) })
     }
 
     async fn start_controller(

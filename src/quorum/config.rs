@@ -79,7 +79,8 @@ pub struct MemberConfig {
     pub cluster_id: Option<String>,
     pub voters: VoterSource,
     pub founding: Founding,
-    /// How long a voter must be silent before a new member with its node id replaces it.
+    /// How long a voter must be silent before a new member with its node id, but at another
+    /// address, replaces it.
     pub replacement_delay: Duration,
     pub transport: Arc<dyn QuorumTransport>,
     pub inbox: QuorumInbox,

@@ -123,6 +123,25 @@ impl Quorum {
         member.change_by(ChangeMembers::RemoveVoters([key].into()), deadline).await
     }
 
+    /// Waits while the vote of this node still belongs to a disk that it has lost. An operator who
+    /// replaces the disks one by one must not go on to the next before that has changed.
+    ///
+    /// The wait is limited, because the voter may be a live node with the same id.
+    pub async fn wait_until_old_self_is_replaced(&self) {
+        let member = &self.member;
+        let (key, clock) = (member.key, &member.env.clock);
+        let is_old_self = move |voter: ReplicaKey| voter.node_id == key.node_id && voter != key;
+        let mut metrics = member.raft.metrics();
+        let replaced = async move {
+            while metrics.borrow_and_update().membership_config.voter_ids().any(is_old_self) {
+                if metrics.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        clock.timeout_at(clock.deadline_in(member.replacement_delay * 2), replaced).await;
+    }
+
     /// Records the new address of a voter.
     ///
     /// # Errors
@@ -323,8 +342,15 @@ impl Member {
                 ChangeMembers::AddVoterIds([key].into())
             });
         };
-        // Two live nodes may have been given one id by mistake. Then the voter keeps its place.
-        followers.get(&old).filter(|voter| voter.silence(now) >= self.replacement_delay)?;
+        // Two live nodes may have been given one id by mistake. Then the voter keeps its place. But
+        // it is gone if only the learner answers at its address, and each moment of waiting is one
+        // in which the loss of another disk would end the quorum for good.
+        let voter = followers.get(&old)?;
+        let is_displaced = self.peers.address(old) == self.peers.address(key)
+            && voter.answered_at <= Some(learner.known_since);
+        if !is_displaced && voter.silence(now) < self.replacement_delay {
+            return None;
+        }
         tracing::warn!("{key} replaces the voter {old}, which is silent");
         let others = membership.voter_ids().filter(|voter| *voter != old);
         Some(ChangeMembers::ReplaceAllVoters(others.chain([key]).collect()))

@@ -141,8 +141,6 @@ fn a_wiped_voter_waits_for_the_others_and_then_replaces_its_old_identity() {
             cluster.commit().await;
             cluster.converge().await;
             assert_ne!(cluster.key(1), old_key);
-            cluster.sleep(REPLACEMENT_DELAY - ms(2_000)).await;
-            assert_eq!(cluster.voters(), [old_key, cluster.key(2), cluster.key(3)]);
             cluster.wait_for_voters(&[1, 2, 3]).await;
             assert_eq!((cluster.cluster_id(1), cluster.observer_ids()), (cluster_id, vec![]));
             cluster.kill(3).await;
@@ -150,6 +148,39 @@ fn a_wiped_voter_waits_for_the_others_and_then_replaces_its_old_identity() {
             cluster.converge().await;
         });
     }
+}
+
+#[test]
+fn all_voters_can_be_wiped_in_turn_a_second_apart() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::of_three_static(1).await;
+        for id in [3, 2, 1] {
+            cluster.shut_down(id).await;
+            cluster.add(id, static_voters(&[1, 2, 3]));
+            cluster.start(id);
+            cluster.converge().await;
+            cluster.sleep(ms(1_000)).await;
+        }
+        cluster.commit().await;
+        cluster.wait_for_voters(&[1, 2, 3]).await;
+    });
+}
+
+#[test]
+fn a_wiped_voter_at_a_new_address_waits_until_its_old_self_has_been_silent_long_enough() {
+    on_virtual_time(async {
+        let voters = bootstrap_servers(&[1, 2, 3], false);
+        let mut cluster = TestCluster::of_three(1, voters.clone()).await;
+        let start = cluster.now();
+        cluster.kill(3).await;
+        cluster.add(3, voters).address = "moved:9093".into();
+        cluster.start(3);
+        cluster.converge().await;
+        cluster.quorum(3).wait_until_old_self_is_replaced().await;
+        assert!(cluster.now() - start >= REPLACEMENT_DELAY - ms(1_000));
+        cluster.sleep(ms(10)).await;
+        assert_eq!(cluster.voters(), [1, 2, 3].map(|id| cluster.key(id)));
+    });
 }
 
 #[test]
