@@ -112,7 +112,11 @@ impl Leader {
         now: Instant,
     ) -> Result<(), ResignReason> {
         self.stalled_since = member.is_writer_stalled().then(|| self.stalled_since.unwrap_or(now));
-        let is_writing = member.log.lock().last_log_id().map(|id| id.index) > status.synced_index;
+        let is_writing = {
+            let log = member.log.lock();
+            // While a purge hangs, proposals do not even reach the log, so none shows as unsynced.
+            log.is_being_rewritten || log.last_log_id().map(|id| id.index) > status.synced_index
+        };
         let unchanged = self.unsynced_since.filter(|(index, _)| *index == status.synced_index);
         self.unsynced_since = is_writing.then(|| unchanged.unwrap_or((status.synced_index, now)));
         let is_full = self.stalled_since.is_some_and(|since| now - since >= FULL_DISK_TIMEOUT);

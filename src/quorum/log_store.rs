@@ -169,6 +169,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 // the entries until then, so the state machine writes the purge.
                 return Ok(());
             }
+            log.is_being_rewritten = true;
             (log.encode_file(self.member), log.snapshot.clone())
         };
         let log = self.log.clone();
@@ -181,6 +182,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
             file.replace(&content)
         });
-        replacing.await.map_err(write_error)
+        let result = replacing.await;
+        self.log.lock().is_being_rewritten = false;
+        result.map_err(write_error)
     }
 }

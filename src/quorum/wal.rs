@@ -35,6 +35,8 @@ pub(super) struct RaftLog {
     pub origin: Option<Uuid>,
     /// The total payload size of the entries loaded or appended since startup. It never decreases.
     pub appended_bytes: usize,
+    /// Whether a purge is rewriting the file. Raft does nothing else until that is done.
+    pub is_being_rewritten: bool,
 }
 
 impl RaftLog {

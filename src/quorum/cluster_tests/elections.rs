@@ -258,3 +258,29 @@ fn a_leader_with_a_full_disk_lets_another_lead_and_catches_up_later() {
         cluster.converge().await;
     });
 }
+
+/// Only a writer with a thread of its own can hang, so this runs on real time.
+#[test]
+fn a_leader_whose_disk_hangs_during_a_purge_lets_another_lead() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.expect("a runtime").block_on(async {
+        let mut cluster = TestCluster::new(1);
+        for id in 1..=3 {
+            cluster.add(id, static_voters(&[1, 2, 3])).write_mode = WalWriteMode::DedicatedThread;
+            cluster.start(id);
+        }
+        let hung = cluster.commit().await;
+        cluster.converge().await;
+        let old = cluster.quorum(hung);
+        old.trigger_snapshot().await.expect("triggered");
+        let metrics = old.member.raft.metrics();
+        cluster.wait_until("it has a snapshot", |_| metrics.borrow().snapshot.is_some()).await;
+        let (release, blocked) = std::sync::mpsc::channel::<()>();
+        old.member.writer.submit(move |_| _ = blocked.recv());
+        old.member.raft.trigger().purge_log(1).await.expect("triggered");
+        cluster.wait_for_leader_other_than(hung).await;
+        cluster.commit().await;
+        drop(release);
+        cluster.converge().await;
+    });
+}
