@@ -16,6 +16,7 @@ use crate::env::{Env, Instant};
 use crate::machine::CommitSink;
 use crate::metadata::{Endpoint, METADATA_TOPIC, METADATA_TOPIC_ID, Publisher};
 use crate::net::{PeerError, PeerPool};
+use crate::protocol::batch;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData, ReplicaState};
 use crate::protocol::messages::fetch_snapshot::{PartitionSnapshot, SnapshotId, TopicSnapshot};
@@ -105,6 +106,8 @@ pub struct MetadataObserver {
     timeout: Duration,
     /// The origin of the log that the image comes from.
     origin: Option<Uuid>,
+    /// The checksum of the last batch in the image, unless that came with a snapshot.
+    last_batch_crc: Option<u32>,
 }
 
 impl MetadataObserver {
@@ -126,6 +129,7 @@ impl MetadataObserver {
             is_foreign: watch::Sender::new(false),
             timeout: TIMEOUT_MIN,
             origin: None,
+            last_batch_crc: None,
         }
     }
 
@@ -241,6 +245,7 @@ impl MetadataObserver {
             let id = SnapshotId { end_offset, epoch: partition.snapshot_id.epoch };
             let records = decode_checkpoint(&self.download_snapshot(address, id).await?);
             let records = records.map_err(|error| ObserverError::Corrupt(error.to_string()))?;
+            self.last_batch_crc = None;
             return self.publish(move |sink| sink.install_snapshot(&records, end_offset)).await;
         }
         let Some(ResponseRecords::InMemory(batches)) = partition.records else { return Ok(()) };
@@ -253,6 +258,8 @@ impl MetadataObserver {
         if entries.is_empty() {
             return Ok(());
         }
+        let last_batch = batch::batches(&batches).flatten().last();
+        self.last_batch_crc = last_batch.map(|(header, _)| header.crc);
         self.publish(move |sink| sink.on_commit(&entries)).await
     }
 
@@ -260,6 +267,7 @@ impl MetadataObserver {
         let partition = FetchPartition {
             fetch_offset,
             partition_max_bytes: FETCH_BYTES_MAX,
+            last_batch_crc: self.last_batch_crc.map_or(-1, i64::from),
             ..FetchPartition::default()
         };
         let partitions = vec![partition];

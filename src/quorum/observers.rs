@@ -11,6 +11,7 @@ use super::checkpoint::CheckpointId;
 use super::node::Quorum;
 use crate::common::{Offset, lock};
 use crate::env::{Instant, OpenMode};
+use crate::protocol::batch::BatchHeader;
 
 /// As in Kafka, an observer is forgotten when it has not fetched for this long.
 const OBSERVER_TIMEOUT: Duration = Duration::from_secs(300);
@@ -151,6 +152,14 @@ impl Quorum {
             snapshot: member.log.lock().checkpoint_id().filter(|_| batches.is_err()),
             batches: batches.unwrap_or_default().concat().into(),
         })
+    }
+
+    /// Whether this log lacks the batch with `crc` that a broker has applied up to `end_offset`. If
+    /// that part is purged, there is no telling.
+    pub fn contradicts(&self, end_offset: Offset, crc: u32) -> bool {
+        let batches = self.member.state.read_batches(end_offset - 1, 0).unwrap_or_default();
+        let header = batches.first().and_then(|batch| BatchHeader::parse(batch).ok());
+        header.is_some_and(|header| (header.next_offset(), header.crc) != (end_offset, crc))
     }
 
     /// Reads a part of the checkpoint file that a fetch has named.

@@ -1,8 +1,9 @@
 //! Fetch (key 1) on a controller listener: returns batches of the metadata log to a broker, or the
 //! id of the snapshot that it must download first (KIP-595, KIP-630).
 //!
-//! Only committed batches are returned, so a fetcher's log cannot diverge. Unlike Kafka, this
-//! handler therefore ignores the epochs in the request.
+//! Only committed batches are returned, so a fetcher diverges only if the controllers were restored
+//! from a backup. Kafka sees that by the epochs in the request. This handler compares the checksum
+//! of the fetcher's last batch instead, because a sole voter keeps its epoch when it restarts.
 
 use std::time::Duration;
 
@@ -115,7 +116,9 @@ async fn fetch(
     };
     let result = controller.quorum.fetch(params).await;
     let result = result.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-    if requested.fetch_offset > result.high_watermark {
+    let has_diverged = u32::try_from(requested.last_batch_crc)
+        .is_ok_and(|crc| controller.quorum.contradicts(requested.fetch_offset, crc));
+    if has_diverged || requested.fetch_offset > result.high_watermark {
         return Err(ErrorCode::OffsetOutOfRange);
     }
     let snapshot_id =

@@ -214,6 +214,30 @@ fn a_fetch_returns_the_committed_metadata_and_names_the_leader() {
 }
 
 #[test]
+fn a_broker_whose_last_batch_is_not_in_the_log_is_not_served() {
+    with_node(async |node| {
+        let client = controller_client(node);
+        let response = client.call_as_node(&fetch_request(0)).await;
+        let partition = &response.responses[0].partitions[0];
+        let Some(ResponseRecords::InMemory(batches)) = &partition.records else {
+            panic!("no records")
+        };
+        let (first, _) = crate::protocol::batch::batches(batches).next().unwrap().unwrap();
+        let table = [
+            (first.next_offset(), first.crc, ErrorCode::None),
+            (first.next_offset(), !first.crc, ErrorCode::OffsetOutOfRange),
+            (first.next_offset() - 1, first.crc, ErrorCode::OffsetOutOfRange),
+        ];
+        for (offset, crc, expected) in table {
+            let mut request = fetch_request(offset);
+            request.topics[0].partitions[0].last_batch_crc = i64::from(crc);
+            let response = client.call_as_node(&request).await;
+            assert_eq!(code(response.responses[0].partitions[0].error_code), expected);
+        }
+    });
+}
+
+#[test]
 fn the_metadata_is_not_served_to_another_cluster_or_beyond_what_exists() {
     with_node(async |node| {
         let client = controller_client(node);

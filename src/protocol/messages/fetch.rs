@@ -29,6 +29,8 @@ messages! {
         partitions: [FetchPartition], "0+";
     }
 
+    /// `last_batch_crc` is Ottla's own field, read by controllers only. It is the checksum of the
+    /// batch of metadata that ends at `fetch_offset`, or -1.
     struct FetchPartition {
         partition: int32, "0+";
         current_leader_epoch: int32, "9+" = -1;
@@ -38,6 +40,7 @@ messages! {
         partition_max_bytes: int32, "0+";
         replica_directory_id: uuid, "17+", tag 0;
         high_watermark: int64, "18+", tag 1 = i64::MAX;
+        last_batch_crc: int64, "17+", tag 20000 = -1;
     }
 
     struct ForgottenTopic {
