@@ -276,6 +276,12 @@ impl ControllerClient {
                     },
                     () = wait_for_successor(&mut leaders, &address) => continue,
                 }
+                // An address may stand for all controllers, as that of a load balancer does. A
+                // connection that has reached the wrong one would then fail for ever.
+                if let Some(address) = &address {
+                    self.0.own_requests.disconnect(address);
+                    self.0.forwarded_requests.disconnect(address);
+                }
                 let pause_end = clock.deadline_in(backoff.next_delay(RETRY_DELAY_MAX));
                 let successor = wait_for_successor(&mut leaders, &address);
                 if clock.timeout_at(pause_end, successor).await.is_some() {
@@ -300,3 +306,7 @@ async fn wait_for_successor(leaders: &mut watch::Receiver<QuorumLeader>, address
         pending().await
     }
 }
+
+#[cfg(test)]
+#[path = "client_tests.rs"]
+mod tests;

@@ -108,6 +108,13 @@ impl PeerPool {
         result.unwrap_or(Err(PeerError::TimedOut)).inspect_err(|_| lock(&destination.idle).clear())
     }
 
+    /// Closes the idle connections to `address`, so that the next request connects anew.
+    pub fn disconnect(&self, address: &str) {
+        if let Some(destination) = lock(&self.destinations).get(address) {
+            lock(&destination.idle).clear();
+        }
+    }
+
     fn destination(&self, address: &str) -> Arc<Destination> {
         let mut destinations = lock(&self.destinations);
         if let Some(destination) = destinations.get(address) {
