@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::error::Fatal;
+use tokio::sync::watch;
 
 use super::member::Member;
 use super::message::{Message, Request, Response};
+use super::network::LaterTerm;
 use super::peers::{CALL_TIMEOUT, CallOutcome, CallTarget};
 use super::promise::Stance;
 use super::types::{ReplicaKey, empty_snapshot, is_majority, is_voter, vote_for_nobody};
@@ -156,6 +158,18 @@ impl Member {
                 }
             }
         });
+    }
+
+    /// Ends each leadership of this member that a follower has answered from a later term.
+    pub async fn enter_later_terms(self: Arc<Self>, mut terms: watch::Receiver<LaterTerm>) {
+        while terms.changed().await.is_ok() {
+            let LaterTerm { own, later } = *terms.borrow_and_update();
+            let _turn = self.raft_turn.lock().await;
+            // By now the durable vote may name another leader, whose promise depends on it.
+            if self.term() == own && self.enter_term(later).await.is_err() {
+                return;
+            }
+        }
     }
 
     /// Moves Raft to `term` without voting for anybody, which ends its leadership or its lease of

@@ -3,6 +3,10 @@
 //! openraft retries at once after a network error, and sleeps through a fixed backoff after an
 //! unreachable peer. So all failures are reported as the former, after a pause that a returning
 //! member cuts short.
+//!
+//! A follower's later term is reported as such a failure too. Told of it, openraft would end that
+//! follower's replication task at once, and would stop for good if it had a snapshot for the task
+//! before it read the news. So the member enters the term itself; see [`LaterTerm`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +18,7 @@ use openraft::raft::{
     VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
+use tokio::sync::watch;
 
 use super::leader::HEARTBEAT_INTERVAL;
 use super::lease::{FollowerAnswer, Lease};
@@ -35,11 +40,19 @@ pub(super) const RAFT_CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 type RaftCallError<E = RaftError<ReplicaKey>> = RPCError<ReplicaKey, BasicNode, E>;
 
+/// A follower has answered this member, as the leader of `own`, from the term `later`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct LaterTerm {
+    pub own: u64,
+    pub later: u64,
+}
+
 #[derive(Clone)]
 pub(super) struct QuorumNetwork {
     pub peers: Arc<Peers>,
     pub lease: Arc<Lease>,
     pub log: SharedRaftLog,
+    pub later_terms: watch::Sender<LaterTerm>,
 }
 
 pub(super) struct PeerClient {
@@ -82,6 +95,11 @@ impl PeerClient {
         self.network.log.lock().vote == Some(vote)
     }
 
+    fn report_later_term(&self, own: u64, later: u64) -> CallError {
+        self.network.later_terms.send_replace(LaterTerm { own, later });
+        CallError::LaterTerm(later)
+    }
+
     async fn pause(&mut self) {
         let peers = &self.network.peers;
         let retry_at = peers.env.clock.deadline_in(self.backoff.next_delay(HEARTBEAT_INTERVAL));
@@ -109,7 +127,7 @@ impl PeerClient {
         let (is_matching, has_promised) = match self.call(request, timeout).await? {
             Response::Append { is_matching, has_promised } => (is_matching, has_promised),
             Response::HigherTerm(higher) if higher > term => {
-                return Ok(AppendEntriesResponse::HigherVote(vote_for_nobody(higher)));
+                return Err(self.report_later_term(term, higher));
             }
             _ => return Err(CallError::InvalidResponse),
         };
@@ -183,7 +201,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
                 return Ok(InstallSnapshotResponse { vote });
             }
             Ok(Response::HigherTerm(higher)) if higher > term => {
-                return Ok(InstallSnapshotResponse { vote: vote_for_nobody(higher) });
+                self.report_later_term(term, higher)
             }
             Ok(_) => CallError::InvalidResponse,
             Err(error) => error,

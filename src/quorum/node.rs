@@ -17,7 +17,7 @@ use super::lease::Lease;
 use super::member::Member;
 use super::message::Sender;
 use super::monitor::RaftMonitor;
-use super::network::{QuorumNetwork, RAFT_CALL_TIMEOUT};
+use super::network::{LaterTerm, QuorumNetwork, RAFT_CALL_TIMEOUT};
 use super::peers::Peers;
 use super::state_machine::StateMachineStore;
 use super::storage::QuorumStorage;
@@ -166,12 +166,15 @@ async fn start_raft(
     };
     let lease = Lease::new(key, env.clock.clone());
     let peers = Peers::new(&config.member, local, env);
-    let network = QuorumNetwork { peers: peers.clone(), lease: lease.clone(), log };
+    let (later_terms, reported_terms) = watch::channel(LaterTerm::default());
+    let network = QuorumNetwork { peers: peers.clone(), lease: lease.clone(), log, later_terms };
     let raft = Raft::new(key, Arc::new(raft_config()), network, store.clone(), state_machine).await;
     let raft = raft.map_err(QuorumError::raft)?;
     // openraft's metrics are blank until it has started, which it does before it answers this.
     raft.with_raft_state(|_| ()).await.map_err(QuorumError::raft)?;
-    Ok(Member::new(config.member, raft, store, stall, peers, lease))
+    let member = Member::new(config.member, raft, store, stall, peers, lease);
+    member.spawn(member.clone().enter_later_terms(reported_terms));
+    Ok(member)
 }
 
 /// Test access to internals that the `Journal` trait hides.

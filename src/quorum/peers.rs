@@ -45,6 +45,8 @@ pub(super) enum CallError {
     Foreign { node_id: i32, difference: String, has_log: bool },
     #[error("its release of Ottla reads only versions {} to {} of the messages", .0.min, .0.max)]
     Version(VersionRange),
+    #[error("it is in the later term {0}")]
+    LaterTerm(u64),
     #[error("its response makes no sense")]
     InvalidResponse,
 }

@@ -1,9 +1,15 @@
 //! How entries and snapshots reach followers and brokers, and what becomes of a deposed leader's.
 
+use openraft::network::RPCOption;
+use openraft::raft::AppendEntriesRequest;
+use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
+
 use super::*;
 use crate::common::Offset;
 use crate::machine::testing::on_virtual_time;
+use crate::quorum::network::{LaterTerm, QuorumNetwork};
 use crate::quorum::observers::NotLeader;
+use crate::quorum::types::Vote;
 use crate::quorum::{FetchSnapshotError, MetadataFetchParams, decode_batches, decode_checkpoint};
 
 fn fetch_from(offset: Offset) -> MetadataFetchParams {
@@ -213,6 +219,33 @@ fn a_follower_that_is_restored_from_a_backup_catches_up() {
         cluster.kill(3).await;
         files.write_atomic(&path, &backup).expect("written");
         cluster.start(3);
+        cluster.converge().await;
+    });
+}
+
+/// openraft would end the replication task, and fail if it then had a snapshot for that task.
+#[test]
+fn a_later_term_deposes_the_leader_without_reaching_its_replication_task() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::of_three_static(1).await;
+        let member = cluster.quorum(1).member.clone();
+        let (later_terms, reported) = tokio::sync::watch::channel(LaterTerm::default());
+        let (peers, lease, log) = (member.peers.clone(), member.lease.clone(), member.log.clone());
+        let mut network = QuorumNetwork { peers, lease, log, later_terms };
+        let mut client = network.new_client(cluster.key(3), &BasicNode::default()).await;
+        // With a latency, the leader cannot learn of the term before this request is sent.
+        lock(&cluster.links).latency = ms(10);
+        cluster.quorum(3).member.enter_term(7).await.expect("entered");
+        let vote = Vote::new_committed(1, member.key);
+        let request =
+            AppendEntriesRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
+        let result = client.append_entries(request, RPCOption::new(ms(1_000))).await;
+        assert!(result.is_err(), "{result:?}");
+        assert_eq!(*reported.borrow(), LaterTerm { own: 1, later: 7 });
+
+        cluster.wait_until("the leader is in that term", |_| member.term() >= 7).await;
+        cluster.sleep(ms(3_000)).await;
+        cluster.commit().await;
         cluster.converge().await;
     });
 }
