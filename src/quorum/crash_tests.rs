@@ -156,6 +156,35 @@ fn a_power_loss_right_after_a_clean_restart_leaves_a_log_that_opens() {
     }
 }
 
+/// A sole voter previews its whole log, but applies only what is known to be committed until it has
+/// won its election.
+#[test]
+fn no_snapshot_is_taken_before_the_previewed_entries_are_applied() {
+    let disk = new_disk();
+    let mut content = Vec::new();
+    on_virtual_time(async {
+        let (quorum, _) = open(&disk, config(Path::new(DIR))).await;
+        for n in 0..5 {
+            append_all(&quorum, &[format!("{n}{}", "x".repeat(1 << 20))]).await;
+        }
+        // This is the log of a crash in an election, while a snapshot is due.
+        let mut log = quorum.member.log.lock();
+        log.snapshot = None;
+        log.committed = Some(super::types::log_id(1, 3));
+        log.vote = Some(super::types::vote_for_nobody(2));
+        content = log.encode_file(quorum.key());
+    });
+    disk.kill();
+    let path = Path::new(DIR).join(super::LOG_FILE_NAME);
+    Files::Sim(disk.clone()).write_atomic(&path, &content).expect("written");
+    on_virtual_time(async {
+        let (quorum, _) = open(&disk, config(Path::new(DIR))).await;
+        quorum.member.env.clock.sleep(std::time::Duration::from_millis(10)).await;
+        let snapshot = quorum.member.log.lock().checkpoint_id();
+        assert_eq!(snapshot.map(|id| id.end_offset), Some(quorum.end_offset()));
+    });
+}
+
 #[test]
 fn a_full_disk_delays_appends_without_losing_them() {
     let disk = new_disk();

@@ -35,6 +35,9 @@ pub(super) struct RaftMonitor {
     /// What the previous run saw.
     status: RaftStatus,
     last_snapshot_trigger: SnapshotTrigger,
+    /// The sink may have previewed the log up to here. Until that is applied, a snapshot would hold
+    /// records beyond its own end, and each later startup would apply them twice.
+    last_index_at_startup: u64,
 }
 
 /// The progress of the log at the time a snapshot was triggered.
@@ -87,11 +90,19 @@ impl RaftMonitor {
         let retained = log.entries.iter().take_while(|entry| Some(entry.log_id) <= covered);
         let last_snapshot_trigger =
             SnapshotTrigger { applied_index: 0, appended_bytes: retained.map(payload_bytes).sum() };
+        let last_index_at_startup = log.last_log_id().map_or(0, |id| id.index);
         drop(log);
         // What the snapshot at startup covers was purged when it was taken.
         let snapshot_index = covered.map_or(0, |id| id.index);
         let status = RaftStatus { snapshot_index, ..RaftStatus::default() };
-        Self { member, on_fatal, leader: None, status, last_snapshot_trigger }
+        Self {
+            member,
+            on_fatal,
+            leader: None,
+            status,
+            last_snapshot_trigger,
+            last_index_at_startup,
+        }
     }
 
     /// Runs until Raft fails.
@@ -210,6 +221,9 @@ impl RaftMonitor {
     async fn maybe_trigger_snapshot(&mut self, status: &RaftStatus) -> Result<(), QuorumError> {
         let previous = &self.last_snapshot_trigger;
         let applied_index = status.applied_index.unwrap_or(0);
+        if applied_index < self.last_index_at_startup {
+            return Ok(());
+        }
         let appended_bytes = self.member.log.lock().appended_bytes;
         let new_entries =
             applied_index.saturating_sub(previous.applied_index.max(status.snapshot_index));
