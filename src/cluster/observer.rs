@@ -76,7 +76,11 @@ pub async fn discover_cluster_id(env: &Env, contacts: &[String]) -> String {
             let response =
                 pool.call(address, &request, 1, env.clock.deadline_in(TIMEOUT_MIN)).await;
             let cluster_id = response.map_err(ObserverError::from).and_then(|response| {
-                check_code(response.error_code).map(|()| response.cluster_id.to_string())
+                // Below metadata version 3.7, the id comes with an error.
+                if response.cluster_id.is_empty() {
+                    check_code(response.error_code)?;
+                }
+                Ok(response.cluster_id.to_string())
             });
             match cluster_id {
                 Ok(cluster_id) => return cluster_id,

@@ -65,7 +65,9 @@ impl Handler<ControllerApis> for Api {
         if controller.image().feature_level(METADATA_FEATURE) < CONTROLLER_REGISTRATION_VERSION {
             let message = "Direct-to-controller communication is not supported with the current \
                            MetadataVersion.";
-            return error_response(ErrorCode::UnsupportedVersion, message);
+            // Kafka leaves the id out, but an unformatted broker has no other way to learn it.
+            return error_response(ErrorCode::UnsupportedVersion, message)
+                .with_cluster_id(wire_str(controller.cluster_id()));
         }
         let response = match response_without_nodes(controller, call, CONTROLLERS) {
             Ok(response) => response,

@@ -144,6 +144,26 @@ fn a_rack_that_outgrows_a_record_when_its_invalid_utf8_is_replaced_is_rejected()
 }
 
 #[test]
+fn an_unformatted_broker_learns_the_cluster_id_at_any_metadata_version() {
+    use crate::protocol::records::metadata::FeatureLevelRecord;
+    with_node(async |node| {
+        // No request can lower the version this far.
+        let publisher = &node.controller_apis().publisher;
+        let mut image = (*publisher.image()).clone();
+        let record = FeatureLevelRecord { name: "metadata.version".into(), feature_level: 14 };
+        let position = crate::machine::Position(image.end_offset);
+        image.apply(&record.into(), position);
+        publisher.publish_image(image.into());
+
+        let (env, contacts) = (&node.context.env, ["127.0.0.1:9093".to_owned()]);
+        let deadline = env.clock.deadline_in(std::time::Duration::from_secs(1));
+        let discovery = crate::cluster::discover_cluster_id(env, &contacts);
+        let cluster_id = env.clock.timeout_at(deadline, discovery).await;
+        assert_eq!(cluster_id.as_deref(), Some(&*node.broker().cluster_id));
+    });
+}
+
+#[test]
 fn requests_without_content_get_an_error() {
     use ErrorCode::*;
     with_node(async |node| {
