@@ -13,12 +13,12 @@ use crate::env::{Env, FileOp, Files, SimFiles};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 use crate::machine::{Journal, NotReadyError};
 
-const DIR: &str = "/data/__ottla_metadata";
+pub(super) const DIR: &str = "/data/__ottla_metadata";
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 
 /// Creates a disk on which the quorum's directory exists durably.
-fn new_disk() -> SimFiles {
+pub(super) fn new_disk() -> SimFiles {
     let disk = SimFiles::default();
     let files = Files::Sim(disk.clone());
     files.create_dir_all(Path::new(DIR)).expect("created");
@@ -27,11 +27,14 @@ fn new_disk() -> SimFiles {
     disk
 }
 
-fn env_with_disk(disk: &SimFiles) -> Env {
+pub(super) fn env_with_disk(disk: &SimFiles) -> Env {
     Env { files: Files::Sim(disk.clone()), ..simulated_env(1) }
 }
 
-async fn open(disk: &SimFiles, config: QuorumConfig) -> (Arc<Quorum>, Arc<RecordingSink>) {
+pub(super) async fn open(
+    disk: &SimFiles,
+    config: QuorumConfig,
+) -> (Arc<Quorum>, Arc<RecordingSink>) {
     let sink = Arc::new(RecordingSink::default());
     let env = env_with_disk(disk);
     let storage = QuorumStorage::load(&env.files, &config.member.dir, sink.clone()).expect("read");

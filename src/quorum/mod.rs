@@ -95,6 +95,8 @@ mod crash_tests;
 #[cfg(test)]
 mod openraft_tests;
 #[cfg(test)]
+mod purge_tests;
+#[cfg(test)]
 mod shortage_tests;
 #[cfg(test)]
 mod tests;
