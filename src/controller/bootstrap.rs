@@ -28,6 +28,9 @@ impl SupportedFeature {
 pub const METADATA_FEATURE: &str = "metadata.version";
 pub const ELR_FEATURE: &str = "eligible.leader.replicas.version";
 pub const GROUP_FEATURE: &str = "group.version";
+/// Level 1 tells tools that the voters can be changed. Ottla's quorum can always do that, so the
+/// level has no effect and is an ordinary record, whereas Kafka keeps it in a control record.
+pub const KRAFT_FEATURE: &str = "kraft.version";
 /// The config that all brokers must agree on while [`ELR_FEATURE`] is enabled.
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
 
@@ -51,6 +54,7 @@ pub const FEATURES: &[SupportedFeature] = &[
     SupportedFeature { name: METADATA_FEATURE, min: 7, max: 33, default_level: 33 },
     SupportedFeature { name: ELR_FEATURE, min: 0, max: 1, default_level: 1 },
     SupportedFeature { name: GROUP_FEATURE, min: 0, max: 1, default_level: 1 },
+    SupportedFeature { name: KRAFT_FEATURE, min: 0, max: 1, default_level: 0 },
     SupportedFeature { name: TXN_FEATURE, min: 0, max: 2, default_level: 2 },
 ];
 

@@ -323,6 +323,8 @@ pub enum FeatureLevelError {
     DowngradeNotAllowed,
     #[error("Can't downgrade to a newer version.")]
     DowngradeToNewer,
+    #[error("Can't downgrade the version of this feature.")]
+    Irreversible,
     #[error("Feature {0} not found.")]
     UnknownFeature(String),
     #[error(

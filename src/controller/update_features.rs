@@ -1,6 +1,8 @@
 //! UpdateFeatures: upgrades or downgrades finalized feature levels. A request is atomic.
 
-use super::bootstrap::{ELR_FEATURE, FEATURES, METADATA_FEATURE, MIN_ISR, min_isr_record};
+use super::bootstrap::{
+    ELR_FEATURE, FEATURES, KRAFT_FEATURE, METADATA_FEATURE, MIN_ISR, min_isr_record,
+};
 use super::brokers::ControllerSoftState;
 use super::error::{ControllerError, FeatureLevelError, FeatureUpdateError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
@@ -11,7 +13,7 @@ use crate::metadata::{ConfigResourceType, FeatureRange, Image};
 use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
 /// Kafka 4.4's remaining features. They are at level 0, and setting them to 0 succeeds.
-const UNSUPPORTED_FEATURES: &[&str] = &["kraft.version", "share.version", "streams.version"];
+const UNSUPPORTED_FEATURES: &[&str] = &["share.version", "streams.version"];
 
 /// The metadata versions that changed the record format, and so cannot be downgraded past. Source:
 /// `MetadataVersion` in Kafka 4.4.
@@ -114,6 +116,9 @@ fn validate_update(
     }
     if level > current && upgrade_type != UpgradeType::Upgrade {
         return fail(FeatureLevelError::DowngradeToNewer);
+    }
+    if feature == KRAFT_FEATURE && level < current {
+        return fail(FeatureLevelError::Irreversible);
     }
     if feature == METADATA_FEATURE {
         let is_lossy =

@@ -18,9 +18,9 @@ use super::{NodeContext, gauges, membership, settings};
 use crate::broker::{ControllerApis, ControllerDispatcher};
 use crate::cluster::{self, ControllerClient, LocalController, RaftTransport};
 use crate::controller::{
-    self, Controller, ControllerConfig, ControllerHandle, FEATURES, RegisterBrokerParams,
-    RegisterControllerParams, SupportedFeature, bootstrap, default_feature_levels,
-    encode_metadata_batch,
+    self, Controller, ControllerConfig, ControllerHandle, FEATURES, FeatureLevels, KRAFT_FEATURE,
+    RegisterBrokerParams, RegisterControllerParams, SupportedFeature, bootstrap,
+    default_feature_levels, encode_metadata_batch,
 };
 use crate::env::{FileLock, Instant};
 use crate::machine::{JournalBatch, Runtime};
@@ -182,10 +182,17 @@ fn bootstrap_batches(
     own_broker: Option<&RegisterBrokerParams>,
 ) -> Vec<JournalBatch> {
     let min_isr = context.config.topic_defaults.min_insync_replicas;
+    // A single node leaves the level at 0, so that its log stays one that earlier releases read.
+    let is_dynamic =
+        own_broker.is_none() && context.config.node.controller_quorum_voters.is_empty();
+    let first_records = |mut levels: FeatureLevels| {
+        levels.insert(KRAFT_FEATURE, i16::from(is_dynamic));
+        bootstrap(own_broker, min_isr, &levels)
+    };
     let records = match imported {
         Some(ImportedMetadata::Cluster(records)) => records,
-        Some(ImportedMetadata::Formatted { levels, .. }) => bootstrap(own_broker, min_isr, &levels),
-        None => bootstrap(own_broker, min_isr, &default_feature_levels()),
+        Some(ImportedMetadata::Formatted { levels, .. }) => first_records(levels),
+        None => first_records(default_feature_levels()),
     };
     let now_ms = context.env.clock.wall_ms();
     let chunks = records.chunks(BOOTSTRAP_BATCH_RECORDS_MAX);

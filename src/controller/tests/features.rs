@@ -102,6 +102,29 @@ fn upgrades_and_downgrades_match_kafka() {
 }
 
 #[test]
+fn kraft_version_goes_up_but_never_down() {
+    const KRAFT: &str = "kraft.version";
+    let mut fixture = fixture_at_levels(33, 1);
+    let table = [
+        (0, DOWN, ""),
+        (1, DOWN, "Can't downgrade to a newer version."),
+        (2, UP, "Local controller 1 only supports versions 0-1"),
+        (1, UP, ""),
+        (1, UP, ""),
+        (1, DOWN, ""),
+        (0, DOWN, "Can't downgrade the version of this feature."),
+        (0, LOSSY, "Can't downgrade the version of this feature."),
+    ];
+    for (level, upgrade_type, expected) in table {
+        let request = update_request(&[(KRAFT, level, upgrade_type)], false);
+        let (_, message) = code_and_message(&fixture.submit(request));
+        let reason = message.split_once(". ").map_or("", |(_, reason)| reason);
+        assert_eq!(reason, expected, "to {level} with the type {upgrade_type}");
+    }
+    assert_eq!(fixture.image().feature_level(KRAFT), 1);
+}
+
+#[test]
 fn every_registered_broker_must_support_the_level() {
     let mut fixture = fixture_at_levels(29, 0);
     let mut older = registration(2, 5);
