@@ -34,12 +34,12 @@ impl LocalMarkerWriter {
         let mut offset_writes = Vec::new();
         let mut replica_writes = Vec::new();
         for (index, (partition, marker)) in partition_markers.into_iter().enumerate() {
-            if marker.producer_id.0 < 0 || marker.producer_epoch.0 < 0 {
+            let replica = self.replicas.topics.partition(&partition.topic, partition.partition);
+            if replica.is_some() && (marker.producer_id.0 < 0 || marker.producer_epoch.0 < 0) {
                 // Kafka has no more specific code for this either.
                 codes[index] = ErrorCode::UnknownServerError;
                 continue;
             }
-            let replica = self.replicas.topics.partition(&partition.topic, partition.partition);
             if *partition.topic == *GROUP_TOPIC && replica.is_some() {
                 let write = self.write_offsets_marker(partition.partition, marker, timeout);
                 offset_writes.push((index, write));

@@ -255,6 +255,7 @@ fn resolve_resource(
                         InvalidRequestError::UnexpectedBrokerId { expected, received }.into()
                     );
                 }
+                _ if id.0 < 0 => return Err(InvalidRequestError::NegativeBrokerId.into()),
                 _ if is_registered => {}
                 _ => return Err(BrokerRequestError::UnknownNode(id).into()),
             }

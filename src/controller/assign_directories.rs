@@ -14,12 +14,12 @@ use crate::protocol::records::metadata::PartitionChangeRecord;
 impl ControllerRequest for AssignDirectoriesParams {
     type Response = Result<usize, ControllerError>;
 
-    /// Skips replicas that no longer exist and directories that the broker has not registered. A
-    /// partition that was leaderless because its directory was offline gets a leader again.
+    /// Skips replicas that no longer exist. A partition that was leaderless because its directory
+    /// was offline gets a leader again, and a replica in a directory that is not online goes offline.
     fn plan(
         &self,
         image: &Image,
-        _soft: &mut ControllerSoftState,
+        soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         let registered_dirs = match check_broker_epoch(image, self.broker, self.broker_epoch) {
@@ -34,8 +34,7 @@ impl ControllerRequest for AssignDirectoriesParams {
         let mut assigned_count = 0;
         for (topic, index, directory) in &self.replicas {
             let Some(topic) = image.topics().by_id(*topic) else { continue };
-            let partition = topic.partition(*index).filter(|_| registered_dirs.contains(directory));
-            let Some(partition) = partition else { continue };
+            let Some(partition) = topic.partition(*index) else { continue };
             let Some(replica_index) = partition.replicas.iter().position(|id| *id == self.broker)
             else {
                 continue;
@@ -45,6 +44,7 @@ impl ControllerRequest for AssignDirectoriesParams {
             updated.directories.resize(updated.replicas.len(), Uuid::nil());
             updated.directories[replica_index] = *directory;
             if updated.directories != partition.directories {
+                soft.is_unsettled |= !registered_dirs.contains(directory);
                 let change = election.elect_if_leaderless(topic, *index, &updated);
                 let directories = Some(updated.directories);
                 records.push(PartitionChangeRecord { directories, ..change }.into());

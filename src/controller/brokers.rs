@@ -128,7 +128,8 @@ impl ControllerRequest for BrokerHeartbeatParams {
         soft.sessions.renew(self.id, self.metadata_offset, cx);
         // A broker is caught up once it has applied its own registration record, whose offset is
         // the broker epoch.
-        let is_caught_up = self.metadata_offset >= broker.epoch;
+        let amended_at = soft.sessions.get_mut(self.id).map_or(-1, |it| it.registration_offset);
+        let is_caught_up = self.metadata_offset >= broker.epoch.max(amended_at);
         let is_leaving = self.wants_shutdown || broker.in_controlled_shutdown;
         let is_fenced = if broker.is_fenced {
             is_leaving || self.wants_fence || !is_caught_up

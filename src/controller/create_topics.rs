@@ -81,6 +81,7 @@ fn reject_all(request: &CreateTopicsParams, error: SizeLimitError) -> Vec<Create
 
 fn requested_partition_count(topic: &NewTopic, cx: &ControllerContext<'_>) -> i64 {
     match topic.partitions {
+        _ if *topic.name == *METADATA_TOPIC => 0,
         _ if !topic.assignments.is_empty() => topic.assignments.len() as i64,
         -1 => cx.inputs.num_partitions.into(),
         count => count.max(0).into(),

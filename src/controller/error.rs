@@ -236,6 +236,8 @@ pub enum InvalidRequestError {
     EmptySubscription,
     #[error("Node id must be an integer, but it is: {0}")]
     NodeIdNotANumber(String),
+    #[error("Invalid negative broker ID.")]
+    NegativeBrokerId,
     #[error("Unexpected broker id, expected {expected}, but received {received}")]
     UnexpectedBrokerId { expected: BrokerId, received: i32 },
     #[error("Unexpected node id. Expected {expected}, but received {received}")]

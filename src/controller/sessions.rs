@@ -27,12 +27,20 @@ pub(super) struct BrokerSession {
     deadline: Option<Instant>,
     /// The highest metadata offset that the broker has reported as applied.
     metadata_offset: Offset,
+    /// The offset of the broker's latest registration, if this controller wrote it. That of an
+    /// amended registration is later than the broker epoch.
+    pub registration_offset: Offset,
     /// During controlled shutdown, the offset of the last record that moved its leaderships.
     pub shutdown_offset: Option<Offset>,
 }
 
 impl BrokerSession {
-    const NEW: Self = Self { deadline: None, metadata_offset: -1, shutdown_offset: None };
+    const NEW: Self = Self {
+        deadline: None,
+        metadata_offset: -1,
+        registration_offset: -1,
+        shutdown_offset: None,
+    };
 }
 
 impl BrokerSessions {

@@ -76,7 +76,11 @@ impl Quorum {
         }
         let target = CallTarget { address: address.clone(), key: Some(key) };
         let mut outcomes = member.peers.call_all([target], &Request::Hello);
-        if let Some(Err(error)) = outcomes.recv().await.map(|outcome| outcome.result) {
+        let Some(outcome) = member.env.clock.timeout_at(deadline, outcomes.recv()).await else {
+            let message = format!("Cannot add {key} at {address}, because it is silent");
+            return Err(VoterChangeError::TimedOut(message));
+        };
+        if let Some(Err(error)) = outcome.map(|outcome| outcome.result) {
             let message = format!("Cannot add {key} at {address}, because {error}");
             return Err(VoterChangeError::TimedOut(message));
         }

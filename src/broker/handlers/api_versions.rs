@@ -20,9 +20,8 @@ impl<S: Role> Handler<S> for Api {
     type Request = ApiVersionsRequest;
 
     async fn handle(role: &S, call: &Call<ApiVersionsRequest>) -> ApiVersionsResponse {
-        let request = &call.request;
         let version = call.header.version;
-        if let Some(code) = validation_error(role, request, version) {
+        if let Some(code) = validation_error(role, call) {
             return ApiVersionsResponse { error_code: code as i16, ..Default::default() };
         }
         let served = api::supported_apis().filter(|spec| match call.listener.is_controller {
@@ -59,22 +58,21 @@ pub fn unsupported_version_response() -> ApiVersionsResponse {
     }
 }
 
-fn validation_error(
-    role: &impl Role,
-    request: &ApiVersionsRequest,
-    version: i16,
-) -> Option<ErrorCode> {
+fn validation_error(role: &impl Role, call: &Call<ApiVersionsRequest>) -> Option<ErrorCode> {
+    let (request, version) = (&call.request, call.header.version);
     let has_valid_software = is_software_name(&request.client_software_name)
         && is_software_name(&request.client_software_version);
     if version >= 3 && !has_valid_software {
         return Some(ErrorCode::InvalidRequest);
     }
-    if request.cluster_id.is_some() != (request.node_id >= 0) {
+    if request.cluster_id.is_some() != (request.node_id != -1) {
         return Some(ErrorCode::InvalidRequest);
     }
     let other_cluster = request.cluster_id.as_ref().is_some_and(|id| **id != *role.cluster_id());
-    let other_node = request.node_id >= 0 && request.node_id != role.id().0;
-    (other_cluster || other_node).then_some(ErrorCode::RebootstrapRequired)
+    let other_node = request.node_id != -1 && request.node_id != role.id().0;
+    // As in Kafka, only brokers check whom the client expects.
+    ((other_cluster || other_node) && !call.listener.is_controller)
+        .then_some(ErrorCode::RebootstrapRequired)
 }
 
 /// Whether `name` matches `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`.

@@ -63,7 +63,6 @@ async fn assign(
 
 /// Tells from the resulting metadata why the controller skipped an assignment.
 fn dir_response(image: &Image, broker: BrokerId, dir: &DirectoryData) -> DirectoryResponse {
-    let is_registered = image.broker(broker).is_some_and(|node| node.log_dirs.contains(&dir.id));
     let topics = dir.topics.iter().map(|requested| {
         let topic = image.topics().by_id(TopicId(requested.topic_id));
         let partitions = requested.partitions.iter().map(|requested| {
@@ -72,7 +71,6 @@ fn dir_response(image: &Image, broker: BrokerId, dir: &DirectoryData) -> Directo
                 None => ErrorCode::UnknownTopicId,
                 Some(None) => ErrorCode::UnknownTopicOrPartition,
                 Some(Some(it)) if !it.replicas.contains(&broker) => ErrorCode::NotLeaderOrFollower,
-                Some(Some(_)) if !is_registered => ErrorCode::LogDirNotFound,
                 Some(Some(_)) => ErrorCode::None,
             };
             PartitionResponse { partition_index, error_code: code as i16 }

@@ -10,6 +10,7 @@ use crate::common::TopicId;
 use crate::coordinator::group::consumer::{
     Assignment, ConsumerHeartbeatParams, ConsumerHeartbeatResult,
 };
+use crate::coordinator::group::{GroupError, RetriableGroupError};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -31,6 +32,9 @@ impl Handler for Api {
         }
         match broker.groups.consumer_heartbeat(to_params(call)).await {
             Ok(result) => to_response(&result),
+            Err(error @ GroupError::Retriable(RetriableGroupError::NotCoordinator)) => response
+                .with_error_code(error_mapping::group_code(&error) as i16)
+                .with_error_message(None),
             Err(error) => response
                 .with_error_code(error_mapping::group_code(&error) as i16)
                 .with_error_message(Some(wire_str(&error.to_string()))),

@@ -31,8 +31,8 @@ impl Handler for Api {
             authorized_operations(call.request.include_authorized_operations, GROUP_OPERATIONS);
         let described = broker.groups.describe_groups(ids).await;
         let groups = described.into_iter().map(|(id, outcome)| {
-            described_group(&id, outcome, call.header.version)
-                .with_authorized_operations(operations)
+            let group = described_group(&id, outcome, call.header.version);
+            if group.error_code == 0 { group.with_authorized_operations(operations) } else { group }
         });
         DescribeGroupsResponse::default().with_groups(groups.collect())
     }

@@ -169,14 +169,12 @@ impl PageBuilder<'_> {
         let ids =
             |ids: &[common::BrokerId]| ids.iter().map(|id| BrokerId(id.0)).collect::<Vec<_>>();
         let leader = partition.leader.filter(is_reachable);
-        let code = if leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable };
         let is_online = |id: &common::BrokerId| {
             is_reachable(id) && self.image.has_online_replica(partition, *id)
         };
         let offline: Vec<common::BrokerId> =
             partition.replicas.iter().filter(|id| !is_online(id)).copied().collect();
         DescribeTopicPartitionsResponsePartition::default()
-            .with_error_code(code as i16)
             .with_partition_index(index)
             .with_leader_id(BrokerId(leader.map_or(-1, |id| id.0)))
             .with_leader_epoch(partition.leader_epoch.0)

@@ -58,7 +58,7 @@ fn resource_names(image: &Image, kind: ConfigResourceType, listener: &str) -> Ve
         ConfigResourceType::Topic => image.topics().names().map(ToString::to_string).collect(),
         ConfigResourceType::Broker | ConfigResourceType::BrokerLogger => {
             let reachable = image
-                .alive_brokers()
+                .brokers()
                 .filter(|broker| broker.endpoints.iter().any(|it| *it.name == *listener));
             reachable.map(|broker| broker.id.to_string()).collect()
         }

@@ -37,7 +37,8 @@ pub fn to_response(
     codes: impl IntoIterator<Item = ErrorCode>,
 ) -> WriteTxnMarkersResponse {
     // Kafka groups the results by producer. For a duplicate partition the last result wins.
-    let empty_results = markers.iter().map(|marker| (marker.producer_id, CodesByTopic::new()));
+    let named = markers.iter().filter(|marker| !marker.topics.is_empty());
+    let empty_results = named.map(|marker| (marker.producer_id, CodesByTopic::new()));
     let mut results: BTreeMap<i64, CodesByTopic> = empty_results.collect();
     for ((partition, end), code) in markers.iter().flat_map(partition_markers).zip(codes) {
         let topics = results.entry(end.producer_id.0).or_default();

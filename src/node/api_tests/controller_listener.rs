@@ -210,10 +210,7 @@ fn assignments_beyond_one_batch_are_answered_one_by_one() {
         let codes = [(0, 3), (0, 19_999), (1, 3)].map(|(dir, index)| {
             code(response.directories[dir].topics[0].partitions[index].error_code)
         });
-        assert_eq!(
-            codes,
-            [ErrorCode::None, ErrorCode::UnknownTopicOrPartition, ErrorCode::LogDirNotFound]
-        );
+        assert_eq!(codes, [ErrorCode::None, ErrorCode::UnknownTopicOrPartition, ErrorCode::None]);
     });
 }
 
