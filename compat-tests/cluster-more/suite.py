@@ -10,6 +10,7 @@ from cluster import COMBINED, Cluster, address_list, voters
 from faults import fault, go_on_without, wait_until_fenced
 from nodes import SESSION_SECONDS, Node, cut, start, stop, tool, try_tool
 from runner import eventually, expect, main, only_on_ottla, timed
+from wire import call
 
 REFUSAL = r"(?i)inconsistent.?cluster.?id|its controllers to another"
 
@@ -19,9 +20,16 @@ def voter_directories(cluster: Cluster) -> dict[int, bytes]:
     return {voter.replica_id: voter.replica_directory_id for voter in members}
 
 
-def check_not_served(node: Node, brokers: list[Node]) -> None:
+def format_directory(node: Node, quorum_option: str) -> None:
+    """Ottla's too: on empty directories, all bootstrap servers would become voters."""
+    node.config.write_text("".join(f"{key}={value}\n" for key, value in node.settings.items()))
+    tool("storage", "format", "--config", node.config, *node.kafka_format_options, quorum_option)
+
+
+def check_not_served(cluster: Cluster, node: Node) -> None:
+    # A request that timed out may still succeed when the majority is back, so each has a name of its own.
     try:
-        code = ask.create_topic(node, "without-majority", brokers)
+        code = ask.create_topic(node, f"without-majority-{next(cluster.topic_numbers)}", [node])
     except TimeoutError:
         return
     assert code in (ask.REQUEST_TIMED_OUT, ask.NOT_CONTROLLER), f"CreateTopics without a majority: error code {code}"
@@ -53,7 +61,7 @@ def isolate_leader() -> None:
         leader = cluster.leader()
         cut([leader], cluster.others(leader))
         cut(cluster.others(leader), [leader])
-        check_not_served(leader, cluster.brokers)
+        check_not_served(cluster, leader)
         wait_until_fenced(cluster, leader)
         go_on_without(cluster, leader)
         cluster.heal()
@@ -65,10 +73,35 @@ def lose_majority() -> None:
         first, second = cluster.others(leader)
         first.kill()
         second.kill()
-        check_not_served(leader, cluster.brokers)
+        check_not_served(cluster, leader)
         start(first)
         cluster.create_topic([first, leader])
         start(second)
+
+
+def five_voters_lose_two() -> None:
+    with Cluster(*[COMBINED] * 5) as cluster:
+        alive, dead = list(cluster.start().nodes), []
+        eventually(lambda: expect(sorted(voter_directories(cluster)), [1, 2, 3, 4, 5], "voters"))
+        cluster.create_topic(cluster.brokers)
+        for _ in range(2):
+            leader = cluster.leader(alive[0])
+            leader.kill()
+            alive.remove(leader)
+            dead.append(leader)
+            with timed("  a topic is created"):
+                cluster.create_topic(list(alive))
+        for node in alive:
+            eventually(lambda: expect(ask.fencing(node), {one.id: one in dead for one in cluster.nodes}, "fencing"))
+
+        leader = cluster.leader(alive[0])
+        third = next(node for node in alive if node is not leader)
+        third.pause()
+        check_not_served(cluster, leader)
+        third.resume()
+        cluster.create_topic(alive)
+        start(*dead)
+        cluster.wait_until_whole()
 
 
 def pause_follower() -> None:
@@ -107,13 +140,14 @@ def broker_of_another_cluster() -> None:
 
 
 def voters_change() -> None:
+    """All are bootstrap servers: a Kafka leader that was removed asks only those for its successor."""
     with Cluster(COMBINED, COMBINED, COMBINED) as cluster:
         first, second, third = cluster.nodes
+        third.settings["controller.quorum.auto.join.enable"] = "true"
         for node in cluster.nodes:
             del node.settings["controller.quorum.voters"]
-            node.settings["controller.quorum.bootstrap.servers"] = address_list([first.controller])
-            node.kafka_format_options.append("--standalone" if node is first else "--no-initial-controllers")
-        third.settings["controller.quorum.auto.join.enable"] = "true"
+            node.settings["controller.quorum.bootstrap.servers"] = address_list(one.controller for one in cluster.nodes)
+            format_directory(node, "--standalone" if node is first else "--no-initial-controllers")
         cluster.start()
         eventually(lambda: expect(sorted(voter_directories(cluster)), [1, 3], "voters"))
         server = ["--bootstrap-server", cluster.bootstrap()]
@@ -131,6 +165,13 @@ def voters_change() -> None:
         eventually(lambda: change(removal, [2, 3]))
         first.kill()
         cluster.create_topic([second, third])
+
+        def unregister() -> None:
+            outcome = try_tool("cluster", "unregister-controller", "-b", cluster.bootstrap([second, third]), "--id", 1)
+            found = call(second.controller, "DescribeCluster", 2, endpoint_type=2).brokers
+            expect(sorted(one.broker_id for one in found), [2, 3], f"controllers after {outcome}")
+
+        eventually(unregister)
 
 
 @only_on_ottla
@@ -175,7 +216,8 @@ def wiped_voter_rejoins() -> None:
 TESTS = {
     "the first start waits for all voters and says who is missing": first_start_waits,
     "a wiped voter founds nothing and replaces its old identity": wiped_voter_rejoins,
-    "voters join, are added and are removed": voters_change,
+    "voters join, are added, are removed and are unregistered": voters_change,
+    "five voters go on without two, but not without three": five_voters_lose_two,
     "kafka-cluster unregisters a stopped broker, which may return": unregister_broker,
     "a broker of another cluster is refused and keeps its data": broker_of_another_cluster,
     "a rolling restart": rolling_restart,
