@@ -95,6 +95,7 @@ mod tests {
             reason,
             waits_for: Some("EndTxn".into()),
             issue: None,
+            passes_in: None,
         }
     }
 

@@ -9,6 +9,9 @@
 //! waits_for = "AlterClientQuotas"   # an API, or a feature listed by ApiVersions
 //! ```
 
+use super::SuiteDir;
+use super::oracle::Oracle;
+use crate::verdict::Verdict;
 use serde::Deserialize;
 use std::path::Path;
 
@@ -22,6 +25,8 @@ pub struct AllowedDifference {
     pub waits_for: Option<String>,
     /// The issue that tracks the difference, if it is not tied to an API.
     pub issue: Option<u32>,
+    /// Another suite that requires this test to pass, if only that one can give it its cluster.
+    pub passes_in: Option<String>,
 }
 
 impl AllowedDifference {
@@ -45,6 +50,25 @@ const REJECTED_REASONS: &[&str] = &["flaky", "slow", "sometimes"];
 
 /// Returns a suite's entries, or an empty list if it has no `expect.toml`.
 pub fn load(dir: &Path) -> Result<Vec<AllowedDifference>, String> {
+    let entries = read(dir)?;
+    for entry in &entries {
+        if let Some(name) = &entry.passes_in {
+            let other = SuiteDir { name: name.clone(), path: dir.with_file_name(name) };
+            if !must_pass(&other, &entry.test)? {
+                return Err(format!("expect.toml: {name} does not require `{}`", entry.test));
+            }
+        }
+    }
+    Ok(entries)
+}
+
+fn must_pass(suite_dir: &SuiteDir, test: &str) -> Result<bool, String> {
+    let on_kafka = Oracle::load(suite_dir)?.and_then(|oracle| oracle.tests.get(test).copied());
+    let is_exempt = read(&suite_dir.path)?.iter().any(|entry| entry.covers(test));
+    Ok(on_kafka == Some(Verdict::Pass) && !is_exempt)
+}
+
+fn read(dir: &Path) -> Result<Vec<AllowedDifference>, String> {
     let path = dir.join("expect.toml");
     if !path.exists() {
         return Ok(Vec::new());
@@ -63,8 +87,8 @@ fn parse(text: &str) -> Result<Vec<AllowedDifference>, String> {
                 entry.test, entry.reason
             ));
         }
-        if entry.waits_for.is_none() && entry.issue.is_none() {
-            return Err(format!("`{}` needs `waits_for` or `issue`", entry.test));
+        if entry.waits_for.is_none() && entry.issue.is_none() && entry.passes_in.is_none() {
+            return Err(format!("`{}` needs `waits_for`, `issue` or `passes_in`", entry.test));
         }
     }
     Ok(file.allow)
@@ -80,6 +104,7 @@ mod tests {
         let table = [
             ("reason = \"not served\"\nwaits_for = \"EndTxn\"", true),
             ("reason = \"not served\"\nissue = 5",              true),
+            ("reason = \"one node\"\npasses_in = \"other\"",    true),
             ("reason = \"not served\"",                         false),
             ("reason = \"flaky\"\nissue = 5",                   false),
             ("reason = \"\"\nissue = 5",                        false),
