@@ -1,4 +1,8 @@
 //! Connection limits: counts, creation rates, frame size and idle time.
+//!
+//! Other nodes have reserves beyond these limits, so that clients cannot lock them out. A broker
+//! may share its listener with clients, so there a node is known by its client id. That guards
+//! against accidents only, since nodes do not authenticate.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -13,12 +17,24 @@ use crate::env::Clock;
 
 /// Extra connections above the memory ceiling's limit, for the health check and local tools.
 const LOCAL_RESERVE: usize = 8;
-/// Extra connections above the limits of memory and descriptors, for the controller listeners, so
-/// that clients cannot lock the other nodes out.
+/// The controller listeners always admit this many connections, for tools and for nodes that have
+/// not registered yet.
 const CONTROLLER_RESERVE: usize = 32;
+/// They also admit this many for each other node: its heartbeats, its metadata and its forwarding.
+const CONTROLLER_RESERVE_PER_NODE: usize = 4;
+/// The inter-broker listener's reserve for each other node: markers, enrollments and fetches.
+const BROKER_RESERVE_PER_NODE: usize = 14;
+/// The client id of every request from one node to another starts with this.
+const NODE_CLIENT_ID_PREFIX: &str = "ottla-";
 
-fn controller_reserve(listener: &ListenerInfo) -> usize {
-    if listener.is_controller { CONTROLLER_RESERVE } else { 0 }
+const MEMORY_LIMIT: &str = "the memory ceiling";
+const PER_IP_LIMIT: &str = "max.connections.per.ip";
+
+/// How many nodes are registered, and how many of them are brokers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ClusterSize {
+    pub nodes: usize,
+    pub brokers: usize,
 }
 
 /// The limits that apply within each connection.
@@ -58,6 +74,11 @@ pub struct ConnectionLimits {
     /// The inter-broker listener, if there are other listeners. Only its own limit applies to it,
     /// so that clients cannot lock brokers out (KIP-402).
     pub protected_listener: Option<Arc<str>>,
+    /// The listener that has the reserve for other brokers. `None` without the broker role.
+    pub inter_broker_listener: Option<Arc<str>>,
+    pub has_controller_listener: bool,
+    /// The nodes that the settings tell of, which connect before they are registered.
+    pub configured_nodes: usize,
     pub per_ip: usize,
     pub per_ip_overrides: HashMap<IpAddr, usize>,
     /// The longest that a rate limit delays one connection.
@@ -73,9 +94,13 @@ pub struct ConnectionQuotas {
 
 struct ConnectionQuotaState {
     limits: ConnectionLimits,
+    cluster: ClusterSize,
+    /// The connections in the inter-broker listener's reserve. No other counter includes them.
+    reserved_count: usize,
     /// Indexed by `is_controller`: as in Kafka, the broker and the controller count separately.
     roles: [ConnectionUsage; 2],
-    by_ip: HashMap<(bool, IpAddr), usize>,
+    /// The connections of the broker's listeners. The controller's have no limit per address.
+    by_ip: HashMap<IpAddr, usize>,
     listeners: HashMap<Arc<str>, ConnectionUsage>,
     /// The number of connections when the limit was last reported as reached.
     warned_at: Option<usize>,
@@ -92,13 +117,23 @@ pub struct ConnectionSlot {
     quotas: Arc<ConnectionQuotas>,
     listener: Arc<ListenerInfo>,
     ip: IpAddr,
+    is_reserved: bool,
+    /// The limit that the connection exceeds, until it has turned out to be a node's.
+    exceeded_limit: Option<&'static str>,
 }
 
 impl ConnectionQuotas {
     pub fn new(limits: ConnectionLimits) -> Arc<Self> {
         let (roles, by_ip, listeners) = Default::default();
-        let state =
-            Mutex::new(ConnectionQuotaState { limits, roles, by_ip, listeners, warned_at: None });
+        let state = Mutex::new(ConnectionQuotaState {
+            limits,
+            cluster: ClusterSize::default(),
+            reserved_count: 0,
+            roles,
+            by_ip,
+            listeners,
+            warned_at: None,
+        });
         Arc::new(Self { state, vacancy: Notify::new() })
     }
 
@@ -107,35 +142,59 @@ impl ConnectionQuotas {
         self.vacancy.notify_waiters();
     }
 
-    /// Whether the memory ceiling allows another connection.
-    pub fn has_memory(&self, listener: &ListenerInfo, is_local: bool) -> bool {
-        let state = self.lock_state();
-        let reserve = controller_reserve(listener) + if is_local { LOCAL_RESERVE } else { 0 };
-        state.total_connections() < state.limits.memory.saturating_add(reserve)
+    /// Sizes the reserves for other nodes.
+    pub fn set_cluster_size(&self, size: ClusterSize) {
+        let previous = std::mem::replace(&mut self.lock_state().cluster, size);
+        if previous != size {
+            self.vacancy.notify_waiters();
+        }
     }
 
-    /// Waits until the rates and counts allow another connection, as Kafka's acceptor does. Returns
-    /// `None` if `ip` is at its limit, in which case the caller closes the connection.
+    /// Waits until the rates and counts allow another connection, as Kafka's acceptor does. One
+    /// that exceeds a limit but may be another broker's is admitted on probation.
+    ///
+    /// # Errors
+    /// Names a limit at which connections do not wait. The caller closes the connection.
     pub async fn acquire(
         self: &Arc<Self>,
         listener: &Arc<ListenerInfo>,
         ip: IpAddr,
+        is_local: bool,
         clock: &Clock,
-    ) -> Option<ConnectionSlot> {
-        let delay = self.lock_state().record_creation(listener, clock.now().0);
+    ) -> Result<ConnectionSlot, &'static str> {
+        let delay = {
+            let mut state = self.lock_state();
+            if !state.has_memory(listener, is_local) && !state.has_broker_reserve(listener) {
+                return Err(MEMORY_LIMIT);
+            }
+            state.record_creation(listener, clock.now().0)
+        };
         if !delay.is_zero() {
             clock.sleep(delay).await;
         }
+        let slot = |exceeded_limit: Option<&'static str>| ConnectionSlot {
+            quotas: self.clone(),
+            listener: listener.clone(),
+            ip,
+            is_reserved: exceeded_limit.is_some(),
+            exceeded_limit,
+        };
         loop {
             let vacancy = self.vacancy.notified();
             {
                 let mut state = self.lock_state();
-                let Some(set_by) = state.limit_reached(listener) else {
-                    let slot =
-                        || ConnectionSlot { quotas: self.clone(), listener: listener.clone(), ip };
-                    return state.try_register(listener, ip).then(slot);
+                let Some(limit) = state.limit_reached(listener, ip, is_local) else {
+                    state.register(listener, ip);
+                    return Ok(slot(None));
                 };
-                state.warn_once(set_by);
+                if state.has_broker_reserve(listener) {
+                    state.reserved_count += 1;
+                    return Ok(slot(Some(limit)));
+                }
+                if limit == MEMORY_LIMIT || limit == PER_IP_LIMIT {
+                    return Err(limit);
+                }
+                state.warn_once(limit);
             }
             vacancy.await;
         }
@@ -151,6 +210,48 @@ impl ConnectionQuotaState {
         self.roles.iter().map(|role| role.count).sum()
     }
 
+    fn other_nodes(&self) -> usize {
+        self.cluster.nodes.max(self.limits.configured_nodes).saturating_sub(1)
+    }
+
+    /// The part of the controller listeners' reserve that grows with the cluster.
+    fn controller_node_reserve(&self) -> usize {
+        let nodes = if self.limits.has_controller_listener { self.other_nodes() } else { 0 };
+        CONTROLLER_RESERVE_PER_NODE * nodes
+    }
+
+    fn broker_reserve(&self) -> usize {
+        let has_peers = self.limits.inter_broker_listener.is_some() && self.cluster.brokers > 1;
+        if has_peers { BROKER_RESERVE_PER_NODE * self.other_nodes() } else { 0 }
+    }
+
+    fn has_broker_reserve(&self, listener: &ListenerInfo) -> bool {
+        self.limits.inter_broker_listener.as_ref() == Some(&listener.name)
+            && self.reserved_count < self.broker_reserve()
+    }
+
+    /// Whether a connection on `listener` fits in the controller listeners' reserve, or else among
+    /// the `shared_max` that all listeners share.
+    fn has_room(&self, listener: &ListenerInfo, shared_max: usize) -> bool {
+        let [broker, controller] = &self.roles;
+        let beyond_nodes = controller.count.saturating_sub(self.controller_node_reserve());
+        (listener.is_controller && beyond_nodes < CONTROLLER_RESERVE)
+            || broker.count + beyond_nodes < shared_max
+    }
+
+    fn has_memory(&self, listener: &ListenerInfo, is_local: bool) -> bool {
+        let reserve = if is_local { LOCAL_RESERVE } else { 0 };
+        self.has_room(listener, self.limits.memory.saturating_add(reserve))
+    }
+
+    /// The reserves come out of the clients' descriptors. They take at most half, because nodes
+    /// rarely use all of theirs, and a large cluster would otherwise serve no client.
+    fn has_descriptor(&self, listener: &ListenerInfo) -> bool {
+        let descriptors = self.limits.descriptors;
+        let reserves = self.controller_node_reserve() + self.broker_reserve();
+        self.has_room(listener, descriptors - reserves.min(descriptors / 2))
+    }
+
     /// The counters that a connection on `listener` is added to, each with its limit.
     fn usages(
         &mut self,
@@ -159,8 +260,9 @@ impl ConnectionQuotaState {
         let limits = &self.limits;
         let name = &listener.name;
         let listener_limit = limits.listeners.get(name).copied().unwrap_or(limits.broker);
-        let broker_limit =
-            (limits.protected_listener.as_ref() != Some(name)).then_some(limits.broker);
+        let is_protected =
+            listener.is_controller || limits.protected_listener.as_ref() == Some(name);
+        let broker_limit = (!is_protected).then_some(limits.broker);
         [
             (&mut self.roles[usize::from(listener.is_controller)], broker_limit),
             (self.listeners.entry(name.clone()).or_default(), Some(listener_limit)),
@@ -175,16 +277,28 @@ impl ConnectionQuotaState {
     }
 
     /// Names the setting that currently prevents another connection, if any.
-    fn limit_reached(&mut self, listener: &ListenerInfo) -> Option<&'static str> {
-        if self.total_connections()
-            >= self.limits.descriptors.saturating_add(controller_reserve(listener))
-        {
+    fn limit_reached(
+        &mut self,
+        listener: &ListenerInfo,
+        ip: IpAddr,
+        is_local: bool,
+    ) -> Option<&'static str> {
+        if !self.has_memory(listener, is_local) {
+            return Some(MEMORY_LIMIT);
+        }
+        if !self.has_descriptor(listener) {
             return Some("ulimit -n");
         }
-        let mut usages = self.usages(listener).into_iter();
-        usages
-            .any(|(usage, limit)| limit.is_some_and(|limit| usage.count >= limit.count))
-            .then_some("max.connections")
+        let is_full = self
+            .usages(listener)
+            .into_iter()
+            .any(|(usage, limit)| limit.is_some_and(|limit| usage.count >= limit.count));
+        if is_full {
+            return Some("max.connections");
+        }
+        let max = self.limits.per_ip_overrides.get(&ip).copied().unwrap_or(self.limits.per_ip);
+        let count = self.by_ip.get(&ip).copied().unwrap_or_default();
+        (!listener.is_controller && count >= max).then_some(PER_IP_LIMIT)
     }
 
     fn warn_once(&mut self, set_by: &str) {
@@ -198,31 +312,64 @@ impl ConnectionQuotaState {
         }
     }
 
-    fn try_register(&mut self, listener: &ListenerInfo, ip: IpAddr) -> bool {
-        let max = self.limits.per_ip_overrides.get(&ip).copied().unwrap_or(self.limits.per_ip);
-        let count = self.by_ip.get(&(listener.is_controller, ip)).copied().unwrap_or_default();
-        if count >= max {
-            return false;
+    fn register(&mut self, listener: &ListenerInfo, ip: IpAddr) {
+        if !listener.is_controller {
+            *self.by_ip.entry(ip).or_default() += 1;
         }
-        self.by_ip.insert((listener.is_controller, ip), count + 1);
         self.usages(listener).into_iter().for_each(|(usage, _)| usage.count += 1);
         // At the limit each closed connection admits a new one, so the warning is re-armed only
         // after the count has dropped by an eighth.
         let total = self.total_connections();
         self.warned_at.take_if(|full| total < *full - *full / 8);
-        true
+    }
+
+    fn unregister(&mut self, listener: &ListenerInfo, ip: IpAddr) {
+        if !listener.is_controller
+            && let Some(count @ 2..) = self.by_ip.remove(&ip)
+        {
+            self.by_ip.insert(ip, count - 1);
+        }
+        self.usages(listener).into_iter().for_each(|(usage, _)| usage.count -= 1);
+    }
+}
+
+impl ConnectionSlot {
+    /// The limit that the connection exceeds, if it is on probation.
+    pub fn exceeded_limit(&self) -> Option<&'static str> {
+        self.exceeded_limit
+    }
+
+    /// Takes note of the client id of the first request. A node's ends the probation, and moves a
+    /// connection that was within the limits to the reserve, which leaves its place to a client.
+    pub fn identify(&mut self, client_id: &str) {
+        if !client_id.starts_with(NODE_CLIENT_ID_PREFIX) {
+            return;
+        }
+        self.exceeded_limit = None;
+        let mut state = self.quotas.lock_state();
+        if !self.is_reserved && state.has_broker_reserve(&self.listener) {
+            state.unregister(&self.listener, self.ip);
+            state.reserved_count += 1;
+            self.is_reserved = true;
+            drop(state);
+            self.quotas.vacancy.notify_waiters();
+        }
     }
 }
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         let mut state = self.quotas.lock_state();
-        let key = (self.listener.is_controller, self.ip);
-        if let Some(count @ 2..) = state.by_ip.remove(&key) {
-            state.by_ip.insert(key, count - 1);
+        if self.is_reserved {
+            state.reserved_count -= 1;
+        } else {
+            state.unregister(&self.listener, self.ip);
         }
-        state.usages(&self.listener).into_iter().for_each(|(usage, _)| usage.count -= 1);
         drop(state);
         self.quotas.vacancy.notify_waiters();
     }
 }
+
+#[cfg(test)]
+#[path = "limits_tests.rs"]
+pub(super) mod tests;

@@ -88,12 +88,10 @@ pub async fn serve<S: Service>(
     loop {
         let accepted = async {
             let (stream, peer) = listener.accept().await?;
-            if !quotas.has_memory(&info, stream.local_ip() == Some(peer.ip())) {
-                return Ok((stream, peer, Err("the memory ceiling")));
-            }
+            let is_local = stream.local_ip() == Some(peer.ip());
             // As in Kafka, accept before acquiring, so that an idle listener holds no slot.
-            let slot = quotas.acquire(&info, peer.ip(), &context.env.clock).await;
-            Ok((stream, peer, slot.ok_or("max.connections.per.ip")))
+            let slot = quotas.acquire(&info, peer.ip(), is_local, &context.env.clock).await;
+            Ok((stream, peer, slot))
         };
         let accepted: io::Result<_> = tokio::select! {
             biased;
@@ -124,11 +122,12 @@ pub async fn serve<S: Service>(
         ConnectionAccepted { listener: &info.name, peer }.emit(&context.metrics);
         let client_info = listener_info_for_client(&info, &stream, peer.ip(), &context.env.files);
         let connection =
-            Connection::new(stream, peer, client_info, service.clone(), context.clone());
+            Connection::new(stream, peer, client_info, service.clone(), context.clone())
+                .with_slot(slot);
         let open = context.shutdown.track_connection();
         spawn(&context.env, info.is_controller, async move {
             connection.run().await;
-            drop((slot, open));
+            drop(open);
         });
     }
 }

@@ -48,7 +48,9 @@ use crate::security::Session;
 pub use advertising::AdvertisedHost;
 pub use connection::NetworkContext;
 pub use events::WarningRateLimits;
-pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings};
+pub use limits::{
+    ClusterSize, ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings,
+};
 pub use listener::{ShutdownSignal, serve};
 pub use memory::MemoryPool;
 pub use peers::{PeerError, PeerPool};

@@ -82,6 +82,7 @@ impl BrokerServer {
         let listener_changes = subscriber.listener_changes();
         let publisher = link.publisher.clone();
         publisher.subscribe(abort_if_replaced(context));
+        publisher.subscribe(context.track_cluster_size());
         let subscribing = env.tasks.spawn_blocking(move || publisher.subscribe(subscriber));
         subscribing.await.map_err(NodeError::Open)?;
 

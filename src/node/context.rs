@@ -11,7 +11,8 @@ use crate::broker::RequestCounters;
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
 use crate::env::{Env, Headroom};
-use crate::net::{ConnectionQuotas, MemoryPool};
+use crate::metadata::MetadataDelta;
+use crate::net::{ClusterSize, ConnectionQuotas, MemoryPool};
 use crate::telemetry::Metrics;
 
 /// What a node's broker and controller have in common.
@@ -63,5 +64,16 @@ impl NodeContext {
     pub fn configure_quotas(&self) {
         let config = self.live_config.load_full();
         self.quotas.configure(settings::connection_limits(&config, &self.env.net, self.budget));
+    }
+
+    /// A subscriber that keeps the connection reserves in step with the registered nodes.
+    pub fn track_cluster_size(&self) -> impl Fn(&MetadataDelta) + Send + Sync + use<> {
+        let quotas = self.quotas.clone();
+        move |delta| {
+            let image = &delta.after;
+            let brokers = image.brokers().count();
+            let others = image.controllers().filter(|node| image.broker(node.id).is_none());
+            quotas.set_cluster_size(ClusterSize { nodes: brokers + others.count(), brokers });
+        }
     }
 }

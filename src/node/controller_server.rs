@@ -218,6 +218,7 @@ fn start_background_tasks(
     let client = client_for(apis, apis.publisher.clone());
     let registering = cluster::register_controller(client, registration, has_broker_role);
     tasks.push(env.tasks.spawn_control(registering));
+    apis.publisher.subscribe(context.track_cluster_size());
     if !has_broker_role {
         // On a combined node the broker keeps the live settings current.
         let mut dynamic_config = DynamicConfigPublisher::new(context.live_config.clone());

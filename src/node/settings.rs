@@ -73,6 +73,12 @@ pub fn connection_limits(
         listeners: config.listener_limits().map(|(name, own)| (name.into(), limit(own))).collect(),
         protected_listener: (listeners.client.len() > 1)
             .then(|| listeners.inter_broker.as_str().into()),
+        inter_broker_listener: config
+            .node
+            .has_broker_role()
+            .then(|| listeners.inter_broker.as_str().into()),
+        has_controller_listener: !listeners.controller.is_empty(),
+        configured_nodes: config.process_node_count().max(config.node.voters().len()),
         per_ip: network.max_connections_per_ip as usize,
         per_ip_overrides,
         delay_max: Duration::from_secs(seconds as u64),

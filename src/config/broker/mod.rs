@@ -292,15 +292,23 @@ impl BrokerConfig {
 
     /// The listener's override of an integer key, or else the broker's value.
     pub(in crate::config) fn listener_int_value(&self, listener: &str, name: &str) -> Option<i64> {
-        let listener_value =
-            self.raw_value(&format!("listener.name.{}.{name}", listener.to_lowercase()));
-        listener_value.and_then(|text| text.trim().parse().ok()).or_else(|| self.int_value(name))
+        self.listener_override(listener, name).or_else(|| self.int_value(name))
+    }
+
+    /// The value of `name` that is set for this listener alone.
+    fn listener_override(&self, listener: &str, name: &str) -> Option<i64> {
+        let key = format!("listener.name.{}.{name}", listener.to_lowercase());
+        self.raw_value(&key).and_then(|text| text.trim().parse().ok())
     }
 
     /// The name of each listener with its `max.connections` and `max.connection.creation.rate`.
+    /// The broker-wide values are for clients, so a controller listener does not inherit them.
     pub fn listener_limits(&self) -> impl Iterator<Item = (&str, [i64; 2])> {
         self.listeners.client.iter().chain(&self.listeners.controller).map(|listener| {
-            let limit = |name| self.listener_int_value(&listener.name, name).unwrap_or(i64::MAX);
+            let limit = |name| match self.listeners.controller.contains(listener) {
+                true => self.listener_override(&listener.name, name).unwrap_or(i32::MAX.into()),
+                false => self.listener_int_value(&listener.name, name).unwrap_or(i64::MAX),
+            };
             (listener.name.as_str(), known::LISTENER_KEYS.map(limit))
         })
     }

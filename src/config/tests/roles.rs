@@ -121,3 +121,14 @@ fn a_cluster_is_warned_of_replication_factors_and_rare_heartbeats() {
     assert!(warnings[0].starts_with("broker.heartbeat.interval.ms (2000 ms)"), "{warnings:?}");
     assert!(warnings[1].starts_with("consumer groups cannot work"), "{warnings:?}");
 }
+
+#[test]
+fn a_controller_listener_has_only_its_own_connection_limit() {
+    let counts = |text: &str| {
+        let (config, _) = load_text(text).unwrap();
+        config.listener_limits().map(|(_, [count, _])| count).collect::<Vec<_>>()
+    };
+    assert_eq!(counts("VOTERS;max.connections=5"), [5, i64::from(i32::MAX)]);
+    let both = "VOTERS;max.connections=5;listener.name.controller.max.connections=7";
+    assert_eq!(counts(both), [5, 7]);
+}

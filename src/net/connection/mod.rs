@@ -12,9 +12,11 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use super::events::{ConnectionClosed, FrameRejected, HandlerPanicked, WarningRateLimits};
+use super::events::{
+    ConnectionClosed, ConnectionRejected, FrameRejected, HandlerPanicked, WarningRateLimits,
+};
 use super::frames::FrameBuffer;
-use super::limits::ConnectionSettings;
+use super::limits::{ConnectionSettings, ConnectionSlot};
 use super::memory::{MemoryCharge, MemoryPool, SMALL_BYTES};
 use super::panics::catch_panic;
 use super::response_queue::ResponseQueue;
@@ -38,6 +40,8 @@ const TIME_PER_TURN: Duration = Duration::from_millis(1);
 const PENDING_ACKS_MAX: usize = 64;
 /// No new request starts while more response bytes than this are unsent.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
+/// How long a connection that exceeds a limit has for showing that it is another node's.
+const PROBATION: Duration = Duration::from_secs(1);
 
 /// The reply to a Produce that awaits its own acknowledgement or that of an earlier one.
 struct PendingReply {
@@ -77,6 +81,8 @@ enum DisconnectReason {
     Idle,
     #[error("the broker is shutting down")]
     Shutdown,
+    #[error("over the limit of {0}")]
+    OverLimit(&'static str),
     #[error(transparent)]
     Closed(#[from] CloseReason),
     #[error(transparent)]
@@ -116,6 +122,9 @@ pub struct Connection<S> {
     is_shutting_down: bool,
     /// The reason to report once all received requests are processed.
     disconnect_reason: DisconnectReason,
+    is_first_request: bool,
+    /// Declared after `stream`, so that the descriptor is free before another connection is let in.
+    slot: Option<ConnectionSlot>,
 }
 
 impl<S: Service> Connection<S> {
@@ -147,8 +156,16 @@ impl<S: Service> Connection<S> {
             shutdown_signal: Box::pin(async move { shutdown.triggered().await }),
             is_shutting_down: false,
             disconnect_reason: DisconnectReason::PeerClosed,
+            is_first_request: true,
+            slot: None,
             context,
         }
+    }
+
+    /// Counts the connection against the node's limits for as long as it is open.
+    pub fn with_slot(mut self, slot: ConnectionSlot) -> Self {
+        self.slot = Some(slot);
+        self
     }
 
     /// Serves requests until either side closes the connection.
@@ -172,6 +189,10 @@ impl<S: Service> Connection<S> {
     }
 
     async fn serve(&mut self) -> Result<std::convert::Infallible, DisconnectReason> {
+        if self.slot.as_ref().is_some_and(|slot| slot.exceeded_limit().is_some()) {
+            // Boxed, so that the task of every other connection does not grow by a timer.
+            Box::pin(self.wait_on_probation()).await?;
+        }
         loop {
             if self.input == InputState::Draining {
                 self.drain_socket().await;
@@ -194,6 +215,38 @@ impl<S: Service> Connection<S> {
                 }
             }
         }
+    }
+
+    /// Waits for the first request, which decides whether the connection may stay.
+    async fn wait_on_probation(&mut self) -> Result<(), DisconnectReason> {
+        let clock = self.context.env.clock.clone();
+        let deadline = clock.deadline_in(PROBATION);
+        while self.input == InputState::Open
+            && !self.inbound.has_frame(self.context.limits.frame_bytes_max)
+        {
+            let outcome = clock.timeout_at(deadline, self.wait_for_event()).await;
+            match outcome {
+                Some(result) => result?,
+                None => return self.check_limits(),
+            }
+        }
+        Ok(())
+    }
+
+    /// Rejects the connection if it is still on probation.
+    fn check_limits(&self) -> Result<(), DisconnectReason> {
+        let Some(limit) = self.slot.as_ref().and_then(ConnectionSlot::exceeded_limit) else {
+            return Ok(());
+        };
+        let event = ConnectionRejected {
+            limit,
+            listener: &self.listener.name,
+            peer: self.peer,
+            limits: &self.context.warn_limits,
+            now: self.context.env.clock.now(),
+        };
+        event.emit(&self.context.metrics);
+        Err(DisconnectReason::OverLimit(limit))
     }
 
     /// Starts the complete requests in the buffer. Returns true if it stopped at a limit and may
@@ -265,6 +318,12 @@ impl<S: Service> Connection<S> {
         request: ValidatedRequest,
         frame: MemoryCharge,
     ) -> Result<(), DisconnectReason> {
+        if std::mem::take(&mut self.is_first_request) {
+            if let (Some(slot), Some(client_id)) = (&mut self.slot, &request.header.client_id) {
+                slot.identify(client_id);
+            }
+            self.check_limits()?;
+        }
         let key = request.header.key;
         let is_produce = key == ApiKey::Produce;
         if !self.pending_acks.is_empty()

@@ -158,3 +158,32 @@ fn a_very_long_idle_timeout_is_honoured() {
         assert_eq!(client.read_response_id().await, 1);
     });
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_on_probation_stays_only_if_its_first_request_is_a_nodes() {
+    for (client_id, stays) in [(None, false), (Some("app"), false), (Some("ottla-node"), true)] {
+        let context = test_context();
+        let (mut client, server) = Stream::pair(1 << 16);
+        if let Some(client_id) = client_id {
+            // ApiVersions version 0 with the correlation id 1.
+            let mut frame = BytesMut::new();
+            frame.put_i32(10 + client_id.len() as i32);
+            frame.put_slice(&[0, 18, 0, 0, 0, 0, 0, 1]);
+            frame.put_i16(client_id.len() as i16);
+            frame.put_slice(client_id.as_bytes());
+            client.write_all(&frame).await.expect("sent");
+        }
+        let host = Default::default();
+        let info = Arc::new(ListenerInfo { name: "PLAINTEXT".into(), is_controller: false, host });
+        let (events, held) = (EventLog::default(), HeldRequests::default());
+        let service = FakeService { events: events.clone(), held, metadata: Bytes::new() };
+        let peer = SocketAddr::from(([127, 0, 0, 1], 1));
+        let slot = crate::net::limits::tests::slot_on_probation().await;
+        let connection = Connection::new(server, peer, info, Arc::new(service), context.clone());
+        let clock = &context.env.clock;
+        let running = connection.with_slot(slot).run();
+        let is_open = clock.timeout_at(clock.deadline_in(PROBATION * 2), running).await.is_none();
+        let was_served = !events.lock().expect("events").is_empty();
+        assert_eq!((is_open, was_served), (stays, stays), "{client_id:?}");
+    }
+}
