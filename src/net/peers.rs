@@ -8,13 +8,15 @@ use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Waker};
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
 
 use crate::common::lock;
-use crate::env::{Clock, Env, Instant, Net, Stream};
+use crate::env::{Clock, Env, Instant, Net, Stream, Tasks};
 use crate::protocol::peer::{PeerRequest, read_response, write_request};
 use crate::protocol::wire::{DecodeError, EncodeError};
 
@@ -22,6 +24,8 @@ use crate::protocol::wire::{DecodeError, EncodeError};
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 /// The buffer grows in these steps as bytes arrive, whatever size the frame claims.
 const READ_STEP_BYTES: usize = 1 << 20;
+/// How long the connections of a burst stay open. They occupy the other node's reserve.
+const SURPLUS_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Why a request to another node got no response.
 #[derive(Debug, thiserror::Error)]
@@ -48,6 +52,7 @@ pub enum PeerError {
 pub struct PeerPool {
     net: Net,
     clock: Clock,
+    tasks: Tasks,
     client_id: Arc<str>,
     connections_max: usize,
     destinations: Mutex<BTreeMap<String, Arc<Destination>>>,
@@ -57,6 +62,16 @@ struct Destination {
     /// One permit for each request in flight.
     slots: Semaphore,
     idle: Mutex<Vec<PeerConnection>>,
+    /// The task that closes all idle connections but one.
+    trimmer: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl Drop for Destination {
+    fn drop(&mut self) {
+        if let Some(trimmer) = lock(&self.trimmer).take() {
+            trimmer.abort();
+        }
+    }
 }
 
 struct PeerConnection {
@@ -70,6 +85,7 @@ impl PeerPool {
         Self {
             net: env.net.clone(),
             clock: env.clock.clone(),
+            tasks: env.tasks.clone(),
             client_id: client_id.into(),
             connections_max,
             destinations: Mutex::default(),
@@ -101,6 +117,7 @@ impl PeerPool {
             };
             let response = connection.exchange(request, version, &self.client_id).await?;
             lock(&destination.idle).push(connection);
+            self.schedule_trim(&destination);
             Ok(response)
         };
         let result = self.clock.timeout_at(deadline, exchange).await;
@@ -115,6 +132,21 @@ impl PeerPool {
         }
     }
 
+    fn schedule_trim(&self, destination: &Arc<Destination>) {
+        let mut trimmer = lock(&destination.trimmer);
+        let is_scheduled = trimmer.as_ref().is_some_and(|task| !task.is_finished());
+        if is_scheduled || lock(&destination.idle).len() <= 1 {
+            return;
+        }
+        let (clock, destination) = (self.clock.clone(), Arc::downgrade(destination));
+        *trimmer = Some(self.tasks.spawn_control(async move {
+            clock.sleep(SURPLUS_LIFETIME).await;
+            if let Some(destination) = destination.upgrade() {
+                lock(&destination.idle).truncate(1);
+            }
+        }));
+    }
+
     fn destination(&self, address: &str) -> Arc<Destination> {
         let mut destinations = lock(&self.destinations);
         if let Some(destination) = destinations.get(address) {
@@ -127,7 +159,8 @@ impl PeerPool {
             !idle.is_empty() || Arc::strong_count(destination) > 1
         });
         let slots = Semaphore::new(self.connections_max);
-        let destination = Arc::new(Destination { slots, idle: Mutex::default() });
+        let destination =
+            Arc::new(Destination { slots, idle: Mutex::default(), trimmer: Mutex::default() });
         destinations.insert(address.to_owned(), destination.clone());
         destination
     }

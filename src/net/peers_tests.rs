@@ -1,9 +1,7 @@
 //! A pool against a peer whose every byte the test writes.
 
-use std::time::Duration;
-
 use super::*;
-use crate::env::{Files, Listener, Random, SimFiles, SimNet, Tasks};
+use crate::env::{Files, Listener, Random, SimFiles, SimNet};
 use crate::protocol::messages::{HeartbeatRequest, MetadataRequest};
 
 const ADDRESS: &str = "127.0.0.1:9093";
@@ -91,4 +89,19 @@ async fn a_response_that_claims_billions_of_elements_allocates_nothing() {
     let call = fixture.pool.call(ADDRESS, &request, 1, fixture.deadline());
     let (result, _peer) = tokio::join!(call, fixture.accept_and_respond(&[0x7f, 0xff, 0xff, 0xff]));
     assert!(matches!(result, Err(PeerError::Decode(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_connection_remains_of_a_burst() {
+    let fixture = Fixture::new();
+    let peer = async {
+        let (mut first, mut second) = (fixture.accept().await, fixture.accept().await);
+        respond(&mut first, &[0, 0]).await;
+        respond(&mut second, &[0, 0]).await;
+        [first, second]
+    };
+    let (_, _, mut peers) = tokio::join!(fixture.call(), fixture.call(), peer);
+    assert!(peers.iter_mut().all(PeerConnection::is_open));
+    fixture.env.clock.sleep(SURPLUS_LIFETIME * 2).await;
+    assert_eq!(peers.iter_mut().map(|peer| usize::from(peer.is_open())).sum::<usize>(), 1);
 }
