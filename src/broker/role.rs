@@ -37,9 +37,11 @@ pub trait Role: Send + Sync + 'static {
     ) -> Option<Endpoint> {
         let mut endpoint =
             endpoints.iter().find(|endpoint| endpoint.name == listener.name)?.clone();
-        // The nodes of a local cluster are all on this host.
+        // The nodes of a local cluster are all on this host. Brokers on several hosts must all give
+        // the same address for each other, or a client would see it change with every response.
+        let is_sole_broker = || node == self.id() && self.image().brokers().count() <= 1;
         if let AdvertisedHost::Chosen(host) = &listener.host
-            && (node == self.id() || self.config().ottla.brokers.is_some())
+            && (self.config().ottla.brokers.is_some() || is_sole_broker())
         {
             endpoint.host = host.clone();
         }

@@ -114,6 +114,15 @@ fn keeps_default_port(statics: &StaticConfig) -> bool {
             .is_some_and(|list| list.starts_with("PLAINTEXT:") && !list.contains(','))
 }
 
+/// Whether the settings name nodes elsewhere. A sole bootstrap server does not count, because
+/// Kafka's sample settings for a single node name that node itself.
+fn names_other_containers(statics: &StaticConfig) -> bool {
+    let names_others = |node: NodeKeys| {
+        node.needs_other_nodes() || node.controller_quorum_bootstrap_servers.len() > 1
+    };
+    !statics.contains(BROKERS_KEY) && statics.preview_node().is_some_and(names_others)
+}
+
 /// Sets defaults that make the node reachable from outside its container.
 pub(super) fn expose_listeners(statics: &mut StaticConfig, client_port: Option<u16>) {
     let has_own_listeners = statics.contains("listeners");
@@ -123,7 +132,9 @@ pub(super) fn expose_listeners(statics: &mut StaticConfig, client_port: Option<u
     statics.set_if_absent("ottla.http.host", "0.0.0.0", ConfigOrigin::OttlaDefault);
     // `--port` would otherwise select a random HTTP port, which cannot be mapped in advance.
     statics.set_if_absent("ottla.http.port", "9664", ConfigOrigin::OttlaDefault);
-    statics.set_if_absent("ottla.advertise.per.client", "true", ConfigOrigin::OttlaDefault);
+    if !names_other_containers(statics) {
+        statics.set_if_absent("ottla.advertise.per.client", "true", ConfigOrigin::OttlaDefault);
+    }
     let names = statics.raw_value("controller.listener.names").unwrap_or("CONTROLLER");
     let controller = names.split(',').next().unwrap_or(names).trim().to_owned();
     let map = statics.raw_value("listener.security.protocol.map");

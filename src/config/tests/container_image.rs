@@ -187,3 +187,17 @@ fn the_nodes_of_the_vendors_three_node_files_start() {
         assert_eq!(controller, config.node.has_controller_role().then(|| ("k2".into(), 29093)));
     }
 }
+
+#[test]
+fn a_node_among_other_containers_does_not_choose_its_host_per_client() {
+    for (voters, is_per_client) in [("1@a:9093", true), ("1@a:9093,2@b:9093,3@c:9093", false)] {
+        let variables = [
+            ("KAFKA_CFG_NODE_ID", "1"),
+            ("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS", voters),
+            ("KAFKA_CFG_LISTENERS", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+            ("KAFKA_CFG_ADVERTISED_LISTENERS", "PLAINTEXT://:9092"),
+        ];
+        let (config, _) = load_in_image(&variables, &[]).unwrap();
+        assert_eq!(config.ottla.advertise_per_client, is_per_client, "{voters}");
+    }
+}
