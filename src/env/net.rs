@@ -15,8 +15,8 @@ use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::FileSlice;
 use super::net_sim::{SimBoundSocket, SimListener, SimNet};
+use super::{FileSlice, Tasks};
 
 /// The real network or a simulated one.
 #[derive(Clone)]
@@ -74,6 +74,21 @@ impl Net {
             return sim.connect(address).await;
         }
         let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        Ok(Stream::Tcp(stream))
+    }
+
+    /// Like [`Net::connect`], but survives a shortage of threads. tokio looks up a name on the
+    /// current runtime's blocking pool, and panics if that has no thread and cannot start one. The
+    /// pool of `tasks` always has one.
+    pub async fn connect_with(&self, tasks: &Tasks, address: &str) -> io::Result<Stream> {
+        if matches!(self, Self::Sim(_)) || address.parse::<SocketAddr>().is_ok() {
+            return self.connect(address).await;
+        }
+        let name = address.to_owned();
+        let lookup = tasks.spawn_blocking(move || name.to_socket_addrs());
+        let addresses: Vec<SocketAddr> = lookup.await.map_err(io::Error::other)??.collect();
+        let stream = TcpStream::connect(addresses.as_slice()).await?;
         stream.set_nodelay(true)?;
         Ok(Stream::Tcp(stream))
     }
@@ -333,5 +348,25 @@ mod tests {
             panic!("not connected")
         };
         assert!(SockRef::from(&stream).keepalive().unwrap() && stream.nodelay().unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_name_is_looked_up_on_the_blocking_pool_of_the_node() {
+        let net = Net::default();
+        let bound = net.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let port = bound.local_addr().unwrap().port();
+        let _listener = bound.listen().unwrap();
+        let name = format!("localhost:{port}");
+        assert!(net.connect_with(&Tasks::current(), &name).await.is_ok());
+
+        // A pool that runs nothing fails the lookup of a name, and an address needs none.
+        let stopped = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let tasks = {
+            let _entered = stopped.enter();
+            Tasks::current()
+        };
+        stopped.shutdown_background();
+        assert!(net.connect_with(&tasks, &name).await.is_err());
+        assert!(net.connect_with(&tasks, &format!("127.0.0.1:{port}")).await.is_ok());
     }
 }

@@ -3,10 +3,12 @@
 //! A real node has a data runtime and a control runtime. In simulation everything is a task on one
 //! runtime, and an abort only sets a flag.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -158,6 +160,23 @@ impl Tasks {
         self.spawn_on(&self.control, work)
     }
 
+    /// Spawns a control task without which the node would look alive but be of no use. If it
+    /// panics, the process aborts, so that its supervisor restarts it.
+    pub fn spawn_essential(
+        &self,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> JoinHandle<()> {
+        let (tasks, mut work) = (self.clone(), Box::pin(work));
+        self.spawn_control(poll_fn(move |cx| {
+            catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))).unwrap_or_else(|_| {
+                tracing::error!("a task that the node cannot do without has panicked, stopping");
+                tasks.counts.panicked.fetch_add(1, Ordering::Relaxed);
+                tasks.abort_process();
+                Poll::Ready(())
+            })
+        }))
+    }
+
     fn spawn_on<F>(&self, runtime: &Handle, work: F) -> JoinHandle<F::Output>
     where
         F: Future<Output: Send + 'static> + Send + 'static,
@@ -291,7 +310,7 @@ pub fn try_map_parallel<T: Send, R: Send, E: Send>(
 
 #[cfg(test)]
 mod tests {
-    use super::try_map_parallel;
+    use super::{Random, Tasks, try_map_parallel};
     use std::sync::Barrier;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -325,5 +344,14 @@ mod tests {
             assert_eq!(results, Err("no"), "{threads} threads");
             assert!(threads > 1 || started.load(Ordering::Relaxed) == 1);
         }
+    }
+
+    #[tokio::test]
+    async fn the_panic_of_an_essential_task_aborts_the_process() {
+        let tasks = Tasks::simulated(Random::seeded(1));
+        tasks.spawn_essential(async {}).await.unwrap();
+        assert!(!tasks.is_aborted());
+        tasks.spawn_essential(async { panic!("the test requested this panic") }).await.unwrap();
+        assert!(tasks.is_aborted());
     }
 }

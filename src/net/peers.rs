@@ -111,7 +111,8 @@ impl PeerPool {
             let mut connection = match destination.take_idle() {
                 Some(connection) => connection,
                 None => {
-                    let stream = self.net.connect(address).await.map_err(PeerError::Connect)?;
+                    let stream = self.net.connect_with(&self.tasks, address).await;
+                    let stream = stream.map_err(PeerError::Connect)?;
                     PeerConnection { stream, correlation_id: 0 }
                 }
             };

@@ -136,7 +136,7 @@ impl BrokerServer {
         )));
         self.tasks.push(env.tasks.spawn_control(dir_reports::start_cordon_reports(broker).await));
         self.socket_server.open(listeners)?;
-        self.tasks.push(env.tasks.spawn_control(self.lifecycle.clone().run(self.starts_alone)));
+        self.tasks.push(env.tasks.spawn_essential(self.lifecycle.clone().run(self.starts_alone)));
         self.lifecycle.wait_until_unfenced().await;
         Ok(())
     }

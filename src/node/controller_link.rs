@@ -42,7 +42,7 @@ impl ControllerLink {
             publisher.clone(),
         );
         let mut tasks = TaskGroup::default();
-        tasks.push(spawner.spawn_control(feed));
+        tasks.push(spawner.spawn_essential(feed));
         Self {
             cluster_id: apis.cluster_id.clone(),
             client: client_for(apis, publisher.clone()),
@@ -73,7 +73,7 @@ impl ControllerLink {
         );
         let is_foreign = Some(observer.is_foreign());
         let mut tasks = TaskGroup::default();
-        tasks.push(env.tasks.spawn_control(observer.run()));
+        tasks.push(env.tasks.spawn_essential(observer.run()));
         tasks.push(env.tasks.spawn_control(abort_on_unreadable_record(&publisher)));
         Self { cluster_id, publisher, client, local: None, is_foreign, tasks }
     }
