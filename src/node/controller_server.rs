@@ -122,6 +122,7 @@ impl PendingController {
                 true => WalWriteMode::DedicatedThread,
                 false => WalWriteMode::Inline,
             },
+            log_bytes_max: context.budget.metadata_log_bytes(),
             on_fatal: Arc::new(move |error: &QuorumError| exit_on_fatal_error(error, &abort_tasks)),
         };
         let quorum = Quorum::open(quorum_config, log, env.clone()).await?;

@@ -80,6 +80,11 @@ impl MemoryBudget {
         self.share(16, usize::MAX as u64) as usize
     }
 
+    /// The limit on each part of the metadata log that is kept in memory.
+    pub(super) fn metadata_log_bytes(self) -> usize {
+        self.share(16, usize::MAX as u64) as usize
+    }
+
     /// The pool for request frames that are being received or handled.
     pub(super) fn frame_pool(self, config: &BrokerConfig) -> MemoryPool {
         let setting = u64::try_from(config.network.queued_max_request_bytes).ok();

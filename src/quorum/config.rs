@@ -95,5 +95,8 @@ pub struct QuorumConfig {
     /// The first batches of a new log, starting at offset 0. Only a founder uses them.
     pub bootstrap_batches: Vec<JournalBatch>,
     pub write_mode: WalWriteMode,
+    /// Under a memory ceiling, the most that the log may grow between snapshots, and the most that
+    /// is retained of what a snapshot covers.
+    pub log_bytes_max: usize,
     pub on_fatal: FatalErrorHandler,
 }

@@ -38,6 +38,9 @@ pub(super) struct RaftMonitor {
     /// The sink may have previewed the log up to here. Until that is applied, a snapshot would hold
     /// records beyond its own end, and each later startup would apply them twice.
     last_index_at_startup: u64,
+    snapshot_interval_bytes: usize,
+    retained_bytes_max: usize,
+    is_first_run: bool,
 }
 
 /// The progress of the log at the time a snapshot was triggered.
@@ -84,7 +87,7 @@ impl RaftStatus {
 }
 
 impl RaftMonitor {
-    pub fn new(member: Arc<Member>, on_fatal: FatalErrorHandler) -> Self {
+    pub fn new(member: Arc<Member>, on_fatal: FatalErrorHandler, log_bytes_max: usize) -> Self {
         let log = member.log.lock();
         let covered = log.snapshot.as_ref().and_then(|meta| meta.last_log_id);
         let retained = log.entries.iter().take_while(|entry| Some(entry.log_id) <= covered);
@@ -102,6 +105,9 @@ impl RaftMonitor {
             status,
             last_snapshot_trigger,
             last_index_at_startup,
+            snapshot_interval_bytes: SNAPSHOT_INTERVAL_BYTES.min(log_bytes_max),
+            retained_bytes_max: RETAINED_BYTES_MAX.min(log_bytes_max),
+            is_first_run: true,
         }
     }
 
@@ -157,8 +163,12 @@ impl RaftMonitor {
             self.member.wants_vote.store(false, Ordering::Relaxed);
         }
         self.maybe_trigger_snapshot(&status).await?;
+        let is_first_run = std::mem::take(&mut self.is_first_run);
         if status.snapshot_index > self.status.snapshot_index {
-            self.purge(&status).await?;
+            self.purge(&status, false).await?;
+        } else if is_first_run && status.snapshot_index > 0 {
+            // The previous run may have had more memory. Brokers have had no time to show up yet.
+            self.purge(&status, true).await?;
         }
         self.status = status;
         Ok(leader_wake_at.or(promise_expiry))
@@ -227,7 +237,8 @@ impl RaftMonitor {
         let appended_bytes = self.member.log.lock().appended_bytes;
         let new_entries =
             applied_index.saturating_sub(previous.applied_index.max(status.snapshot_index));
-        let has_many_bytes = appended_bytes - previous.appended_bytes >= SNAPSHOT_INTERVAL_BYTES;
+        let has_many_bytes =
+            appended_bytes - previous.appended_bytes >= self.snapshot_interval_bytes;
         if new_entries >= SNAPSHOT_INTERVAL_ENTRIES || (has_many_bytes && new_entries > 0) {
             self.last_snapshot_trigger = SnapshotTrigger { applied_index, appended_bytes };
             self.member.raft.trigger().snapshot().await.map_err(QuorumError::raft)?;
@@ -236,22 +247,23 @@ impl RaftMonitor {
     }
 
     /// Drops the entries that the new snapshot covers, but for those that others may still need.
-    /// Members read the log, and brokers the committed batches, which are only in memory.
-    async fn purge(&self, status: &RaftStatus) -> Result<(), QuorumError> {
+    /// Members read the log, and brokers the committed batches, which are only in memory. At
+    /// startup only the limit on bytes applies.
+    async fn purge(&self, status: &RaftStatus, is_startup: bool) -> Result<(), QuorumError> {
         let member = &self.member;
         let has_members = status.membership.membership().nodes().nth(1).is_some();
         let has_observers = lock(&member.observers).has_any(member.env.clock.now());
         let last_purged = |has_readers: bool| {
             let retained =
                 if has_readers { RETAINED_ENTRIES_MAX } else { RETAINED_ENTRIES_WITHOUT_READERS };
-            status.snapshot_index.checked_sub(retained)
+            status.snapshot_index.checked_sub(retained).filter(|_| !is_startup)
         };
         let up_to = status.snapshot_index;
-        let excess = member.state.last_index_in_excess(up_to, RETAINED_BYTES_MAX);
+        let excess = member.state.last_index_in_excess(up_to, self.retained_bytes_max);
         if let Some(index) = last_purged(has_members || has_observers).max(excess) {
             member.state.purge(index);
         }
-        let excess = member.log.lock().last_index_in_excess(up_to, RETAINED_BYTES_MAX);
+        let excess = member.log.lock().last_index_in_excess(up_to, self.retained_bytes_max);
         match last_purged(has_members).max(excess) {
             Some(index) => member.raft.trigger().purge_log(index).await.map_err(QuorumError::raft),
             None => Ok(()),

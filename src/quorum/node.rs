@@ -65,11 +65,12 @@ impl Quorum {
     ) -> Result<Arc<Self>, QuorumError> {
         config.on_fatal = report_first_error_only(config.on_fatal);
         let (on_fatal, inbox) = (config.on_fatal.clone(), config.member.inbox.clone());
+        let log_bytes_max = config.log_bytes_max;
         let member = start_raft(config, storage, env).await?;
         let quorum = Arc::new(Self { member: member.clone() });
         // The inbox is attached afterwards, so that only the later of two rivals stops.
         member.check_for_rivals().await?;
-        let mut monitor = RaftMonitor::new(member.clone(), on_fatal.clone());
+        let mut monitor = RaftMonitor::new(member.clone(), on_fatal.clone(), log_bytes_max);
         monitor.reconcile().await?;
         member.spawn(monitor.run());
         member.spawn(member.gate.clone().run_proposer(member.raft.clone()));

@@ -121,3 +121,18 @@ fn a_purge_that_waits_behind_a_newer_snapshot_points_to_it() {
     });
     assert_eq!(log_after_power_loss(&disk).snapshot, Some(newer));
 }
+
+#[test]
+fn a_memory_ceiling_limits_the_retained_log() {
+    let disk = new_disk();
+    on_virtual_time(async {
+        let config = QuorumConfig { log_bytes_max: 512, ..config(Path::new(DIR)) };
+        let (quorum, _) = open(&disk, config).await;
+        for index in 0..90 {
+            append_all(&quorum, &numbered_values(index..index + 1)).await;
+            quorum.member.env.clock.sleep(std::time::Duration::from_millis(10)).await;
+        }
+        assert!(quorum.committed_batches(0).len() < 45);
+        assert!(quorum.member.log.lock().entries.len() < 45);
+    });
+}

@@ -120,6 +120,7 @@ pub(super) fn config(dir: &Path) -> QuorumConfig {
         discovery: Discovery::founder_alone(key, None),
         bootstrap_batches: vec![batch(&["first".into(), "second".into()])],
         write_mode: WalWriteMode::Inline,
+        log_bytes_max: usize::MAX,
         on_fatal: panic_on_fatal(),
     }
 }

@@ -246,6 +246,7 @@ impl TestCluster {
                 discovery,
                 bootstrap_batches: vec![batch(&with_bootstrap(&[]))],
                 write_mode,
+                log_bytes_max: usize::MAX,
                 on_fatal: Arc::new(report.clone()),
             };
             let opened = Quorum::open(config, storage, env).await;
