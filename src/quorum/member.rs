@@ -18,7 +18,7 @@ use super::log_store::{LogStore, SharedRaftLog};
 use super::observers::Observers;
 use super::peers::Peers;
 use super::promise::Promises;
-use super::responder::{IncomingSnapshot, LeaderProbe};
+use super::responder::{IncomingSnapshot, LeaderHint, LeaderProbe};
 use super::state::CommittedState;
 use super::types::{Raft, ReplicaKey, StoredMembership};
 use super::writer::{WalWriter, WriteStall};
@@ -46,6 +46,7 @@ pub(super) struct Member {
     /// this keeps requests from piling up behind a full disk.
     pub raft_turn: Arc<tokio::sync::Mutex<()>>,
     pub incoming_snapshot: Mutex<Option<IncomingSnapshot>>,
+    pub leader_hint: Mutex<Option<LeaderHint>>,
     pub leader_probe: Mutex<LeaderProbe>,
     /// Whether this member asks to become a voter. Once it has been one it asks no more, so that it
     /// can be removed.
@@ -91,6 +92,7 @@ impl Member {
             leader: watch::Sender::default(),
             raft_turn: Arc::default(),
             incoming_snapshot: Mutex::default(),
+            leader_hint: Mutex::default(),
             leader_probe: Mutex::default(),
             wants_vote: AtomicBool::new(auto_join),
             membership_turn: Arc::default(),

@@ -208,8 +208,11 @@ impl RaftMonitor {
             true => Some(member.key),
             false => promise.filter(|p| p.term == status.vote.leader_id.term).map(|p| p.leader),
         };
+        let hint = member.current_hint();
+        let hint = hint.filter(|hint| key.is_none() && hint.term >= status.vote.leader_id.term);
+        let key = key.or(hint.map(|hint| hint.leader));
         let leader = QuorumLeader {
-            epoch: status.epoch(),
+            epoch: hint.map_or(status.epoch(), |hint| term_to_epoch(hint.term)),
             node_id: key.map(|key| key.node_id),
             address: key.and_then(|key| member.peers.address(key)),
             voter_count: status.membership.membership().voter_ids().count(),
@@ -225,7 +228,7 @@ impl RaftMonitor {
             *published = leader;
             true
         });
-        promise.map(|promise| promise.expires_at)
+        hint.map(|hint| hint.expires_at).or(promise.map(|promise| promise.expires_at))
     }
 
     async fn maybe_trigger_snapshot(&mut self, status: &RaftStatus) -> Result<(), QuorumError> {

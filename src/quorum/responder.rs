@@ -17,6 +17,7 @@ use super::message::{
     SnapshotRequest,
 };
 use super::peers::CALL_TIMEOUT;
+use super::promise::PROMISE;
 use super::types::{
     LogId, ReplicaKey, SnapshotMeta, Vote, empty_snapshot, has_sole_voter, is_voter,
 };
@@ -50,6 +51,15 @@ pub(super) struct LeaderProbe {
     term: u64,
     next_at: Instant,
     failures: u32,
+}
+
+/// A leader that this member has heard from but could promise nothing, as when its disk is too full
+/// for the vote. It tells this node's broker where to send requests, and counts for nothing else.
+#[derive(Clone, Copy)]
+pub(super) struct LeaderHint {
+    pub leader: ReplicaKey,
+    pub term: u64,
+    pub expires_at: Instant,
 }
 
 impl Member {
@@ -136,6 +146,7 @@ impl Member {
             self.promises.defer(SUCCESSOR_HEAD_START);
         }
         self.promises.release(leader, term);
+        lock(&self.leader_hint).take_if(|hint| hint.leader == leader && hint.term <= term);
         self.gate.wake_monitor.notify_one();
     }
 
@@ -155,6 +166,11 @@ impl Member {
         committed: Option<LogId>,
     ) -> HeartbeatResponse {
         let has_promised = self.promise(leader, term);
+        if has_promised {
+            *lock(&self.leader_hint) = None;
+        } else {
+            self.note_leader(leader, term);
+        }
         HeartbeatResponse {
             has_promised,
             needs_append: !has_promised || self.state.last_applied() < committed,
@@ -162,6 +178,24 @@ impl Member {
             cannot_call_leader: has_promised && self.probe_leader(leader, term),
             high_watermark: self.state.high_watermark(),
         }
+    }
+
+    fn note_leader(&self, leader: ReplicaKey, term: u64) {
+        let own_term = self.term();
+        let known_term = self.current_hint().map(|hint| hint.term);
+        if term < own_term || term > own_term + TERM_STEP_MAX || Some(term) < known_term {
+            return;
+        }
+        let expires_at = self.env.clock.deadline_in(PROMISE);
+        *lock(&self.leader_hint) = Some(LeaderHint { leader, term, expires_at });
+        if known_term != Some(term) {
+            self.gate.wake_monitor.notify_one();
+        }
+    }
+
+    pub fn current_hint(&self) -> Option<LeaderHint> {
+        let hint = *lock(&self.leader_hint);
+        hint.filter(|hint| self.env.clock.now() < hint.expires_at)
     }
 
     /// Calls the leader if that is due. Returns whether the last calls have failed.

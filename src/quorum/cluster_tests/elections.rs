@@ -254,6 +254,13 @@ fn a_leader_with_a_full_disk_lets_another_lead_and_catches_up_later() {
         let _ = old.append(epoch, old.end_offset(), batch(&["never written".into()]));
         cluster.wait_for_leader_other_than(full).await;
         cluster.commit().await;
+        // It cannot store its vote, but its node's broker must still find the new leader.
+        let published = old.leader();
+        let knows_leader = |cluster: &TestCluster| {
+            let node_id = published.borrow().node_id;
+            node_id.is_some_and(|id| id != full) && node_id == cluster.leader()
+        };
+        cluster.wait_until("the full member knows the leader", knows_leader).await;
         cluster.node(full).disk.set_full(false);
         cluster.converge().await;
     });
