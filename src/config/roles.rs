@@ -79,6 +79,12 @@ fn parse_voter(entry: &str) -> Result<Voter, ConfigError> {
             "Failed to parse voter ID as an integer from {id} in {VOTERS_KEY}"
         )));
     };
+    if address.contains('@') {
+        return Err(ConfigError::rule_with_hint(
+            format!("{VOTERS_KEY} has several voters in the entry `{entry}`"),
+            "separate voters with commas",
+        ));
+    }
     let address = HostAndPort::parse(address).ok_or_else(|| voter_host_error(entry))?;
     Ok(Voter { id, address: format_address(address.host, address.port) })
 }

@@ -62,6 +62,7 @@ fn each_role_has_kafkas_rules() {
         ("BROKER;controller.quorum.voters=1@a b:1",              "Failed to parse host name from entry 1@a b:1"),
         ("BROKER;controller.quorum.voters=1@0.0.0.0:1",          "Host string (0.0.0.0) is not routeable"),
         ("BROKER;controller.quorum.voters=1@a:0",                "has the port 0 for voter 1"),
+        ("controller.quorum.voters=1@a:1 2@b:2",                 "has several voters in the entry `1@a:1 2@b:2`"),
         ("controller.quorum.voters=1@a:1,1@b:1",                 "has the id 1 twice"),
         ("controller.quorum.voters=1@a:1,2@a:1",                 "has the address a:1 twice"),
     ];
