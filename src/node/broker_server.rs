@@ -69,7 +69,7 @@ impl BrokerServer {
         live_config.store(Arc::new(settings::with_dynamic(config, &image)));
         let mut endpoints = registration.endpoints.iter();
         if let Some(own) = endpoints.find(|it| *it.name == *config.listeners.inter_broker) {
-            membership::warn_if_unreachable(config, own, &image);
+            link.publisher.subscribe(membership::watch_reachability(config.clone(), own.clone()));
         }
         let starts_alone = registration.is_caught_up;
         let (replicas, epoch) = load_and_register(context, &link, log_dirs, registration).await?;

@@ -63,7 +63,9 @@ impl PendingController {
             listeners.listen(listener, &dispatcher)?;
         }
         let own = quorum_endpoint(context, &endpoints);
-        own.inspect(|own| membership::warn_if_unreachable(config, own, &Image::default()));
+        if let Some(own) = own {
+            membership::warn_if_unreachable(config, own, &Image::default());
+        }
         let directory_id = dirs.metadata.member_directory_id(env);
         let member = MemberConfig {
             dir: dirs.metadata.dir.clone(),

@@ -1,11 +1,13 @@
 //! What the settings and the formatting of its disk say about a node's place in the quorum.
 
 use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::import::{ImportedMetadata, InitialVoters};
 use crate::common::HostAndPort;
 use crate::config::BrokerConfig;
-use crate::metadata::{Endpoint, Image};
+use crate::metadata::{Endpoint, Image, MetadataDelta};
 use crate::quorum::{Contact, Founding, VoterSource};
 
 /// As in Kafka, `controller.quorum.voters` takes precedence over the bootstrap servers.
@@ -109,14 +111,31 @@ pub fn unreachable_reason(config: &BrokerConfig, own: &Endpoint, image: &Image) 
     is_loopback(&own.host).then(|| format!("{address} is local to this host, unlike {remote}"))
 }
 
-/// Warns if [`unreachable_reason`] finds one.
-pub fn warn_if_unreachable(config: &BrokerConfig, own: &Endpoint, image: &Image) {
-    if let Some(reason) = unreachable_reason(config, own, image) {
-        tracing::warn!(
-            listener = &*own.name,
-            reason,
-            "other nodes may not reach this one; set `advertised.listeners` to an address that they can"
-        );
+/// Warns if [`unreachable_reason`] finds one, and returns whether it did.
+pub fn warn_if_unreachable(config: &BrokerConfig, own: &Endpoint, image: &Image) -> bool {
+    let Some(reason) = unreachable_reason(config, own, image) else { return false };
+    tracing::warn!(
+        listener = &*own.name,
+        reason,
+        "other nodes may not reach this one; set `advertised.listeners` to an address that they can"
+    );
+    true
+}
+
+/// A subscriber that warns once if `own` is unreachable. It checks again whenever a broker is
+/// unfenced, because brokers that start together do not see each other at first.
+pub fn watch_reachability(
+    config: Arc<BrokerConfig>,
+    own: Endpoint,
+) -> impl Fn(&MetadataDelta) + Send + Sync {
+    let has_warned = AtomicBool::new(false);
+    move |delta| {
+        let was_fenced = |id| delta.before.broker(id).is_none_or(|broker| broker.is_fenced);
+        let is_due = delta.before.end_offset == 0
+            || delta.after.alive_brokers().any(|broker| was_fenced(broker.id));
+        if is_due && !has_warned.load(Ordering::Relaxed) {
+            has_warned.store(warn_if_unreachable(&config, &own, &delta.after), Ordering::Relaxed);
+        }
     }
 }
 
