@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use arc_swap::ArcSwap;
 use uuid::Uuid;
 
-use super::{MemoryBudget, settings};
+use super::{MemoryBudget, descriptors, settings};
 use crate::broker::RequestCounters;
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
@@ -41,6 +41,7 @@ impl NodeContext {
     pub fn new(config: BrokerConfig, env: Env, is_embedded: bool) -> Arc<Self> {
         let budget = MemoryBudget::from_config(&config, &env.files);
         budget.log_limits(&config);
+        descriptors::log_shortage(&config);
         let frame_pool = budget.frame_pool(&config);
         let config = Arc::new(config);
         Arc::new(Self {

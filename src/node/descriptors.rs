@@ -25,11 +25,16 @@ const SHARED_MIN: usize = 24;
 /// An embedded node assumes that this many share its process, as they do in parallel tests.
 const EMBEDDED_NODES: usize = 16;
 
-/// Segments that may be open at once in each log directory.
-pub fn segments_max(config: &BrokerConfig, is_embedded: bool) -> usize {
+/// Logs an error if the limit is too low. Call it before the node waits for others, which it may
+/// be unable to reach for that very reason.
+pub fn log_shortage(config: &BrokerConfig) {
     if let Some(reason) = shortage_reason(config) {
         tracing::error!(reason, "too few file descriptors, the node may fail; raise the limit");
     }
+}
+
+/// Segments that may be open at once in each log directory.
+pub fn segments_max(config: &BrokerConfig, is_embedded: bool) -> usize {
     segments_within(node_shared_count(config), config.log.directories().len(), is_embedded)
 }
 
