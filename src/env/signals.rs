@@ -55,6 +55,7 @@ impl Signals {
         let ignores_hang_up =
             is_ignored(&String::from_utf8_lossy(&status), TerminationSignal::HangUp);
         ignore_sigquit()?;
+        ignore_sigxfsz()?;
         Ok(Self::Real {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -104,6 +105,12 @@ fn ignore_sigquit() -> io::Result<()> {
     signal(SignalKind::quit()).map(drop)
 }
 
+/// A write beyond `ulimit -f` would end the process without a word. With the signal ignored it
+/// fails with EFBIG, which is logged with the name of the file.
+fn ignore_sigxfsz() -> io::Result<()> {
+    signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())).map(drop)
+}
+
 /// Whether `status`, the content of `/proc/self/status`, lists `signal` as ignored. Returns false
 /// if it has no valid mask.
 fn is_ignored(status: &str, signal: TerminationSignal) -> bool {
@@ -122,6 +129,13 @@ mod tests {
         ignore_sigquit().unwrap();
         kill_process(getpid(), Signal::QUIT).unwrap();
         assert!(signal(SignalKind::quit()).is_ok());
+    }
+
+    #[tokio::test]
+    async fn sigxfsz_does_not_terminate_the_process() {
+        use rustix::process::{Signal, getpid, kill_process};
+        ignore_sigxfsz().unwrap();
+        kill_process(getpid(), Signal::XFSZ).unwrap();
     }
 
     #[test]
