@@ -225,7 +225,7 @@ impl Tasks {
             span.in_scope(work);
             drop(standby);
         };
-        builder.spawn(run).map(|_| ())
+        builder.spawn(run).map(|_| ()).map_err(|error| thread_error(&error))
     }
 
     /// The cumulative busy time of each worker thread of the data runtime.
@@ -247,6 +247,12 @@ impl Tasks {
     pub fn panicked_count(&self) -> usize {
         self.counts.panicked.load(Ordering::Relaxed)
     }
+}
+
+/// The system's own text, "Resource temporarily unavailable", does not say which resource.
+fn thread_error(error: &io::Error) -> io::Error {
+    let advice = "raise `ulimit -u` or the container's pids limit";
+    io::Error::new(error.kind(), format!("cannot start a thread: {error}; {advice}"))
 }
 
 /// Spawns a task for a library that cannot be given a [`Tasks`]. It runs on the caller's runtime,
@@ -353,5 +359,11 @@ mod tests {
         assert!(!tasks.is_aborted());
         tasks.spawn_essential(async { panic!("the test requested this panic") }).await.unwrap();
         assert!(tasks.is_aborted());
+    }
+
+    #[test]
+    fn a_shortage_of_threads_names_the_limits() {
+        let error = super::thread_error(&std::io::ErrorKind::WouldBlock.into()).to_string();
+        assert!(error.contains("cannot start a thread") && error.contains("ulimit -u"), "{error}");
     }
 }
