@@ -355,9 +355,11 @@ mod tests {
         let net = Net::default();
         let bound = net.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let port = bound.local_addr().unwrap().port();
-        let _listener = bound.listen().unwrap();
+        let listener = bound.listen().unwrap();
         let name = format!("localhost:{port}");
-        assert!(net.connect_with(&Tasks::current(), &name).await.is_ok());
+        let _first = net.connect_with(&Tasks::current(), &name).await.unwrap();
+        // The default backlog has room for one connection only.
+        listener.accept().await.unwrap();
 
         // A pool that runs nothing fails the lookup of a name, and an address needs none.
         let stopped = tokio::runtime::Builder::new_current_thread().build().unwrap();
