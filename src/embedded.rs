@@ -158,8 +158,8 @@ impl EmbeddedBroker {
 /// Dropping it stops it.
 ///
 /// Every node is a broker. The first three are also the controllers, or with fewer nodes the first
-/// one. Partitions have one replica, so those of a node that is down are unavailable until it
-/// returns. What [`EmbeddedBroker`] says about threads, logs and aborts applies to each node.
+/// one. A topic survives the loss of a node if it is created with a replication factor above one.
+/// What [`EmbeddedBroker`] says about threads, logs and aborts applies to each node.
 ///
 /// ```
 /// use ottla::EmbeddedBroker;

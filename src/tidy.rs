@@ -27,7 +27,7 @@ const MODULES: &[(&str, u8, &[&str])] = &[
     ("quorum",      4, &["machine", "protocol", "config", "telemetry", "env", "common"]),
     ("controller",  4, &["machine", "metadata", "protocol", "config", "telemetry", "env", "common"]),
     ("coordinator", 5, &["machine", "metadata", "protocol", "config", "telemetry", "env", "common"]),
-    ("cluster",     5, &["quorum", "controller", "metadata", "net", "machine", "protocol", "env", "common"]),
+    ("cluster",     5, &["replica", "quorum", "controller", "metadata", "net", "machine", "protocol", "config", "telemetry", "env", "common"]),
     ("broker",      6, &["cluster", "coordinator", "replica", "quorum", "controller", "metadata", "net", "security", "machine", "storage", "protocol", "config", "telemetry", "env", "common"]),
     ("http",        7, &["telemetry", "env", "common"]),
     ("cli",         8, &["config", "protocol", "telemetry", "env", "common"]),
@@ -279,6 +279,7 @@ fn unsafe_code_and_lint_exemptions_appear_only_where_listed() {
 #[rustfmt::skip]
 const READ_AS: &[(&str, &[&str])] = &[
     ("has_broker_role",          &["process.roles"]),
+    ("is_rack_aware",            &["replica.selector.class"]),
     ("voters",                   &["controller.quorum.voters"]),
     ("client",                   &["listener.security.protocol.map", "controller.listener.names"]),
     ("advertised_for",           &["advertised.listeners"]),

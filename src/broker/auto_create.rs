@@ -2,7 +2,6 @@
 //! (`auto.create.topics.enable`), the coordinators' internal topics, and the initial ones.
 
 use std::collections::{BTreeSet, HashMap};
-use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -11,18 +10,16 @@ use tokio::sync::Notify;
 use super::convert::arc_str;
 use super::forwarding::forward_until;
 use super::handlers::{Call, create_topics};
+use super::internal_topics::automatic_factor;
 use super::partition_memory::PartitionMemoryError;
 use super::{Broker, ControllerApis, Role};
 use crate::config::ConfigSource;
 use crate::controller::{NewTopic, check_topic_name};
 use crate::env::Instant;
-use crate::net::{AdvertisedHost, ListenerInfo};
-use crate::protocol::api::ApiKey;
+use crate::metadata::TXN_TOPIC;
 use crate::protocol::error::ErrorCode;
-use crate::protocol::header::RequestHeader;
 use crate::protocol::messages::CreateTopicsRequest;
 use crate::protocol::messages::create_topics_response::CreatableTopicResult;
-use crate::security::Session;
 use crate::telemetry::RateLimit;
 
 /// How long a request waits for a controller that may be absent. The client then retries, and
@@ -99,16 +96,7 @@ impl Broker {
         let request = CreateTopicsRequest::default()
             .with_topics(topics.iter().map(create_topics::to_creatable_topic).collect())
             .with_timeout_ms(self.request_timeout().as_millis() as i32);
-        let header = RequestHeader {
-            key: ApiKey::CreateTopics,
-            version: CREATE_TOPICS_VERSION,
-            correlation_id: 0,
-            client_id: None,
-        };
-        let host = AdvertisedHost::Registered;
-        let listener = Arc::new(ListenerInfo { name: "".into(), is_controller: false, host });
-        let peer = (Ipv4Addr::LOCALHOST, 0).into();
-        let call = Call { header, request, peer, listener, session: Session::anonymous() };
+        let call = Call::internal(request, CREATE_TOPICS_VERSION);
         forward_until::<create_topics::Api>(self, &call, deadline).await.topics
     }
 }
@@ -175,6 +163,14 @@ pub async fn ensure_internal_topic(broker: &Broker, name: &str) {
 fn new_topic(broker: &Broker, name: &str) -> NewTopic {
     let config = broker.config.load();
     let mut topic = NewTopic::for_auto_creation(name, &config);
+    if let Some(factor) = automatic_factor(name, &config, &broker.image()) {
+        topic.replication_factor = factor as i16;
+        // This is Kafka's default, which needs three replicas to survive the loss of one.
+        if factor > 2 && name == TXN_TOPIC && !config.is_explicit("transaction.state.log.min.isr") {
+            let min_isr = topic.configs.iter_mut().filter(|(key, _)| key == "min.insync.replicas");
+            min_isr.for_each(|(_, value)| *value = Some("2".to_owned()));
+        }
+    }
     if broker.active_local_controller().is_some() {
         return topic;
     }

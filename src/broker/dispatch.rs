@@ -112,17 +112,25 @@ impl<S: Role> Dispatcher<S> {
                 .map(|progress| (progress, RequestMeasurement { body_bytes, local_end, end: now }))
         });
         let (progress, measurement) = served.await;
-        let RequestProgress::AwaitingAcks(reply) = progress else {
-            self.role.request_counters().record(key, sample, &measurement);
-            return progress;
+        let (reply, is_replicating) = match progress {
+            RequestProgress::AwaitingAcks(reply) => (reply, false),
+            RequestProgress::AwaitingReplicas(reply) => (reply, true),
+            RequestProgress::Done(_) => {
+                self.role.request_counters().record(key, sample, &measurement);
+                return progress;
+            }
         };
         let role = self.role.clone();
-        RequestProgress::AwaitingAcks(Box::pin(async move {
+        let reply = Box::pin(async move {
             let reply = reply.await;
             let end = role.env().clock.now();
             role.request_counters().record(key, sample, &RequestMeasurement { end, ..measurement });
             reply
-        }))
+        });
+        match is_replicating {
+            true => RequestProgress::AwaitingReplicas(reply),
+            false => RequestProgress::AwaitingAcks(reply),
+        }
     }
 }
 

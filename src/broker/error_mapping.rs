@@ -4,7 +4,7 @@
 use super::controller_apis::ControllerCallError;
 use super::txn_enrollment::PartitionEnrollment;
 use crate::cluster::ControllerClientError;
-use crate::controller::{BrokerRequestError, ControllerError};
+use crate::controller::{BrokerRequestError, ControllerError, PartitionRequestError};
 use crate::coordinator::group::consumer::ConsumerGroupError;
 use crate::coordinator::group::{GroupClientError, GroupError, RetriableGroupError};
 use crate::coordinator::txn::{RetriableTxnError, TxnCoordinatorError, TxnError};
@@ -206,6 +206,17 @@ pub fn controller_code(error: &ControllerError) -> ErrorCode {
         ControllerError::TooLarge(_) => ErrorCode::PolicyViolation,
         ControllerError::Feature(_) => ErrorCode::InvalidUpdateVersion,
         ControllerError::Registration(_) => ErrorCode::InvalidRegistration,
+        ControllerError::Partition(error) => match error {
+            PartitionRequestError::Unknown(_) => ErrorCode::UnknownTopicOrPartition,
+            PartitionRequestError::ElectionNotNeeded => ErrorCode::ElectionNotNeeded,
+            PartitionRequestError::PreferredLeaderNotAvailable => {
+                ErrorCode::PreferredLeaderNotAvailable
+            }
+            PartitionRequestError::EligibleLeadersNotAvailable => {
+                ErrorCode::EligibleLeadersNotAvailable
+            }
+            PartitionRequestError::NoReassignment => ErrorCode::NoReassignmentInProgress,
+        },
         ControllerError::Broker(error) => match error {
             BrokerRequestError::DuplicateRegistration => ErrorCode::DuplicateBrokerRegistration,
             BrokerRequestError::UnsupportedFeature { .. }
@@ -261,10 +272,8 @@ pub fn fetch_snapshot_code(error: &FetchSnapshotError) -> ErrorCode {
     }
 }
 
-/// The error code and message for one resource's config change.
-pub fn config_code_and_message(
-    outcome: &Result<(), ControllerError>,
-) -> (ErrorCode, Option<String>) {
+/// The error code and message for one item of a request to the controller.
+pub fn item_code_and_message(outcome: &Result<(), ControllerError>) -> (ErrorCode, Option<String>) {
     match outcome {
         Ok(()) => (ErrorCode::None, None),
         Err(error) => (controller_code(error), Some(error.to_string())),

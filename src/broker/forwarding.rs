@@ -3,7 +3,7 @@
 
 use std::marker::PhantomData;
 
-use super::handlers::{Call, Handler, ResponseOf};
+use super::handlers::{Call, Handler, RepeatLimitedItem, ResponseOf};
 use super::{Broker, ControllerApis, Role, envelope, error_mapping};
 use crate::common::Offset;
 use crate::env::Instant;
@@ -35,6 +35,10 @@ pub struct Forwarding<H>(PhantomData<H>);
 
 impl<H: ForwardedHandler> Handler for Forwarding<H> {
     type Request = H::Request;
+
+    fn repeat_limited_items(request: &H::Request) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
+        H::repeat_limited_items(request)
+    }
 
     fn handle(
         broker: &Broker,

@@ -16,10 +16,11 @@
 //! - `error_mapping.rs`: the errors of lower modules as Kafka's error codes.
 //! - `convert.rs`, `duplicates.rs`: conversion of wire types; items that a request repeats.
 //! - `leader_hints.rs`: the current leaders in Produce and Fetch responses (KIP-951).
-//! - `auto_create.rs`: automatic topic creation.
+//! - `auto_create.rs`: automatic topic creation. `internal_topics.rs`: the replicas of the
+//!   coordinators' topics.
 //! - `txn_enrollment.rs`, `txn_remote_enrollment.rs`: the check that precedes a transactional write
 //!   (KIP-890). `txn_marker_channel.rs` takes markers to their leaders, and `txn_markers.rs` writes
-//!   them to the local partitions. `txn_peers.rs` reaches other brokers for both.
+//!   them to the local partitions.
 //! - `fetch_memory.rs`, `partition_memory.rs`: limits under a memory ceiling.
 //! - `loggers.rs`, `request_metrics.rs`: dynamic log levels; metrics per API key.
 //!
@@ -40,6 +41,7 @@ mod error_mapping;
 mod fetch_memory;
 mod forwarding;
 mod handlers;
+mod internal_topics;
 mod leader_hints;
 mod loggers;
 mod partition_memory;
@@ -48,7 +50,6 @@ mod role;
 mod txn_enrollment;
 mod txn_marker_channel;
 mod txn_markers;
-mod txn_peers;
 mod txn_remote_enrollment;
 mod voters;
 
@@ -56,7 +57,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
-use crate::cluster::{ControllerClient, ProducerIdAllocator};
+use crate::cluster::{BrokerPeers, ControllerClient, ProducerIdAllocator};
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
 use crate::controller::GROUP_FEATURE;
@@ -78,7 +79,6 @@ pub use partition_memory::PartitionMemoryLimit;
 pub use request_metrics::RequestCounters;
 pub use txn_marker_channel::MarkerChannel;
 pub use txn_markers::LocalMarkerWriter;
-pub use txn_peers::BrokerPeers;
 
 /// The components that a broker's handlers call.
 pub struct Broker {

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::convert::wire_str;
 use super::txn_markers::LocalMarkerWriter;
-use super::txn_peers::BrokerPeers;
+use crate::cluster::BrokerPeers;
 use crate::common::{BrokerId, TopicPartition, TxnEnd};
 use crate::coordinator::txn::{MarkerWriter, PartitionsToRetry, TxnMarkers, partitions_by_topic};
 use crate::metadata::{Image, PartitionRegistration};

@@ -18,8 +18,8 @@ use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::EnvelopeRequest;
 use crate::quorum::{Quorum, QuorumLeader};
 
-/// Heartbeats, producer ids and the three directory reports each have one request in flight.
-const OWN_CONNECTIONS_MAX: usize = 5;
+/// Heartbeats, producer ids, ISRs and the three directory reports each have one request in flight.
+const OWN_CONNECTIONS_MAX: usize = 6;
 /// Forwarded requests that arrive together share the controller's fsync.
 const FORWARDING_CONNECTIONS_MAX: usize = 8;
 

@@ -1,5 +1,5 @@
 //! A node's life in a cluster: how it reaches the active controller, follows the metadata log,
-//! registers, stays alive and leaves.
+//! registers, stays alive, replicates and leaves.
 //!
 //! - `client.rs`: the [`ControllerClient`], which finds the active controller in this process or on
 //!   another node. `requests.rs`: the wire form of a node's own requests.
@@ -8,6 +8,9 @@
 //! - `lifecycle.rs`: a broker's registration, heartbeats and controlled shutdown.
 //! - `controller_registration.rs`: a controller's registration.
 //! - `producer_ids.rs`: a broker's block of producer ids.
+//! - `replica_fetcher/`: a broker's fetches from the leaders that it follows. `isr_reports.rs`: its
+//!   changes of the ISRs that it leads. `broker_peers.rs`: its connections to other brokers.
+//! - `broker_watch.rs`: how a controller notices that a broker's process is gone.
 //! - `raft_transport.rs`: carries the quorum's messages in Kafka frames.
 //!
 //! # Invariants
@@ -17,22 +20,30 @@
 //! The controller's rules and the serving of these requests do not belong here; see `controller`
 //! and `broker`.
 
+mod broker_peers;
+mod broker_watch;
 mod client;
 mod controller_registration;
+mod isr_reports;
 mod lifecycle;
 mod local_feed;
 mod observer;
 mod producer_ids;
 mod raft_transport;
+mod replica_fetcher;
 mod requests;
 
+pub use broker_peers::BrokerPeers;
+pub use broker_watch::watch_brokers;
 pub use client::{ControllerClient, ControllerClientError, LocalController};
 pub use controller_registration::register_controller;
+pub use isr_reports::isr_reporter;
 pub use lifecycle::{BrokerLifecycle, register_broker};
 pub use local_feed::follow_local_controller;
 pub use observer::{MetadataObserver, discover_cluster_id};
 pub use producer_ids::ProducerIdAllocator;
 pub use raft_transport::RaftTransport;
+pub use replica_fetcher::ReplicaFetchers;
 
 /// The longest pause before a controller is asked again, which a failover takes longer at worst.
 const RETRY_DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(100);

@@ -4,20 +4,21 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-use crate::common::{BrokerId, ProducerId, TopicId};
+use crate::common::{BrokerId, LeaderEpoch, ProducerId, TopicId};
 use crate::controller::{
-    AllocateProducerIdsParams, AssignDirectoriesParams, BrokerHeartbeatParams,
-    BrokerHeartbeatResult, ControllerError, ControllerRequest, CordonDirectoriesParams,
-    FailDirectoriesParams, ProducerIdBlock, RegisterBrokerParams, RegisterBrokerResult,
-    RegisterControllerParams,
+    AllocateProducerIdsParams, AlterPartitionParams, AlteredPartition, AssignDirectoriesParams,
+    BrokerHeartbeatParams, BrokerHeartbeatResult, ControllerError, ControllerRequest,
+    CordonDirectoriesParams, FailDirectoriesParams, ProducerIdBlock, RegisterBrokerParams,
+    RegisterBrokerResult, RegisterControllerParams,
 };
 use crate::metadata::{Endpoint, FeatureRange, METADATA_TOPIC};
+use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::assign_replicas_to_dirs::{DirectoryData, PartitionData, TopicData};
 use crate::protocol::messages::registration::{Feature, Listener};
 use crate::protocol::messages::{
-    AllocateProducerIdsRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
-    BrokerRegistrationRequest, ControllerRegistrationRequest, DescribeQuorumRequest, TopicName,
-    describe_quorum_request,
+    AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest,
+    BrokerHeartbeatRequest, BrokerRegistrationRequest, ControllerRegistrationRequest,
+    DescribeQuorumRequest, TopicName, alter_partition, describe_quorum_request,
 };
 use crate::protocol::peer::PeerRequest;
 use crate::protocol::text::wire_str;
@@ -215,6 +216,53 @@ impl NodeRequest for AllocateProducerIdsParams {
     fn read_response(response: WireResponseOf<Self>) -> (i16, Self::Output) {
         let first = ProducerId(response.producer_id_start);
         (response.error_code, ProducerIdBlock { first, count: response.producer_id_len })
+    }
+}
+
+impl NodeRequest for AlterPartitionParams {
+    type Output = Vec<Result<AlteredPartition, ErrorCode>>;
+    type Wire = AlterPartitionRequest;
+    const VERSION: i16 = 3;
+
+    fn to_wire(&self, _: &str) -> Self::Wire {
+        let topics = self.changes.chunk_by(|a, b| a.topic_id == b.topic_id).map(|changes| {
+            let partitions = changes.iter().map(|change| {
+                let members = change.isr.iter().map(|(id, broker_epoch)| {
+                    alter_partition::BrokerState { broker_id: id.0, broker_epoch: *broker_epoch }
+                });
+                alter_partition::PartitionData {
+                    partition_index: change.index,
+                    leader_epoch: change.leader_epoch.0,
+                    new_isr: Vec::new(),
+                    new_isr_with_epochs: members.collect(),
+                    leader_recovery_state: change.is_recovering.into(),
+                    partition_epoch: change.partition_epoch,
+                }
+            });
+            alter_partition::TopicData {
+                topic_id: changes[0].topic_id.0,
+                partitions: partitions.collect(),
+            }
+        });
+        AlterPartitionRequest {
+            broker_id: self.broker.0,
+            broker_epoch: self.broker_epoch,
+            topics: topics.collect(),
+        }
+    }
+
+    fn read_response(response: WireResponseOf<Self>) -> (i16, Self::Output) {
+        let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
+        let results = partitions.map(|partition| match ErrorCode::try_from(partition.error_code) {
+            Ok(ErrorCode::None) => Ok(AlteredPartition {
+                leader_epoch: LeaderEpoch(partition.leader_epoch),
+                partition_epoch: partition.partition_epoch,
+                isr: partition.isr.into_iter().map(BrokerId).collect(),
+                is_recovering: partition.leader_recovery_state == 1,
+            }),
+            code => Err(code.unwrap_or(ErrorCode::UnknownServerError)),
+        });
+        (response.error_code, results.collect())
     }
 }
 

@@ -66,7 +66,7 @@ mod value;
 mod variables;
 mod warnings;
 
-pub use broker::{BrokerConfig, CleanerKeys, GroupKeys, TxnKeys};
+pub use broker::{BrokerConfig, CleanerKeys, GroupKeys, ReplicationKeys, TxnKeys};
 #[cfg(test)]
 pub(crate) use broker::{honoured_keys, key_fields};
 pub use describe::{ConfigEntry, ConfigSource, describe_cluster_default};
@@ -91,7 +91,7 @@ pub use static_config::ConfigOrigin;
 #[cfg(test)]
 pub use static_config::StaticConfig;
 pub use stored::IgnoredSetting;
-pub use topic::TopicConfig;
+pub use topic::{TopicConfig, is_throttled_replica};
 pub use value::{CompressionType, MigrationPolicy, TimestampType};
 pub use variables::{key_for_variable, strip_quotes};
 pub use warnings::ConfigWarnings;

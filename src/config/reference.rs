@@ -12,12 +12,10 @@ use crate::env::generated_docs::assert_current;
 
 const PAGE: &str = "docs/configuration.md";
 
-/// Topic keys that have a typed field but no reader, because there are no share groups, no remote
-/// storage and no other brokers to replicate from. Their values are still validated and stored.
+/// Topic keys that have a typed field but no reader, because there are no share groups and no remote
+/// storage. Their values are still validated and stored.
 pub(crate) const UNUSED_TOPIC_KEYS: &[&str] = &[
     "errors.deadletterqueue.group.enable",
-    "follower.replication.throttled.replicas",
-    "leader.replication.throttled.replicas",
     "local.retention.bytes",
     "local.retention.ms",
     "remote.copy.lag.bytes",
@@ -146,7 +144,7 @@ fn keys_without_effect_table() -> String {
     };
     let topic_row = [
         "topic".to_owned(),
-        "There are no share groups, tiered storage or replication.".to_owned(),
+        "There are no share groups or tiered storage.".to_owned(),
         unused_names(TopicConfig::KEYS, is_used_topic_key),
     ];
     let group_row = [

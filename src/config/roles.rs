@@ -245,16 +245,5 @@ pub(super) fn warnings(config: &BrokerConfig) -> Vec<String> {
              the broker.session.timeout.ms ({timeout} ms), or brokers may be fenced while they run"
         ));
     }
-    for (key, users) in [
-        ("default.replication.factor", "topics without a factor of their own cannot be created"),
-        ("offsets.topic.replication.factor", "consumer groups cannot work"),
-        ("transaction.state.log.replication.factor", "transactions cannot work"),
-    ] {
-        if let Some(factor) = config.int_value(key).filter(|factor| *factor > 1) {
-            warnings.push(format!(
-                "{users} with {key}={factor}, because replication is not built yet; set it to 1"
-            ));
-        }
-    }
     warnings
 }

@@ -31,8 +31,8 @@ impl fmt::Display for ConfigOrigin {
     }
 }
 
-/// See [`StaticConfig::apply_ottla_defaults`]. The internal topics get one replica, because
-/// replication is not built yet.
+/// See [`StaticConfig::apply_ottla_defaults`]. The internal topics need only one replica, so that a
+/// single node works. Unless their factor is set, they get up to three where there are the brokers.
 const OTTLA_DEFAULTS: &[(&str, &str)] = &[
     ("node.id", "1"),
     ("process.roles", "broker,controller"),

@@ -10,6 +10,7 @@ use super::key::ConfigKey;
 use super::stored::IgnoredSetting;
 use super::table::{RawConfig, read_typed, row};
 use super::value::{CleanupPolicy, CompressionType, TimestampType};
+use crate::common::BrokerId;
 
 /// Declares [`TopicConfig`]. A row names its broker default in one of two ways:
 ///
@@ -273,6 +274,15 @@ impl RawConfig for SingleValue<'_> {
     fn raw_value(&self, _: &str) -> Option<&str> {
         Some(self.0)
     }
+}
+
+/// Whether one of the `….replication.throttled.replicas` lists names a replica.
+pub fn is_throttled_replica(list: &[String], partition: i32, broker: BrokerId) -> bool {
+    let names_replica = |entry: &str| {
+        let (index, id) = entry.split_once(':')?;
+        Some(index.trim().parse() == Ok(partition) && id.trim().parse() == Ok(broker.0))
+    };
+    list.iter().any(|entry| entry == "*" || names_replica(entry) == Some(true))
 }
 
 impl TopicConfig {

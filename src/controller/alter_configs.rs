@@ -20,7 +20,7 @@ use super::topic_name::check_topic_name;
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
-use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord};
+use crate::protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
 
 /// An operation on one config key (Kafka's `AlterConfigOp.OpType`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,13 +58,14 @@ impl ControllerRequest for AlterConfigsParams {
     fn plan(
         &self,
         image: &Image,
-        _soft: &mut ControllerSoftState,
+        soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         let build_records = |resource: &ConfigEdits| {
             incremental_records(image, resource, self.recipient, &*cx.inputs.rules)
         };
-        plan_resources(&self.resources, build_records, self.validate_only, cx)
+        let plan = plan_resources(&self.resources, build_records, self.validate_only, cx);
+        with_partition_effects(plan, image, soft)
     }
 }
 
@@ -74,15 +75,40 @@ impl ControllerRequest for ReplaceConfigsParams {
     fn plan(
         &self,
         image: &Image,
-        _soft: &mut ControllerSoftState,
+        soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         let resources: Vec<_> = self.resources.iter().map(NewConfigs::to_edits).collect();
         let build_records = |resource: &ConfigEdits| {
             replacement_records(image, resource, self.recipient, &*cx.inputs.rules)
         };
-        plan_resources(&resources, build_records, self.validate_only, cx)
+        let plan = plan_resources(&resources, build_records, self.validate_only, cx);
+        with_partition_effects(plan, image, soft)
     }
+}
+
+/// Another `min.insync.replicas` may let the high watermark pass the eligible replicas, so they are
+/// forgotten. Allowing unclean elections takes effect on the partitions that are without a leader.
+fn with_partition_effects<R>(
+    mut plan: ControllerResult<R>,
+    image: &Image,
+    soft: &mut ControllerSoftState,
+) -> ControllerResult<R> {
+    let mut cleared = Vec::new();
+    for record in &plan.records {
+        let MetadataRecord::Config(config) = record else { continue };
+        soft.is_unsettled |= *config.name == *"unclean.leader.election.enable";
+        if *config.name == *MIN_ISR
+            && image.has_replication()
+            && image.feature_level(ELR_FEATURE) > 0
+        {
+            let is_topic = config.resource_type == ConfigResourceType::Topic as i8;
+            let topic_name = if is_topic { config.resource_name.clone() } else { "".into() };
+            cleared.push(ClearElrRecord { topic_name }.into());
+        }
+    }
+    plan.records.extend(cleared);
+    plan
 }
 
 /// Plans each resource with `build_records`. A resource that is listed twice is rejected.

@@ -1,15 +1,13 @@
 //! Records which of a broker's log directories holds each replica (KIP-858).
 
-use uuid::Uuid;
-
 use super::brokers::{ControllerSoftState, check_broker_epoch};
 use super::election::LeaderElection;
 use super::error::{ControllerError, SizeLimitError};
 use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
+use super::partition_change::PartitionChangeBuilder;
 use super::request::AssignDirectoriesParams;
 use crate::machine::Decision;
-use crate::metadata::{Image, PartitionRegistration};
-use crate::protocol::records::metadata::PartitionChangeRecord;
+use crate::metadata::{Image, LOST_DIRECTORY_ID};
 
 impl ControllerRequest for AssignDirectoriesParams {
     type Response = Result<usize, ControllerError>;
@@ -34,20 +32,19 @@ impl ControllerRequest for AssignDirectoriesParams {
         let mut assigned_count = 0;
         for (topic, index, directory) in &self.replicas {
             let Some(topic) = image.topics().by_id(*topic) else { continue };
-            let Some(partition) = topic.partition(*index) else { continue };
-            let Some(replica_index) = partition.replicas.iter().position(|id| *id == self.broker)
-            else {
-                continue;
-            };
+            let partition = topic.partition(*index).filter(|it| it.replicas.contains(&self.broker));
+            let Some(partition) = partition else { continue };
             assigned_count += 1;
-            let mut updated = PartitionRegistration::clone(partition);
-            updated.directories.resize(updated.replicas.len(), Uuid::nil());
-            updated.directories[replica_index] = *directory;
-            if updated.directories != partition.directories {
+            let mut change = PartitionChangeBuilder::new(topic.id, *index, partition);
+            change.set_directory(self.broker, *directory);
+            // A replica that has lost records is no longer one that has all that are committed.
+            change.target.elr.retain(|id| *id != self.broker || *directory != LOST_DIRECTORY_ID);
+            if change.target.directories != partition.directories {
+                if partition.leader.is_none() {
+                    election.ensure_leader(&mut change, topic);
+                }
                 soft.is_unsettled |= !registered_dirs.contains(directory);
-                let change = election.elect_if_leaderless(topic, *index, &updated);
-                let directories = Some(updated.directories);
-                records.push(PartitionChangeRecord { directories, ..change }.into());
+                records.extend(change.build().map(Into::into));
             }
         }
         ControllerResult { records, response: Ok(assigned_count) }

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use super::request::RegisterBrokerParams;
 use crate::common::Offset;
 use crate::machine::{AppendMode, JournalBatch, Record};
-use crate::metadata::{BrokerRegistration, ConfigResourceType, FeatureRange, TXN_FEATURE};
+use crate::metadata::{
+    BrokerRegistration, ConfigResourceType, FeatureRange, REPLICATION_FEATURE, TXN_FEATURE,
+};
 use crate::protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
 /// A feature of Kafka 4.4 that this version supports.
@@ -49,13 +51,14 @@ pub(super) fn min_isr_record(name: &str, value: Option<String>) -> MetadataRecor
 /// The features that brokers register with and that a new cluster finalizes. `metadata.version`
 /// comes first because it determines how later records are read. The default levels are those of
 /// Kafka 4.4.0. Its share and streams features are absent because they need coordinators of their
-/// own.
+/// own. Replication is finalized when the second broker registers.
 pub const FEATURES: &[SupportedFeature] = &[
     SupportedFeature { name: METADATA_FEATURE, min: 7, max: 33, default_level: 33 },
     SupportedFeature { name: ELR_FEATURE, min: 0, max: 1, default_level: 1 },
     SupportedFeature { name: GROUP_FEATURE, min: 0, max: 1, default_level: 1 },
     SupportedFeature { name: KRAFT_FEATURE, min: 0, max: 1, default_level: 0 },
     SupportedFeature { name: TXN_FEATURE, min: 0, max: 2, default_level: 2 },
+    SupportedFeature { name: REPLICATION_FEATURE, min: 0, max: 1, default_level: 0 },
 ];
 
 /// Finalized levels, keyed by the names in [`FEATURES`]. A missing feature is at level 0.

@@ -7,9 +7,12 @@
 use super::election::LeaderElection;
 use super::error::{BrokerRequestError, ControllerError};
 use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
-use super::request::{BrokerHeartbeatParams, BrokerHeartbeatResult, UnregisterBrokerParams};
+use super::request::{
+    BrokerHeartbeatParams, BrokerHeartbeatResult, FenceBrokerParams, UnregisterBrokerParams,
+};
 use super::sessions::BrokerSessions;
 use crate::common::{BrokerId, Offset};
+use crate::env::Instant;
 use crate::machine::Decision;
 use crate::metadata::{BrokerRegistration, Image};
 use crate::protocol::records::metadata::{
@@ -28,6 +31,8 @@ pub struct ControllerSoftState {
     pub(super) is_unsettled: bool,
     /// How many brokers this controller has fenced for missing heartbeats.
     pub(super) expired_session_count: u64,
+    /// When to look for partitions that their preferred replica could lead, if there may be any.
+    pub(super) next_rebalance: Option<Instant>,
 }
 
 /// As many partition changes as fit in one decision.
@@ -45,7 +50,27 @@ impl ChangeBatch {
 
 impl ControllerSoftState {
     pub(super) fn new(image: &Image, cx: &ControllerContext<'_>) -> Self {
-        Self { sessions: BrokerSessions::new(image, cx), is_unsettled: true, ..Self::default() }
+        let sessions = BrokerSessions::new(image, cx);
+        let mut soft = Self { sessions, is_unsettled: true, ..Self::default() };
+        if image.has_replication() {
+            soft.schedule_rebalance(cx);
+        }
+        soft
+    }
+
+    pub(super) fn schedule_rebalance(&mut self, cx: &ControllerContext<'_>) {
+        let due = cx.inputs.rebalance_interval.map(|interval| cx.now + interval);
+        self.next_rebalance = self.next_rebalance.or(due);
+    }
+
+    pub(super) fn rebalance_leaders(
+        &mut self,
+        image: &Image,
+        cx: &ControllerContext<'_>,
+    ) -> Vec<MetadataRecord> {
+        let changes = ChangeBatch::take_from(LeaderElection::new(image, cx).preferred_elections());
+        self.next_rebalance = changes.has_more.then_some(cx.now);
+        changes.records
     }
 
     /// Returns `record`, which changes a broker, and the first partition changes that it causes.
@@ -215,5 +240,27 @@ impl ControllerRequest for UnregisterBrokerParams {
         soft.sessions.remove(self.id);
         let record = UnregisterBrokerRecord { broker_id: self.id.0, broker_epoch: broker.epoch };
         ControllerResult { records: soft.change_broker(image, record, cx), response: Ok(()) }
+    }
+}
+
+impl ControllerRequest for FenceBrokerParams {
+    type Response = Result<(), ControllerError>;
+
+    /// If the broker is alive after all, its next heartbeat unfences it.
+    fn plan(
+        &self,
+        image: &Image,
+        soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        let broker = match check_broker_epoch(image, self.id, self.broker_epoch) {
+            Ok(broker) if broker.is_fenced => return ControllerResult::without_records(Ok(())),
+            Ok(broker) => broker,
+            Err(error) => return ControllerResult::from_error(error),
+        };
+        tracing::warn!(broker = self.id.0, "fencing a broker whose port refuses connections");
+        soft.sessions.remove(self.id);
+        let records = soft.change_broker(image, fence_record(broker), cx);
+        ControllerResult { records, response: Ok(()) }
     }
 }

@@ -19,8 +19,8 @@ pub struct ControllerConfig {
     pub default_replication_factor: i32,
     /// `delete.topic.enable`.
     pub is_deletion_enabled: bool,
-    /// The most replicas that a new partition may have.
-    pub replication_factor_max: usize,
+    /// `leader.imbalance.check.interval.seconds`, unless `auto.leader.rebalance.enable` is off.
+    pub rebalance_interval: Option<Duration>,
     /// `broker.session.timeout.ms`.
     pub session_timeout: Duration,
     /// The broker in this process, if this node is the only voter. Its session cannot expire before
@@ -33,13 +33,15 @@ impl ControllerConfig {
     /// `config` is the static configuration; dynamic values come from the image.
     pub fn new(config: &BrokerConfig, local_broker: Option<BrokerId>) -> Self {
         let timeout = Duration::from_millis(config.node.broker_session_timeout_ms.max(0) as u64);
+        let replication = &config.replication;
+        let seconds = replication.leader_imbalance_check_interval_seconds.min(i32::MAX.into());
+        let interval = Duration::from_secs(seconds as u64);
         Self {
             node_id: BrokerId(config.node.node_id),
             num_partitions: config.topics.num_partitions,
             default_replication_factor: config.topics.default_replication_factor,
             is_deletion_enabled: config.topics.delete_topic_enable,
-            // Followers do not fetch, so a second replica would promise a copy that is not made.
-            replication_factor_max: 1,
+            rebalance_interval: replication.auto_leader_rebalance_enable.then_some(interval),
             session_timeout: timeout,
             local_broker,
             rules: Arc::new(KafkaConfigRules::new(config.clone())),

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use super::brokers::ControllerSoftState;
-use super::config::ControllerConfig;
 use super::create_topics::PARTITIONS_MAX;
 use super::error::{
     ControllerError, InvalidRequestError, PartitionCountError, PlacementError,
@@ -55,7 +54,7 @@ impl ControllerRequest for CreatePartitionsParams {
             let result = if duplicates.contains(&topic.name) {
                 Err(InvalidRequestError::DuplicateTopic.into())
             } else {
-                add_partitions(image, cx.inputs, topic, &random)
+                add_partitions(image, topic, &random)
             };
             let result = result.map(|records| plan.records.extend(records));
             plan.response.push(CreatePartitionsResult { name: topic.name.clone(), result });
@@ -83,7 +82,6 @@ fn reject_all(
 
 fn add_partitions(
     image: &Image,
-    config: &ControllerConfig,
     request: &NewPartitions,
     random: &Random,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
@@ -100,10 +98,9 @@ fn add_partitions(
     }
     let added = request.count - current;
     let partitions = match &request.assignments {
-        Some(assignments) => validate_assignments(image, config, topic, added, assignments)?,
+        Some(assignments) => validate_assignments(image, topic, added, assignments)?,
         None => placement::place_replicas(
             image,
-            config,
             current,
             added,
             topic.replication_factor() as i32,
@@ -123,7 +120,6 @@ fn add_partitions(
 
 fn validate_assignments(
     image: &Image,
-    config: &ControllerConfig,
     topic: &TopicImage,
     added: i32,
     assignments: &[Vec<BrokerId>],
@@ -136,7 +132,7 @@ fn validate_assignments(
     }
     for (index, replicas) in (topic.partition_count()..).zip(assignments) {
         let expected = Some(topic.replication_factor());
-        placement::validate_manual_assignment(image, config, replicas, expected)?;
+        placement::validate_manual_assignment(image, replicas, expected)?;
         if !replicas.iter().any(|id| placement::is_active(image, *id)) {
             return Err(ReplicaAssignmentError::AllFenced(index));
         }

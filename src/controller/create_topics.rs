@@ -108,7 +108,7 @@ fn create_topic(
     let partitions = if topic.assignments.is_empty() {
         place_automatically(image, topic, cx, random)?
     } else {
-        validate_assignments(image, topic, cx)?
+        validate_assignments(image, topic)?
     };
     let id = generate_topic_id(image, random);
     let created = CreatedTopic {
@@ -195,13 +195,12 @@ fn place_automatically(
     let partitions = or_default(topic.partitions, cx.inputs.num_partitions);
     let replication_factor =
         or_default(topic.replication_factor.into(), cx.inputs.default_replication_factor);
-    Ok(placement::place_replicas(image, cx.inputs, 0, partitions, replication_factor, random)?)
+    Ok(placement::place_replicas(image, 0, partitions, replication_factor, random)?)
 }
 
 fn validate_assignments(
     image: &Image,
     topic: &NewTopic,
-    cx: &ControllerContext<'_>,
 ) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
     if topic.replication_factor != -1 {
         return Err(InvalidRequestError::AssignmentAndReplication.into());
@@ -215,7 +214,7 @@ fn validate_assignments(
         if partitions.contains_key(index) {
             return Err(ReplicaAssignmentError::DuplicatePartition(*index).into());
         }
-        placement::validate_manual_assignment(image, cx.inputs, replicas, expected)?;
+        placement::validate_manual_assignment(image, replicas, expected)?;
         expected = Some(replicas.len());
         if !replicas.iter().any(|id| placement::is_active(image, *id)) {
             return Err(ReplicaAssignmentError::AllFenced(*index).into());

@@ -1,97 +1,21 @@
-//! ISR changes and leader elections when a broker or a log directory goes offline or comes back.
-//! Eligible leader replicas (ELR, KIP-966) are tracked if that feature is enabled.
+//! The rules for ISRs and leaders, and what follows from them when a broker or a log directory goes
+//! offline or comes back. Eligible leader replicas (ELR, KIP-966) are tracked if that feature is on.
 
 use uuid::Uuid;
 
 use super::bootstrap::ELR_FEATURE;
 use super::config::ConfigRules;
 use super::machine::ControllerContext;
+use super::partition_change::PartitionChangeBuilder;
 use super::placement::is_active;
-use crate::common::{BrokerId, TopicId};
-use crate::metadata::{Image, PartitionRegistration, TopicImage};
+use crate::common::BrokerId;
+use crate::metadata::{Configs, Image, LOST_DIRECTORY_ID, PartitionRegistration, TopicImage};
 use crate::protocol::records::metadata::PartitionChangeRecord;
-
-/// The value of `PartitionChangeRecord.Leader` that keeps the current leader.
-const LEADER_UNCHANGED: i32 = -2;
-const NO_LEADER: i32 = -1;
-/// The value of `PartitionChangeRecord.LeaderRecoveryState` that keeps the current state.
-const RECOVERY_UNCHANGED: i8 = -1;
 
 /// Computes the partition changes that an event causes in `image`.
 pub(super) struct LeaderElection<'a> {
     image: &'a Image,
     rules: &'a dyn ConfigRules,
-}
-
-/// The target state of a partition. The record is its difference from the current state.
-struct PartitionChangeBuilder {
-    isr: Vec<BrokerId>,
-    elr: Vec<BrokerId>,
-    last_known_elr: Vec<BrokerId>,
-    leader: Option<BrokerId>,
-    is_recovering: bool,
-}
-
-impl PartitionChangeBuilder {
-    fn from_partition(partition: &PartitionRegistration) -> Self {
-        Self {
-            isr: partition.isr.clone(),
-            elr: partition.elr.clone(),
-            last_known_elr: partition.last_known_elr.clone(),
-            leader: partition.leader,
-            is_recovering: partition.is_recovering,
-        }
-    }
-
-    fn set_leader(&mut self, leader: BrokerId, is_recovering: bool) {
-        if !self.isr.contains(&leader) {
-            self.isr = vec![leader];
-        }
-        self.elr.retain(|id| *id != leader);
-        self.last_known_elr.clear();
-        self.leader = Some(leader);
-        self.is_recovering = is_recovering;
-    }
-
-    /// Returns the change record, or `None` if nothing changes.
-    fn build(
-        self,
-        topic: TopicId,
-        index: i32,
-        current: &PartitionRegistration,
-    ) -> Option<PartitionChangeRecord> {
-        let changed = |new: &Vec<BrokerId>, old: &Vec<BrokerId>| {
-            (new != old).then(|| new.iter().map(|id| id.0).collect::<Vec<_>>())
-        };
-        let record = PartitionChangeRecord {
-            partition_id: index,
-            topic_id: topic.0,
-            isr: changed(&self.isr, &current.isr),
-            leader: match self.leader {
-                leader if leader == current.leader => LEADER_UNCHANGED,
-                leader => leader.map_or(NO_LEADER, |id| id.0),
-            },
-            leader_recovery_state: match self.is_recovering {
-                state if state == current.is_recovering => RECOVERY_UNCHANGED,
-                state => i8::from(state),
-            },
-            eligible_leader_replicas: changed(&self.elr, &current.elr),
-            last_known_elr: changed(&self.last_known_elr, &current.last_known_elr),
-            ..empty_change(topic, index)
-        };
-        (record != empty_change(topic, index)).then_some(record)
-    }
-}
-
-/// A record that changes nothing but the partition epoch.
-fn empty_change(topic: TopicId, index: i32) -> PartitionChangeRecord {
-    PartitionChangeRecord {
-        partition_id: index,
-        topic_id: topic.0,
-        leader: LEADER_UNCHANGED,
-        leader_recovery_state: RECOVERY_UNCHANGED,
-        ..PartitionChangeRecord::default()
-    }
 }
 
 impl<'a> LeaderElection<'a> {
@@ -103,18 +27,23 @@ impl<'a> LeaderElection<'a> {
     /// offline or leaving drop out of the ISRs, and leaderless partitions get a leader if they can.
     /// There is at most one change per partition, computed lazily.
     pub fn pending_changes(&self) -> impl Iterator<Item = PartitionChangeRecord> {
-        self.partitions().filter_map(move |(topic, index, partition)| {
+        self.image.topics().partitions().filter_map(move |(topic, index, partition)| {
             let members = partition.isr.iter().chain(&partition.elr).copied();
             let mut offline = members.filter(|id| !self.is_acceptable_leader(partition, *id));
             let change = offline.find_map(|id| {
-                let is_unregistered = self.image.broker(id).is_none();
-                self.take_replica_offline(topic, index, partition, id, is_unregistered)
+                // A damaged replica counts as repaired at a high watermark that may lag, so it has
+                // to earn its eligibility anew, in the ISR.
+                let is_damaged = partition.replicas.len() > 1
+                    && partition.replica_directory(id) == LOST_DIRECTORY_ID;
+                let is_unclean = is_damaged || self.image.broker(id).is_none();
+                self.take_replica_offline(topic, index, partition, id, is_unclean)
             });
             if change.is_some() || partition.leader.is_some() {
                 return change;
             }
-            let election = self.elect_if_leaderless(topic, index, partition);
-            (election.leader != LEADER_UNCHANGED).then_some(election)
+            let mut change = PartitionChangeBuilder::new(topic.id, index, partition);
+            self.ensure_leader(&mut change, topic);
+            change.build()
         })
     }
 
@@ -126,7 +55,7 @@ impl<'a> LeaderElection<'a> {
         broker: BrokerId,
         is_unclean: bool,
     ) -> impl Iterator<Item = PartitionChangeRecord> {
-        self.partitions().filter_map(move |(topic, index, partition)| {
+        self.image.topics().partitions().filter_map(move |(topic, index, partition)| {
             self.take_replica_offline(topic, index, partition, broker, is_unclean)
         })
     }
@@ -145,160 +74,171 @@ impl<'a> LeaderElection<'a> {
         if !is_affected {
             return None;
         }
-        let mut target = PartitionChangeBuilder::from_partition(partition);
-        self.shrink_isr(&mut target, topic, partition, broker, is_unclean);
-        let is_acceptable =
-            |id: &BrokerId| *id != broker && self.is_acceptable_leader(partition, *id);
-        if !target.leader.is_some_and(|leader| is_acceptable(&leader)) {
-            self.elect_leader(&mut target, topic, partition, is_acceptable);
-        }
-        target.build(topic.id, index, partition)
-    }
-
-    /// Elects a leader among the online replicas if the partition has none. Returns an empty change
-    /// if it has one or none can be elected.
-    pub fn elect_if_leaderless(
-        &self,
-        topic: &TopicImage,
-        index: i32,
-        partition: &PartitionRegistration,
-    ) -> PartitionChangeRecord {
-        let mut target = PartitionChangeBuilder::from_partition(partition);
-        if target.leader.is_none() {
-            let is_acceptable = |id: &BrokerId| self.is_acceptable_leader(partition, *id);
-            self.elect_leader(&mut target, topic, partition, is_acceptable);
-        }
-        let change = target.build(topic.id, index, partition);
-        change.unwrap_or_else(|| empty_change(topic.id, index))
-    }
-
-    fn is_acceptable_leader(&self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
-        is_active(self.image, broker) && self.image.has_online_replica(partition, broker)
+        let mut change = PartitionChangeBuilder::new(topic.id, index, partition);
+        let mut isr = partition.isr.clone();
+        isr.retain(|id| *id != broker);
+        self.set_isr(&mut change, topic, isr);
+        change.target.elr.retain(|id| !is_unclean || *id != broker);
+        self.ensure_leader_among(&mut change, topic, |id| {
+            id != broker && self.is_acceptable_leader(partition, id)
+        });
+        change.build()
     }
 
     /// Handles a broker that restarts with `online_dirs` and is unfenced immediately. The
-    /// partitions that it leads get a new leader epoch, as after any return, so that consumers can
-    /// detect records lost in an unclean shutdown (KIP-320).
+    /// partitions that only it holds get a new leader epoch, as after any return, so that consumers
+    /// can detect records lost in an unclean shutdown (KIP-320).
     pub fn on_broker_restarted(
         &self,
         broker: BrokerId,
         online_dirs: &[Uuid],
+        is_unclean: bool,
     ) -> impl Iterator<Item = PartitionChangeRecord> {
-        self.partitions().filter_map(move |(topic, index, partition)| {
-            let is_affected = match partition.leader {
-                // The replica is in a directory that the broker no longer has.
-                _ if !partition.is_in_online_directory(broker, online_dirs) => {
-                    return self.take_replica_offline(topic, index, partition, broker, false);
-                }
-                None if partition.isr.contains(&broker) => true,
-                // The broker may still be eligible, if it was the last ISR member and left cleanly.
-                None if partition.replicas.contains(&broker) => {
-                    let mut target = PartitionChangeBuilder::from_partition(partition);
-                    let is_acceptable =
-                        |id: &BrokerId| *id == broker || self.is_acceptable_leader(partition, *id);
-                    self.elect_leader(&mut target, topic, partition, is_acceptable);
-                    return target.build(topic.id, index, partition);
-                }
-                None => false,
-                Some(leader) => leader == broker,
-            };
-            let record =
-                || PartitionChangeRecord { leader: broker.0, ..empty_change(topic.id, index) };
-            is_affected.then(record)
+        self.image.topics().partitions().filter_map(move |(topic, index, partition)| {
+            if partition.replicas != [broker] {
+                return self.take_replica_offline(topic, index, partition, broker, is_unclean);
+            }
+            if !partition.is_in_online_directory(broker, online_dirs) {
+                return self.take_replica_offline(topic, index, partition, broker, false);
+            }
+            let mut change = PartitionChangeBuilder::new(topic.id, index, partition);
+            change.set_leader(broker);
+            Some(PartitionChangeRecord { leader: broker.0, ..change.build_even_if_empty() })
         })
+    }
+
+    /// The changes that hand partitions back to their first replica, where that is in sync.
+    pub fn preferred_elections(&self) -> impl Iterator<Item = PartitionChangeRecord> {
+        self.image.topics().partitions().filter_map(move |(topic, index, partition)| {
+            let is_led_by_other = partition.leader.as_ref() != partition.replicas.first();
+            is_led_by_other.then(|| self.elect_preferred(topic, index, partition))?
+        })
+    }
+
+    pub fn elect_preferred(
+        &self,
+        topic: &TopicImage,
+        index: i32,
+        partition: &PartitionRegistration,
+    ) -> Option<PartitionChangeRecord> {
+        let is_ready = |id: &&BrokerId| {
+            partition.isr.contains(id) && self.is_acceptable_leader(partition, **id)
+        };
+        let preferred = partition.replicas.first().filter(is_ready)?;
+        let mut change = PartitionChangeBuilder::new(topic.id, index, partition);
+        change.set_leader(*preferred);
+        change.build()
     }
 
     /// Whether `broker` leads any partition.
     pub fn has_leaderships(&self, broker: BrokerId) -> bool {
-        self.partitions().any(|(_, _, partition)| partition.leader == Some(broker))
+        self.image.topics().partitions().any(|(_, _, partition)| partition.leader == Some(broker))
     }
 
-    fn partitions(&self) -> impl Iterator<Item = (&TopicImage, i32, &PartitionRegistration)> {
-        self.image.topics().iter().flat_map(|topic| {
-            topic.partitions.iter().map(|(index, partition)| (&**topic, *index, &**partition))
-        })
-    }
-
-    fn is_elr_enabled(&self) -> bool {
-        self.image.feature_level(ELR_FEATURE) > 0
-    }
-
-    fn shrink_isr(
+    pub fn is_acceptable_leader(
         &self,
-        target: &mut PartitionChangeBuilder,
-        topic: &TopicImage,
-        current: &PartitionRegistration,
+        partition: &PartitionRegistration,
         broker: BrokerId,
-        is_unclean: bool,
+    ) -> bool {
+        is_active(self.image, broker) && self.image.has_online_replica(partition, broker)
+    }
+
+    pub fn allows_unclean_election(&self, topic: &TopicImage) -> bool {
+        self.rules.is_unclean_election_enabled(self.image, self.overrides(topic))
+    }
+
+    fn overrides(&self, topic: &TopicImage) -> Option<&Configs> {
+        self.image.topic_configs(&topic.name).map(|overrides| &**overrides)
+    }
+
+    /// Replaces the ISR. While that is below its minimum size the high watermark stands still, so
+    /// the replicas that leave it keep all committed records and stay eligible.
+    pub fn set_isr(
+        &self,
+        change: &mut PartitionChangeBuilder<'_>,
+        topic: &TopicImage,
+        isr: Vec<BrokerId>,
     ) {
-        let mut isr = current.isr.clone();
-        isr.retain(|id| *id != broker);
-        if !self.is_elr_enabled() {
+        let target = &mut change.target;
+        if self.image.feature_level(ELR_FEATURE) == 0 {
+            target.elr.clear();
             // The last ISR member stays, because no other replica has all the data.
             if !isr.is_empty() {
                 target.isr = isr;
             }
             return;
         }
-        let overrides = self.image.topic_configs(&topic.name).map(|overrides| &**overrides);
-        let min_isr =
-            self.rules.min_insync_replicas(self.image, overrides).min(current.replicas.len());
-        if isr.len() >= min_isr {
+        let min_isr = self.rules.min_insync_replicas(self.image, self.overrides(topic));
+        if isr.len() >= min_isr.min(target.replicas.len()) {
             target.elr.clear();
             target.last_known_elr.clear();
         } else {
-            for id in &current.isr {
+            for id in &target.isr {
                 if !target.elr.contains(id) {
                     target.elr.push(*id);
                 }
             }
-            target.elr.retain(|id| !isr.contains(id) && (!is_unclean || *id != broker));
+            target.elr.retain(|id| !isr.contains(id));
         }
-        if isr.is_empty() && current.last_known_elr.is_empty() {
-            target.last_known_elr = current.leader.into_iter().collect();
+        if isr.is_empty() && target.last_known_elr.is_empty() {
+            // Several members can go offline together, and leave one by one without a leader.
+            target.last_known_elr =
+                target.leader.or(target.isr.first().copied()).into_iter().collect();
         }
         target.isr = isr;
     }
 
+    /// Completes the target's reassignment if it is ready, and finds a leader among the replicas
+    /// that are left.
+    pub fn finish_reassignment(&self, change: &mut PartitionChangeBuilder<'_>, topic: &TopicImage) {
+        change.complete_reassignment_if_ready();
+        // The minimum size of the ISR depends on the number of replicas.
+        let isr = change.target.isr.clone();
+        self.set_isr(change, topic, isr);
+        self.ensure_leader(change, topic);
+    }
+
+    /// Elects a leader, unless the target has one that can stay.
+    pub fn ensure_leader(&self, change: &mut PartitionChangeBuilder<'_>, topic: &TopicImage) {
+        let target = change.target.clone();
+        self.ensure_leader_among(change, topic, |id| self.is_acceptable_leader(&target, id));
+    }
+
     /// Elects the first acceptable replica from the ISR, then the ELR, then the last known leader,
     /// and finally, if the topic allows unclean elections, any replica. The last two choices may
-    /// lose records, so such a leader starts in the recovering state.
-    fn elect_leader(
+    /// lose records.
+    fn ensure_leader_among(
         &self,
-        target: &mut PartitionChangeBuilder,
+        change: &mut PartitionChangeBuilder<'_>,
         topic: &TopicImage,
-        current: &PartitionRegistration,
-        is_acceptable: impl Fn(&BrokerId) -> bool,
+        is_acceptable: impl Fn(BrokerId) -> bool,
     ) {
-        // A sole replica has all the records that are left, whatever happened to it, and no
-        // follower can have diverged from it. So there is nothing to recover.
-        if let [only] = current.replicas[..] {
-            return match is_acceptable(&only) {
-                true => target.set_leader(only, false),
-                false => target.leader = None,
-            };
+        let PartitionRegistration { replicas, isr, elr, last_known_elr, leader, .. } =
+            &change.target;
+        if leader.is_some_and(|id| isr.contains(&id) && is_acceptable(id)) {
+            return;
         }
         let first_acceptable = |candidates: &[BrokerId]| {
-            current.replicas.iter().copied().find(|id| candidates.contains(id) && is_acceptable(id))
+            replicas.iter().copied().find(|id| candidates.contains(id) && is_acceptable(*id))
         };
-        if let Some(leader) =
-            first_acceptable(&target.isr).or_else(|| first_acceptable(&target.elr))
-        {
-            return target.set_leader(leader, target.is_recovering);
+        // A sole replica has all the records that are left, whatever happened to it.
+        let sole = || first_acceptable(replicas).filter(|_| replicas.len() == 1);
+        // A member of the ISR that is not acceptable leaves it in a later step, and only then is it
+        // known whether it stays eligible.
+        let eligible = || first_acceptable(elr).filter(|_| isr.is_empty());
+        if let Some(leader) = first_acceptable(isr).or_else(eligible).or_else(sole) {
+            return change.set_leader(leader);
         }
-        let overrides = self.image.topic_configs(&topic.name).map(|overrides| &**overrides);
-        let last_known = match target.isr.is_empty() && target.elr.is_empty() {
-            true => first_acceptable(&target.last_known_elr),
-            false => None,
+        let last_known =
+            first_acceptable(last_known_elr).filter(|_| isr.is_empty() && elr.is_empty());
+        let any = || {
+            let has_no_better = first_acceptable(elr).is_none();
+            first_acceptable(replicas)
+                .filter(|_| has_no_better && self.allows_unclean_election(topic))
         };
-        let unclean_leader = || match self.rules.is_unclean_election_enabled(self.image, overrides)
-        {
-            true => first_acceptable(&current.replicas),
-            false => None,
-        };
-        match last_known.or_else(unclean_leader) {
-            Some(leader) => target.set_leader(leader, true),
-            None => target.leader = None,
+        match last_known.or_else(any) {
+            Some(leader) => change.set_unclean_leader(leader),
+            None => change.target.leader = None,
         }
     }
 }

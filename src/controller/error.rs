@@ -2,6 +2,9 @@
 
 use crate::common::{BrokerId, TopicName};
 
+const REPLICATION_DISABLED: &str = "Replication is not enabled. When all nodes are upgraded, run \
+    `kafka-features upgrade --feature ottla.replication.version=1`.";
+
 /// Why the controller rejected a request or one of its items. Each variant names its Kafka error
 /// code, and the nested error names the violated rule. Unless noted otherwise, the client must
 /// correct the request.
@@ -52,6 +55,25 @@ pub enum ControllerError {
     /// The error code depends on the nested variant.
     #[error(transparent)]
     Broker(#[from] BrokerRequestError),
+    /// The error code depends on the nested variant.
+    #[error(transparent)]
+    Partition(#[from] PartitionRequestError),
+}
+
+/// Why an election or a reassignment of one partition was rejected.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PartitionRequestError {
+    /// UNKNOWN_TOPIC_OR_PARTITION. Kafka words it differently in each API.
+    #[error("{0}")]
+    Unknown(String),
+    #[error("Leader election not needed for topic partition.")]
+    ElectionNotNeeded,
+    #[error("The preferred leader was not available.")]
+    PreferredLeaderNotAvailable,
+    #[error("Eligible topic partition leaders are not available.")]
+    EligibleLeadersNotAvailable,
+    #[error("No partition reassignment is in progress.")]
+    NoReassignment,
 }
 
 /// An invalid topic name.
@@ -98,11 +120,10 @@ pub enum PlacementError {
          brokers have all their log directories cordoned."
     )]
     TooFewBrokers { requested: i32, brokers: usize },
-    #[error(
-        "Unable to replicate the partition {requested} time(s): This version of Ottla keeps at \
-         most {max} replica(s) of a partition. Use a replication factor of {max}."
-    )]
-    AboveLimit { requested: i32, max: usize },
+    #[error("Unable to replicate the partition {0} time(s): {REPLICATION_DISABLED}")]
+    ReplicationDisabled(i32),
+    #[error("The replication factor is changed from {from} to {to}")]
+    FactorChanged { from: usize, to: usize },
     /// No broker is available; the operator must start one.
     #[error(
         "Unable to replicate the partition {0} time(s): All brokers are currently fenced, or have \
@@ -142,11 +163,13 @@ pub enum ReplicaAssignmentError {
          is not consistent with previous partitions, which have {expected} replica(s)."
     )]
     Uneven { actual: usize, expected: usize },
+    #[error("The manual partition assignment needs a second replica. {REPLICATION_DISABLED}")]
+    ReplicationDisabled,
     #[error(
-        "The manual partition assignment includes a partition with {actual} replicas, but this \
-         version of Ottla keeps at most {max} replica(s) of a partition."
+        "Unable to revert partition assignment for {0}:{1} because it would require an unclean \
+         leader election."
     )]
-    AboveLimit { actual: usize, max: usize },
+    UncleanRevert(TopicName, i32),
     #[error(
         "All brokers specified in the manual partition assignment for partition {0} are fenced or \
          in controlled shutdown."
@@ -251,6 +274,8 @@ pub enum InvalidRequestError {
     BrokerConfig(String),
     #[error("Controller cannot unregister itself while it is active.")]
     ActiveController,
+    #[error("Unknown election type {0}")]
+    UnknownElectionType(i8),
 }
 
 /// An invalid registration of a broker or a controller.
@@ -327,6 +352,8 @@ pub enum FeatureLevelError {
     DowngradeToNewer,
     #[error("Can't downgrade the version of this feature.")]
     Irreversible,
+    #[error("Topic {0} has more than one replica.")]
+    Replicated(TopicName),
     #[error("Feature {0} not found.")]
     UnknownFeature(String),
     #[error(

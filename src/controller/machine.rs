@@ -7,6 +7,7 @@ use super::bootstrap::encode_metadata_batch;
 use super::brokers::ControllerSoftState;
 use super::config::ControllerConfig;
 use super::error::ControllerError;
+use super::request::ReadImageParams;
 use crate::common::BrokerId;
 use crate::env::Instant;
 use crate::machine::{Context, Decision, Machine, Position, ReplayEntry, Request, Ticket};
@@ -90,6 +91,8 @@ pub enum ControllerTimer {
     SessionExpired(BrokerId),
     /// The image may have pending partition changes.
     Settle,
+    /// Partitions may be able to return to their preferred leaders.
+    Rebalance,
 }
 
 impl Machine for Controller {
@@ -114,7 +117,9 @@ impl Machine for Controller {
     ) -> Vec<ControllerTimer> {
         let expired = soft.sessions.take_expired(cx).into_iter();
         let settle = soft.is_unsettled.then_some(ControllerTimer::Settle);
-        expired.map(ControllerTimer::SessionExpired).chain(settle).collect()
+        let rebalance = soft.next_rebalance.take_if(|due| *due <= cx.now);
+        let rebalance = rebalance.map(|_| ControllerTimer::Rebalance);
+        expired.map(ControllerTimer::SessionExpired).chain(settle).chain(rebalance).collect()
     }
 
     fn on_timer(
@@ -126,11 +131,26 @@ impl Machine for Controller {
         let records = match timer {
             ControllerTimer::SessionExpired(id) => soft.fence_stale_broker(&self.image, id, cx),
             ControllerTimer::Settle => soft.settle(&self.image, cx),
+            ControllerTimer::Rebalance => soft.rebalance_leaders(&self.image, cx),
         };
         Decision { records, ..Decision::default() }
     }
 
     fn next_deadline(&self, soft: &ControllerSoftState) -> Option<Instant> {
-        if soft.is_unsettled { Some(Instant::default()) } else { soft.sessions.next_deadline() }
+        let settle = soft.is_unsettled.then(Instant::default);
+        [settle, soft.sessions.next_deadline(), soft.next_rebalance].into_iter().flatten().min()
+    }
+}
+
+impl ControllerRequest for ReadImageParams {
+    type Response = Image;
+
+    fn plan(
+        &self,
+        image: &Image,
+        _soft: &mut ControllerSoftState,
+        _cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Image> {
+        ControllerResult::without_records(image.clone())
     }
 }

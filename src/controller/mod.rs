@@ -13,7 +13,9 @@
 //! - Topics: `create_topics.rs`, `create_partitions.rs`, `delete_topics.rs`, `auto_create.rs`,
 //!   `topic_name.rs`, `placement.rs`.
 //! - Configs: `alter_configs.rs`, `config_rules.rs`; `config.rs` has the controller's own settings.
-//! - Nodes: `registration.rs`, `brokers.rs`, `sessions.rs`, `election.rs`, `producer_ids.rs`.
+//! - Nodes: `registration.rs`, `brokers.rs`, `sessions.rs`, `producer_ids.rs`.
+//! - Leaders and replicas: `election.rs`, `partition_change.rs`, `alter_partition.rs`,
+//!   `elect_leaders.rs`, `reassign_partitions.rs`.
 //! - Log directories: `assign_directories.rs`, `fail_directories.rs`, `cordon.rs`.
 //! - Features and new clusters: `update_features.rs`, `bootstrap.rs`.
 //!
@@ -31,6 +33,7 @@
 //! belong here.
 
 mod alter_configs;
+mod alter_partition;
 mod assign_directories;
 mod auto_create;
 mod bootstrap;
@@ -41,13 +44,16 @@ mod cordon;
 mod create_partitions;
 mod create_topics;
 mod delete_topics;
+mod elect_leaders;
 mod election;
 mod error;
 mod fail_directories;
 mod handle;
 mod machine;
+mod partition_change;
 mod placement;
 mod producer_ids;
+mod reassign_partitions;
 mod registration;
 mod request;
 mod sessions;
@@ -66,7 +72,7 @@ pub use cordon::supports_cordons;
 pub use create_topics::PARTITIONS_MAX;
 pub use error::{
     BrokerRequestError, ControllerError, InvalidConfigError, InvalidRequestError,
-    PartitionCountError, PlacementError,
+    PartitionCountError, PartitionRequestError, PlacementError,
 };
 pub use handle::{ControllerHandle, new_runtime};
 pub use machine::{Controller, ControllerRequest};

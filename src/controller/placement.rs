@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::config::ControllerConfig;
 use super::error::{PlacementError, ReplicaAssignmentError};
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::env::Random;
@@ -19,7 +18,6 @@ use crate::protocol::records::metadata::MetadataRecord;
 /// leader. A broker in controlled shutdown is not used.
 pub(super) fn place_replicas(
     image: &Image,
-    config: &ControllerConfig,
     start: i32,
     count: i32,
     replication_factor: i32,
@@ -27,7 +25,7 @@ pub(super) fn place_replicas(
 ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
     let requested = replication_factor;
     let is_usable = |broker: &&Arc<BrokerRegistration>| {
-        !is_cordoned(broker) && (broker.is_fenced || !broker.in_controlled_shutdown)
+        !broker.is_cordoned() && (broker.is_fenced || !broker.in_controlled_shutdown)
     };
     let usable: Vec<_> = image.brokers().filter(is_usable).collect();
     let replica_count = match usize::try_from(requested) {
@@ -40,8 +38,8 @@ pub(super) fn place_replicas(
     if replica_count > usable.len() {
         return Err(PlacementError::TooFewBrokers { requested, brokers: usable.len() });
     }
-    if replica_count > config.replication_factor_max {
-        return Err(PlacementError::AboveLimit { requested, max: config.replication_factor_max });
+    if replica_count > 1 && !image.has_replication() {
+        return Err(PlacementError::ReplicationDisabled(requested));
     }
     let racks = RackList::from_brokers(&usable, random);
     Ok((start..start + count)
@@ -122,7 +120,6 @@ impl Rack {
 /// factor of the topic's other partitions.
 pub(super) fn validate_manual_assignment(
     image: &Image,
-    config: &ControllerConfig,
     replicas: &[BrokerId],
     expected: Option<usize>,
 ) -> Result<(), ReplicaAssignmentError> {
@@ -134,7 +131,7 @@ pub(super) fn validate_manual_assignment(
     for (index, id) in sorted.iter().enumerate() {
         match image.broker(*id) {
             None => return Err(ReplicaAssignmentError::UnknownBroker(*id)),
-            Some(broker) if is_cordoned(broker) => {
+            Some(broker) if broker.is_cordoned() => {
                 return Err(ReplicaAssignmentError::Cordoned(*id));
             }
             Some(_) if index > 0 && sorted[index - 1] == *id => {
@@ -147,9 +144,8 @@ pub(super) fn validate_manual_assignment(
         Some(expected) if expected != replicas.len() => {
             Err(ReplicaAssignmentError::Uneven { actual: replicas.len(), expected })
         }
-        _ if replicas.len() > config.replication_factor_max => {
-            let max = config.replication_factor_max;
-            Err(ReplicaAssignmentError::AboveLimit { actual: replicas.len(), max })
+        _ if replicas.len() > 1 && !image.has_replication() => {
+            Err(ReplicaAssignmentError::ReplicationDisabled)
         }
         _ => Ok(()),
     }
@@ -178,17 +174,12 @@ pub(super) fn new_partition_record(
 /// Whether the broker may join an ISR and lead: it is registered, unfenced and not in controlled
 /// shutdown.
 pub(super) fn is_active(image: &Image, id: BrokerId) -> bool {
-    image.broker(id).is_some_and(|broker| !broker.is_fenced && !broker.in_controlled_shutdown)
-}
-
-fn is_cordoned(broker: &BrokerRegistration) -> bool {
-    let cordoned = broker.cordoned_log_dirs.as_deref().unwrap_or_default();
-    !broker.log_dirs.is_empty() && broker.log_dirs.iter().all(|dir| cordoned.contains(dir))
+    image.broker(id).is_some_and(|broker| broker.is_active())
 }
 
 /// The directory for a new replica if the broker has exactly one, otherwise the nil id
 /// (unassigned).
-fn default_directory(image: &Image, id: BrokerId) -> Uuid {
+pub(super) fn default_directory(image: &Image, id: BrokerId) -> Uuid {
     match image.broker(id).map(|broker| broker.log_dirs.as_slice()) {
         Some([only]) => *only,
         _ => Uuid::nil(),

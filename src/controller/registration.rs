@@ -13,6 +13,7 @@ use super::request::{
     RegisterBrokerParams, RegisterBrokerResult, RegisterControllerParams,
     UnregisterControllerParams,
 };
+use super::update_features::enable_replication;
 use crate::common::{BrokerId, format_uuid};
 use crate::metadata::{BrokerRegistration, ControllerRegistration, Endpoint, FeatureRange, Image};
 use crate::protocol::records::metadata::{MetadataRecord, UnregisterControllerRecord};
@@ -78,12 +79,19 @@ impl ControllerRequest for RegisterBrokerParams {
         let mut response = Ok(RegisterBrokerResult { broker_epoch: broker.epoch });
         if !changes.is_empty() {
             changes.insert(0, record);
+            // A replicated partition that has lost its leader here may be able to elect it again.
+            soft.is_unsettled |= image.has_replication();
             return ControllerResult { records: changes, response };
         }
-        let records = soft.change_broker(image, record, cx);
+        let mut after = image.clone();
+        after.apply_record(&record);
+        let mut records = soft.change_broker(image, record, cx);
         // A broker that is unfenced at once expects all its leaderships with the response.
         if self.is_caught_up && soft.is_unsettled && records.len() > 1 {
             response = Err(BrokerRequestError::RegistrationInProgress.into());
+        }
+        if previous.is_none() {
+            records.extend(enable_replication(&after, cx));
         }
         ControllerResult { records, response }
     }
@@ -113,17 +121,17 @@ impl RegisterBrokerParams {
     /// means that the registration cannot be written with them.
     fn end_previous_incarnation(&self, image: &Image, cx: &ControllerContext<'_>) -> ChangeBatch {
         let election = LeaderElection::new(image, cx);
+        let previous_epoch = image.broker(self.id).map(|previous| previous.epoch);
+        let is_unclean = previous_epoch != Some(self.previous_broker_epoch);
         if self.is_caught_up {
             // This shortcut cannot be continued in a second batch: the image does not show which
             // partitions have their new epoch already.
-            let changes = election.on_broker_restarted(self.id, &self.log_dirs);
+            let changes = election.on_broker_restarted(self.id, &self.log_dirs, is_unclean);
             let changes = ChangeBatch::take_from(changes);
             if !changes.has_more {
                 return changes;
             }
         }
-        let previous_epoch = image.broker(self.id).map(|previous| previous.epoch);
-        let is_unclean = previous_epoch != Some(self.previous_broker_epoch);
         let mut changes = ChangeBatch::take_from(election.on_broker_down(self.id, is_unclean));
         changes.has_more |= self.is_caught_up && !changes.records.is_empty();
         changes

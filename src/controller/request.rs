@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::error::ControllerError;
-use crate::common::{BrokerId, ProducerId, TopicId, TopicName};
+use crate::common::{BrokerId, LeaderEpoch, ProducerId, TopicId, TopicName};
 use crate::config::ConfigEntry;
 use crate::metadata::{Endpoint, FeatureRange};
 
@@ -286,3 +286,74 @@ pub struct ProducerIdBlock {
     pub first: ProducerId,
     pub count: i32,
 }
+
+/// Fences a broker whose process is gone. Source: the controller's own watch on its port.
+#[derive(Debug, Clone, Copy)]
+pub struct FenceBrokerParams {
+    pub id: BrokerId,
+    pub broker_epoch: i64,
+}
+
+/// Changes the ISRs of partitions that `broker` leads. The response has one entry per change.
+/// Source: AlterPartition (key 56).
+#[derive(Debug, Clone)]
+pub struct AlterPartitionParams {
+    pub broker: BrokerId,
+    pub broker_epoch: i64,
+    pub changes: Vec<IsrChange>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IsrChange {
+    pub topic_id: TopicId,
+    pub index: i32,
+    /// The epochs of the state that the leader wants to change.
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: i32,
+    /// Each member with the broker epoch that it must still have, or -1 for any.
+    pub isr: Vec<(BrokerId, i64)>,
+    pub is_recovering: bool,
+}
+
+/// A partition after a change of its ISR.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AlteredPartition {
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: i32,
+    pub isr: Vec<BrokerId>,
+    pub is_recovering: bool,
+}
+
+/// Elects leaders on an operator's request. Source: ElectLeaders (key 43).
+#[derive(Debug, Clone)]
+pub struct ElectLeadersParams {
+    /// The type as sent on the wire: 0 preferred, 1 unclean.
+    pub election_type: i8,
+    /// `None` stands for all partitions that need the election.
+    pub topics: Option<Vec<(TopicName, Vec<i32>)>>,
+}
+
+/// The results for the partitions of one topic, in request order.
+#[derive(Debug, Clone, PartialEq)]
+pub struct PartitionResults {
+    pub topic: TopicName,
+    pub partitions: Vec<(i32, Result<(), ControllerError>)>,
+}
+
+/// Starts or cancels reassignments. Source: AlterPartitionReassignments (key 45).
+#[derive(Debug, Clone)]
+pub struct ReassignPartitionsParams {
+    pub topics: Vec<(TopicName, Vec<Reassignment>)>,
+    pub may_change_factor: bool,
+}
+
+#[derive(Debug, Clone)]
+pub struct Reassignment {
+    pub index: i32,
+    /// `None` cancels the ongoing reassignment.
+    pub replicas: Option<Vec<BrokerId>>,
+}
+
+/// Returns the controller's image once it is committed, for requests that only read.
+#[derive(Debug, Clone, Copy)]
+pub struct ReadImageParams;

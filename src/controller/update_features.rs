@@ -9,7 +9,7 @@ use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::registration::supports_controller_registration;
 use super::request::UpdateFeaturesParams;
 use crate::common::BrokerId;
-use crate::metadata::{ConfigResourceType, FeatureRange, Image};
+use crate::metadata::{ConfigResourceType, FeatureRange, Image, REPLICATION_FEATURE};
 use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
 /// Kafka 4.4's remaining features. They are at level 0, and setting them to 0 succeeds.
@@ -131,6 +131,12 @@ fn validate_update(
             (true, _) => Err(FeatureUpdateError::LossyDowngrade { from: current, to: level }),
         };
     }
+    if feature == REPLICATION_FEATURE && level == 0 {
+        let mut partitions = image.topics().partitions();
+        if let Some((topic, ..)) = partitions.find(|(.., it)| it.replicas.len() > 1) {
+            return fail(FeatureLevelError::Replicated(topic.name.clone()));
+        }
+    }
     if !FEATURES.iter().any(|known| known.name == feature)
         && !UNSUPPORTED_FEATURES.contains(&feature)
     {
@@ -171,6 +177,18 @@ fn check_support(
         Some(id) => Err(FeatureLevelError::UnregisteredVoter(*id)),
         None => Ok(()),
     }
+}
+
+/// The record that enables replication as `image` gets its second broker, if all nodes support it.
+/// A cluster that had several brokers before keeps its way back until an operator gives that up.
+pub(super) fn enable_replication(
+    image: &Image,
+    cx: &ControllerContext<'_>,
+) -> Option<MetadataRecord> {
+    let is_due = image.brokers().count() == 2
+        && !image.has_replication()
+        && check_support(image, &[], REPLICATION_FEATURE, 1, cx).is_ok();
+    is_due.then(|| FeatureLevelRecord { name: REPLICATION_FEATURE.into(), feature_level: 1 }.into())
 }
 
 fn invalid_level(feature: &str, level: i16, reason: FeatureLevelError) -> FeatureUpdateError {

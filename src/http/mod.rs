@@ -44,6 +44,9 @@ pub struct Health {
 /// Returns the node's health. It is called for every request and must not block.
 pub type HealthProbe = Arc<dyn Fn() -> Health + Send + Sync>;
 
+/// Counts the cluster's partitions that have a replica out of sync.
+pub type ReplicationProbe = Arc<dyn Fn() -> usize + Send + Sync>;
+
 /// Renders the metrics page. It is called on the blocking pool.
 pub type MetricsSource = Arc<dyn Fn() -> String + Send + Sync>;
 
@@ -51,6 +54,7 @@ pub type MetricsSource = Arc<dyn Fn() -> String + Send + Sync>;
 pub struct HttpRoutes {
     pub metrics: MetricsSource,
     pub probe: HealthProbe,
+    pub under_replicated: ReplicationProbe,
     /// Only a local cluster has these.
     pub nodes: Option<NodeRoutes>,
 }
@@ -59,6 +63,7 @@ pub struct HttpRoutes {
 struct HttpContext {
     renderer: Arc<MetricsRenderer>,
     probe: HealthProbe,
+    under_replicated: ReplicationProbe,
 }
 
 /// A running HTTP server.
@@ -73,10 +78,10 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Serves HTTP on the control runtime until [`HttpServer::close`] is called.
 pub fn serve(listener: Listener, env: &Env, routes: HttpRoutes) -> HttpServer {
-    let HttpRoutes { metrics, probe, nodes } = routes;
+    let HttpRoutes { metrics, probe, under_replicated, nodes } = routes;
     let (stop, stopped) = oneshot::channel::<Infallible>();
     let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
-    let router = router(HttpContext { renderer, probe })
+    let router = router(HttpContext { renderer, probe, under_replicated })
         .merge(nodes.map(NodeRoutes::into_router).unwrap_or_default())
         .into_make_service_with_connect_info::<PeerAddress>();
     let incoming =
@@ -108,6 +113,11 @@ impl HttpServer {
 fn router(context: HttpContext) -> Router {
     Router::new()
         .route("/health", get(handle_health))
+        .route(
+            "/health/alive",
+            get(async || ([(header::CONTENT_TYPE, "application/json")], "{\"alive\":true}\n")),
+        )
+        .route("/health/restart", get(handle_restart))
         .route("/metrics", get(handle_metrics))
         .with_state(context)
 }
@@ -116,6 +126,15 @@ async fn handle_health(State(context): State<HttpContext>) -> Response {
     let Health { is_ready, phase } = (context.probe)();
     let status = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let body = format!("{{\"ready\":{is_ready},\"phase\":\"{phase}\"}}\n");
+    (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
+}
+
+/// Whether any one node may be restarted without making a partition unavailable.
+async fn handle_restart(State(context): State<HttpContext>) -> Response {
+    let under_replicated = (context.under_replicated)();
+    let is_safe = (context.probe)().is_ready && under_replicated == 0;
+    let status = if is_safe { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let body = format!("{{\"safe\":{is_safe},\"under_replicated\":{under_replicated}}}\n");
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
@@ -175,7 +194,11 @@ mod tests {
     fn context_with(health: Health) -> State<HttpContext> {
         let metrics = Arc::new(|| Metrics::new().render());
         let renderer = Arc::new(MetricsRenderer::new(metrics, crate::env::Tasks::current()));
-        State(HttpContext { renderer, probe: Arc::new(move || health) })
+        State(HttpContext {
+            renderer,
+            probe: Arc::new(move || health),
+            under_replicated: Arc::new(|| 0),
+        })
     }
 
     async fn body(response: Response) -> String {

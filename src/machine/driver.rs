@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::inner::{ActiveMachine, MachinePhase, RuntimeInner};
+use super::inner::{ActiveMachine, Completions, MachinePhase, RuntimeInner};
 use super::runtime::{RuntimeCore, RuntimeState};
 use super::{JournalEntry, JournalError, Leadership, Machine, NotReadyError, Record, ReplayEntry};
 use crate::common::Offset;
@@ -57,7 +57,9 @@ pub(super) async fn run<M: Machine>(core: Arc<RuntimeCore<M>>) {
     leadership.mark_changed();
     loop {
         if leadership.has_changed().unwrap_or(false) {
-            core.apply_leadership(*leadership.borrow_and_update());
+            // The channel must not stay borrowed while the runtime is locked.
+            let current = *leadership.borrow_and_update();
+            core.apply_leadership(current);
         }
         // Mark the offset as seen before polling, so that a commit during the poll wakes us again.
         committed.mark_unchanged();
@@ -113,7 +115,8 @@ impl<M: Machine> RuntimeCore<M> {
             MachinePhase::Loading => DriverAction::Load,
             MachinePhase::Failed => {
                 drop(inner);
-                self.apply_leadership(*self.leadership.borrow());
+                let current = *self.leadership.borrow();
+                self.apply_leadership(current);
                 DriverAction::Continue
             }
             MachinePhase::Idle | MachinePhase::Broken => {
@@ -124,14 +127,18 @@ impl<M: Machine> RuntimeCore<M> {
 
     fn poll_leading(&self, mut inner: MutexGuard<'_, RuntimeInner<M>>) -> DriverAction {
         let now = self.env.clock.now();
-        let is_ready = self.journal.check_ready().is_ok();
+        let readiness = self.journal.check_ready();
+        let is_ready = readiness.is_ok();
         if is_ready && inner.next_deadline().is_some_and(|due| due <= now) {
             self.fire_timers(&mut inner);
         }
         let MachinePhase::Leading(leading) = &inner.phase else { return DriverAction::Continue };
         let epoch = leading.epoch;
-        let committed = *self.committed.borrow();
+        let committed = self.committed_offset(&inner);
         let completions = inner.complete_up_to(committed);
+        // Nothing is committed until replicas return, which may take longer than any client waits.
+        let is_stalled = readiness == Err(NotReadyError::NotEnoughReplicas);
+        let interrupted = is_stalled.then(|| inner.interrupt_deferred());
         let effects = inner.take_committed_effects(committed);
         let soonest = if is_ready { now } else { now + RETRY_BACKOFF };
         let deadline = inner.next_deadline().map(|due| due.max(soonest));
@@ -139,6 +146,7 @@ impl<M: Machine> RuntimeCore<M> {
         inner.driver_deadline = deadline;
         drop(inner);
         completions.send();
+        interrupted.into_iter().for_each(Completions::send);
         for effect in effects {
             (self.on_effect)(effect, epoch);
         }
@@ -232,7 +240,11 @@ impl<M: Machine> RuntimeCore<M> {
         {
             return Err(JournalLoadError::Superseded);
         }
-        self.journal.check_ready()?;
+        match self.journal.check_ready() {
+            // What is committed can be read without the missing replicas.
+            Ok(()) | Err(NotReadyError::NotEnoughReplicas) => {}
+            Err(error) => return Err(error.into()),
+        }
         let seed = inner.next_seed();
         let cx = self.context(&inputs, leadership.epoch, end_offset, seed);
         let (soft, decision) = machine.on_elected(&cx);

@@ -7,10 +7,10 @@ use tokio::sync::oneshot;
 use super::request::{BoxedResponse, RequestId};
 use super::runtime::{RuntimeCore, RuntimeState, SubmitError};
 use super::{
-    AppendMode, Context, Decision, JournalBatch, JournalError, JournalProducerError, Machine,
-    Position, Record, ReplayEntry, Ticket,
+    AppendMode, Context, Decision, JournalBatch, JournalError, JournalProducerError, Leadership,
+    Machine, Position, Record, ReplayEntry, Ticket,
 };
-use crate::common::Offset;
+use crate::common::{NO_OFFSET, Offset};
 use crate::env::{Instant, Random};
 
 /// A response with the journal's end offset after its decision, or the reason why there is none.
@@ -163,6 +163,19 @@ impl<M: Machine> RuntimeInner<M> {
         self.effects.drain(..count).map(|(_, effect)| effect).collect()
     }
 
+    /// Fails the responses and reads that wait for a commit. The machine stays loaded.
+    pub fn interrupt_deferred(&mut self) -> Completions {
+        let mut completions = Completions::default();
+        for (_, event) in std::mem::take(&mut self.deferred) {
+            if let DeferredEvent::Response(response) = event
+                && let Some(sender) = self.waiters.remove(&response.request_id)
+            {
+                completions.responses.push((sender, Err(SubmitError::Interrupted)));
+            }
+        }
+        completions
+    }
+
     /// Drops the machine with its deferred events and effects, and interrupts all waiters.
     pub fn unload(&mut self, phase: MachinePhase<M>) -> Completions {
         self.phase = phase;
@@ -177,12 +190,23 @@ impl<M: Machine> RuntimeInner<M> {
 }
 
 impl<M: Machine> RuntimeCore<M> {
+    /// The first offset that is not committed of what the loaded machine has seen. Once this node
+    /// may have followed and led again, the journal's offset may speak of another leader's records.
+    pub fn committed_offset(&self, inner: &RuntimeInner<M>) -> Offset {
+        let MachinePhase::Leading(leading) = &inner.phase else { return NO_OFFSET };
+        let committed = *self.committed.borrow();
+        let Leadership { epoch, is_leader } = *self.leadership.borrow();
+        let is_own = epoch == leading.epoch || (epoch == leading.epoch + 1 && !is_leader);
+        if is_own { committed } else { NO_OFFSET }
+    }
+
     /// Drops the machine after a failure so that the driver rebuilds it. Failures are rare, so the
     /// waiters are woken under the lock.
     pub fn fail(&self, inner: &mut RuntimeInner<M>) {
         if let MachinePhase::Leading(leading) = &inner.phase {
             self.state.send_replace(RuntimeState::Loading { epoch: leading.epoch });
-            inner.complete_up_to(*self.committed.borrow()).send();
+            let committed = self.committed_offset(inner);
+            inner.complete_up_to(committed).send();
             inner.unload(MachinePhase::Failed).send();
         }
     }

@@ -156,7 +156,8 @@ impl<M: Machine> Runtime<M> {
         request_id: RequestId,
     ) -> ResponseState<M> {
         let core = &self.core;
-        let mut completions = inner.complete_up_to(*core.committed.borrow());
+        let committed = core.committed_offset(&inner);
+        let mut completions = inner.complete_up_to(committed);
         let state = match completions.immediate.take() {
             Some(result) => ResponseState::Ready(Some(result)),
             None if inner.is_leading() => {
@@ -216,7 +217,7 @@ impl<M: Machine> Runtime<M> {
         let MachinePhase::Leading(leading) = &inner.phase else { return Err(SubmitError::Loading) };
         let value = query(&leading.machine);
         let end_offset = leading.end_offset;
-        if end_offset <= *core.committed.borrow() {
+        if end_offset <= core.committed_offset(&inner) {
             return Ok((value, None));
         }
         let committed = inner.defer_read(end_offset);
@@ -302,7 +303,8 @@ impl<M: Machine> RuntimeCore<M> {
         if matches!(inner.phase, MachinePhase::Stopped) {
             return;
         }
-        let completions = inner.complete_up_to(*self.committed.borrow());
+        let committed = self.committed_offset(&inner);
+        let completions = inner.complete_up_to(committed);
         let interrupted = inner.unload(phase);
         self.state.send_if_modified(|current| std::mem::replace(current, state) != state);
         drop(inner);

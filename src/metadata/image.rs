@@ -58,6 +58,19 @@ pub struct BrokerRegistration {
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
+impl BrokerRegistration {
+    /// Whether the broker may join an ISR and lead.
+    pub fn is_active(&self) -> bool {
+        !self.is_fenced && !self.in_controlled_shutdown
+    }
+
+    /// Whether the broker takes no new replicas.
+    pub fn is_cordoned(&self) -> bool {
+        let cordoned = self.cordoned_log_dirs.as_deref().unwrap_or_default();
+        !self.log_dirs.is_empty() && self.log_dirs.iter().all(|dir| cordoned.contains(dir))
+    }
+}
+
 /// A registered controller. Whether it votes is the quorum's business, and a sole voter that is also
 /// a broker does not register.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -130,6 +143,10 @@ impl PartitionRegistration {
     pub fn replica_directory(&self, broker: BrokerId) -> Uuid {
         let index = self.replicas.iter().position(|id| *id == broker);
         index.and_then(|index| self.directories.get(index)).copied().unwrap_or_default()
+    }
+
+    pub fn is_reassigning(&self) -> bool {
+        !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
     /// Whether `broker`'s replica is in one of `online_dirs`. An unassigned directory or an empty
@@ -257,6 +274,11 @@ impl Image {
         self.features.get(name).copied().unwrap_or(0)
     }
 
+    /// Whether partitions may have more than one replica.
+    pub fn has_replication(&self) -> bool {
+        self.feature_level(REPLICATION_FEATURE) > 0
+    }
+
     /// The first producer id that has not been allocated.
     pub fn next_producer_id(&self) -> i64 {
         self.producer_ids.map_or(0, |block| block.next_producer_id)
@@ -279,6 +301,23 @@ impl TopicsImage {
     /// All topics, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.ids_by_name.values().filter_map(|id| self.by_id.get(id))
+    }
+
+    /// All partitions with their topic and index, ordered by topic name.
+    pub fn partitions(&self) -> impl Iterator<Item = (&TopicImage, i32, &PartitionRegistration)> {
+        self.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|(index, partition)| (&**topic, *index, &**partition))
+        })
+    }
+
+    /// How many partitions lack a leader, or a replica in their ISR that is not just being added.
+    pub fn under_replicated_count(&self) -> usize {
+        let is_short = |partition: &PartitionRegistration| {
+            let is_missing =
+                |id| !partition.isr.contains(id) && !partition.adding_replicas.contains(id);
+            partition.leader.is_none() || partition.replicas.iter().any(is_missing)
+        };
+        self.partitions().filter(|(_, _, partition)| is_short(partition)).count()
     }
 
     /// All topic names, in ascending order.
@@ -317,6 +356,13 @@ impl TopicImage {
 
 /// The feature whose level selects the transaction protocol (KIP-890).
 pub const TXN_FEATURE: &str = "transaction.version";
+
+/// Ottla's own feature. At level 0 every partition has one replica, so that the nodes can go back
+/// to a release that does not replicate.
+pub const REPLICATION_FEATURE: &str = "ottla.replication.version";
+
+/// Kafka's `DirectoryId.LOST`. A replica with this directory lacks records that it once had.
+pub const LOST_DIRECTORY_ID: Uuid = Uuid::from_u128(2);
 
 /// The name of the metadata log. Clients cannot create a topic with this name.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";

@@ -25,7 +25,8 @@ mod tests;
 pub use delta::{MetadataDelta, PartitionChange};
 pub use image::{
     BrokerRegistration, ConfigResource, ConfigResourceType, Configs, ControllerRegistration,
-    Endpoint, FeatureRange, GROUP_TOPIC, Image, METADATA_TOPIC, METADATA_TOPIC_ID,
-    PartitionRegistration, TXN_FEATURE, TXN_TOPIC, TopicImage, TopicsImage, is_internal_topic,
+    Endpoint, FeatureRange, GROUP_TOPIC, Image, LOST_DIRECTORY_ID, METADATA_TOPIC,
+    METADATA_TOPIC_ID, PartitionRegistration, REPLICATION_FEATURE, TXN_FEATURE, TXN_TOPIC,
+    TopicImage, TopicsImage, is_internal_topic,
 };
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};

@@ -84,6 +84,9 @@ pub enum RequestProgress {
     Done(Reply),
     /// A Produce is appended and awaits its acknowledgement. The next Produce may start.
     AwaitingAcks(Pin<Box<dyn Future<Output = Reply> + Send>>),
+    /// The same, but the wait is for other brokers and holds nothing of the frame. Its memory is
+    /// released, because their fetches may need it.
+    AwaitingReplicas(Pin<Box<dyn Future<Output = Reply> + Send>>),
 }
 
 /// How the connection responds to a request.

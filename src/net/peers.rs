@@ -126,6 +126,25 @@ impl PeerPool {
         result.unwrap_or(Err(PeerError::TimedOut)).inspect_err(|_| lock(&destination.idle).clear())
     }
 
+    /// Opens a connection outside the pool, and sends `greeting` so that the peer knows it for a
+    /// node's. The returned future holds it, and completes when it has ended.
+    ///
+    /// # Errors
+    /// [`PeerError`] if the greeting gets no response.
+    pub async fn hold<R: PeerRequest>(
+        &self,
+        address: &str,
+        greeting: &R,
+        version: i16,
+    ) -> Result<impl Future<Output = ()> + use<R>, PeerError> {
+        let stream = self.net.connect_with(&self.tasks, address).await;
+        let mut connection =
+            PeerConnection { stream: stream.map_err(PeerError::Connect)?, correlation_id: 0 };
+        connection.exchange(greeting, version, &self.client_id).await?;
+        // A peer sends nothing unasked, so the read returns only at the end.
+        Ok(async move { _ = connection.stream.read(&mut [0]).await })
+    }
+
     /// Closes the idle connections to `address`, so that the next request connects anew.
     pub fn disconnect(&self, address: &str) {
         if let Some(destination) = lock(&self.destinations).get(address) {

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
@@ -15,12 +16,13 @@ use super::socket_server::SocketServer;
 use super::task_group::TaskGroup;
 use super::{NodeContext, NodeError, dir_reports, gauges, membership, settings};
 use crate::broker::Broker;
-use crate::cluster::{self, BrokerLifecycle};
+use crate::cluster::{self, BrokerLifecycle, ReplicaFetchers};
 use crate::controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
 use crate::env::{Instant, Tasks};
 use crate::metadata::{Endpoint, Image, MetadataDelta};
 use crate::replica::{LogCleaner, Replicas, ReplicasConfig};
 use crate::storage::LogDir;
+use crate::telemetry::ScrapedMetric;
 
 /// A registered broker that follows the metadata.
 pub struct BrokerServer {
@@ -29,6 +31,7 @@ pub struct BrokerServer {
     context: Arc<NodeContext>,
     link: ControllerLink,
     socket_server: Arc<SocketServer>,
+    fetchers: Arc<ReplicaFetchers>,
     /// Notified when the listener settings change.
     listener_changes: Arc<Notify>,
     /// The broker registered with the sole voter, in its process.
@@ -77,8 +80,16 @@ impl BrokerServer {
         let coordinators = Coordinators::new(context, live_config, &link, &replicas);
         let cleaner_config = budget.cleaner_config(&live_config.load());
         let cleaner = LogCleaner::start(env, metrics, &replicas, cleaner_config);
-        let subscriber =
-            BrokerMetadataPublisher::new(live_config, &replicas, cleaner, &coordinators, *budget);
+        let fetchers =
+            Arc::new(ReplicaFetchers::new(env, live_config, &link.publisher, &replicas, epoch));
+        let subscriber = BrokerMetadataPublisher::new(
+            live_config,
+            &replicas,
+            &fetchers,
+            cleaner,
+            &coordinators,
+            *budget,
+        );
         let listener_changes = subscriber.listener_changes();
         let publisher = link.publisher.clone();
         publisher.subscribe(abort_if_replaced(context));
@@ -86,27 +97,7 @@ impl BrokerServer {
         let subscribing = env.tasks.spawn_blocking(move || publisher.subscribe(subscriber));
         subscribing.await.map_err(NodeError::Open)?;
 
-        let broker = Arc::new(Broker {
-            id: *id,
-            cluster_id: link.cluster_id.clone(),
-            env: env.clone(),
-            metrics: metrics.clone(),
-            config: live_config.clone(),
-            publisher: link.publisher.clone(),
-            replicas,
-            groups: coordinators.groups,
-            txns: coordinators.txns,
-            markers: coordinators.markers,
-            txn_peers: coordinators.txn_peers,
-            producer_ids: coordinators.producer_ids,
-            controller: link.client.clone(),
-            local_controller: link.local.clone(),
-            request_counters: context.request_counters.clone(),
-            auto_creations: Default::default(),
-            headroom: context.headroom.clone(),
-            partition_memory: budget.partition_memory(),
-            fetch_memory: budget.fetch_memory(),
-        });
+        let broker = assemble_broker(context, &link, replicas, coordinators);
         let interval = settings::millis(config.node.broker_heartbeat_interval_ms);
         Ok(Self {
             lifecycle: Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval)),
@@ -114,6 +105,7 @@ impl BrokerServer {
             context: context.clone(),
             broker,
             link,
+            fetchers,
             listener_changes,
             starts_alone,
             tasks: TaskGroup::default(),
@@ -130,15 +122,42 @@ impl BrokerServer {
         let intervals = settings::housekeeping_intervals(&broker.config.load());
         self.tasks
             .push(env.tasks.spawn_data(replicas.housekeeper.clone().run_housekeeping(intervals)));
+        let assignment_reporter = dir_reports::assignment_reporter(controller.clone(), broker.id);
+        replicas.mover.report_damaged_replicas(&assignment_reporter).await;
         self.tasks.push(env.tasks.spawn_data(replicas.mover.clone().run(
-            dir_reports::assignment_reporter(controller.clone(), broker.id),
+            assignment_reporter,
             dir_reports::failure_reporter(controller.clone(), broker.id),
         )));
         self.tasks.push(env.tasks.spawn_control(dir_reports::start_cordon_reports(broker).await));
+        self.tasks.push(env.tasks.spawn_data(self.manage_replication()));
         self.socket_server.open(listeners)?;
         self.tasks.push(env.tasks.spawn_essential(self.lifecycle.clone().run(self.starts_alone)));
         self.lifecycle.wait_until_unfenced().await;
         Ok(())
+    }
+
+    /// Returns the task of a leader in a cluster. It has no timer before there is replication.
+    fn manage_replication(&self) -> impl Future<Output = ()> + use<> {
+        let fetchers = Arc::downgrade(&self.fetchers);
+        self.broker.metrics.on_scrape(move |page| {
+            let lag = fetchers.upgrade().map_or(0, |fetchers| fetchers.max_lag());
+            page.put_labelled(ScrapedMetric::FetcherMaxLag, &["Replica"], lag);
+        });
+        let (broker, epoch) = (self.broker.clone(), self.lifecycle.epoch());
+        async move {
+            let mut applied = broker.publisher.applied_offset();
+            while !broker.image().has_replication() && applied.changed().await.is_ok() {}
+            let lag_max_ms = broker.config.load().replication.replica_lag_time_max_ms;
+            let lag_max = Duration::from_millis(lag_max_ms.clamp(0, i32::MAX.into()) as u64);
+            let failures = broker.metrics.failed_isr_updates.clone();
+            let reporter =
+                cluster::isr_reporter(broker.controller.clone(), broker.id, epoch, failures);
+            tokio::select! {
+                biased;
+                () = broker.replicas.isr_manager.clone().run(lag_max, reporter) => {}
+                () = broker.clone().grow_internal_topics() => {}
+            }
+        }
     }
 
     /// See [`SocketServer::open_dynamic`].
@@ -151,6 +170,7 @@ impl BrokerServer {
     /// coordinators.
     pub async fn stop_serving(&mut self, deadline: Instant) {
         self.socket_server.close(deadline).await;
+        self.fetchers.stop();
         self.lifecycle.stop();
         self.broker.txns.stop();
         self.broker.groups.stop();
@@ -167,6 +187,36 @@ impl BrokerServer {
         });
         closed.await.map_err(NodeError::Close)?.map_err(|error| NodeError::Storage(error.into()))
     }
+}
+
+fn assemble_broker(
+    context: &NodeContext,
+    link: &ControllerLink,
+    replicas: Arc<Replicas>,
+    coordinators: Coordinators,
+) -> Arc<Broker> {
+    let NodeContext { id, env, live_config, metrics, budget, .. } = context;
+    Arc::new(Broker {
+        id: *id,
+        cluster_id: link.cluster_id.clone(),
+        env: env.clone(),
+        metrics: metrics.clone(),
+        config: live_config.clone(),
+        publisher: link.publisher.clone(),
+        replicas,
+        groups: coordinators.groups,
+        txns: coordinators.txns,
+        markers: coordinators.markers,
+        txn_peers: coordinators.txn_peers,
+        producer_ids: coordinators.producer_ids,
+        controller: link.client.clone(),
+        local_controller: link.local.clone(),
+        request_counters: context.request_counters.clone(),
+        auto_creations: Default::default(),
+        headroom: context.headroom.clone(),
+        partition_memory: budget.partition_memory(),
+        fetch_memory: budget.fetch_memory(),
+    })
 }
 
 /// Returns the loaded logs and the broker epoch, once the broker's image has its registration.

@@ -222,6 +222,11 @@ fn start_background_tasks(
     let registering = cluster::register_controller(client, registration, has_broker_role);
     tasks.push(env.tasks.spawn_control(registering));
     apis.publisher.subscribe(context.track_cluster_size());
+    let local =
+        LocalController { id: apis.id, handle: apis.handle.clone(), quorum: apis.quorum.clone() };
+    let listener = config.listeners.inter_broker.clone();
+    let watching = cluster::watch_brokers(env.clone(), local, apis.publisher.clone(), listener);
+    tasks.push(env.tasks.spawn_control(watching));
     if !has_broker_role {
         // On a combined node the broker keeps the live settings current.
         let mut dynamic_config = DynamicConfigPublisher::new(context.live_config.clone());

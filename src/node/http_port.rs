@@ -11,6 +11,7 @@ use super::listeners;
 use crate::config::BrokerConfig;
 use crate::env::{BoundSocket, Env, Listener};
 use crate::http;
+use crate::metadata::Publisher;
 use crate::telemetry::Metrics;
 
 /// The HTTP port, bound but not yet listening.
@@ -35,6 +36,7 @@ impl HttpPort {
         env: &Env,
         metrics: &Arc<Metrics>,
         draining: &Arc<AtomicBool>,
+        publisher: Arc<Publisher>,
     ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
         let (metrics, draining) = (metrics.clone(), draining.clone());
         let probe = Arc::new(move || match draining.load(Ordering::Relaxed) {
@@ -42,7 +44,9 @@ impl HttpPort {
             true => http::Health { is_ready: false, phase: "draining" },
         });
         let metrics = Arc::new(move || metrics.render());
-        self.serve(config, env, http::HttpRoutes { metrics, probe, nodes: None })
+        let under_replicated =
+            Arc::new(move || publisher.image().topics().under_replicated_count());
+        self.serve(config, env, http::HttpRoutes { metrics, probe, under_replicated, nodes: None })
     }
 
     pub fn serve(

@@ -11,7 +11,8 @@ use tokio::sync::Notify;
 use super::coordinators::Coordinators;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use super::{MemoryBudget, settings};
-use crate::config::BrokerConfig;
+use crate::cluster::ReplicaFetchers;
+use crate::config::{BrokerConfig, ReplicationKeys};
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
 use crate::metadata::{MetadataDelta, MetadataSubscriber};
@@ -21,6 +22,7 @@ use crate::replica::{LogCleaner, ReplicaLifecycle, Replicas};
 pub struct BrokerMetadataPublisher {
     dynamic_config: DynamicConfigPublisher,
     replicas: Arc<ReplicaLifecycle>,
+    fetchers: Arc<ReplicaFetchers>,
     groups: Arc<GroupCoordinator>,
     txns: Arc<TxnCoordinator>,
     listener_changes: Arc<Notify>,
@@ -35,6 +37,7 @@ impl MetadataSubscriber for BrokerMetadataPublisher {
     fn on_metadata_update(&self, delta: &MetadataDelta) {
         self.dynamic_config.on_metadata_update(delta);
         self.replicas.apply_delta(delta);
+        self.fetchers.on_metadata_update(delta);
         self.groups.on_metadata_update(delta);
         self.txns.on_metadata_update(delta);
     }
@@ -44,7 +47,8 @@ impl BrokerMetadataPublisher {
     /// Connects every [`Reconfigurable`] component to its dynamic settings.
     pub fn new(
         live_config: &Arc<ArcSwap<BrokerConfig>>,
-        replicas: &Replicas,
+        replicas: &Arc<Replicas>,
+        fetchers: &Arc<ReplicaFetchers>,
         cleaner: Arc<LogCleaner>,
         coordinators: &Coordinators,
         budget: MemoryBudget,
@@ -62,6 +66,11 @@ impl BrokerMetadataPublisher {
         dynamic_config.subscribe(Reconfigurable::Directories, move |update| {
             log_dirs.configure(settings::directory_settings(update.config));
         });
+        set_throttles(replicas, &live_config.load().replication);
+        let throttled = replicas.clone();
+        dynamic_config.subscribe(Reconfigurable::Replication, move |update| {
+            set_throttles(&throttled, &update.config.replication);
+        });
         let listener_changes = Arc::new(Notify::new());
         let notify = listener_changes.clone();
         dynamic_config.subscribe(Reconfigurable::SocketServer, move |_| notify.notify_one());
@@ -69,6 +78,7 @@ impl BrokerMetadataPublisher {
         Self {
             dynamic_config,
             replicas: replicas.lifecycle.clone(),
+            fetchers: fetchers.clone(),
             groups: coordinators.groups.clone(),
             txns: coordinators.txns.clone(),
             listener_changes,
@@ -80,4 +90,9 @@ impl BrokerMetadataPublisher {
     pub fn listener_changes(&self) -> Arc<Notify> {
         self.listener_changes.clone()
     }
+}
+
+fn set_throttles(replicas: &Replicas, settings: &ReplicationKeys) {
+    replicas.reader.leader_throttle.set_rate(settings.leader_throttled_rate);
+    replicas.follower.throttle.set_rate(settings.follower_throttled_rate);
 }

@@ -80,7 +80,7 @@ use crate::cli::{NodeOptions, TopicSpec};
 use crate::env::Env;
 use crate::http;
 use crate::machine::Journal;
-use crate::metadata::Endpoint;
+use crate::metadata::{Endpoint, Publisher};
 use context::NodeContext;
 use http_port::HttpPort;
 use startup::{Servers, Startup};
@@ -136,7 +136,8 @@ impl Node {
         let mut servers = startup.run(controller_dirs).await?;
 
         gauges::register_process(metrics, env);
-        let http = http_port.map(|port| port.open(config, env, metrics, draining));
+        let http =
+            http_port.map(|port| port.open(config, env, metrics, draining, servers.publisher()));
         let (http, http_address) = http.transpose()?.unzip();
         if let Some(broker) = &mut servers.broker {
             broker.open_dynamic_listeners();
@@ -185,6 +186,11 @@ impl Node {
         while server.broker.image().alive_brokers().count() < count
             && applied.changed().await.is_ok()
         {}
+    }
+
+    /// The metadata as this node knows it.
+    pub fn publisher(&self) -> Arc<Publisher> {
+        self.servers.publisher()
     }
 
     /// Creates those of `topics` that do not exist, as `--topic` does.

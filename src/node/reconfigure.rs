@@ -19,6 +19,7 @@ pub enum Reconfigurable {
     Cleaner,
     Directories,
     Groups,
+    Replication,
     SocketServer,
     Transactions,
     TopicDefaults,
@@ -29,6 +30,7 @@ impl Reconfigurable {
         Self::Cleaner,
         Self::Directories,
         Self::Groups,
+        Self::Replication,
         Self::SocketServer,
         Self::Transactions,
         Self::TopicDefaults,
@@ -47,6 +49,7 @@ impl Reconfigurable {
                     || before.listener_limits().ne(after.listener_limits())
             }
             Self::Groups => before.group != after.group,
+            Self::Replication => before.replication != after.replication,
             Self::Transactions => before.txn != after.txn,
             Self::TopicDefaults => before.topic_defaults != after.topic_defaults,
         }

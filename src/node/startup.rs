@@ -13,12 +13,22 @@ use super::metadata_dir::check_features;
 use super::{NodeContext, settings, topics};
 use crate::cli::TopicSpec;
 use crate::common::format_uuid;
+use crate::metadata::Publisher;
 use crate::storage::MetaProperties;
 
 /// The parts of a node. At least one is there.
 pub struct Servers {
     pub broker: Option<BrokerServer>,
     pub controller: Option<ControllerServer>,
+}
+
+impl Servers {
+    /// The metadata of the broker, or without one that of the controller.
+    pub fn publisher(&self) -> Arc<Publisher> {
+        let of_broker = self.broker.as_ref().map(|server| &server.broker.publisher);
+        let of_controller = self.controller.as_ref().map(|server| &server.apis.publisher);
+        of_broker.or(of_controller).cloned().unwrap_or_default()
+    }
 }
 
 /// A node whose ports are bound and whose directories are locked, with nothing written yet.

@@ -98,7 +98,9 @@ impl DispatchClient {
         };
         match progress {
             RequestProgress::Done(reply) => reply,
-            RequestProgress::AwaitingAcks(reply) => reply.await,
+            RequestProgress::AwaitingAcks(reply) | RequestProgress::AwaitingReplicas(reply) => {
+                reply.await
+            }
         }
     }
 

@@ -26,9 +26,7 @@ pub fn check(config: &BrokerConfig, topics: &[TopicSpec], image: &Image) -> Resu
         let requested = topic.replicas.map_or(default, i32::from);
         let placement_check = match requested {
             1 => Ok(()),
-            2.. if !membership::other_controllers(config).is_empty() => {
-                Err(PlacementError::AboveLimit { requested, max: 1 })
-            }
+            2.. if !membership::other_controllers(config).is_empty() => Ok(()),
             2.. => Err(PlacementError::TooFewBrokers { requested, brokers: 1 }),
             _ => Err(PlacementError::NotPositive),
         };

@@ -183,10 +183,10 @@ api_keys! {
     40  ExpireDelegationToken;
     41  DescribeDelegationToken;
     42  DeleteGroups              0..=3    2      broker  local;
-    43  ElectLeaders;
+    43  ElectLeaders              0..=2    2      both    forwarded;
     44  IncrementalAlterConfigs   0..=1    1      both    forwarded;
-    45  AlterPartitionReassignments;
-    46  ListPartitionReassignments;
+    45  AlterPartitionReassignments 0..=1  0      both    forwarded;
+    46  ListPartitionReassignments 0..=0   0      both    forwarded;
     47  OffsetDelete              0..=0    never  broker  local;
     48  DescribeClientQuotas;
     49  AlterClientQuotas;
@@ -196,7 +196,7 @@ api_keys! {
     53  BeginQuorumEpoch;
     54  EndQuorumEpoch;
     55  DescribeQuorum            0..=2    0      both    forwarded;
-    56  AlterPartition;
+    56  AlterPartition            2..=3    0      controller local;
     57  UpdateFeatures            0..=2    0      both    forwarded;
     58  Envelope                  0..=0    0      controller local;
     59  FetchSnapshot             0..=1    0      controller local;

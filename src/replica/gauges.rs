@@ -1,5 +1,6 @@
 //! The gauges of partitions, log directories and waiting requests, which are read at each scrape.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use super::log_dirs::LogDirectories;
 use super::partition::PartitionStats;
 use super::replicas::Replicas;
 use super::topics::TopicTable;
+use crate::common::{BrokerId, Offset};
 use crate::telemetry::{Metrics, MetricsPage, ScrapedMetric};
 
 /// How long a transaction may exceed the maximum timeout before it counts as hanging (KIP-664).
@@ -81,6 +83,7 @@ fn report_partitions(topics: &TopicTable, page: &mut MetricsPage) {
     let mut under_replicated = 0;
     let mut under_min_isr = 0;
     let mut at_min_isr = 0;
+    let mut follower_lags: BTreeMap<BrokerId, Offset> = BTreeMap::new();
     for partition in &partitions {
         let stats = partition.stats();
         let index = partition.index.to_string();
@@ -103,9 +106,16 @@ fn report_partitions(topics: &TopicTable, page: &mut MetricsPage) {
             page.put_labelled(metric, &labels, u8::from(is_set));
             *sum += usize::from(is_set);
         }
+        for (follower, lag) in &stats.follower_lags {
+            let greatest = follower_lags.entry(*follower).or_default();
+            *greatest = (*lag).max(*greatest);
+        }
         for (metric, number) in stats.log.into_iter().flatten() {
             page.put_labelled(metric, &labels, number);
         }
+    }
+    for (follower, lag) in follower_lags {
+        page.put_labelled(ScrapedMetric::FollowerLag, &[&follower.to_string()], lag);
     }
     page.put(ScrapedMetric::Partitions, partitions.len());
     page.put(ScrapedMetric::Leaders, leaders);

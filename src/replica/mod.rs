@@ -12,6 +12,8 @@
 //! | `produce/` | `ReplicaWriter` | Produce, transaction markers, coordinator journals |
 //! | `fetch/` | `ReplicaReader` | Fetch and ListOffsets |
 //! | `fetch/` | `FetchSessionCache` | incremental fetch sessions |
+//! | `replication/` | `ReplicaFollower` | appends and truncates as leaders say |
+//! | `replication/` | `IsrManager` | takes changes of ISRs to the controller |
 //! | `cleaner/` | [`LogCleaner`] | schedules compaction |
 //! | `housekeeping.rs` | `Housekeeper` | periodic retention, checkpoints and flushes |
 //!
@@ -40,6 +42,7 @@ mod memory;
 mod partition;
 mod produce;
 mod replicas;
+mod replication;
 #[cfg(test)]
 mod shortage_tests;
 #[cfg(test)]
@@ -55,16 +58,18 @@ pub use fetch::{
 pub use gauges::count_partitions_with_late_transactions;
 pub use housekeeping::HousekeepingIntervals;
 pub use log_dirs::{
-    AssignDirsCallback, DirectorySettings, LOST_DIRECTORY_ID, LogDirDescription,
-    ReportFailedDirsCallback, is_assigned_directory,
+    AssignDirsCallback, DirectorySettings, LogDirDescription, ReportFailedDirsCallback,
+    is_assigned_directory,
 };
 pub use memory::ReplicaMemoryLimits;
 pub use partition::{
-    IsolationLevel, ListedOffset, LogDescription, LogReadInfo, OffsetSpec, Partition,
-    VerificationParams,
+    FetchPosition, FetchReader, FollowerFetch, FollowerStep, IsolationLevel, IsrProposal,
+    LeaderRecords, ListedOffset, LogDescription, LogReadInfo, OffsetRequester, OffsetSpec,
+    Partition, ProposalOutcome, Truncation, VerificationParams,
 };
 pub use produce::{
     PartitionAppend, PartitionAppendResult, PartitionJournal, ProduceParams, ProduceResult,
 };
 pub use replicas::{Replicas, ReplicasConfig};
+pub use replication::{AlterPartitionCallback, PendingTruncation};
 pub use topics::{ReplicaLifecycle, Topic, TopicRef};

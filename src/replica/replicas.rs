@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::fetch::{FetchSessionCache, ReplicaReader};
+use super::fetch::{FetchSessionCache, ReaderLimits, ReplicaReader};
 use super::gauges::register_gauges;
 use super::housekeeping::Housekeeper;
 use super::log_dirs::{
@@ -10,6 +10,7 @@ use super::log_dirs::{
 };
 use super::memory::ReplicaMemoryLimits;
 use super::produce::ReplicaWriter;
+use super::replication::{IsrManager, ReplicaFollower};
 use super::topics::{ReplicaLifecycle, TopicTable};
 use crate::common::BrokerId;
 use crate::config::TopicConfig;
@@ -46,6 +47,8 @@ pub struct Replicas {
     pub housekeeper: Arc<Housekeeper>,
     pub writer: Arc<ReplicaWriter>,
     pub reader: ReplicaReader,
+    pub follower: Arc<ReplicaFollower>,
+    pub isr_manager: Arc<IsrManager>,
     pub fetch_sessions: FetchSessionCache,
 }
 
@@ -80,15 +83,15 @@ impl Replicas {
             config.directories,
             config.on_dir_failed,
         );
-        let mover = Arc::new(ReplicaMover::new(&env, &topics, &log_dirs));
         let lifecycle = Arc::new(ReplicaLifecycle::new(
             config.broker_id,
+            &env,
             &metrics,
             &topics,
             &log_dirs,
-            &mover,
             unclaimed,
         ));
+        let isr_manager = Arc::new(IsrManager::new(&env.clock, &topics));
         let replicas = Arc::new(Self {
             housekeeper: Arc::new(Housekeeper::new(&env, &topics, &log_dirs, &lifecycle)),
             writer: Arc::new(ReplicaWriter::new(&env, &metrics, &topics, &log_dirs, config.memory)),
@@ -97,12 +100,14 @@ impl Replicas {
                 &metrics,
                 &topics,
                 &log_dirs,
-                config.memory,
-                config.fetch_bytes_max,
+                ReaderLimits { memory: config.memory, fetch_bytes_max: config.fetch_bytes_max },
+                &isr_manager,
             ),
+            follower: Arc::new(ReplicaFollower::new(&env, &metrics, &log_dirs)),
+            isr_manager,
             topics,
             log_dirs,
-            mover,
+            mover: lifecycle.mover.clone(),
             lifecycle,
             fetch_sessions,
         });

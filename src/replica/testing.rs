@@ -12,7 +12,7 @@ use super::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use super::fetch::{FetchParams, FetchPartition};
 use super::log_dirs::{DirectorySettings, Flusher};
 use super::memory::ReplicaMemoryLimits;
-use super::partition::{IsolationLevel, Partition};
+use super::partition::{FetchReader, IsolationLevel, Partition};
 use super::produce::{PartitionAppend, PartitionAppendResult, ProduceParams};
 use super::replicas::{Replicas, ReplicasConfig};
 use crate::common::{
@@ -219,8 +219,11 @@ impl TestNode {
                 partition_max_bytes: *bytes_max,
                 current_leader_epoch: None,
                 last_fetched_epoch: None,
+                log_start_offset: -1,
+                high_watermark: Offset::MAX,
             };
         FetchParams {
+            reader: FetchReader::LeaderOnly,
             isolation: IsolationLevel::ReadUncommitted,
             max_wait: Duration::ZERO,
             min_bytes: 1,

@@ -42,6 +42,7 @@ pub struct FlushPlan {
     pub(super) synced_until: Offset,
     /// After the plan has run, all records below this offset are durable.
     pub(super) until: Offset,
+    truncation_count: u32,
 }
 
 impl FlushPlan {
@@ -137,6 +138,7 @@ impl Log {
     pub fn plan_flush(&mut self, until: Offset) -> Result<FlushPlan, DiskError> {
         let mut plan = FlushPlan::for_log(&self.location);
         plan.until = until;
+        plan.truncation_count = self.truncation_count;
         self.plan_epoch_checkpoint(&mut plan)?;
         let needs_sync = |base: Offset| base >= self.unsynced_from && base < until;
         for segment in self.sealed.iter().filter(|segment| needs_sync(segment.base_offset())) {
@@ -183,6 +185,9 @@ impl Log {
 
     /// Records that `plan` succeeded. Only one plan per log may be in flight at a time.
     pub fn complete_flush(&mut self, plan: &FlushPlan) {
+        if plan.truncation_count != self.truncation_count {
+            return;
+        }
         self.durable_until = self.durable_until.max(plan.until.min(self.end_offset));
         let synced_until = plan.synced_until.min(self.active.base_offset());
         self.unsynced_from = self.unsynced_from.max(synced_until);

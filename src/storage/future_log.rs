@@ -8,11 +8,9 @@ use arc_swap::ArcSwap;
 
 use super::error::{DiskError, IoContext, LogDirError, StorageError};
 use super::file_names::future_dir_name;
-use super::log::{Log, LogConfig, parse_txn_marker};
+use super::log::{Log, LogConfig};
 use super::log_dir::LogDir;
-use super::segment::BatchParts;
 use crate::common::{Offset, TopicId, TopicPartition};
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 
 impl LogDir {
     /// Creates an empty future log at `start_offset`. It is durable after [`LogDir::sync_entries`].
@@ -58,37 +56,6 @@ impl LogDir {
 }
 
 impl Log {
-    /// Appends batches from another log unchanged, including offsets and leader epochs. A partial
-    /// batch at the end is ignored. An empty log moves its start to the first batch.
-    ///
-    /// # Errors
-    /// [`DiskError`] on an I/O error or a wrong CRC. The preceding batches have been appended.
-    pub fn append_copied(&mut self, batches: &[u8], now_ms: i64) -> Result<(), DiskError> {
-        let mut rest = batches;
-        let config = self.config.load_full();
-        while let Ok(header) = BatchHeader::parse(rest) {
-            let Some((batch, next)) = rest.split_at_checked(header.size_bytes()) else { break };
-            rest = next;
-            if compute_crc(batch) != header.crc {
-                let reason = format!("the batch at offset {} has a wrong CRC", header.base_offset);
-                return Err(DiskError::corrupt(&self.location.dir(), reason));
-            }
-            if header.last_offset() < self.end_offset {
-                continue;
-            }
-            if self.size_bytes() == 0 && header.base_offset != self.end_offset {
-                self.truncate_fully(header.base_offset, now_ms)?;
-            }
-            let Some((header_bytes, body)) = batch.split_first_chunk::<HEADER_BYTES>() else {
-                break;
-            };
-            let marker = parse_txn_marker(&header, || bytes::Bytes::copy_from_slice(batch));
-            let parts = BatchParts { header: header_bytes, body };
-            self.write_batch(parts, &header, marker, now_ms, &config)?;
-        }
-        Ok(())
-    }
-
     /// Discards the copy and restarts it at `offset`, after the source log's start offset has moved
     /// past everything copied so far.
     ///

@@ -112,6 +112,8 @@ pub struct Log {
     pub(super) metadata_unsynced: bool,
     /// The offsets of the producer snapshots that are not yet durable, in ascending order.
     pub(super) snapshots_unsynced: Vec<Offset>,
+    /// How often the end was cut, or was about to be. Work that was planned before a cut is void.
+    pub(super) truncation_count: u32,
 }
 
 impl Log {
@@ -138,6 +140,11 @@ impl Log {
         let unsynced = self.sealed.iter().find(|s| s.base_offset() >= self.unsynced_from);
         let next = unsynced.map_or(self.end_offset, |segment| segment.next_base_offset);
         self.durable_until.min((next - 1).max(self.first_base_offset()))
+    }
+
+    /// Changes whenever records may have been replaced by others at the same offsets.
+    pub fn truncation_count(&self) -> u32 {
+        self.truncation_count
     }
 
     /// The total size of the data files.

@@ -36,6 +36,7 @@ mod batch_reader;
 mod checkpoint;
 mod clean;
 mod clean_shutdown;
+mod copy;
 mod crc_check;
 mod dir_checkpoints;
 mod disk_reserve;

@@ -144,18 +144,29 @@ impl Log {
         Ok(DeletedSegments::new(&deleted))
     }
 
+    /// Lowers the recovery point to where a truncation to `offset` can cut at the earliest.
+    pub fn prepare_truncation(&mut self, offset: Offset) {
+        let base_offset = self.segment_base_for(offset).min(offset);
+        self.durable_until = self.durable_until.min(base_offset);
+        self.unsynced_from = self.unsynced_from.min(base_offset);
+        self.truncation_count = self.truncation_count.wrapping_add(1);
+    }
+
+    /// The base offset of the segment that holds `offset`, or of the first one.
+    pub fn segment_base_for(&self, offset: Offset) -> Offset {
+        let bases =
+            self.sealed.iter().map(|it| it.base_offset()).chain([self.active.base_offset()]);
+        bases.take_while(|base| *base <= offset).last().unwrap_or(self.first_base_offset())
+    }
+
     /// Truncates the log to `offset`, or to the start of the batch that contains it, and rolls back
     /// the producer state and leader epochs. Returns whether anything was removed.
     ///
-    /// As in Kafka, the caller must write the checkpoints before the next append: a recovery point
-    /// above the log end would make the next startup trust unflushed data.
+    /// A checkpointed recovery point above the new end would make the next startup trust unflushed
+    /// data, or report a loss. So call [`Log::prepare_truncation`] and write the checkpoints first.
     ///
     /// # Errors
     /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
-    #[cfg_attr(
-        not(any(test, feature = "internals")),
-        expect(dead_code, reason = "followers need it once logs are replicated")
-    )]
     pub fn truncate_to(&mut self, offset: Offset, now_ms: i64) -> Result<bool, DiskError> {
         if offset >= self.end_offset {
             return Ok(false);
@@ -165,16 +176,23 @@ impl Log {
             return Ok(true);
         }
         self.preallocation = None;
+        self.truncation_count = self.truncation_count.wrapping_add(1);
         while self.active.base_offset() > offset {
             self.active.file.delete_now()?;
             self.reopen_last_sealed(now_ms)?;
         }
         let active = &mut self.active;
         let from = active.position_before(offset);
-        let batch = find_batch(&active.file, from, active.size_bytes, offset)?;
-        self.end_offset = batch.map_or(offset, |batch| batch.header.base_offset.min(offset));
-        active
-            .truncate(batch.map_or(active.size_bytes, |batch| batch.position), self.end_offset)?;
+        let mut position = 0;
+        self.end_offset = offset;
+        // A whole segment is cut without reading it, since it may be cut for being corrupt.
+        if offset > active.base_offset() {
+            let batch = find_batch(&active.file, from, active.size_bytes, offset)?;
+            self.end_offset = batch.map_or(offset, |batch| batch.header.base_offset.min(offset));
+            position = batch.map_or(active.size_bytes, |batch| batch.position);
+        }
+        active.truncate(position, self.end_offset)?;
+        self.verified_from = self.verified_from.min(self.end_offset);
         self.start_offset = self.start_offset.min(self.end_offset);
         self.durable_until = self.durable_until.min(self.end_offset);
         self.unsynced_from = self.unsynced_from.min(self.active.base_offset());
@@ -191,6 +209,7 @@ impl Log {
     /// # Errors
     /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
     pub fn truncate_fully(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
+        self.truncation_count = self.truncation_count.wrapping_add(1);
         self.active.file.delete_now()?;
         let sealed = std::mem::take(&mut self.sealed);
         sealed.iter().rev().try_for_each(|segment| segment.file.delete_now())?;

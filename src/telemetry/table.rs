@@ -135,6 +135,14 @@ counted! {
     gauge flush_time["quantile"] in LatencyHistogram: "kafka_log_logflushstats_logflushrateandtimems";
     /// Log flushes.
     counter flushes in IntCounter: "kafka_log_logflushstats_logflushrateandtimems_count_total";
+    /// Bytes of record batches that this broker's followers have fetched.
+    counter replication_bytes_in in IntCounter: "kafka_server_brokertopicmetrics_replicationbytesin_total";
+    /// Bytes of record batches sent to followers.
+    counter replication_bytes_out in IntCounter: "kafka_server_brokertopicmetrics_replicationbytesout_total";
+    /// Changes of an ISR that the controller rejected or did not answer.
+    counter failed_isr_updates in IntCounter: "kafka_server_replicamanager_failedisrupdates_total";
+    /// Elections of a leader from the eligible leader replicas.
+    counter elr_elections in IntCounter: "kafka_controller_controllerstats_electionfromeligibleleaderreplicas_total";
     /// ISR shrinks of partitions led by this broker.
     counter isr_shrinks in IntCounter: "kafka_server_replicamanager_isrshrinks_total";
     /// ISR expansions of partitions led by this broker.
@@ -223,6 +231,10 @@ scraped! {
     gauge UnderMinIsr: "kafka_server_replicamanager_underminisrpartitioncount";
     /// Leader partitions with exactly min.insync.replicas in-sync replicas.
     gauge AtMinIsr: "kafka_server_replicamanager_atminisrpartitioncount";
+    /// Greatest number of offsets by which a follower is behind a partition that this broker leads.
+    gauge FollowerLag["follower"]: "ottla_follower_max_lag";
+    /// Greatest number of offsets by which one of this broker's followers is behind its leader.
+    gauge FetcherMaxLag["clientId"]: "kafka_server_replicafetchermanager_maxlag";
     /// Leader partitions that are being reassigned.
     gauge Reassigning: "kafka_server_replicamanager_reassigningpartitions";
     /// Partitions in offline log directories.

@@ -1,14 +1,15 @@
 //! Authorization of the APIs for discovery and cluster administration.
 
 use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
-use crate::broker::handlers::find_coordinator;
+use crate::broker::handlers::{alter_partition_reassignments, elect_leaders, find_coordinator};
 use crate::protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
 use crate::protocol::messages::find_coordinator_response::Coordinator;
 use crate::protocol::messages::{
-    AlterReplicaLogDirsRequest, ApiVersionsRequest, BrokerId, DescribeClusterRequest,
-    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest, FindCoordinatorRequest,
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, ApiVersionsRequest, BrokerId,
+    DescribeClusterRequest, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest,
+    ElectLeadersRequest, FindCoordinatorRequest, ListPartitionReassignmentsRequest,
     UpdateFeaturesRequest,
 };
 use crate::security::AclOperation::{Alter, ClusterAction, Describe};
@@ -98,6 +99,32 @@ impl Authorize for AlterReplicaLogDirsRequest {
                     .with_partitions(partitions.collect())
             });
             Self::Response::default().with_results(results.collect())
+        })
+    }
+}
+
+impl Authorize for ElectLeadersRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        AccessDecision::deny_if(access.denial(Alter, Cluster), |code| {
+            elect_leaders::error_response(self, code, denial_message(code))
+        })
+    }
+}
+
+impl Authorize for AlterPartitionReassignmentsRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        AccessDecision::deny_if(access.denial(Alter, Cluster), |code| {
+            alter_partition_reassignments::error_response(self, code, denial_message(code))
+        })
+    }
+}
+
+impl Authorize for ListPartitionReassignmentsRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        AccessDecision::deny_if(access.denial(Describe, Cluster), |error_code| Self::Response {
+            error_code,
+            error_message: denial_message(error_code),
+            ..Default::default()
         })
     }
 }

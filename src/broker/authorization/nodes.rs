@@ -5,10 +5,11 @@ use crate::broker::handlers::Call;
 use crate::broker::handlers::fetch_metadata::MetadataFetchRequest;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::{
-    AddRaftVoterRequest, AllocateProducerIdsRequest, AssignReplicasToDirsRequest,
-    BrokerHeartbeatRequest, BrokerRegistrationRequest, ControllerRegistrationRequest,
-    EnvelopeRequest, FetchSnapshotRequest, OttlaQuorumRequest, RemoveRaftVoterRequest,
-    UnregisterBrokerRequest, UnregisterControllerRequest, UpdateRaftVoterRequest,
+    AddRaftVoterRequest, AllocateProducerIdsRequest, AlterPartitionRequest,
+    AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest,
+    ControllerRegistrationRequest, EnvelopeRequest, FetchSnapshotRequest, OttlaQuorumRequest,
+    RemoveRaftVoterRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
+    UpdateRaftVoterRequest,
 };
 use crate::security::AclOperation::{Alter, ClusterAction};
 use crate::security::Resource::Cluster;
@@ -33,6 +34,7 @@ macro_rules! cluster_rules {
 
 cluster_rules! {
     AllocateProducerIdsRequest: ClusterAction;
+    AlterPartitionRequest: ClusterAction;
     AssignReplicasToDirsRequest: ClusterAction;
     BrokerHeartbeatRequest: ClusterAction;
     BrokerRegistrationRequest: ClusterAction;

@@ -90,7 +90,7 @@ fn to_new_configs(resource: &AlterConfigsResource) -> NewConfigs {
 }
 
 fn resource_response(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
-    let (code, message) = error_mapping::config_code_and_message(&result.result);
+    let (code, message) = error_mapping::item_code_and_message(&result.result);
     AlterConfigsResourceResponse::default()
         .with_error_code(code as i16)
         .with_error_message(message.map(|message| wire_str(&message)))

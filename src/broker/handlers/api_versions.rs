@@ -6,7 +6,7 @@ use super::{Call, Handler};
 use crate::broker::Role;
 use crate::broker::convert::wire_str;
 use crate::controller::FEATURES;
-use crate::metadata::Image;
+use crate::metadata::{Image, REPLICATION_FEATURE};
 use crate::protocol::api::{self, ApiKey};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::api_versions::{
@@ -96,7 +96,11 @@ fn with_features(
         max_version_level: level,
         min_version_level: level,
     });
-    let supported = FEATURES.iter().filter(|feature| version >= 4 || feature.min > 0);
+    // Replication is no subject for a single broker, which thus lists only features of Kafka.
+    let is_cluster = image.has_replication() || image.brokers().nth(1).is_some();
+    let supported = FEATURES.iter().filter(|feature| {
+        (version >= 4 || feature.min > 0) && (is_cluster || feature.name != REPLICATION_FEATURE)
+    });
     let supported = supported.map(|feature| SupportedFeatureKey {
         name: wire_str(feature.name),
         min_version: feature.min,

@@ -1,9 +1,14 @@
-//! DeleteRecords (key 21): advances the log start offset (KIP-107).
+//! DeleteRecords (key 21): advances the log start offset, and waits until the followers that are
+//! alive have done so too (KIP-107).
+
+use std::time::Duration;
 
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::duplicates::dedup_partitions;
 use crate::broker::error_mapping;
+use crate::common::RetryBackoff;
+use crate::env::Instant;
 use crate::metadata;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::delete_records_response::{
@@ -13,6 +18,7 @@ use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 /// The low watermark that Kafka reports with an error.
 const NO_LOW_WATERMARK: i64 = -1;
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 pub struct Api;
 
@@ -45,8 +51,45 @@ impl Handler for Api {
                 .with_name(name.clone())
                 .with_partitions(partitions.collect())
         });
-        DeleteRecordsResponse::default().with_topics(topics.collect())
+        let mut topics: Vec<_> = topics.collect();
+        let timeout = Duration::from_millis(call.request.timeout_ms.max(0) as u64);
+        let deadline = broker.env.clock.deadline_in(timeout);
+        for topic in &mut topics {
+            for result in topic.partitions.iter_mut().filter(|result| result.error_code == 0) {
+                wait_for_followers(broker, &topic.name, result, deadline).await;
+            }
+        }
+        DeleteRecordsResponse::default().with_topics(topics)
     }
+}
+
+/// Replaces the leader's start offset in `result` with the low watermark, once that has reached it.
+async fn wait_for_followers(
+    broker: &Broker,
+    topic: &str,
+    result: &mut DeleteRecordsPartitionResult,
+    deadline: Instant,
+) {
+    let clock = &broker.env.clock;
+    let start_offset = result.low_watermark;
+    let mut backoff = RetryBackoff::default();
+    let code = loop {
+        let image = broker.image();
+        let is_alive = |id| image.broker(id).is_some_and(|node| !node.is_fenced);
+        let partition = broker.replica(topic, result.partition_index);
+        match partition.and_then(|partition| partition.low_watermark(is_alive)) {
+            Ok(low_watermark) => result.low_watermark = low_watermark,
+            Err(error) => break error_mapping::replica_code(&error),
+        }
+        if result.low_watermark >= start_offset {
+            return;
+        }
+        if clock.now() >= deadline {
+            break ErrorCode::RequestTimedOut;
+        }
+        clock.sleep(backoff.next_delay(POLL_INTERVAL_MAX)).await;
+    };
+    result.error_code = code as i16;
 }
 
 fn delete_records(

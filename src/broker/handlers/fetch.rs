@@ -12,7 +12,7 @@ use crate::broker::error_mapping;
 use crate::broker::fetch_memory::FetchPermit;
 use crate::broker::leader_hints::LeaderHints;
 use crate::broker::{Broker, FetchMemoryLimit};
-use crate::common::{LeaderEpoch, TopicId};
+use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchTopic, FetchableTopicResponse, LeaderIdAndEpoch,
@@ -21,8 +21,9 @@ use crate::protocol::messages::fetch::{
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::wire::ResponseRecords;
 use crate::replica::{
-    FetchParams, FetchPartition, FetchResult, FetchSessionParams, FetchedPartition, IsolationLevel,
-    LogReadInfo, RetriableReplicaError, SessionTicket, TopicRef,
+    FetchParams, FetchPartition, FetchReader, FetchResult, FetchSessionParams, FetchedPartition,
+    FollowerFetch, IsolationLevel, LogReadInfo, ReplicaClientError, ReplicaError, SessionTicket,
+    TopicRef,
 };
 
 /// The state that a Fetch holds while its partitions are read.
@@ -60,7 +61,8 @@ pub async fn begin<'a>(
         .begin_fetch(session_params(broker, request, version), clock.now())
         .map_err(|error| error_response(error_mapping::fetch_session_code(&error)))?;
     let requested = context.partitions.clone();
-    let mut params = fetch_params(request, version, isolation, context.partitions);
+    let reader = to_reader(broker, request, version);
+    let mut params = fetch_params(request, version, reader, isolation, context.partitions);
     if permit.as_ref().is_some_and(|permit| !permit.may_wait) {
         params.max_wait = Duration::ZERO;
     }
@@ -75,9 +77,6 @@ pub async fn finish(
     pending: PendingFetch<'_>,
     mut result: FetchResult,
 ) -> FetchResponse {
-    if is_follower(&call.request) {
-        reject_follower(broker, &mut result);
-    }
     let sessions = &broker.replicas.fetch_sessions;
     let now = broker.env.clock.now();
     match sessions.finish_fetch(pending.ticket, &mut result, pending.requested, now) {
@@ -113,14 +112,38 @@ pub fn is_follower(request: &FetchRequest) -> bool {
     request.replica_id >= 0 || request.replica_state.replica_id >= 0
 }
 
-/// Partitions have no followers, so a fetch that claims to come from one is rejected.
-fn reject_follower(broker: &Broker, result: &mut FetchResult) {
-    for fetched in result.partitions.iter_mut().filter(|fetched| fetched.result.is_ok()) {
-        let partition = broker.replicas.topics.partition(&fetched.topic.name(), fetched.partition);
-        let epoch = partition.map_or(LeaderEpoch::NONE, |partition| partition.leader_epoch());
-        fetched.result =
-            Err(RetriableReplicaError::NotLeader { leader: Some(broker.id), epoch }.into());
+#[inline]
+fn to_reader(broker: &Broker, request: &FetchRequest, version: i16) -> FetchReader {
+    if is_follower(request) {
+        let id = BrokerId(request.replica_id.max(request.replica_state.replica_id));
+        let registration = broker.image().broker(id).cloned();
+        let registration =
+            registration.filter(|it| it.epoch == request.replica_state.replica_epoch);
+        let now = broker.env.clock.now();
+        return FetchReader::Follower(Box::new(FollowerFetch {
+            id,
+            registration,
+            now,
+            is_over_quota: false,
+        }));
     }
+    match version {
+        ..11 => FetchReader::LeaderOnly,
+        _ if request.rack_id.is_empty() => FetchReader::Consumer { rack_brokers: Vec::new() },
+        _ => {
+            FetchReader::Consumer { rack_brokers: other_brokers_in_rack(broker, &request.rack_id) }
+        }
+    }
+}
+
+/// The brokers that a consumer in `rack` should prefer to this one (KIP-392).
+#[cold]
+fn other_brokers_in_rack(broker: &Broker, rack: &str) -> Vec<BrokerId> {
+    let image = broker.image();
+    let in_rack = image.alive_brokers().filter(|node| node.rack.as_deref() == Some(rack));
+    let ids: Vec<BrokerId> = in_rack.map(|node| node.id).collect();
+    let is_enabled = broker.config.load().replication.is_rack_aware();
+    if is_enabled && !ids.contains(&broker.id) { ids } else { Vec::new() }
 }
 
 fn session_params(broker: &Broker, request: &FetchRequest, version: i16) -> FetchSessionParams {
@@ -142,6 +165,8 @@ fn session_params(broker: &Broker, request: &FetchRequest, version: i16) -> Fetc
             partition_max_bytes: partition.partition_max_bytes,
             current_leader_epoch: known_epoch(partition.current_leader_epoch),
             last_fetched_epoch: known_epoch(partition.last_fetched_epoch),
+            log_start_offset: partition.log_start_offset,
+            high_watermark: partition.high_watermark,
         }));
     }
     let forgotten = request.forgotten_topics_data.iter().flat_map(|forgotten| {
@@ -167,18 +192,19 @@ fn partition_count(request: &FetchRequest) -> usize {
 }
 
 fn max_wait(request: &FetchRequest) -> Duration {
-    let max_wait_ms = if is_follower(request) { 0 } else { request.max_wait_ms.max(0) };
-    Duration::from_millis(max_wait_ms as u64)
+    Duration::from_millis(request.max_wait_ms.max(0) as u64)
 }
 
 fn fetch_params(
     request: &FetchRequest,
     version: i16,
+    reader: FetchReader,
     isolation: IsolationLevel,
     requested: Vec<FetchPartition>,
 ) -> FetchParams {
     FetchParams {
-        isolation,
+        isolation: if is_follower(request) { IsolationLevel::ReadUncommitted } else { isolation },
+        reader,
         max_wait: max_wait(request),
         min_bytes: request.min_bytes,
         max_bytes: request.max_bytes,
@@ -207,7 +233,7 @@ fn to_response(
             });
             last = Some(fetched.topic.clone());
         }
-        let data = partition_response(fetched, records, call.header.version, &mut leaders);
+        let data = partition_response(fetched, records, call, &mut leaders);
         if let Some(topic) = responses.last_mut() {
             topic.partitions.push(data);
         }
@@ -230,7 +256,7 @@ fn to_response(
 fn partition_response(
     fetched: FetchedPartition,
     records: ResponseRecords,
-    version: i16,
+    call: &Call<FetchRequest>,
     leaders: &mut LeaderHints<'_>,
 ) -> PartitionData {
     match fetched.result {
@@ -242,7 +268,14 @@ fn partition_response(
             let is_unknown =
                 matches!(code, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
             let mut response = partition_error(fetched.partition, code, is_unknown.then(Vec::new));
-            if version >= 16
+            // Kafka's followers ask for these in a second request.
+            if let ReplicaError::Client(ReplicaClientError::OffsetOutOfRange { start, end, .. }) =
+                error
+                && call.request.replica_state.replica_epoch >= 0
+            {
+                (response.log_start_offset, response.high_watermark) = (start, end);
+            }
+            if call.header.version >= 16
                 && let Some((leader_id, leader_epoch)) = leaders.record_leader(&error)
             {
                 response.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
@@ -289,6 +322,7 @@ fn partition_data(
         log_start_offset: read.log_start_offset,
         diverging_epoch: diverging.unwrap_or_default(),
         aborted_transactions: aborted,
+        preferred_read_replica: read.preferred_replica.map_or(-1, |id| id.0),
         records: Some(records),
         ..PartitionData::default()
     }

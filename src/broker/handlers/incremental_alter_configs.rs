@@ -177,7 +177,7 @@ fn to_config_edits(resource: &AlterConfigsResource) -> ConfigEdits {
 }
 
 fn resource_response(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
-    let (code, message) = error_mapping::config_code_and_message(&result.result);
+    let (code, message) = error_mapping::item_code_and_message(&result.result);
     AlterConfigsResourceResponse::default()
         .with_error_code(code as i16)
         .with_error_message(message.map(|message| wire_str(&message)))

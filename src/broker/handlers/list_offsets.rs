@@ -13,7 +13,7 @@ use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use crate::replica::{IsolationLevel, ListOffsetParams, ListedOffset, OffsetSpec};
+use crate::replica::{IsolationLevel, ListOffsetParams, ListedOffset, OffsetRequester, OffsetSpec};
 
 pub struct Api;
 
@@ -24,6 +24,11 @@ impl Handler for Api {
         let request = &call.request;
         let version = call.header.version;
         let isolation = IsolationLevel::from_wire(request.isolation_level);
+        let requester = isolation.map(|isolation| match request.replica_id {
+            -1 => OffsetRequester::Consumer(isolation),
+            -2 => OffsetRequester::Debugger,
+            _ => OffsetRequester::Replica,
+        });
         let duplicates = duplicate_partitions(request);
         let mut lookups = Vec::new();
         let merged = dedup_partitions(request.topics.iter().map(|topic| {
@@ -31,13 +36,13 @@ impl Handler for Api {
         }));
         let topics = merged.into_iter().map(|(name, partitions)| {
             let partitions = partitions.into_values().map(|requested| {
-                let outcome = match isolation {
+                let outcome = match requester {
                     // As in Fetch, an unknown isolation level fails every partition.
                     None => Err(ErrorCode::UnknownServerError),
                     Some(_) if duplicates.contains(&(name.as_str(), requested.partition_index)) => {
                         Err(ErrorCode::InvalidRequest)
                     }
-                    Some(isolation) => to_params(broker, name, requested, isolation, version),
+                    Some(requester) => to_params(broker, name, requested, requester, version),
                 };
                 let outcome = outcome.map(|params| lookups.push(params));
                 partition_response(requested.partition_index, outcome.map(|()| ListedOffset::NONE))
@@ -76,7 +81,7 @@ fn to_params(
     broker: &Broker,
     topic: &str,
     requested: &ListOffsetsPartition,
-    isolation: IsolationLevel,
+    requester: OffsetRequester,
     version: i16,
 ) -> Result<ListOffsetParams, ErrorCode> {
     let spec = OffsetSpec::from_wire(requested.timestamp)
@@ -86,7 +91,7 @@ fn to_params(
     let epoch = current_epoch(requested.current_leader_epoch);
     let partition = broker.replica(topic, requested.partition_index);
     let partition = partition.map_err(|error| error_mapping::list_offsets_code(&error, version))?;
-    Ok(ListOffsetParams { partition, spec, isolation, current_leader_epoch: epoch })
+    Ok(ListOffsetParams { partition, spec, requester, current_leader_epoch: epoch })
 }
 
 fn first_version(spec: OffsetSpec) -> i16 {

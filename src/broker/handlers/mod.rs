@@ -10,6 +10,8 @@ pub mod add_partitions_to_txn;
 mod add_raft_voter;
 mod allocate_producer_ids;
 mod alter_configs;
+mod alter_partition;
+pub mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 pub mod api_versions;
 mod assign_replicas_to_dirs;
@@ -31,6 +33,7 @@ mod describe_producers;
 mod describe_quorum;
 pub mod describe_topic_partitions;
 mod describe_transactions;
+pub mod elect_leaders;
 mod end_txn;
 pub mod fetch;
 pub mod fetch_metadata;
@@ -44,6 +47,7 @@ mod leave_group;
 mod list_config_resources;
 mod list_groups;
 mod list_offsets;
+mod list_partition_reassignments;
 mod list_transactions;
 pub mod metadata;
 mod offset_commit;
@@ -61,7 +65,7 @@ mod update_raft_voter;
 pub mod write_txn_markers;
 
 use std::future::{Future, ready};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -70,7 +74,7 @@ use super::dispatch::refuse;
 use super::forwarding::Forwarding;
 use super::{Broker, ControllerApis, Dispatcher};
 use crate::controller::Recipient;
-use crate::net::{IncomingRequest, ListenerInfo, RequestProgress};
+use crate::net::{AdvertisedHost, IncomingRequest, ListenerInfo, RequestProgress};
 use crate::protocol::api::ApiKey;
 use crate::protocol::header::RequestHeader;
 use crate::protocol::messages::EnvelopeResponse;
@@ -93,6 +97,18 @@ pub struct Call<R> {
 }
 
 impl<R> Call<R> {
+    /// A request that this broker makes in its own name.
+    pub fn internal(request: R, version: i16) -> Self
+    where
+        R: WireRequest,
+    {
+        let header = RequestHeader { key: R::KEY, version, correlation_id: 0, client_id: None };
+        let host = AdvertisedHost::Registered;
+        let listener = Arc::new(ListenerInfo { name: "".into(), is_controller: false, host });
+        let peer = (Ipv4Addr::LOCALHOST, 0).into();
+        Self { header, request, peer, listener, session: Session::anonymous() }
+    }
+
     /// Moves the request into an owned call, for a response that outlives its handler.
     pub fn detach(&mut self) -> Self
     where
@@ -256,6 +272,7 @@ handlers! {
     }
     controller {
         allocate_producer_ids
+        alter_partition
         api_versions
         assign_replicas_to_dirs
         broker_heartbeat
@@ -270,11 +287,14 @@ handlers! {
     forwarded {
         add_raft_voter
         alter_configs
+        alter_partition_reassignments
         create_partitions
         create_topics
         delete_topics
         describe_quorum
+        elect_leaders
         incremental_alter_configs
+        list_partition_reassignments
         remove_raft_voter
         unregister_broker
         unregister_controller

@@ -71,12 +71,29 @@ pub async fn handle(
         }
         ProduceResult::Delayed(delayed) => {
             let broker = broker.clone();
-            let call = call.detach();
-            RequestProgress::AwaitingAcks(Box::pin(async move {
+            let mut call = call.detach();
+            let is_waiting_for_flush = delayed.is_waiting_for_flush();
+            release_frame(&mut call);
+            let reply = Box::pin(async move {
                 let outcomes = delayed.wait().await;
                 to_reply(&broker, &call, &enrollments, outcomes, denied)
-            }))
+            });
+            match is_waiting_for_flush {
+                true => RequestProgress::AwaitingAcks(reply),
+                false => RequestProgress::AwaitingReplicas(reply),
+            }
         }
+    }
+}
+
+/// Drops every slice of the request's frame. A slow follower makes many requests wait, and each
+/// would otherwise keep all its records in memory.
+fn release_frame(call: &mut Call<ProduceRequest>) {
+    call.header.client_id = None;
+    call.request.transactional_id = None;
+    for topic in &mut call.request.topic_data {
+        topic.name = wire_str(&topic.name);
+        topic.partition_data.iter_mut().for_each(|partition| partition.records = None);
     }
 }
 

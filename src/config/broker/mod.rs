@@ -9,6 +9,7 @@ mod log;
 mod network;
 mod node;
 mod ottla;
+mod replication;
 mod topics;
 mod txn;
 
@@ -20,6 +21,7 @@ pub use log::LogKeys;
 pub use network::NetworkKeys;
 pub use node::NodeKeys;
 pub use ottla::OttlaKeys;
+pub use replication::ReplicationKeys;
 pub use topics::TopicKeys;
 pub use txn::TxnKeys;
 
@@ -46,6 +48,7 @@ pub struct BrokerConfig {
     pub log: LogKeys,
     pub cleaner: CleanerKeys,
     pub topics: TopicKeys,
+    pub replication: ReplicationKeys,
     pub group: GroupKeys,
     pub txn: TxnKeys,
     pub ottla: OttlaKeys,
@@ -111,6 +114,7 @@ pub fn honoured_keys() -> impl Iterator<Item = &'static ConfigKey> {
         LogKeys::KEYS,
         CleanerKeys::KEYS,
         TopicKeys::KEYS,
+        ReplicationKeys::KEYS,
         GroupKeys::KEYS,
         TxnKeys::KEYS,
         OttlaKeys::KEYS,
@@ -127,6 +131,7 @@ pub(crate) fn key_fields() -> impl Iterator<Item = (&'static str, &'static str)>
         LogKeys::FIELDS,
         CleanerKeys::FIELDS,
         TopicKeys::FIELDS,
+        ReplicationKeys::FIELDS,
         GroupKeys::FIELDS,
         TxnKeys::FIELDS,
         OttlaKeys::FIELDS,
@@ -167,6 +172,7 @@ impl BrokerConfig {
             network: NetworkKeys::read(&layers)?,
             cleaner: CleanerKeys::read(&layers)?,
             topics: TopicKeys::read(&layers)?,
+            replication: ReplicationKeys::read(&layers)?,
             group,
             txn: TxnKeys::read(&layers)?,
             ottla: OttlaKeys::read(&layers)?,

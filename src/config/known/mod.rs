@@ -85,7 +85,6 @@ pub fn broker_keys() -> impl Iterator<Item = &'static ConfigKey> {
     let others = [
         not_implemented::FEATURES,
         not_implemented::TIERED_STORAGE,
-        not_implemented::THROTTLES,
         not_implemented::CLUSTER,
         not_implemented::POLICIES,
         tuning::SOCKET_BUFFERS,

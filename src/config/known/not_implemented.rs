@@ -1,5 +1,5 @@
 //! Keys of features that Ottla does not implement yet: two-phase commit, share and streams groups,
-//! quotas, tiered storage and replication.
+//! quotas and tiered storage.
 
 use super::untyped_keys;
 
@@ -125,20 +125,9 @@ untyped_keys! {
 }
 
 untyped_keys! {
-    /// There is no replication to throttle yet.
-    THROTTLES, NotImplemented;
-
-    "follower.replication.throttled.rate": Long =
-        "9223372036854775807", AtLeast(0), ClusterWide, internal;
-    "leader.replication.throttled.rate": Long =
-        "9223372036854775807", AtLeast(0), ClusterWide, internal;
-}
-
-untyped_keys! {
-    /// Replication is not built yet, and the quorum has its own timeouts and sizes.
+    /// Nodes have their own timeouts and sizes for the quorum, for connecting and for elections.
     CLUSTER, NotImplemented;
 
-    "auto.leader.rebalance.enable": Boolean = "true", Any, ReadOnly;
     "controller.quorum.election.backoff.max.ms": Int = "1000", AtLeast(0), ReadOnly;
     "controller.quorum.election.timeout.ms": Int = "1000", AtLeast(0), ReadOnly;
     "controller.quorum.fetch.max.bytes": Int = "1048576", AtLeast(1), ReadOnly;
@@ -147,19 +136,8 @@ untyped_keys! {
     "controller.quorum.request.timeout.ms": Int = "2000", AtLeast(0), ReadOnly;
     "controller.quorum.retry.backoff.ms": Int = "20", AtLeast(0), ReadOnly;
     "controller.socket.timeout.ms": Int = "30000", Any, ReadOnly;
-    "leader.imbalance.check.interval.seconds": Long = "300", AtLeast(1), ReadOnly;
     "log.dir.failure.timeout.ms": Long = "30000", AtLeast(1), ReadOnly;
-    "num.replica.fetchers": Int = "1", AtLeast(1), ClusterWide;
     "offsets.commit.timeout.ms": Int = "5000", AtLeast(1), ReadOnly;
-    "replica.fetch.backoff.ms": Int = "1000", AtLeast(0), ReadOnly;
-    "replica.fetch.max.bytes": Int = "1048576", AtLeast(0), ReadOnly;
-    "replica.fetch.min.bytes": Int = "1", Any, ReadOnly;
-    "replica.fetch.response.max.bytes": Int = "10485760", AtLeast(0), ReadOnly;
-    "replica.fetch.wait.max.ms": Int = "500", Any, ReadOnly;
-    "replica.lag.time.max.ms": Long = "30000", Any, ReadOnly;
-    "replica.selector.class": String = null, Any, ReadOnly;
-    "replica.socket.receive.buffer.bytes": Int = "65536", Any, ReadOnly;
-    "replica.socket.timeout.ms": Int = "30000", Any, ReadOnly;
     "socket.connection.setup.timeout.max.ms": Long = "30000", Any, ReadOnly;
     "socket.connection.setup.timeout.ms": Long = "10000", Any, ReadOnly;
     "unclean.leader.election.interval.ms": Long = "300000", AtLeast(1), ReadOnly, internal;

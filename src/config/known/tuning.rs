@@ -51,6 +51,7 @@ untyped_keys! {
     /// The kernel sizes the buffers of sockets.
     SOCKET_BUFFERS, NoEffect;
 
+    "replica.socket.receive.buffer.bytes": Int = "65536", Any, ReadOnly;
     "socket.receive.buffer.bytes": Int = "102400", Any, ReadOnly;
     "socket.send.buffer.bytes": Int = "102400", Any, ReadOnly;
 }

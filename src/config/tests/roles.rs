@@ -116,11 +116,10 @@ fn a_single_node_starts_despite_quorum_settings_that_it_cannot_use() {
 }
 
 #[test]
-fn a_cluster_is_warned_of_replication_factors_and_rare_heartbeats() {
-    let text = "VOTERS;offsets.topic.replication.factor=3;broker.session.timeout.ms=3000";
+fn a_cluster_is_warned_of_rare_heartbeats() {
+    let text = "VOTERS;broker.session.timeout.ms=3000";
     let warnings = load_text(text).unwrap().1.cluster;
     assert!(warnings[0].starts_with("broker.heartbeat.interval.ms (2000 ms)"), "{warnings:?}");
-    assert!(warnings[1].starts_with("consumer groups cannot work"), "{warnings:?}");
 }
 
 #[test]

@@ -115,8 +115,8 @@ fn leadership_after_a_restart_depends_on_whether_the_shutdown_was_clean() {
     #[rustfmt::skip] // columns
     let table = [
         // fixture, unfenced immediately, clean shutdown, expected `one`, expected `two`
-        (ControllerFixture::new(3),      true,  true,  "isr 1 elr  leader 1 epoch 1", "isr 12 elr  leader 1 epoch 1"),
-        (ControllerFixture::new(3),      true,  false, "isr 1 elr  leader 1 epoch 1", "isr 12 elr  leader 1 epoch 1"),
+        (ControllerFixture::new(3),      true,  true,  "isr 1 elr  leader 1 epoch 1", "isr 2 elr  leader 2 epoch 1"),
+        (ControllerFixture::new(3),      true,  false, "isr 1 elr  leader 1 epoch 1", "isr 2 elr  leader 2 epoch 1"),
         (ControllerFixture::new(3),      false, true,  "isr 1 elr  leader none epoch 1", "isr 2 elr  leader 2 epoch 1"),
         (ControllerFixture::with_elr(3), false, true,  "isr  elr 1 leader none epoch 1", "isr 2 elr  leader 2 epoch 1"),
         (ControllerFixture::with_elr(3), false, false, "isr  elr  leader none epoch 1",  "isr 2 elr  leader 2 epoch 1"),
@@ -392,7 +392,7 @@ fn replicas_in_a_failed_directory_cannot_lead_until_it_is_back() {
     // The broker restarts without the directory, and then with it.
     fixture.submit(register_with(1, 3, &dirs[1..])).unwrap();
     assert_eq!(fixture.partition_summary("one", 0), "isr 1 elr  leader none epoch 1");
-    assert_eq!(fixture.partition_summary("three", 0), "isr 123 elr  leader 1 epoch 1");
+    assert_eq!(fixture.partition_summary("three", 0), "isr 23 elr  leader 2 epoch 1");
     fixture.submit(register_with(1, 4, &dirs)).unwrap();
     assert_eq!(fixture.partition_summary("one", 0), "isr 1 elr  leader 1 epoch 2");
     assert_eq!(fixture.partition_summary("two", 0), "isr 2 elr  leader 2 epoch 1");

@@ -9,6 +9,7 @@ mod handle;
 mod large_brokers;
 mod placement;
 mod registration;
+mod replication;
 mod topics;
 
 use std::sync::Arc;
@@ -225,7 +226,7 @@ pub(super) fn controller_config() -> ControllerConfig {
         num_partitions: 4,
         default_replication_factor: 1,
         is_deletion_enabled: true,
-        replication_factor_max: usize::MAX,
+        rebalance_interval: Some(Duration::from_secs(300)),
         session_timeout: Duration::from_secs(9),
         local_broker: None,
         rules: Arc::new(StubConfigRules),
@@ -278,6 +279,13 @@ pub(super) fn code_and_message<T>(result: &Result<T, ControllerError>) -> (i16, 
         ControllerError::TooLarge(_) => 44,
         ControllerError::Feature(_) => 95,
         ControllerError::Registration(_) => 119,
+        ControllerError::Partition(error) => match error {
+            PartitionRequestError::Unknown(_) => 3,
+            PartitionRequestError::PreferredLeaderNotAvailable => 80,
+            PartitionRequestError::EligibleLeadersNotAvailable => 83,
+            PartitionRequestError::ElectionNotNeeded => 84,
+            PartitionRequestError::NoReassignment => 85,
+        },
         ControllerError::Broker(error) => match error {
             BrokerRequestError::DuplicateRegistration => 101,
             BrokerRequestError::UnsupportedFeature { .. }

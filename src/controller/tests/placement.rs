@@ -6,7 +6,6 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
-use crate::config::BrokerConfig;
 use crate::controller::placement::place_replicas;
 use crate::env::Random;
 
@@ -56,14 +55,13 @@ fn a_sole_replica_goes_to_no_broker_that_is_fenced_or_leaving() {
 }
 
 #[test]
-fn a_second_replica_is_refused_with_the_reason() {
+fn without_the_feature_a_second_replica_is_refused_with_the_remedy() {
     let mut fixture = ControllerFixture::new(3);
     fixture.create_topic("replicated", 1, 2);
-    fixture.config.replication_factor_max =
-        ControllerConfig::new(&BrokerConfig::default(), None).replication_factor_max;
+    fixture.set_feature(crate::metadata::REPLICATION_FEATURE, 0);
     fixture.config.default_replication_factor = 3;
-    let by_number = "This version of Ottla keeps at most 1 replica(s) of a partition.";
-    let by_assignment = "2 replicas, but this version of Ottla keeps at most 1 replica(s)";
+    let by_number = "time(s): Replication is not enabled. When all nodes are upgraded, run";
+    let by_assignment = "needs a second replica. Replication is not enabled.";
     let pair = vec![BrokerId(1), BrokerId(2)];
     let topic = || NewTopic::with_defaults("t");
     #[rustfmt::skip] // columns
@@ -115,7 +113,7 @@ proptest! {
         let random = Random::seeded(seed);
         let image = fixture.image();
         let factor = replication_factor as i32;
-        let placed = place_replicas(image, &fixture.config, 0, partitions, factor, &random);
+        let placed = place_replicas(image, 0, partitions, factor, &random);
         if racks.iter().all(|(_, is_fenced)| *is_fenced) {
             prop_assert!(placed.is_err());
             return Ok(());

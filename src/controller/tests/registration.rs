@@ -12,11 +12,12 @@ fn with_dirs(id: i32, dirs: impl IntoIterator<Item = u128>) -> RegisterBrokerPar
 fn a_broker_epoch_is_the_offset_of_its_registration() {
     let mut fixture = ControllerFixture::new(2);
     assert_eq!((fixture.broker(1).epoch, fixture.broker(2).epoch), (0, 1));
-    assert_eq!(fixture.submit(registration(1, 2)).unwrap().broker_epoch, 2);
+    // The record that enables replication follows the second registration.
+    assert_eq!(fixture.submit(registration(1, 2)).unwrap().broker_epoch, 3);
     let amended = RegisterBrokerParams { rack: Some("r".into()), ..remote_registration(1, 2) };
     assert_eq!(
         fixture.submit(amended).unwrap().broker_epoch,
-        2,
+        3,
         "the same process keeps its epoch"
     );
     assert_eq!(

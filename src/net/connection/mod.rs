@@ -356,6 +356,10 @@ impl<S: Service> Connection<S> {
                 self.pending_acks.push_back(PendingReply { reply, _frame_charge: frame });
                 Ok(())
             }
+            Ok(RequestProgress::AwaitingReplicas(reply)) => {
+                self.pending_acks.push_back(PendingReply { reply, _frame_charge: None });
+                Ok(())
+            }
             Err(panic) => {
                 let event = HandlerPanicked { api_key: key.name(), panic: &panic };
                 event.emit(&self.context.metrics);

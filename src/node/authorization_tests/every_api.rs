@@ -33,6 +33,7 @@ fn expected_denial(key: ApiKey, version: i16) -> Option<ErrorCode> {
         | DescribeTransactions
             => ErrorCode::TransactionalIdAuthorizationFailed,
         WriteTxnMarkers | DescribeConfigs | AlterConfigs | IncrementalAlterConfigs
+        | ElectLeaders | AlterPartitionReassignments | ListPartitionReassignments | AlterPartition
         | AlterReplicaLogDirs | DescribeLogDirs | DescribeQuorum | UpdateFeatures
         | ListConfigResources | UnregisterBroker | UnregisterController | AddRaftVoter
         | RemoveRaftVoter | UpdateRaftVoter | Envelope | FetchSnapshot | BrokerRegistration
@@ -42,6 +43,14 @@ fn expected_denial(key: ApiKey, version: i16) -> Option<ErrorCode> {
     })
 }
 
+/// As in Kafka, some responses carry the error for the request and again for its one partition.
+fn denial_count(key: ApiKey, version: i16) -> u64 {
+    match (key, version) {
+        (ApiKey::ElectLeaders, 1..) | (ApiKey::AlterPartitionReassignments, _) => 2,
+        _ => 1,
+    }
+}
+
 #[test]
 fn a_client_without_permissions_gets_kafkas_error_from_every_api() {
     with_node(async |node| {
@@ -49,7 +58,7 @@ fn a_client_without_permissions_gets_kafkas_error_from_every_api() {
         let metadata_offset = node.broker().image().end_offset;
         for (key, version) in served_versions() {
             let count = || expected_denial(key, version).map(|code| error_count(node, key, code));
-            let expected = count().map(|before| before + 1);
+            let expected = count().map(|before| before + denial_count(key, version));
             response_frame(client.send_body(key, version, request_body(node, key, version)).await);
             assert_eq!(count(), expected, "{key} v{version}");
         }
@@ -72,7 +81,7 @@ fn a_client_without_permissions_gets_kafkas_error_from_every_api_of_a_controller
                 _ => expected_denial(key, version),
             };
             let count = || denial.map(|code| error_count(node, key, code));
-            let expected = count().map(|before| before + 1);
+            let expected = count().map(|before| before + denial_count(key, version));
             response_frame(client.send_body(key, version, request_body(node, key, version)).await);
             assert_eq!(count(), expected, "{key} v{version}");
         }

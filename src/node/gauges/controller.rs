@@ -16,6 +16,7 @@ const ACTIVE: u8 = 30;
 
 pub fn register_controller(metrics: &Metrics, apis: &Arc<ControllerApis>) {
     let unclean_elections = metrics.unclean_elections.clone();
+    let elr_elections = metrics.elr_elections.clone();
     apis.publisher.subscribe(move |delta: &MetadataDelta| {
         // The first delta replays the existing image, so it has no changes to count.
         if delta.before.end_offset > 0 {
@@ -23,6 +24,11 @@ pub fn register_controller(metrics: &Metrics, apis: &Arc<ControllerApis>) {
                 change.before.is_some_and(|before| is_unclean_election(before, change.after))
             });
             unclean_elections.inc_by(unclean.count() as u64);
+            let from_elr = delta.changed_partitions().filter(|change| {
+                let elected = change.before.zip(change.after.leader);
+                elected.is_some_and(|(before, leader)| before.elr.contains(&leader))
+            });
+            elr_elections.inc_by(from_elr.count() as u64);
         }
     });
     // A scrape must not keep a stopped controller and its files alive.

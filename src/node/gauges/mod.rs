@@ -69,8 +69,7 @@ fn count_change(
 fn measure_metadata(page: &mut MetricsPage, broker: &Broker) {
     let image = broker.image();
     let is_reassigning = |partition: &PartitionRegistration| {
-        partition.leader == Some(broker.id)
-            && partition.adding_replicas.len() + partition.removing_replicas.len() > 0
+        partition.leader == Some(broker.id) && partition.is_reassigning()
     };
     page.put(ScrapedMetric::Reassigning, count_partitions(&image, &is_reassigning));
     page.put(ScrapedMetric::MetadataAppliedOffset, image.end_offset - 1);

@@ -8,8 +8,9 @@ use std::path::PathBuf;
 use uuid::Uuid;
 
 use crate::common::{BrokerId, TopicPartition};
+use crate::metadata::LOST_DIRECTORY_ID;
 use crate::protocol::records::metadata::MetadataRecord;
-use crate::replica::{LOST_DIRECTORY_ID, is_assigned_directory};
+use crate::replica::is_assigned_directory;
 use crate::storage::LogDirSummary;
 
 /// Assigns the replicas of `node` to the lost directory if their logs are in none of `dirs` and

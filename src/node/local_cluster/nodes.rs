@@ -206,6 +206,13 @@ impl LocalNodes {
         self.cluster_id.get()
     }
 
+    /// The greatest count that a running node knows of.
+    pub(super) fn under_replicated_count(&self) -> usize {
+        let publishers =
+            self.nodes.iter().filter_map(|node| Some(node.running().as_ref()?.publisher()));
+        publishers.map(|it| it.image().topics().under_replicated_count()).max().unwrap_or(0)
+    }
+
     /// The id and the metrics of each node that runs.
     pub(super) fn metrics(&self) -> impl Iterator<Item = (i32, Arc<Metrics>)> {
         let nodes = (1..).zip(&self.nodes);

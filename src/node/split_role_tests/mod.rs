@@ -62,6 +62,9 @@ impl TestCluster {
                 ("controller.listener.names", "CONTROLLER"),
                 ("controller.quorum.voters", "1@10.0.0.1:9093"),
                 ("log.dirs", "/data"),
+                // These tests stop coordinators that nobody is to replace.
+                ("offsets.topic.replication.factor", "1"),
+                ("transaction.state.log.replication.factor", "1"),
             ];
             let mut options = node_options(&settings, "unused");
             options.topics.clear();

@@ -19,11 +19,13 @@ use super::wire::{
 };
 
 pub mod allocate_producer_ids;
+pub mod alter_partition;
 pub mod api_versions;
 pub mod assign_replicas_to_dirs;
 pub mod delete_groups;
 pub mod describe_configs;
 pub mod describe_log_dirs;
+pub mod elect_leaders;
 pub mod envelope;
 pub mod fetch;
 pub mod fetch_snapshot;
@@ -32,6 +34,7 @@ pub mod offsets;
 pub mod ottla_quorum;
 pub mod produce;
 pub mod raft_voters;
+pub mod reassignments;
 pub mod registration;
 pub mod transactions;
 
@@ -215,9 +218,13 @@ api_messages! {
     DescribeLogDirs: own DescribeLogDirsRequest, DescribeLogDirsResponse in describe_log_dirs;
     CreatePartitions: library CreatePartitionsRequest, CreatePartitionsResponse;
     DeleteGroups: own DeleteGroupsRequest, DeleteGroupsResponse in delete_groups;
+    ElectLeaders: own ElectLeadersRequest, ElectLeadersResponse in elect_leaders;
     IncrementalAlterConfigs: library IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;
+    AlterPartitionReassignments: own AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse in reassignments;
+    ListPartitionReassignments: own ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse in reassignments;
     OffsetDelete: library OffsetDeleteRequest, OffsetDeleteResponse;
     DescribeQuorum: library DescribeQuorumRequest, DescribeQuorumResponse;
+    AlterPartition: own AlterPartitionRequest, AlterPartitionResponse in alter_partition;
     UpdateFeatures: library UpdateFeaturesRequest, UpdateFeaturesResponse;
     Envelope: own EnvelopeRequest, EnvelopeResponse in envelope;
     FetchSnapshot: own FetchSnapshotRequest, FetchSnapshotResponse in fetch_snapshot;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use super::ReplicaReader;
 use crate::common::LeaderEpoch;
 use crate::replica::error::ReplicaError;
-use crate::replica::partition::{IsolationLevel, ListedOffset, OffsetSpec, Partition};
+use crate::replica::partition::{ListedOffset, OffsetRequester, OffsetSpec, Partition};
 
 /// One partition of a ListOffsets request.
 pub struct ListOffsetParams {
     pub partition: Arc<Partition>,
     pub spec: OffsetSpec,
-    pub isolation: IsolationLevel,
+    pub requester: OffsetRequester,
     pub current_leader_epoch: Option<LeaderEpoch>,
 }
 
@@ -32,7 +32,7 @@ impl ReplicaReader {
         let list_one = |request: ListOffsetParams| {
             request.partition.list_offset(
                 request.spec,
-                request.isolation,
+                request.requester,
                 request.current_leader_epoch,
             )
         };

@@ -1,4 +1,4 @@
-//! Everything that reads from partitions on behalf of clients.
+//! Everything that reads from partitions on behalf of consumers and followers.
 //!
 //! A Fetch request passes through three files:
 //! 1. `session.rs` expands an incremental request to all partitions of its session, and later
@@ -21,11 +21,13 @@ use std::sync::Arc;
 
 use prometheus::IntGauge;
 
+use crate::common::{LeaderEpoch, Offset};
 use crate::env::{Clock, DiskReaders, Env};
-use crate::replica::error::ReplicaError;
+use crate::replica::error::{ReplicaError, RetriableReplicaError};
 use crate::replica::log_dirs::LogDirectories;
 use crate::replica::memory::ReplicaMemoryLimits;
 use crate::replica::partition::Partition;
+use crate::replica::replication::{IsrManager, ReplicationThrottle};
 use crate::replica::topics::{TopicRef, TopicTable};
 use crate::storage::DiskError;
 use crate::telemetry::Metrics;
@@ -46,6 +48,14 @@ pub struct ReplicaReader {
     /// `fetch.max.bytes`
     fetch_bytes_max: i32,
     delayed_requests: IntGauge,
+    isr_manager: Arc<IsrManager>,
+    pub leader_throttle: ReplicationThrottle,
+}
+
+pub(super) struct ReaderLimits {
+    pub memory: ReplicaMemoryLimits,
+    /// `fetch.max.bytes`.
+    pub fetch_bytes_max: i32,
 }
 
 impl ReplicaReader {
@@ -54,8 +64,8 @@ impl ReplicaReader {
         metrics: &Arc<Metrics>,
         topics: &Arc<TopicTable>,
         log_dirs: &Arc<LogDirectories>,
-        memory: ReplicaMemoryLimits,
-        fetch_bytes_max: i32,
+        ReaderLimits { memory, fetch_bytes_max }: ReaderLimits,
+        isr_manager: &Arc<IsrManager>,
     ) -> Self {
         Self {
             clock: env.clock.clone(),
@@ -65,6 +75,8 @@ impl ReplicaReader {
             disk_readers: DiskReaders::new(env.tasks.clone(), memory.copied_bytes),
             fetch_bytes_max,
             delayed_requests: metrics.delayed.with_label_values(&["Fetch"]),
+            isr_manager: isr_manager.clone(),
+            leader_throttle: ReplicationThrottle::new(&env.clock),
         }
     }
 
@@ -81,18 +93,34 @@ impl ReplicaReader {
             return ReplicaError::unknown_partition();
         }
         match self.topics.partition(&fetched.topic.name(), fetched.partition) {
-            Some(partition) => self.handle_read_error(&partition, error),
+            Some(partition) => {
+                let offset = fetched.result.as_ref().map_or(0, |read| read.fetch_offset);
+                self.handle_read_error(&partition, offset, error)
+            }
             None => ReplicaError::from_read_error(&error),
         }
     }
 
     /// Converts a read error for the client. Counts corruption and takes a failed disk offline.
-    fn handle_read_error(&self, partition: &Partition, error: DiskError) -> ReplicaError {
+    fn handle_read_error(
+        &self,
+        partition: &Partition,
+        offset: Offset,
+        error: DiskError,
+    ) -> ReplicaError {
         let replica_error = ReplicaError::from_read_error(&error);
         if matches!(replica_error, ReplicaError::Corrupt)
             && let Some(topic) = self.topics.by_id(partition.topic_id)
         {
             topic.count_error(&self.metrics.failed_fetch_requests, 1);
+        }
+        if matches!(replica_error, ReplicaError::Corrupt)
+            && partition.give_up_corrupt_records(offset)
+        {
+            tracing::warn!(partition = %partition.name(), offset, "fetching corrupt records anew from another replica");
+            self.log_dirs.notify_placement_changed();
+            return RetriableReplicaError::NotLeader { leader: None, epoch: LeaderEpoch::NONE }
+                .into();
         }
         self.log_dirs.take_offline_if_failed(partition.dir_index(), &error.into());
         replica_error

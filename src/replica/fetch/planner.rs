@@ -12,13 +12,14 @@ use crate::env::Instant;
 use crate::replica::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use crate::replica::gauges::GaugeGuard;
 use crate::replica::partition::{
-    FetchWaiter, IsolationLevel, LogReadInfo, Partition, PartitionReadParams,
-    retry_if_segment_deleted,
+    FetchReader, FetchWaiter, FollowerFetch, IsolationLevel, LogReadInfo, Partition,
+    PartitionReadParams, retry_if_segment_deleted,
 };
 use crate::replica::topics::TopicRef;
 
 /// The parameters of a Fetch request, including the partitions implied by its session.
 pub struct FetchParams {
+    pub reader: FetchReader,
     pub isolation: IsolationLevel,
     pub max_wait: Duration,
     pub min_bytes: i32,
@@ -39,9 +40,32 @@ pub struct FetchPartition {
     pub current_leader_epoch: Option<LeaderEpoch>,
     /// The epoch of the record before `fetch_offset`, if the client sent one (KIP-595).
     pub last_fetched_epoch: Option<LeaderEpoch>,
+    /// A follower's log start offset, or -1.
+    pub log_start_offset: Offset,
+    /// The fetch of a follower ends once the high watermark is above this (KIP-1166).
+    pub high_watermark: Offset,
 }
 
 impl FetchPartition {
+    fn read_params<'a>(&self, fetch: &'a FetchParams, max_bytes: usize) -> PartitionReadParams<'a> {
+        PartitionReadParams {
+            reader: &fetch.reader,
+            isolation: fetch.isolation,
+            fetch_offset: self.fetch_offset,
+            max_bytes,
+            current_leader_epoch: self.current_leader_epoch,
+            last_fetched_epoch: self.last_fetched_epoch,
+            high_watermark: self.high_watermark,
+        }
+    }
+
+    /// Whether `read` tells a follower something that it should not wait for.
+    fn has_news_for_follower(&self, read: &LogReadInfo) -> bool {
+        // A follower cannot take over offsets beyond its own end.
+        read.high_watermark.min(self.fetch_offset) > self.high_watermark
+            || (0..read.log_start_offset).contains(&self.log_start_offset)
+    }
+
     pub(super) fn is_same(&self, other: &Self) -> bool {
         self.partition == other.partition && self.topic.is_same(&other.topic)
     }
@@ -101,6 +125,12 @@ impl ReplicaReader {
         params.max_bytes = params.max_bytes.min(self.fetch_bytes_max);
         params.min_bytes = params.min_bytes.min(params.max_bytes);
         let deadline = self.clock.deadline_in(params.max_wait);
+        if let FetchReader::Follower(follower) = &mut params.reader {
+            follower.is_over_quota = !self.leader_throttle.delay().is_zero();
+        }
+        if let FetchReader::Follower(follower) = &params.reader {
+            self.record_progress(follower, &params);
+        }
         let mut plan = self.plan_fetch(&params, None).await;
         if params.by_topic_id && plan.local_partitions < params.partitions.len() {
             self.reject_recreated_topics(&mut plan);
@@ -112,8 +142,24 @@ impl ReplicaReader {
                 self.wait_for_data(&params, deadline).await
             }
         };
-        self.count_fetched(&result);
+        match params.reader {
+            FetchReader::Follower(_) => self.count_replicated(&result),
+            _ => self.count_fetched(&result),
+        }
         result
+    }
+
+    /// Notes how far the follower is in all partitions before any is read, since that is what
+    /// producers wait for.
+    fn record_progress(&self, follower: &FollowerFetch, params: &FetchParams) {
+        for request in &params.partitions {
+            let TopicRef::Known(topic) = &request.topic else { continue };
+            let Ok(partition) = topic.partition(request.partition) else { continue };
+            let position = request.read_params(params, 0);
+            if partition.record_follower_fetch(follower, &position, request.log_start_offset) {
+                self.isr_manager.watch(&partition);
+            }
+        }
     }
 
     /// Rejects topics that a session still fetches although they were deleted and recreated under
@@ -164,6 +210,7 @@ impl ReplicaReader {
             backlog: FetchBacklog::default(),
         };
         let mut remaining_bytes = params.max_bytes;
+        let is_follower = matches!(params.reader, FetchReader::Follower(_));
         for request in &params.partitions {
             // Thousands of partitions take milliseconds, so yield to other requests in between.
             tokio::task::coop::consume_budget().await;
@@ -195,11 +242,15 @@ impl ReplicaReader {
                     plan.bytes += read.size_bytes();
                     remaining_bytes =
                         remaining_bytes.saturating_sub_unsigned(read.size_bytes() as u32);
-                    plan.must_respond_now |= read.diverging_epoch.is_some();
+                    plan.must_respond_now |= read.diverging_epoch.is_some()
+                        || read.preferred_replica.is_some()
+                        || (is_follower && request.has_news_for_follower(read));
                 }
-                // As in Kafka, an unknown topic does not prevent waiting for the others.
+                // As in Kafka, an unknown topic does not prevent a consumer from waiting for the
+                // others. A follower may just have heard of a new topic first, and asks again soon.
                 Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition))
-                | Err(ReplicaError::Client(ReplicaClientError::UnknownTopicId)) => {}
+                | Err(ReplicaError::Client(ReplicaClientError::UnknownTopicId))
+                    if !is_follower => {}
                 Err(_) => plan.must_respond_now = true,
             }
             remaining_bytes = remaining_bytes.max(0);
@@ -231,19 +282,13 @@ impl ReplicaReader {
         limit: ReadLimit,
         waiter: Option<&mut FetchWaiter>,
     ) -> Result<(LogReadInfo, FetchBacklog), ReplicaError> {
-        let read_params = PartitionReadParams {
-            isolation: params.isolation,
-            fetch_offset: request.fetch_offset,
-            max_bytes: limit.bytes.max(0) as usize,
-            current_leader_epoch: request.current_leader_epoch,
-            last_fetched_epoch: request.last_fetched_epoch,
-        };
+        let read_params = request.read_params(params, limit.bytes.max(0) as usize);
         let (mut read, plan) = partition.plan_read(&read_params, waiter)?;
         let Some(plan) = plan else { return Ok((read, FetchBacklog::default())) };
         let bytes = usize::try_from(limit.bytes)
             .map_err(|_| ReplicaClientError::NegativeFetchSize(limit.bytes))?;
         let located = plan.locate(bytes, limit.min_one_batch);
-        let on_error = |error| self.handle_read_error(partition, error);
+        let on_error = |error| self.handle_read_error(partition, request.fetch_offset, error);
         let slices = located.map_err(on_error)?;
         if let Some(aborted) = &mut read.aborted_transactions {
             *aborted = plan.aborted_txns(&slices).map_err(on_error)?;
@@ -258,6 +303,14 @@ impl ReplicaReader {
             read.slices = Some(slices);
         }
         Ok((read, backlog))
+    }
+
+    fn count_replicated(&self, result: &FetchResult) {
+        let reads = || result.partitions.iter().filter_map(|fetched| fetched.result.as_ref().ok());
+        let bytes: usize = reads().map(LogReadInfo::size_bytes).sum();
+        self.metrics.replication_bytes_out.inc_by(bytes as u64);
+        let throttled = reads().filter(|read| read.is_throttled).map(LogReadInfo::size_bytes);
+        self.leader_throttle.record(throttled.sum());
     }
 
     fn count_fetched(&self, result: &FetchResult) {

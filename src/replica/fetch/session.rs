@@ -154,7 +154,10 @@ impl CachedPartition {
             || self.log_start_offset != read.log_start_offset;
         self.high_watermark = read.high_watermark;
         self.log_start_offset = read.log_start_offset;
-        changed || read.size_bytes() > 0 || read.diverging_epoch.is_some()
+        changed
+            || read.size_bytes() > 0
+            || read.diverging_epoch.is_some()
+            || read.preferred_replica.is_some()
     }
 }
 

@@ -21,6 +21,8 @@ fn fetch_partition(partition: i32, fetch_offset: Offset) -> FetchPartition {
         partition_max_bytes: 1000,
         current_leader_epoch: None,
         last_fetched_epoch: None,
+        log_start_offset: -1,
+        high_watermark: Offset::MAX,
     }
 }
 
@@ -48,6 +50,9 @@ fn empty_read(
         diverging_epoch: None,
         slices: None,
         is_cold: false,
+        fetch_offset: 0,
+        preferred_replica: None,
+        is_throttled: false,
     })
 }
 

@@ -380,16 +380,20 @@ impl LogDirectories {
         }
     }
 
-    /// Checkpoints the start offset, high watermark and recovery point of every log.
-    pub(in crate::replica) fn write_checkpoints(&self) {
+    /// Checkpoints the start offset, high watermark and recovery point of every log. Returns
+    /// whether that succeeded in all directories that are online.
+    pub(in crate::replica) fn write_checkpoints(&self) -> bool {
+        let mut is_complete = true;
         let partitions = self.topics.local_partitions();
         for (dir_index, dir) in self.dirs.iter().enumerate().filter(|(_, dir)| !dir.is_offline()) {
             let rows =
                 partitions.iter().filter_map(|partition| partition.checkpoint_row(dir_index));
             if let Err(error) = dir.storage().write_checkpoints(rows) {
                 self.handle_dir_error(dir_index, &error);
+                is_complete = false;
             }
         }
+        is_complete
     }
 
     /// Queues the partition with the flusher of its directory.

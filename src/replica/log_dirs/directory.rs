@@ -9,10 +9,8 @@ use uuid::Uuid;
 use super::flusher::Flusher;
 use crate::common::lock;
 use crate::env::Instant;
+use crate::metadata::LOST_DIRECTORY_ID;
 use crate::storage::{DeletedLog, DeletedSegments, DiskError, LogDir};
-
-/// The directory id of a replica whose log is in a missing directory with an unknown id.
-pub const LOST_DIRECTORY_ID: Uuid = Uuid::from_u128(2);
 
 /// Kafka reserves the directory ids below this value (`DirectoryId`).
 const RESERVED_DIRECTORY_IDS: u128 = 100;

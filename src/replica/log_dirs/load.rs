@@ -6,12 +6,12 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use uuid::Uuid;
 
-use super::directory::{DeletedFiles, LOST_DIRECTORY_ID, ManagedLogDir, is_assigned_directory};
+use super::directory::{DeletedFiles, ManagedLogDir, is_assigned_directory};
 use super::unclaimed::{LogsByPartition, UnclaimedLog, UnclaimedLogs};
 use crate::common::{BrokerId, TopicPartition, format_uuid};
 use crate::config::TopicConfig;
 use crate::env::Env;
-use crate::metadata::Image;
+use crate::metadata::{Image, LOST_DIRECTORY_ID};
 use crate::replica::replicas::ReplicasConfig;
 use crate::storage::{LoadLogsParams, LoadedLog, LogConfig, LogDir, StorageError};
 
@@ -62,8 +62,17 @@ pub fn load_directories(
         had_clean_shutdown &= loaded.had_clean_shutdown;
         let dir_index = opened.len();
         let dir = ManagedLogDir::new(storage, path, loaded.logs.len());
-        for LoadedLog { partition, topic_id, log, high_watermark, is_future } in loaded.logs {
-            let unclaimed = UnclaimedLog { dir_index, is_future, topic_id, log, high_watermark };
+        for loaded in loaded.logs {
+            let LoadedLog { partition, topic_id, log, high_watermark, is_future, has_lost_records } =
+                loaded;
+            let unclaimed = UnclaimedLog {
+                dir_index,
+                is_future,
+                topic_id,
+                log,
+                high_watermark,
+                has_lost_records,
+            };
             logs.entry(partition).or_default().push(unclaimed);
         }
         for log in loaded.deleted {
@@ -96,7 +105,11 @@ fn report_missing_dirs(
     for topic in image.topics().iter() {
         for (index, partition) in &topic.partitions {
             let directory_id = partition.replica_directory(broker_id);
-            if !is_assigned_directory(directory_id) || opened_ids.contains(&directory_id) {
+            // A replicated partition is fetched anew from its leader.
+            if partition.replicas.len() > 1
+                || !is_assigned_directory(directory_id)
+                || opened_ids.contains(&directory_id)
+            {
                 continue;
             }
             let name = TopicPartition { topic: topic.name.clone(), partition: *index };

@@ -29,8 +29,8 @@ mod unclaimed;
 
 pub(super) use directories::{DirFailureCallback, LogDirectories};
 pub use directories::{DirectorySettings, LogDirDescription};
+pub use directory::is_assigned_directory;
 pub(super) use directory::{DeletedFiles, ManagedLogDir};
-pub use directory::{LOST_DIRECTORY_ID, is_assigned_directory};
 #[cfg(test)]
 pub(super) use flusher::Flusher;
 pub(super) use load::{load_directories, to_log_config};

@@ -19,6 +19,7 @@ use super::directories::{LogDirectories, disk_failure};
 use super::directory::{DeletedFiles, ManagedLogDir};
 use crate::common::{TokenBucket, TopicId, TopicPartition, lock};
 use crate::env::Env;
+use crate::metadata::LOST_DIRECTORY_ID;
 use crate::replica::error::{ReplicaClientError, ReplicaError};
 use crate::replica::partition::{MoveError, Partition};
 use crate::replica::topics::TopicTable;
@@ -195,11 +196,26 @@ impl ReplicaMover {
         }
     }
 
+    /// Tells the controller which replicas have lost records, however long that takes. Call it
+    /// before the broker is unfenced, so that none of them is elected.
+    pub async fn report_damaged_replicas(&self, assign: &AssignDirsCallback) {
+        let mut damaged = self.pending_assignments();
+        damaged.retain(|(.., id)| *id == LOST_DIRECTORY_ID);
+        for assignments in damaged.chunks(ASSIGNMENTS_MAX) {
+            let is_pending =
+                || self.pending_assignments().iter().any(|it| assignments.contains(it));
+            while !assign(assignments.to_vec()).await && is_pending() {
+                self.env.clock.sleep(RETRY_BACKOFF).await;
+            }
+        }
+    }
+
     /// The assignments of all replicas whose directory differs from the one in the image.
     pub(super) fn pending_assignments(&self) -> Vec<DirAssignment> {
         let pending = |partition: Arc<Partition>| {
             let placement = partition.placement()?;
             let id = self.log_dirs.get(placement.dir_index)?.id();
+            let id = if placement.is_damaged { LOST_DIRECTORY_ID } else { id };
             (id != placement.assigned_id).then_some((partition.topic_id, partition.index, id))
         };
         let mut assignments: Vec<_> =
@@ -237,6 +253,10 @@ impl ReplicaMover {
         };
         let target = self.dir(placement.dir_index);
         target.storage().sync_entries().map_err(MoveError::in_future)?;
+        if placement.is_damaged {
+            // The repair changes the placement, which resumes the move.
+            return Ok(MoveProgress::Finished);
+        }
         if target.id() != placement.assigned_id {
             return Ok(MoveProgress::AwaitingAssignment);
         }

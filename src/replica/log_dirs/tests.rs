@@ -5,13 +5,12 @@ use std::sync::{Arc, Mutex};
 use uuid::Uuid;
 
 use super::directories::DirectorySettings;
-use super::directory::LOST_DIRECTORY_ID;
 use super::load::initial_log_config;
 use super::moves::{AssignDirsCallback, MoveProgress, ReportFailedDirsCallback};
 use crate::common::{Offset, TopicPartition};
 use crate::config::TopicConfig;
 use crate::env::{FileOp, Files, SimFiles};
-use crate::metadata::Image;
+use crate::metadata::{Image, LOST_DIRECTORY_ID};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
 use crate::replica::partition::{LogDescription, Partition};
 use crate::replica::testing::*;

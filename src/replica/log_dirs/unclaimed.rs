@@ -6,8 +6,8 @@
 //! - it is a duplicate, and the log in the assigned directory contains its last batch, or
 //! - it is a surplus future log, and the replica contains its last batch.
 //!
-//! Any other is renamed to `…-stray`, which the broker never removes. Logs of partitions that the
-//! image does not assign to this broker are left untouched.
+//! Any other is renamed to `…-stray`, which the broker never removes. A log whose replica was
+//! reassigned to another broker is deleted, and those of unknown partitions are left untouched.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -32,6 +32,7 @@ pub(super) struct UnclaimedLog {
     pub topic_id: Option<TopicId>,
     pub log: Log,
     pub high_watermark: Offset,
+    pub has_lost_records: bool,
 }
 
 /// Ordered, so that a shutdown closes the logs in the same order in every run of a simulation.
@@ -69,7 +70,8 @@ impl UnclaimedLogs {
     /// Returns the replica's existing logs, or creates an empty log.
     ///
     /// The result has no log if creation failed, in which case housekeeping retries it, or if the
-    /// log may be in an offline directory, in which case an empty log would hide its records.
+    /// log may be in an offline directory, in which case an empty log would hide its records. But a
+    /// replicated partition whose directory is no longer configured starts anew, as damaged.
     pub fn claim_or_create(&mut self, claim: &LogClaim<'_>, config: LogConfig) -> PartitionLogs {
         let log_dirs = claim.log_dirs;
         let may_be_offline = claim.may_be_offline(self.has_missing_dir);
@@ -82,9 +84,15 @@ impl UnclaimedLogs {
             log
         };
         let high_watermark = current.as_ref().map_or(0, |current| current.high_watermark);
+        let is_dir_gone =
+            is_assigned_directory(claim.assigned_id) && claim.assigned_index().is_none();
+        let has_lost_records = current.as_ref().is_some_and(|current| current.has_lost_records);
+        let is_damaged = claim.is_replicated && (is_dir_gone || has_lost_records);
         let (dir_index, log) = match current {
             Some(current) => (current.dir_index, Some(configure(current.log))),
-            None if may_be_offline => (NO_DIR, None),
+            None if may_be_offline && (!is_damaged || log_dirs.has_offline_dirs()) => {
+                (NO_DIR, None)
+            }
             None => {
                 let preferred = self.preferred_dirs.remove(claim.name).or(claim.assigned_index());
                 let dir_index = log_dirs.select_for_new_log(preferred);
@@ -95,7 +103,26 @@ impl UnclaimedLogs {
         };
         let log = log.filter(|_| !log_dirs.is_offline(dir_index));
         let future = future.map(|future| FutureLog::new(future.dir_index, configure(future.log)));
-        PartitionLogs { dir_index, log, log_config, high_watermark, future }
+        if is_damaged && log.is_some() {
+            tracing::warn!(partition = %claim.name, "a replica has lost records, and will not lead before it has fetched them");
+        }
+        PartitionLogs { dir_index, log, log_config, high_watermark, future, is_damaged }
+    }
+
+    /// Deletes the logs of a replica that was reassigned to another broker while this one was down.
+    pub fn delete_reassigned(
+        &mut self,
+        log_dirs: &LogDirectories,
+        name: &TopicPartition,
+        topic_id: TopicId,
+    ) {
+        let Some(logs) = self.logs.get_mut(name) else { return };
+        for surplus in logs.extract_if(.., |log| log.topic_id == Some(topic_id)) {
+            log_dirs.delete_log(surplus.dir_index, name, &surplus.log);
+        }
+        if logs.is_empty() {
+            self.logs.remove(name);
+        }
     }
 
     /// Includes the remaining logs in the shutdown, which preserves their checkpoint entries.
@@ -117,6 +144,8 @@ pub struct LogClaim<'a> {
     pub assigned_id: Uuid,
     /// The replica is part of the first image. Otherwise it is new and has never had a log.
     pub is_startup: bool,
+    /// Other brokers have replicas too.
+    pub is_replicated: bool,
 }
 
 impl LogClaim<'_> {

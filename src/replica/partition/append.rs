@@ -122,7 +122,12 @@ impl Partition {
             let pending_ack = unmet_condition(state, acks, last_offset, config).map(|condition| {
                 let notify = notify.get_or_insert_default().clone();
                 let registration = WaiterRegistration::new(self, state, condition, notify);
-                PendingAck { registration, acks, last_offset }
+                PendingAck {
+                    registration,
+                    acks,
+                    last_offset,
+                    resignation_count: state.resignation_count(),
+                }
             });
             Ok(AppendedBatch { info, log_start_offset, due_flush, pending_ack })
         })
@@ -176,7 +181,7 @@ fn writable_log<'a>(
     if leader_epoch.is_some_and(|epoch| !role.is_leader || role.leader_epoch != epoch) {
         return Err(no_leader_log(role.not_leader_error()));
     }
-    let in_sync = role.isr.len();
+    let in_sync = role.isr().len();
     let needed = role.min_isr(config);
     let log = state.leader_log().map_err(no_leader_log)?;
     if acks == RequiredAcks::All && in_sync < needed {
@@ -233,6 +238,8 @@ pub struct PendingAck {
     registration: WaiterRegistration,
     acks: RequiredAcks,
     last_offset: Offset,
+    /// Once this has changed, another leader's record may be at `last_offset`.
+    resignation_count: u32,
 }
 
 impl PendingAck {
@@ -251,14 +258,19 @@ impl PendingAck {
             if let Err(error) = state.leader_log() {
                 return Some(Err(error));
             }
-            if unmet_condition(state, self.acks, self.last_offset, &config).is_some() {
-                return None;
+            if state.resignation_count() != self.resignation_count {
+                return Some(Err(state.role().not_leader_error()));
             }
-            let in_sync = state.role().isr.len();
+            // Below its minimum the ISR commits nothing, so the producer is told without waiting.
+            let in_sync = state.role().isr().len();
             let needed = state.role().min_isr(&config);
-            if self.acks == RequiredAcks::All && in_sync < needed {
+            let is_pending = unmet_condition(state, self.acks, self.last_offset, &config).is_some();
+            if is_pending && self.acks == RequiredAcks::All && in_sync < needed {
                 let error = RetriableReplicaError::NotEnoughReplicasAfterAppend { in_sync, needed };
                 return Some(Err(error.into()));
+            }
+            if is_pending {
+                return None;
             }
             Some(Ok(()))
         })

@@ -10,7 +10,7 @@ use super::Partition;
 use crate::common::Offset;
 use crate::env::Files;
 use crate::replica::error::ReplicaError;
-use crate::storage::{Log, ReadPlan, StorageError};
+use crate::storage::{DiskError, Log, ReadPlan, StorageError};
 
 /// The most that is copied under the lock during the swap. A larger backlog postpones the swap.
 const FINAL_COPY_BYTES_MAX: usize = 1 << 20;
@@ -39,8 +39,19 @@ impl FutureLog {
         (self.dir_index, self.log)
     }
 
+    pub(super) fn prepare_truncation(&mut self, offset: Offset) {
+        self.log.prepare_truncation(offset);
+    }
+
+    /// Follows a truncation of the current log, and voids a chunk that was read before it.
+    pub(super) fn truncate_to(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
+        self.log.prepare_truncation(offset);
+        self.log.truncate_to(offset, now_ms).map(drop)
+    }
+
     fn is_continued_by(&self, chunk: &FutureLogChunk) -> bool {
         self.log.end_offset() == chunk.future_end_offset
+            && self.log.truncation_count() == chunk.truncation_count
     }
 
     /// Applies the start offset of `current` to the copy, and plans reading what the copy lacks.
@@ -64,6 +75,7 @@ impl FutureLog {
 pub struct FutureLogChunk {
     /// The end offset of the future log when the batches were read.
     future_end_offset: Offset,
+    truncation_count: u32,
     pub batches: Bytes,
 }
 
@@ -88,6 +100,8 @@ pub struct ReplicaDirPlacement {
     /// The directory of the future log once that has caught up, and of the current log otherwise.
     pub dir_index: usize,
     pub assigned_id: Uuid,
+    /// The replica lacks records that it once had, so it must be reported as lost instead.
+    pub is_damaged: bool,
 }
 
 impl Partition {
@@ -102,6 +116,7 @@ impl Partition {
             state.needs_dir_assignment().then(|| ReplicaDirPlacement {
                 dir_index: future.map_or(self.dir_index(), FutureLog::dir_index),
                 assigned_id: state.role().directory_id,
+                is_damaged: state.damaged_from().is_some(),
             })
         })
     }
@@ -149,10 +164,14 @@ impl Partition {
         let planned = self.with_state(|state, _| {
             let (log, future) = state.log_and_future()?;
             let plan = future.plan_copy(log, now_ms);
-            Some((plan, future.log.end_offset()))
+            Some((plan, future.log.end_offset(), future.log.truncation_count()))
         });
-        let Some((plan, future_end_offset)) = planned else { return Ok(None) };
-        Ok(Some(FutureLogChunk { future_end_offset, batches: read_batches(&plan?, bytes_max)? }))
+        let Some((plan, future_end_offset, truncation_count)) = planned else { return Ok(None) };
+        Ok(Some(FutureLogChunk {
+            future_end_offset,
+            truncation_count,
+            batches: read_batches(&plan?, bytes_max)?,
+        }))
     }
 
     pub(in crate::replica) fn append_to_future(
@@ -177,10 +196,14 @@ impl Partition {
     ) -> Result<Option<ReplicaDirPlacement>, MoveError> {
         let planned = self.with_state(|state, _| {
             let assigned_id = state.role().directory_id;
+            let is_damaged = state.damaged_from().is_some();
             let future = state.future_mut().filter(|future| future.is_continued_by(empty_chunk))?;
             future.has_caught_up = true;
             let plan = future.log.plan_flush(future.log.end_offset());
-            Some((plan, ReplicaDirPlacement { dir_index: future.dir_index, assigned_id }))
+            Some((
+                plan,
+                ReplicaDirPlacement { dir_index: future.dir_index, assigned_id, is_damaged },
+            ))
         });
         let Some((plan, placement)) = planned else { return Ok(None) };
         let plan = plan.map_err(MoveError::in_future)?;

@@ -1,9 +1,11 @@
 //! [`Partition`]: one replica on this broker, with its log, leadership and high watermark.
 //!
-//! The mutable state is in `state.rs`, behind one lock that only this module can take. This file
+//! The mutable state is in `state.rs` and `role.rs`, behind one lock that only this module can take. This file
 //! handles leadership changes and shutdown, and each other file adds one group of operations:
 //! - `append.rs`: the append path, and the acknowledgements that follow an append.
 //! - `read.rs`: planning a fetch.
+//! - `follow.rs`: what a follower does with its leader's responses.
+//! - `followers.rs`, `isr.rs`: what a leader knows of its followers, and its changes of the ISR.
 //! - `offsets.rs`: offset queries and DeleteRecords.
 //! - `maintenance.rs`: flushes, retention, compaction and checkpoints.
 //! - `future_log.rs`: the copy of the log that a move between directories builds.
@@ -15,10 +17,14 @@
 //! a directory offline locks every partition.
 
 mod append;
+mod follow;
+mod followers;
 mod future_log;
+mod isr;
 mod maintenance;
 mod offsets;
 mod read;
+mod role;
 mod state;
 mod stats;
 mod waiters;
@@ -33,6 +39,7 @@ use self::state::PartitionState;
 use self::waiters::PendingWakeups;
 use crate::common::{BrokerId, LeaderEpoch, NO_OFFSET, Offset, TopicId, TopicName, TopicPartition};
 use crate::config::TopicConfig;
+use crate::env::Instant;
 use crate::machine::Leadership;
 use crate::replica::error::ReplicaError;
 use crate::storage::{Log, LogConfig};
@@ -41,14 +48,18 @@ pub use append::VerificationParams;
 pub(super) use append::{
     AppendError, AppendParams, AppendSource, AppendedBatch, PendingAck, RequiredAcks,
 };
+pub use follow::{FetchPosition, FollowerStep, LeaderRecords, Truncation};
+pub(super) use followers::PROPOSAL_RETRY_DELAY;
 pub(super) use future_log::{FutureLog, MoveError};
+pub(super) use isr::IsrWork;
+pub use isr::{IsrProposal, ProposalOutcome};
 pub(super) use maintenance::{FlushRound, FlushScope};
-pub use offsets::{ListedOffset, OffsetSpec};
+pub use offsets::{ListedOffset, OffsetRequester, OffsetSpec};
 #[cfg(test)]
 pub(super) use read::READ_ATTEMPTS_MAX;
+pub use read::{FetchReader, FollowerFetch, IsolationLevel, LogReadInfo};
 pub(super) use read::{FetchWaiter, PartitionReadParams, retry_if_segment_deleted};
-pub use read::{IsolationLevel, LogReadInfo};
-pub(super) use state::ReplicaRole;
+pub(super) use role::ReplicaRole;
 pub use stats::LogDescription;
 pub(super) use stats::PartitionStats;
 
@@ -85,6 +96,8 @@ pub struct PartitionLogs {
     pub high_watermark: Offset,
     /// The copy left by a move that a restart interrupted.
     pub future: Option<FutureLog>,
+    /// The log lacks records that this replica once had.
+    pub is_damaged: bool,
 }
 
 /// Why a partition is closed.
@@ -119,7 +132,12 @@ impl Partition {
             dir_index: AtomicUsize::new(logs.dir_index),
             config,
             log_config: logs.log_config,
-            state: Mutex::new(PartitionState::new(logs.log, logs.future, logs.high_watermark)),
+            state: Mutex::new(PartitionState::new(
+                logs.log,
+                logs.future,
+                logs.high_watermark,
+                logs.is_damaged,
+            )),
             journal_watches: OnceLock::new(),
         }
     }
@@ -138,7 +156,7 @@ impl Partition {
 
     /// The topic's current config.
     #[inline]
-    pub(in crate::replica) fn config(&self) -> Guard<Arc<TopicConfig>> {
+    pub fn config(&self) -> Guard<Arc<TopicConfig>> {
         self.config.load()
     }
 
@@ -155,11 +173,18 @@ impl Partition {
     }
 
     /// Applies the leadership and ISR from the metadata image.
-    pub(in crate::replica) fn apply_role(&self, role: ReplicaRole) {
+    pub(in crate::replica) fn apply_role(&self, role: ReplicaRole, now: Instant) {
         self.with_state(|state, wakeups| {
-            state.apply_role(role, wakeups);
-            self.advance_high_watermark(state, wakeups);
+            state.apply_role(role, self.broker_id, now, wakeups);
             self.notify_leadership(state);
+            self.advance_high_watermark(state, wakeups);
+            // A smaller ISR can fail those who wait for a commit.
+            if state.role().is_leader
+                && state.role().isr().len() < state.role().min_isr(&self.config())
+            {
+                state.waiters_mut().wake_all(wakeups);
+                self.journal_watches.get().inspect(|watches| watches.committed.send_modify(|_| {}));
+            }
         });
     }
 
@@ -179,8 +204,8 @@ impl Partition {
     pub(in crate::replica) fn install_log(&self, log: Log) {
         self.with_state(|state, wakeups| {
             state.install_log(log);
-            self.advance_high_watermark(state, wakeups);
             self.notify_leadership(state);
+            self.advance_high_watermark(state, wakeups);
         });
     }
 
@@ -213,7 +238,7 @@ impl Partition {
         self.journal_watches().leadership.subscribe()
     }
 
-    /// Watches the high watermark. The value in the channel never decreases.
+    /// Watches the high watermark. It stands still while another broker leads.
     pub(in crate::replica) fn watch_committed(&self) -> watch::Receiver<Offset> {
         self.journal_watches().committed.subscribe()
     }
@@ -226,29 +251,37 @@ impl Partition {
             committed: watch::Sender::new(NO_OFFSET),
         });
         if is_first_use {
-            self.with_state(|state, wakeups| {
-                self.notify_leadership(state);
-                wakeups.notify_committed(watches.committed.clone(), state.high_watermark());
-            });
+            self.with_state(|state, _| self.notify_leadership(state));
         }
         watches
     }
 
+    /// A coordinator reads the committed offset first and the leadership second. The order here
+    /// makes sure that it never pairs a new leadership's offset with an old leadership.
     fn notify_leadership(&self, state: &PartitionState) {
         let Some(watches) = self.journal_watches.get() else { return };
         let is_leader = state.role().is_leader && state.log().is_some();
         let current = Leadership { epoch: state.role().leader_epoch.0, is_leader };
-        watches.leadership.send_if_modified(|old| std::mem::replace(old, current) != current);
+        if *watches.leadership.borrow() == current {
+            return;
+        }
+        if is_leader {
+            watches.committed.send_replace(NO_OFFSET);
+        }
+        watches.leadership.send_replace(current);
+        if is_leader {
+            watches.committed.send_replace(state.high_watermark());
+        }
     }
 
     /// Advances the high watermark if possible and wakes the satisfied waiters. Call it after every
     /// change to an end offset, the ISR or the config.
     fn advance_high_watermark(&self, state: &mut PartitionState, wakeups: &mut PendingWakeups) {
         let config = self.config.load();
-        if state.advance_high_watermark(self.broker_id, &config)
+        if state.advance_high_watermark(&config)
             && let Some(watches) = self.journal_watches.get()
         {
-            wakeups.notify_committed(watches.committed.clone(), state.high_watermark());
+            watches.committed.send_replace(state.high_watermark());
         }
         state.wake_satisfied_waiters(&config, wakeups);
     }

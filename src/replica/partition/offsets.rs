@@ -3,7 +3,7 @@
 use super::Partition;
 use super::read::{IsolationLevel, retry_if_segment_deleted};
 use super::state::last_stable_offset;
-use crate::common::{LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerId};
+use crate::common::{BrokerId, LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerId};
 use crate::replica::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use crate::storage::{ProducerEntry, TimestampAndOffset, TimestampSearch};
 
@@ -45,6 +45,22 @@ impl OffsetSpec {
     }
 }
 
+/// Who asks for an offset, which decides how much of the log is visible.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OffsetRequester {
+    Consumer(IsolationLevel),
+    /// Another broker, which sees the leader's whole log.
+    Replica,
+    /// A tool with the replica id -2, which sees the whole log of any replica.
+    Debugger,
+}
+
+impl From<IsolationLevel> for OffsetRequester {
+    fn from(isolation: IsolationLevel) -> Self {
+        Self::Consumer(isolation)
+    }
+}
+
 /// The result of an offset lookup. All fields are -1 if no offset matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListedOffset {
@@ -72,7 +88,7 @@ enum OffsetLookup {
 }
 
 impl Partition {
-    /// Looks up an offset for a consumer. A lookup by timestamp may block on the disk.
+    /// Looks up an offset. A lookup by timestamp may block on the disk.
     ///
     /// # Errors
     /// Leadership and epoch errors, and [`RetriableReplicaError::OffsetNotAvailable`] until the
@@ -80,26 +96,36 @@ impl Partition {
     pub(in crate::replica) fn list_offset(
         &self,
         spec: OffsetSpec,
-        isolation: IsolationLevel,
+        requester: impl Into<OffsetRequester>,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<ListedOffset, ReplicaError> {
-        retry_if_segment_deleted(|| self.try_list_offset(spec, isolation, current_leader_epoch))
+        let requester = requester.into();
+        retry_if_segment_deleted(|| self.try_list_offset(spec, requester, current_leader_epoch))
     }
 
     fn try_list_offset(
         &self,
         spec: OffsetSpec,
-        isolation: IsolationLevel,
+        requester: OffsetRequester,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<ListedOffset, ReplicaError> {
         let lookup = self.with_state(|state, _| -> Result<OffsetLookup, ReplicaError> {
             let high_watermark = state.high_watermark();
             let epoch = state.role().leader_epoch;
-            let is_lagging = state.is_high_watermark_lagging();
-            let log = state.leader_log_in_epoch(current_leader_epoch)?;
-            let max_offset = match isolation {
-                IsolationLevel::ReadUncommitted => high_watermark,
-                IsolationLevel::ReadCommitted => last_stable_offset(log, high_watermark),
+            let is_consumer = matches!(requester, OffsetRequester::Consumer(_));
+            let is_lagging = is_consumer && state.is_high_watermark_lagging();
+            let log = if requester == OffsetRequester::Debugger {
+                state.check_epoch(current_leader_epoch)?;
+                state.online_log()?
+            } else {
+                state.leader_log_in_epoch(current_leader_epoch)?
+            };
+            let max_offset = match requester {
+                OffsetRequester::Consumer(IsolationLevel::ReadUncommitted) => high_watermark,
+                OffsetRequester::Consumer(IsolationLevel::ReadCommitted) => {
+                    last_stable_offset(log, high_watermark)
+                }
+                OffsetRequester::Replica | OffsetRequester::Debugger => log.end_offset(),
             };
             let without_timestamp = |offset, leader_epoch| ListedOffset {
                 offset,
@@ -146,15 +172,19 @@ impl Partition {
         }
     }
 
-    /// Advances the log start offset to `before` (-1 means the high watermark) and returns the low
-    /// watermark. Retention deletes the segments below it later.
+    /// Advances the log start offset to `before` (-1 means the high watermark) and returns
+    /// it. Retention deletes the segments below it later.
     ///
     /// # Errors
     /// [`ReplicaClientError::NotDeletable`], [`ReplicaClientError::OffsetOutOfRange`], or a
     /// leadership error.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ReplicaError> {
         let config = self.config.load();
-        self.with_state(|state, _| {
+        self.with_state(|state, wakeups| {
+            // Waiting followers are to learn the new start offset at once.
+            if state.followers().is_some() {
+                state.waiters_mut().wake_all(wakeups);
+            }
             let high_watermark = state.high_watermark();
             let log = state.leader_log()?;
             if config.cleanup_policy.compact && !config.cleanup_policy.delete {
@@ -170,6 +200,22 @@ impl Partition {
             }
             log.advance_start_offset(before).map_err(ReplicaError::from_storage_error)?;
             Ok(log.start_offset())
+        })
+    }
+
+    /// The lowest log start offset of the leader and of its followers on brokers that are alive.
+    ///
+    /// # Errors
+    /// Leadership errors.
+    pub fn low_watermark(
+        &self,
+        is_alive: impl Fn(BrokerId) -> bool,
+    ) -> Result<Offset, ReplicaError> {
+        self.with_state(|state, _| {
+            let start_offset = state.leader_log()?.start_offset();
+            let followers = state.followers().into_iter().flat_map(|followers| followers.iter());
+            let alive = followers.filter(|follower| is_alive(follower.id));
+            Ok(alive.map(|follower| follower.start_offset).fold(start_offset, Ord::min))
         })
     }
 

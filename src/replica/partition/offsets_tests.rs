@@ -170,7 +170,7 @@ fn only_timestamp_lookups_run_on_another_thread() {
             let requests = numbers.iter().map(|number| ListOffsetParams {
                 partition: node.partition(0),
                 spec: OffsetSpec::from_wire(*number).unwrap(),
-                isolation: IsolationLevel::ReadUncommitted,
+                requester: IsolationLevel::ReadUncommitted.into(),
                 current_leader_epoch: None,
             });
             let mut listing = std::pin::pin!(node.replicas.reader.list_offsets(requests.collect()));

@@ -7,11 +7,15 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
 use super::Partition;
+use super::followers::FollowerProgress;
 use super::state::{PartitionState, last_stable_offset};
 use super::waiters::{WaitCondition, WaiterRegistration};
-use crate::common::{LeaderEpoch, Offset};
-use crate::replica::error::{ReplicaClientError, ReplicaError};
-use crate::storage::{AbortedTxn, LogSlices, ReadPlan};
+use crate::common::{BrokerId, LeaderEpoch, Offset};
+use crate::config::is_throttled_replica;
+use crate::env::Instant;
+use crate::metadata::BrokerRegistration;
+use crate::replica::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
+use crate::storage::{AbortedTxn, Log, LogSlices, ReadPlan};
 
 /// How often a read is attempted if its segment keeps being deleted before it is opened.
 pub const READ_ATTEMPTS_MAX: usize = 4;
@@ -36,18 +40,48 @@ impl IsolationLevel {
     }
 }
 
-/// The position and the size limit of a consumer's read.
-pub struct PartitionReadParams {
+/// Who sends a Fetch.
+#[derive(Debug, Clone)]
+pub enum FetchReader {
+    /// A consumer from before KIP-392, which reads from leaders only.
+    LeaderOnly,
+    /// A consumer that may read from a follower. It is sent to one of `rack_brokers`, if any is in
+    /// sync.
+    Consumer {
+        rack_brokers: Vec<BrokerId>,
+    },
+    Follower(Box<FollowerFetch>),
+}
+
+/// A Fetch that names a replica id.
+#[derive(Debug, Clone)]
+pub struct FollowerFetch {
+    pub id: BrokerId,
+    /// The follower's registration, if the request has its epoch. Without it the request reads like
+    /// a follower, but proves nothing about that broker's log.
+    pub registration: Option<Arc<BrokerRegistration>>,
+    pub now: Instant,
+    /// Throttled replicas have used up `leader.replication.throttled.rate`.
+    pub is_over_quota: bool,
+}
+
+/// The position and the size limit of a read.
+pub struct PartitionReadParams<'a> {
+    pub reader: &'a FetchReader,
     pub isolation: IsolationLevel,
     pub fetch_offset: Offset,
     pub max_bytes: usize,
     pub current_leader_epoch: Option<LeaderEpoch>,
     pub last_fetched_epoch: Option<LeaderEpoch>,
+    /// A follower's own high watermark if it wants to learn of a higher one at once, else the
+    /// largest offset.
+    pub high_watermark: Offset,
 }
 
 /// A partition's offsets and the location of the fetched records, which have not been read yet.
 #[derive(Debug)]
 pub struct LogReadInfo {
+    pub fetch_offset: Offset,
     pub high_watermark: Offset,
     pub last_stable_offset: Offset,
     pub log_start_offset: Offset,
@@ -61,6 +95,10 @@ pub struct LogReadInfo {
     pub slices: Option<LogSlices>,
     /// The records are far from the log end, so they may not be in the page cache.
     pub is_cold: bool,
+    /// The follower that the consumer should read from instead (KIP-392). There are no records then.
+    pub preferred_replica: Option<BrokerId>,
+    /// The records count against `leader.replication.throttled.rate`.
+    pub is_throttled: bool,
 }
 
 impl LogReadInfo {
@@ -84,85 +122,210 @@ impl FetchWaiter {
 }
 
 impl Partition {
-    /// Plans a consumer's read. If `waiter` is given, it is registered in the same critical
-    /// section, so that it is woken by any record that this read does not see.
+    /// Plans a read. If `waiter` is given, it is registered in the same critical section, so that it
+    /// is woken by any record that this read does not see.
     #[inline]
     pub(in crate::replica) fn plan_read(
         self: &Arc<Self>,
-        params: &PartitionReadParams,
+        params: &PartitionReadParams<'_>,
         waiter: Option<&mut FetchWaiter>,
     ) -> Result<(LogReadInfo, Option<ReadPlan>), ReplicaError> {
         self.with_state(|state, _| {
-            let planned = plan_read_locked(state, params)?;
+            let planned = self.plan_read_locked(state, params)?;
             if let Some(waiter) = waiter {
-                let (read, _) = &planned;
-                let condition = match params.isolation {
-                    IsolationLevel::ReadUncommitted => WaitCondition::HighWatermark {
-                        above: read.high_watermark.max(params.fetch_offset),
-                    },
-                    IsolationLevel::ReadCommitted => WaitCondition::LastStable {
-                        above: read.last_stable_offset.max(params.fetch_offset),
-                    },
-                };
+                let condition = wait_condition(params, &planned.0);
                 let notify = waiter.notify.clone();
                 waiter.registrations.push(WaiterRegistration::new(self, state, condition, notify));
             }
             Ok(planned)
         })
     }
+
+    /// Takes a follower's fetch as its word that it has all records before the fetch offset, unless
+    /// the read is going to fail or to diverge. Returns whether the ISR manager has work here.
+    pub(in crate::replica) fn record_follower_fetch(
+        &self,
+        follower: &FollowerFetch,
+        params: &PartitionReadParams<'_>,
+        start_offset: Offset,
+    ) -> bool {
+        let Some(broker) = &follower.registration else { return false };
+        self.with_state(|state, wakeups| {
+            let Ok(log) = state.leader_log_in_epoch(params.current_leader_epoch) else {
+                return false;
+            };
+            let leader_end_offset = log.end_offset();
+            if !matches!(check_position(log, params), Ok(None)) {
+                return false;
+            }
+            let is_eligible = broker.is_active()
+                && state.role().partition.is_in_online_directory(broker.id, &broker.log_dirs);
+            let progress = FollowerProgress {
+                id: broker.id,
+                end_offset: params.fetch_offset,
+                start_offset,
+                eligible_epoch: is_eligible.then_some(broker.epoch),
+                leader_end_offset,
+                isr_entry_offset: state.isr_entry_offset(),
+                now: follower.now,
+            };
+            let has_work = state.followers_mut().is_some_and(|it| it.record_fetch(&progress));
+            self.advance_high_watermark(state, wakeups);
+            has_work
+        })
+    }
+
+    /// Validates the fetch position under the partition's lock. Returns the partition's offsets and,
+    /// if there are records to read, a plan for locating them after the lock is released.
+    #[inline]
+    fn plan_read_locked(
+        &self,
+        state: &mut PartitionState,
+        params: &PartitionReadParams<'_>,
+    ) -> Result<(LogReadInfo, Option<ReadPlan>), ReplicaError> {
+        let PartitionReadParams { reader, isolation, fetch_offset, max_bytes, .. } = *params;
+        let high_watermark = state.high_watermark();
+        let epoch = params.current_leader_epoch;
+        let (mut preferred_replica, mut is_throttled) = (None, false);
+        let log = match reader {
+            FetchReader::LeaderOnly => state.leader_log_in_epoch(epoch)?,
+            FetchReader::Consumer { rack_brokers } => {
+                if !rack_brokers.is_empty() {
+                    preferred_replica = select_replica(state, rack_brokers, fetch_offset);
+                }
+                self.consumer_log(state, params)?
+            }
+            FetchReader::Follower(follower) => {
+                is_throttled = self.check_follower(state, follower.id, epoch)?;
+                state.leader_log()?
+            }
+        };
+        let last_stable_offset = last_stable_offset(log, high_watermark);
+        let read = LogReadInfo {
+            fetch_offset,
+            high_watermark,
+            last_stable_offset,
+            log_start_offset: log.start_offset(),
+            aborted_transactions: (isolation == IsolationLevel::ReadCommitted).then(Vec::new),
+            diverging_epoch: check_position(log, params)?,
+            slices: None,
+            is_cold: false,
+            preferred_replica,
+            is_throttled,
+        };
+        let max_offset = match (reader, isolation) {
+            (FetchReader::Follower(it), _) if is_throttled && it.is_over_quota => fetch_offset,
+            (FetchReader::Follower(_), _) => log.end_offset(),
+            (_, IsolationLevel::ReadUncommitted) => high_watermark,
+            (_, IsolationLevel::ReadCommitted) => last_stable_offset,
+        };
+        if fetch_offset >= max_offset
+            || read.diverging_epoch.is_some()
+            || preferred_replica.is_some()
+        {
+            return Ok((read, None));
+        }
+        let plan = match isolation {
+            IsolationLevel::ReadUncommitted => log.plan_read(fetch_offset, max_offset),
+            IsolationLevel::ReadCommitted => {
+                log.plan_read_committed(fetch_offset, max_offset, max_bytes)
+            }
+        };
+        Ok((read, Some(plan.map_err(ReplicaError::from_storage_error)?)))
+    }
+
+    /// A follower leaves it to the leader to say that a position is out of range or has diverged,
+    /// because its own log may merely be behind, and a consumer would reset its position.
+    #[inline]
+    fn consumer_log<'a>(
+        &self,
+        state: &'a mut PartitionState,
+        params: &PartitionReadParams<'_>,
+    ) -> Result<&'a mut Log, ReplicaError> {
+        let epoch = params.current_leader_epoch;
+        if state.role().is_leader {
+            return state.leader_log_in_epoch(epoch);
+        }
+        let not_leader = state.role().not_leader_error();
+        let log = state.readable_log_in_epoch(epoch, self.broker_id)?;
+        if matches!(check_position(log, params), Ok(None)) { Ok(log) } else { Err(not_leader) }
+    }
+
+    /// Checks that this broker leads and `id` follows. Returns whether that follower is throttled.
+    fn check_follower(
+        &self,
+        state: &mut PartitionState,
+        id: BrokerId,
+        epoch: Option<LeaderEpoch>,
+    ) -> Result<bool, ReplicaError> {
+        state.leader_log_in_epoch(epoch)?;
+        let role = state.role();
+        if state.followers().and_then(|followers| followers.get(id)).is_none() {
+            // As in Kafka, a follower that names the epoch is taken to know of a reassignment first.
+            return Err(epoch.map_or(role.not_leader_error(), |requested| {
+                RetriableReplicaError::UnknownLeaderEpoch { requested, current: role.leader_epoch }
+                    .into()
+            }));
+        }
+        let throttled = &self.config().leader_replication_throttled_replicas;
+        Ok(!role.isr().contains(&id) && is_throttled_replica(throttled, self.index, self.broker_id))
+    }
 }
 
-/// Validates the fetch position under the partition's lock. Returns the partition's offsets and, if
-/// there are records to read, a plan for locating them after the lock is released.
-fn plan_read_locked(
-    state: &mut PartitionState,
-    params: &PartitionReadParams,
-) -> Result<(LogReadInfo, Option<ReadPlan>), ReplicaError> {
-    let PartitionReadParams { isolation, fetch_offset, max_bytes, .. } = *params;
-    let high_watermark = state.high_watermark();
-    let log = state.leader_log_in_epoch(params.current_leader_epoch)?;
-    let start = log.start_offset();
-    let end = log.end_offset();
-    let last_stable_offset = last_stable_offset(log, high_watermark);
-    let mut read = LogReadInfo {
-        high_watermark,
-        last_stable_offset,
-        log_start_offset: start,
-        aborted_transactions: (isolation == IsolationLevel::ReadCommitted).then(Vec::new),
-        diverging_epoch: None,
-        slices: None,
-        is_cold: false,
-    };
-    let out_of_range = || ReplicaClientError::OffsetOutOfRange { offset: fetch_offset, start, end };
+/// Returns the diverging epoch and its end offset if the reader's log differs from `log`.
+#[inline]
+fn check_position(
+    log: &Log,
+    params: &PartitionReadParams<'_>,
+) -> Result<Option<(LeaderEpoch, Offset)>, ReplicaError> {
+    let (offset, start, end) = (params.fetch_offset, log.start_offset(), log.end_offset());
+    let out_of_range = || ReplicaClientError::OffsetOutOfRange { offset, start, end }.into();
+    if offset < start {
+        return Err(out_of_range());
+    }
     if let Some(last_fetched_epoch) = params.last_fetched_epoch {
         let (epoch, epoch_end) =
             log.end_offset_for_epoch(last_fetched_epoch).ok_or_else(out_of_range)?;
-        if fetch_offset < start {
-            return Err(out_of_range().into());
-        }
-        if epoch < last_fetched_epoch || epoch_end < fetch_offset {
-            read.diverging_epoch = Some((epoch, epoch_end));
-            return Ok((read, None));
+        if epoch < last_fetched_epoch || epoch_end < offset {
+            return Ok(Some((epoch, epoch_end)));
         }
     }
-    if fetch_offset < start || fetch_offset > end {
-        return Err(out_of_range().into());
-    }
-    let max_offset = match isolation {
-        IsolationLevel::ReadUncommitted => high_watermark,
-        IsolationLevel::ReadCommitted => last_stable_offset,
-    };
-    if fetch_offset >= max_offset {
-        return Ok((read, None));
-    }
-    let plan = match isolation {
-        IsolationLevel::ReadUncommitted => log.plan_read(fetch_offset, max_offset),
-        IsolationLevel::ReadCommitted => {
-            log.plan_read_committed(fetch_offset, max_offset, max_bytes)
+    if offset > end { Err(out_of_range()) } else { Ok(None) }
+}
+
+/// The most advanced follower in sync among `rack_brokers` that has `offset`.
+#[cold]
+fn select_replica(
+    state: &PartitionState,
+    rack_brokers: &[BrokerId],
+    offset: Offset,
+) -> Option<BrokerId> {
+    let candidates = state.followers()?.iter().filter(|follower| {
+        rack_brokers.contains(&follower.id)
+            && state.role().isr().contains(&follower.id)
+            && (follower.start_offset..=follower.end_offset).contains(&offset)
+    });
+    candidates.max_by_key(|follower| follower.end_offset).map(|follower| follower.id)
+}
+
+fn wait_condition(params: &PartitionReadParams<'_>, read: &LogReadInfo) -> WaitCondition {
+    let offset = params.fetch_offset;
+    match (params.reader, params.isolation) {
+        (FetchReader::Follower(follower), _) => WaitCondition::Replicable {
+            end_above: if read.is_throttled && follower.is_over_quota {
+                Offset::MAX
+            } else {
+                offset
+            },
+            high_watermark_above: params.high_watermark,
+        },
+        (_, IsolationLevel::ReadUncommitted) => {
+            WaitCondition::HighWatermark { above: read.high_watermark.max(offset) }
         }
-    };
-    let plan = plan.map_err(ReplicaError::from_storage_error)?;
-    Ok((read, Some(plan)))
+        (_, IsolationLevel::ReadCommitted) => {
+            WaitCondition::LastStable { above: read.last_stable_offset.max(offset) }
+        }
+    }
 }
 
 /// Retries a read whose segment files were deleted before they could be opened. The next attempt

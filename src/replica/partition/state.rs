@@ -2,65 +2,18 @@
 
 use std::time::Duration;
 
-use uuid::Uuid;
-
 use super::PartitionCloseReason;
+use super::followers::Followers;
 use super::future_log::FutureLog;
 use super::maintenance::{FlushRound, FlushScope};
+use super::role::ReplicaRole;
 use super::waiters::{PendingWakeups, Waiters, Watermarks};
 use crate::common::{BrokerId, LeaderEpoch, Offset};
 use crate::config::TopicConfig;
 use crate::env::Instant;
-use crate::metadata::PartitionRegistration;
+use crate::metadata::LOST_DIRECTORY_ID;
 use crate::replica::error::{ReplicaError, RetriableReplicaError};
 use crate::storage::{DiskError, FlushPlan, Log};
-
-/// A partition's leadership and ISR according to the metadata image, as seen from this broker.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ReplicaRole {
-    pub leader: Option<BrokerId>,
-    pub is_leader: bool,
-    pub leader_epoch: LeaderEpoch,
-    pub partition_epoch: i32,
-    pub isr: Vec<BrokerId>,
-    pub replica_count: usize,
-    /// The id of the log directory that the image assigns to this replica, or nil if unassigned.
-    pub directory_id: Uuid,
-}
-
-impl ReplicaRole {
-    const UNASSIGNED: Self = Self {
-        leader: None,
-        is_leader: false,
-        leader_epoch: LeaderEpoch::NONE,
-        partition_epoch: -1,
-        isr: Vec::new(),
-        replica_count: 1,
-        directory_id: Uuid::nil(),
-    };
-
-    pub fn for_broker(partition: &PartitionRegistration, broker_id: BrokerId) -> Self {
-        Self {
-            leader: partition.leader,
-            is_leader: partition.leader == Some(broker_id),
-            leader_epoch: partition.leader_epoch,
-            partition_epoch: partition.partition_epoch,
-            isr: partition.isr.clone(),
-            replica_count: partition.replicas.len(),
-            directory_id: partition.replica_directory(broker_id),
-        }
-    }
-
-    /// The ISR size that acks=all requires: `min.insync.replicas`, capped at the replica count.
-    pub fn min_isr(&self, config: &TopicConfig) -> usize {
-        usize::try_from(config.min_insync_replicas).unwrap_or(1).min(self.replica_count)
-    }
-
-    /// The error that redirects a client to the current leader (KIP-951).
-    pub fn not_leader_error(&self) -> ReplicaError {
-        RetriableReplicaError::NotLeader { leader: self.leader, epoch: self.leader_epoch }.into()
-    }
-}
 
 pub(super) struct PartitionState {
     /// `None` if the log is offline, not created yet, or closed.
@@ -70,8 +23,13 @@ pub(super) struct PartitionState {
     /// The log end offset at the time when this broker became the leader.
     epoch_start_offset: Offset,
     high_watermark: Offset,
-    /// The log end offsets that followers have reported in the current epoch.
-    follower_end_offsets: Vec<(BrokerId, Offset)>,
+    /// Present while this broker leads and there are other replicas.
+    followers: Option<Box<Followers>>,
+    /// How often this replica has stopped leading. Its log may have been truncated after each.
+    resignation_count: u32,
+    /// From this offset on, records that the replica once had are missing or corrupt. It does not
+    /// lead until it has caught up with another leader.
+    damaged_from: Option<Offset>,
     waiters: Waiters,
     /// The number of records appended since the last full flush was requested.
     unflushed_records: i64,
@@ -87,17 +45,24 @@ pub(super) struct PartitionState {
 
 /// Lifecycle and leadership.
 impl PartitionState {
-    pub fn new(log: Option<Log>, future: Option<FutureLog>, high_watermark: Offset) -> Self {
+    pub fn new(
+        log: Option<Log>,
+        future: Option<FutureLog>,
+        high_watermark: Offset,
+        is_damaged: bool,
+    ) -> Self {
         let start_offset = log.as_ref().map_or(0, Log::start_offset);
         let end_offset = log.as_ref().map_or(0, Log::end_offset);
         Self {
             needs_log: log.is_none(),
             log,
             future,
-            role: ReplicaRole::UNASSIGNED,
+            role: ReplicaRole::unassigned(),
             epoch_start_offset: end_offset,
             high_watermark: high_watermark.clamp(start_offset, end_offset),
-            follower_end_offsets: Vec::new(),
+            followers: None,
+            resignation_count: 0,
+            damaged_from: is_damaged.then_some(end_offset),
             waiters: Waiters::default(),
             unflushed_records: 0,
             last_flush: None,
@@ -121,20 +86,43 @@ impl PartitionState {
         !self.is_removed && (self.log.is_some() || (self.has_dir_failed && is_unassigned))
     }
 
+    pub fn resignation_count(&self) -> u32 {
+        self.resignation_count
+    }
+
     /// Replaces the role. A new leader epoch starts at the log end offset.
-    pub fn apply_role(&mut self, role: ReplicaRole, wakeups: &mut PendingWakeups) {
-        let is_new_epoch = role.leader_epoch > self.role.leader_epoch;
-        let ends_leadership = self.role.is_leader && (!role.is_leader || is_new_epoch);
-        self.role = role;
-        if is_new_epoch && self.role.is_leader {
-            self.follower_end_offsets.clear();
-            if let Some(log) = &mut self.log {
-                log.assign_epoch(self.role.leader_epoch);
-                self.epoch_start_offset = log.end_offset();
-            }
+    pub fn apply_role(
+        &mut self,
+        mut role: ReplicaRole,
+        local_id: BrokerId,
+        now: Instant,
+        wakeups: &mut PendingWakeups,
+    ) {
+        // An operator's unclean election clears the lost directory to say that this log will do.
+        let is_pardoned = role.is_leader
+            && self.role.directory_id == LOST_DIRECTORY_ID
+            && role.directory_id.is_nil();
+        if is_pardoned || !role.is_replicated() {
+            self.damaged_from = None;
         }
-        if ends_leadership {
+        role.is_leader &= self.damaged_from.is_none();
+        let is_new_epoch = role.leader_epoch > self.role.leader_epoch;
+        let begins_epoch = role.is_leader && (is_new_epoch || !self.role.is_leader);
+        self.resignation_count += u32::from(self.role.is_leader && !role.is_leader);
+        // Consumers may wait at a follower too, and they must all learn of a new epoch.
+        if is_new_epoch || self.role.is_leader != role.is_leader {
             self.waiters.wake_all(wakeups);
+        }
+        self.role = role;
+        if begins_epoch && let Some(log) = &mut self.log {
+            log.assign_epoch(self.role.leader_epoch);
+            self.epoch_start_offset = log.end_offset();
+        }
+        let known = self.followers.take().filter(|_| !begins_epoch);
+        if self.role.is_leader && self.role.is_replicated() {
+            let mut followers = known.unwrap_or_default();
+            followers.apply_registration(&self.role.partition, local_id, now);
+            self.followers = Some(followers);
         }
     }
 
@@ -156,9 +144,29 @@ impl PartitionState {
     ) -> Option<Log> {
         self.is_removed |= reason == PartitionCloseReason::Removed;
         self.needs_log = false;
-        self.role.is_leader = false;
-        self.waiters.wake_all(wakeups);
+        self.resign(wakeups);
         self.log.take()
+    }
+
+    fn resign(&mut self, wakeups: &mut PendingWakeups) {
+        self.resignation_count += u32::from(self.role.is_leader);
+        self.role.is_leader = false;
+        self.followers = None;
+        self.waiters.wake_all(wakeups);
+    }
+
+    pub fn damaged_from(&self) -> Option<Offset> {
+        self.damaged_from
+    }
+
+    /// Stops leading until the records from `offset` on have been fetched again.
+    pub fn mark_damaged(&mut self, offset: Offset, wakeups: &mut PendingWakeups) {
+        self.damaged_from = Some(self.damaged_from.map_or(offset, |known| known.min(offset)));
+        self.resign(wakeups);
+    }
+
+    pub fn set_damaged_from(&mut self, offset: Option<Offset>) {
+        self.damaged_from = offset;
     }
 
     /// Drops the log, and also the future log, which can no longer be completed.
@@ -204,6 +212,24 @@ impl PartitionState {
         &mut self,
         requested: Option<LeaderEpoch>,
     ) -> Result<&mut Log, ReplicaError> {
+        self.check_epoch(requested)?;
+        self.leader_log()
+    }
+
+    /// Like [`Self::leader_log_in_epoch`], but a follower serves too while it is in sync. One that
+    /// is not may be far behind, and would tell a consumer that its offset is out of range.
+    pub fn readable_log_in_epoch(
+        &mut self,
+        requested: Option<LeaderEpoch>,
+        local_id: BrokerId,
+    ) -> Result<&mut Log, ReplicaError> {
+        self.check_epoch(requested)?;
+        let is_in_sync = || self.role.isr().contains(&local_id) && self.damaged_from.is_none();
+        if self.role.is_leader || !is_in_sync() { self.leader_log() } else { self.online_log() }
+    }
+
+    #[inline]
+    pub fn check_epoch(&self, requested: Option<LeaderEpoch>) -> Result<(), ReplicaError> {
         let current = self.role.leader_epoch;
         match requested.filter(|_| !self.is_removed && !self.has_dir_failed) {
             Some(requested) if requested < current => {
@@ -212,7 +238,7 @@ impl PartitionState {
             Some(requested) if requested > current => {
                 Err(RetriableReplicaError::UnknownLeaderEpoch { requested, current }.into())
             }
-            _ => self.leader_log(),
+            _ => Ok(()),
         }
     }
 
@@ -267,26 +293,48 @@ impl PartitionState {
         if flushes_every_append(config) { log.durable_until() } else { log.end_offset() }
     }
 
-    /// Raises the high watermark to the smallest end offset in the ISR and returns whether it
-    /// moved. It stays where it is while the ISR is below its minimum size.
-    pub fn advance_high_watermark(&mut self, local_id: BrokerId, config: &TopicConfig) -> bool {
-        if !self.role.is_leader || self.role.isr.len() < self.role.min_isr(config) {
+    /// Raises the leader's high watermark to the smallest end offset of all replicas that are or
+    /// may be in the ISR, and returns whether it moved. It stays where it is while the ISR is below
+    /// its minimum size.
+    #[inline]
+    pub fn advance_high_watermark(&mut self, config: &TopicConfig) -> bool {
+        if !self.role.is_leader {
             return false;
         }
-        let local_end_offset = self.acknowledgeable_end_offset(config);
-        let end_offset = |replica: &BrokerId| {
-            if *replica == local_id {
-                return local_end_offset;
+        let mut replicated = self.acknowledgeable_end_offset(config);
+        if let Some(followers) = &self.followers {
+            if self.role.isr().len() < self.role.min_isr(config) {
+                return false;
             }
-            let follower = self.follower_end_offsets.iter().find(|(id, _)| id == replica);
-            follower.map_or(self.high_watermark, |(_, offset)| *offset)
-        };
-        let replicated = self.role.isr.iter().map(end_offset).min().unwrap_or(self.high_watermark);
+            replicated = replicated.min(followers.replicated_offset());
+        }
         let has_advanced = replicated > self.high_watermark;
         if has_advanced {
             self.high_watermark = replicated;
         }
         has_advanced
+    }
+
+    /// Sets a follower's high watermark, within the bounds of its log.
+    pub fn set_high_watermark(&mut self, offset: Offset) {
+        let Some(log) = &mut self.log else { return };
+        self.high_watermark = offset.clamp(log.start_offset(), log.end_offset());
+        // This also forgets the completed transactions that are now replicated.
+        last_stable_offset(log, self.high_watermark);
+    }
+
+    pub fn followers(&self) -> Option<&Followers> {
+        self.followers.as_deref()
+    }
+
+    pub fn followers_mut(&mut self) -> Option<&mut Followers> {
+        self.followers.as_deref_mut()
+    }
+
+    /// The offset that a follower must have reached before it may be in the ISR. Records of earlier
+    /// epochs above the high watermark may have been committed by an earlier leader.
+    pub fn isr_entry_offset(&self) -> Offset {
+        self.high_watermark.max(self.epoch_start_offset)
     }
 
     pub fn waiters_mut(&mut self) -> &mut Waiters {
@@ -306,6 +354,7 @@ impl PartitionState {
                 .as_mut()
                 .map_or(high_watermark, |log| last_stable_offset(log, high_watermark)),
             durable: self.acknowledgeable_end_offset(config),
+            log_end: self.log.as_ref().map_or(high_watermark, Log::end_offset),
         };
         self.waiters.wake_satisfied(&watermarks, wakeups);
     }

@@ -2,7 +2,7 @@
 
 use super::Partition;
 use super::state::last_stable_offset;
-use crate::common::{Offset, TopicPartition};
+use crate::common::{BrokerId, Offset, TopicPartition};
 use crate::storage::Log;
 use crate::telemetry::ScrapedMetric;
 
@@ -14,6 +14,8 @@ pub struct PartitionStats {
     pub isr_size: usize,
     pub min_isr: usize,
     pub producer_count: usize,
+    /// How many offsets each follower that has fetched is behind this leader.
+    pub follower_lags: Vec<(BrokerId, Offset)>,
     /// `None` if the log is offline.
     pub log: Option<[(ScrapedMetric, i64); 5]>,
 }
@@ -43,9 +45,14 @@ impl Partition {
             let role = state.role();
             let mut stats = PartitionStats { is_leader: role.is_leader, ..Default::default() };
             if role.is_leader {
-                stats.replica_count = role.replica_count;
-                stats.isr_size = role.isr.len();
+                stats.replica_count = role.partition.replicas.len();
+                stats.isr_size = role.isr().len();
                 stats.min_isr = role.min_isr(&config);
+            }
+            if let Some((followers, log)) = state.followers().zip(state.log()) {
+                let fetching = followers.iter().filter(|follower| follower.end_offset >= 0);
+                stats.follower_lags =
+                    fetching.map(|it| (it.id, log.end_offset() - it.end_offset)).collect();
             }
             let high_watermark = state.high_watermark();
             if let Some(log) = state.log_mut() {

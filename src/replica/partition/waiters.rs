@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use slab::Slab;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use super::Partition;
 use super::state::PartitionState;
@@ -25,6 +25,11 @@ pub(super) enum WaitCondition {
     Durable {
         above: Offset,
     },
+    /// A follower has something to fetch: records, or a high watermark that it has asked for.
+    Replicable {
+        end_above: Offset,
+        high_watermark_above: Offset,
+    },
 }
 
 /// The current values of the offsets that a [`WaitCondition`] can watch.
@@ -33,6 +38,7 @@ pub(super) struct Watermarks {
     pub high_watermark: Offset,
     pub last_stable: Offset,
     pub durable: Offset,
+    pub log_end: Offset,
 }
 
 impl WaitCondition {
@@ -41,6 +47,9 @@ impl WaitCondition {
             Self::HighWatermark { above } => watermarks.high_watermark > above,
             Self::LastStable { above } => watermarks.last_stable > above,
             Self::Durable { above } => watermarks.durable > above,
+            Self::Replicable { end_above, high_watermark_above } => {
+                watermarks.log_end > end_above || watermarks.high_watermark > high_watermark_above
+            }
         }
     }
 }
@@ -83,7 +92,6 @@ pub(super) struct PendingWakeups {
     /// Stored separately so that waking a single waiter does not allocate.
     first: Option<Arc<Notify>>,
     rest: Vec<Arc<Notify>>,
-    committed: Option<(watch::Sender<Offset>, Offset)>,
 }
 
 impl PendingWakeups {
@@ -94,24 +102,8 @@ impl PendingWakeups {
         }
     }
 
-    /// Queues a new committed offset for the coordinator that uses the partition as its journal.
-    pub fn notify_committed(&mut self, sender: watch::Sender<Offset>, offset: Offset) {
-        self.committed = Some((sender, offset));
-    }
-
     /// Sends the wakeups. The caller must not hold the partition's lock.
     pub fn send(self) {
-        if let Some((sender, offset)) = self.committed {
-            // Threads can arrive here in a different order than they released the lock, so a lower
-            // offset must not overwrite a higher one.
-            sender.send_if_modified(|current| {
-                let is_ahead = offset > *current;
-                if is_ahead {
-                    *current = offset;
-                }
-                is_ahead
-            });
-        }
         self.first.into_iter().chain(self.rest).for_each(|notify| notify.notify_one());
     }
 }

@@ -151,6 +151,10 @@ pub struct DelayedProduce {
 }
 
 impl DelayedProduce {
+    pub fn is_waiting_for_flush(&self) -> bool {
+        self.pending.iter().any(|(_, ack)| ack.is_waiting_for_flush())
+    }
+
     /// Waits until every append is acknowledged, has failed or has timed out. Returns one result
     /// per partition, in request order.
     pub async fn wait(mut self) -> Vec<PartitionAppendResult> {
@@ -163,7 +167,7 @@ impl DelayedProduce {
             if self.pending.is_empty() {
                 return self.results;
             }
-            let needs_flush = self.pending.iter().any(|(_, ack)| ack.is_waiting_for_flush());
+            let needs_flush = self.is_waiting_for_flush();
             let deadline =
                 if needs_flush { self.flush_deadline } else { self.replication_deadline };
             if self.clock.timeout_at(deadline, self.notify.notified()).await.is_none() {

@@ -8,6 +8,7 @@ use super::table::TopicTable;
 use super::topic::{PartitionSlot, Topic, TopicCounters};
 use crate::common::{BrokerId, TopicId, TopicPartition, lock};
 use crate::config::{IgnoredSetting, TopicConfig};
+use crate::env::{Clock, Env};
 use crate::metadata::{ConfigResourceType, Image, MetadataDelta, PartitionChange, TopicImage};
 use crate::replica::error::ReplicaError;
 use crate::replica::log_dirs::{
@@ -23,10 +24,11 @@ const STRAYS_NAMED_MAX: usize = 100;
 /// Serializes every change to the set of replicas on this broker.
 pub struct ReplicaLifecycle {
     broker_id: BrokerId,
+    clock: Clock,
     metrics: Arc<Metrics>,
     topics: Arc<TopicTable>,
     log_dirs: Arc<LogDirectories>,
-    mover: Arc<ReplicaMover>,
+    pub(in crate::replica) mover: Arc<ReplicaMover>,
     /// This lock is held during every change, even one that does not use the value.
     unclaimed: Mutex<UnclaimedLogs>,
 }
@@ -34,18 +36,19 @@ pub struct ReplicaLifecycle {
 impl ReplicaLifecycle {
     pub(in crate::replica) fn new(
         broker_id: BrokerId,
+        env: &Env,
         metrics: &Arc<Metrics>,
         topics: &Arc<TopicTable>,
         log_dirs: &Arc<LogDirectories>,
-        mover: &Arc<ReplicaMover>,
         unclaimed: UnclaimedLogs,
     ) -> Self {
         Self {
             broker_id,
+            clock: env.clock.clone(),
             metrics: metrics.clone(),
             topics: topics.clone(),
             log_dirs: log_dirs.clone(),
-            mover: mover.clone(),
+            mover: Arc::new(ReplicaMover::new(env, topics, log_dirs)),
             unclaimed: Mutex::new(unclaimed),
         }
     }
@@ -240,7 +243,15 @@ impl ReplicaLifecycle {
                 self.apply_role(&partition, change);
                 slots[index] = PartitionSlot::Local(partition);
             }
-            (PartitionSlot::Remote { .. }, false) => slots[index] = remote,
+            (PartitionSlot::Remote { .. }, false) => {
+                // Only with a leader is it certain that the records are elsewhere.
+                if is_startup && change.after.leader.is_some() {
+                    let name =
+                        TopicPartition { topic: topic.name.clone(), partition: change.index };
+                    unclaimed.delete_reassigned(&self.log_dirs, &name, topic.id);
+                }
+                slots[index] = remote;
+            }
         }
     }
 
@@ -258,6 +269,7 @@ impl ReplicaLifecycle {
             topic_id: topic.id,
             assigned_id: change.after.replica_directory(self.broker_id),
             is_startup,
+            is_replicated: change.after.replicas.len() > 1,
         };
         let logs = unclaimed.claim_or_create(&claim, to_log_config(&topic.config()));
         if logs.future.is_some() {
@@ -278,7 +290,7 @@ impl ReplicaLifecycle {
         {
             self.log_dirs.notify_placement_changed();
         }
-        partition.apply_role(role);
+        partition.apply_role(role, self.clock.now());
         self.flush_if_waiting(partition);
     }
 

@@ -51,7 +51,7 @@ async fn logs_survive_a_clean_shutdown_and_a_crash() {
         node.partition(0).delete_records(2).unwrap();
         match clean {
             true => node.replicas.lifecycle.close(7).unwrap(),
-            false => node.replicas.log_dirs.write_checkpoints(),
+            false => assert!(node.replicas.log_dirs.write_checkpoints()),
         }
         if clean {
             assert_eq!(summarize(&node.produce(vec![(0, batch(&["b"]))]).await[0]).0, "not leader");

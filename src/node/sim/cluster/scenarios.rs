@@ -33,6 +33,8 @@ impl SimCluster {
     /// Creates a topic with a partition on each broker, and writes to all of them.
     async fn fill_topic(&self, name: &'static str) -> Uuid {
         let mut client = self.client();
+        // Each question to a silent broker would use up a third of the client's time.
+        client.brokers.retain(|broker| self.status(*broker) == NodeStatus::Running);
         client.insist();
         let count = self.topology.brokers.len() as i32;
         let topic_id = topics::create(&mut client, Destination::AnyBroker, name, count).await;

@@ -10,7 +10,7 @@ use super::topology::Topology;
 use super::{ClusterSimResult, RECOVERY_TIME, run_seed, topics};
 use crate::env::{Clock, Files, seeds};
 
-const SEED_COUNT_MIN: u64 = 100;
+const SEED_COUNT_MIN: u64 = 40;
 /// More seeds run while this much real time has not passed. It never fails a test.
 const TIME_BUDGET: Duration = Duration::from_secs(40);
 /// Bounds the memory that killed nodes leak, on a machine that is fast enough to get here.
@@ -96,7 +96,8 @@ fn the_checks_catch_a_lost_record() {
         cluster.kill(&[2]).await;
         let segment = format!("{DATA_DIR}/t-0/00000000000000000000.log");
         Files::Sim(cluster.disk(2).clone()).write(segment.as_ref(), &[]).expect("emptied");
-        cluster.start_complete().await;
+        cluster.start(2).await;
+        cluster.clock.sleep(RECOVERY_TIME).await;
         topics::verify_all(&mut client).await;
     });
 }

@@ -1,4 +1,4 @@
-//! The requests that transactions cause between brokers. They go to the inter-broker listener.
+//! Requests to other brokers, for replication and transactions. They go to the inter-broker listener.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,25 +35,28 @@ impl BrokerPeers {
 
     /// Sends `request` once. Returns `None`, and logs why, if there is no response; the request may
     /// have taken effect then.
-    pub(super) async fn call<R: PeerRequest>(
+    pub async fn call<R: PeerRequest>(
         &self,
         id: BrokerId,
         request: &R,
         version: i16,
     ) -> Option<R::Response> {
-        let result = self.try_call(id, request, version).await;
+        let timeout_ms = self.config.load().network.request_timeout_ms;
+        let timeout = Duration::from_millis(timeout_ms.max(1) as u64);
+        let result = self.try_call(id, request, version, timeout).await;
         result.inspect_err(|error| self.warn(id, &format_args!("{}: {error}", R::KEY))).ok()
     }
 
-    async fn try_call<R: PeerRequest>(
+    /// Like [`Self::call`], but returns why there is no response within `timeout`.
+    pub(super) async fn try_call<R: PeerRequest>(
         &self,
         id: BrokerId,
         request: &R,
         version: i16,
+        timeout: Duration,
     ) -> Result<R::Response, String> {
         let (address, epoch) = self.find_broker(id)?;
-        let timeout_ms = self.config.load().network.request_timeout_ms;
-        let deadline = self.clock.deadline_in(Duration::from_millis(timeout_ms.max(1) as u64));
+        let deadline = self.clock.deadline_in(timeout);
         tokio::select! {
             biased;
             result = self.pool.call(&address, request, version, deadline) => {
@@ -89,9 +92,9 @@ impl BrokerPeers {
         while is_alive() && applied.changed().await.is_ok() {}
     }
 
-    pub(super) fn warn(&self, broker: BrokerId, error: &dyn std::fmt::Display) {
+    pub fn warn(&self, broker: BrokerId, error: &dyn std::fmt::Display) {
         if self.warnings.try_acquire(self.clock.now().0).is_some() {
-            tracing::warn!(broker = broker.0, %error, "a transaction has to wait for a broker");
+            tracing::warn!(broker = broker.0, %error, "a request to another broker has to be repeated");
         }
     }
 }

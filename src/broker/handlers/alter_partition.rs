@@ -1,0 +1,74 @@
+//! AlterPartition (key 56): changes the ISRs of a leader's partitions (KIP-497). v3 adds the
+//! members' broker epochs (KIP-903).
+
+use super::{Call, Handler};
+use crate::broker::{ControllerApis, error_mapping};
+use crate::common::{BrokerId, LeaderEpoch, TopicId};
+use crate::controller::{AlterPartitionParams, AlteredPartition, IsrChange};
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::alter_partition::{PartitionData, PartitionResponse, TopicResponse};
+use crate::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = AlterPartitionRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<AlterPartitionRequest>,
+    ) -> AlterPartitionResponse {
+        let request = &call.request;
+        let changes = request.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|partition| to_change(TopicId(topic.topic_id), partition))
+        });
+        let params = AlterPartitionParams {
+            broker: BrokerId(request.broker_id),
+            broker_epoch: request.broker_epoch,
+            changes: changes.collect(),
+        };
+        let mut results = match error_mapping::node_result(controller.submit(params).await) {
+            Ok(results) => results.into_iter(),
+            Err(code) => {
+                return AlterPartitionResponse { error_code: code as i16, ..Default::default() };
+            }
+        };
+        let topics = request.topics.iter().map(|topic| {
+            let partitions =
+                topic.partitions.iter().zip(&mut results).map(|(requested, result)| {
+                    let response = to_response(request.broker_id, result);
+                    PartitionResponse { partition_index: requested.partition_index, ..response }
+                });
+            TopicResponse { topic_id: topic.topic_id, partitions: partitions.collect() }
+        });
+        AlterPartitionResponse { topics: topics.collect(), ..Default::default() }
+    }
+}
+
+/// Each version fills only one of the two lists.
+fn to_change(topic_id: TopicId, partition: &PartitionData) -> IsrChange {
+    let plain = partition.new_isr.iter().map(|id| (BrokerId(*id), -1));
+    let with_epochs = partition.new_isr_with_epochs.iter();
+    IsrChange {
+        topic_id,
+        index: partition.partition_index,
+        leader_epoch: LeaderEpoch(partition.leader_epoch),
+        partition_epoch: partition.partition_epoch,
+        isr: plain.chain(with_epochs.map(|it| (BrokerId(it.broker_id), it.broker_epoch))).collect(),
+        is_recovering: partition.leader_recovery_state == 1,
+    }
+}
+
+fn to_response(leader_id: i32, result: Result<AlteredPartition, ErrorCode>) -> PartitionResponse {
+    match result {
+        Ok(partition) => PartitionResponse {
+            leader_id,
+            leader_epoch: partition.leader_epoch.0,
+            isr: partition.isr.iter().map(|id| id.0).collect(),
+            leader_recovery_state: partition.is_recovering.into(),
+            partition_epoch: partition.partition_epoch,
+            ..Default::default()
+        },
+        Err(code) => PartitionResponse { error_code: code as i16, ..Default::default() },
+    }
+}

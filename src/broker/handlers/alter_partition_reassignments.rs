@@ -1,0 +1,103 @@
+//! AlterPartitionReassignments (key 45): moves partitions to other brokers, or cancels that
+//! (KIP-455). v1 can forbid a change of the replication factor (KIP-860).
+
+use super::{Call, Handler};
+use crate::broker::convert::{arc_str, wire_str};
+use crate::broker::forwarding::ForwardedHandler;
+use crate::broker::{ControllerApis, error_mapping};
+use crate::common::BrokerId;
+use crate::controller::{PartitionResults, ReassignPartitionsParams, Reassignment};
+use crate::protocol::StrBytes;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::reassignments::{
+    ReassignablePartition, ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use crate::protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+};
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = AlterPartitionReassignmentsRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<AlterPartitionReassignmentsRequest>,
+    ) -> AlterPartitionReassignmentsResponse {
+        let request = &call.request;
+        if request.topics.is_empty() {
+            return AlterPartitionReassignmentsResponse::default();
+        }
+        let topics = request.topics.iter().map(|topic| {
+            (arc_str(&topic.name), topic.partitions.iter().map(to_reassignment).collect())
+        });
+        let may_change_factor = request.allow_replication_factor_change;
+        let params = ReassignPartitionsParams { topics: topics.collect(), may_change_factor };
+        match controller.submit_within(params, Some(request.timeout_ms)).await {
+            Ok(Ok(results)) => AlterPartitionReassignmentsResponse {
+                allow_replication_factor_change: may_change_factor,
+                error_message: None,
+                responses: results.iter().map(to_topic_response).collect(),
+                ..Default::default()
+            },
+            Ok(Err(error)) => {
+                let code = error_mapping::controller_code(&error) as i16;
+                error_response(request, code, Some(wire_str(&error.to_string())))
+            }
+            Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
+        }
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(
+        call: &Call<AlterPartitionReassignmentsRequest>,
+        code: ErrorCode,
+    ) -> AlterPartitionReassignmentsResponse {
+        error_response(&call.request, code as i16, None)
+    }
+}
+
+/// Fails the request and each of its partitions.
+pub fn error_response(
+    request: &AlterPartitionReassignmentsRequest,
+    error_code: i16,
+    error_message: Option<StrBytes>,
+) -> AlterPartitionReassignmentsResponse {
+    let responses = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|partition| ReassignablePartitionResponse {
+            partition_index: partition.partition_index,
+            error_code,
+            error_message: error_message.clone(),
+        });
+        ReassignableTopicResponse { name: topic.name.clone(), partitions: partitions.collect() }
+    });
+    let responses = responses.collect();
+    AlterPartitionReassignmentsResponse {
+        error_code,
+        error_message,
+        responses,
+        ..Default::default()
+    }
+}
+
+fn to_reassignment(partition: &ReassignablePartition) -> Reassignment {
+    let replicas =
+        partition.replicas.as_ref().map(|ids| ids.iter().copied().map(BrokerId).collect());
+    Reassignment { index: partition.partition_index, replicas }
+}
+
+fn to_topic_response(results: &PartitionResults) -> ReassignableTopicResponse {
+    let partitions = results.partitions.iter().map(|(index, result)| {
+        let (code, message) = error_mapping::item_code_and_message(result);
+        let has_message = code != ErrorCode::NoReassignmentInProgress;
+        let error_message = message.as_deref().filter(|_| has_message).map(wire_str);
+        ReassignablePartitionResponse {
+            partition_index: *index,
+            error_code: code as i16,
+            error_message,
+        }
+    });
+    ReassignableTopicResponse { name: wire_str(&results.topic), partitions: partitions.collect() }
+}

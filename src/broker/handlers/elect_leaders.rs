@@ -1,0 +1,81 @@
+//! ElectLeaders (key 43): elects preferred leaders (KIP-183). v1 adds unclean elections (KIP-460).
+
+use super::{Call, Handler};
+use crate::broker::convert::{arc_str, wire_str};
+use crate::broker::forwarding::ForwardedHandler;
+use crate::broker::{ControllerApis, error_mapping};
+use crate::controller::{ElectLeadersParams, PartitionResults};
+use crate::protocol::StrBytes;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::elect_leaders::{PartitionResult, ReplicaElectionResult};
+use crate::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = ElectLeadersRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<ElectLeadersRequest>,
+    ) -> ElectLeadersResponse {
+        let request = &call.request;
+        let topics = request.topic_partitions.as_ref().map(|topics| {
+            topics.iter().map(|it| (arc_str(&it.topic), it.partitions.clone())).collect::<Vec<_>>()
+        });
+        if topics.as_ref().is_some_and(Vec::is_empty) {
+            return ElectLeadersResponse::default();
+        }
+        let params = ElectLeadersParams { election_type: request.election_type, topics };
+        match controller.submit_within(params, Some(request.timeout_ms)).await {
+            Ok(Ok(results)) => ElectLeadersResponse {
+                replica_election_results: results.iter().map(to_topic_result).collect(),
+                ..Default::default()
+            },
+            Ok(Err(error)) => {
+                let code = error_mapping::controller_code(&error) as i16;
+                error_response(request, code, Some(wire_str(&error.to_string())))
+            }
+            Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
+        }
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(call: &Call<ElectLeadersRequest>, code: ErrorCode) -> ElectLeadersResponse {
+        error_response(&call.request, code as i16, None)
+    }
+}
+
+/// Fails the request and, because v0 has no code for that, each of its partitions.
+pub fn error_response(
+    request: &ElectLeadersRequest,
+    error_code: i16,
+    message: Option<StrBytes>,
+) -> ElectLeadersResponse {
+    let topics = request.topic_partitions.iter().flatten().map(|topic| {
+        let partitions = topic.partitions.iter().map(|index| PartitionResult {
+            partition_id: *index,
+            error_code,
+            error_message: message.clone(),
+        });
+        ReplicaElectionResult { topic: topic.topic.clone(), partition_result: partitions.collect() }
+    });
+    ElectLeadersResponse {
+        throttle_time_ms: 0,
+        error_code,
+        replica_election_results: topics.collect(),
+    }
+}
+
+fn to_topic_result(results: &PartitionResults) -> ReplicaElectionResult {
+    let partitions = results.partitions.iter().map(|(index, result)| {
+        let (code, message) = error_mapping::item_code_and_message(result);
+        let error_message = message.as_deref().map(wire_str);
+        PartitionResult { partition_id: *index, error_code: code as i16, error_message }
+    });
+    ReplicaElectionResult {
+        topic: wire_str(&results.topic),
+        partition_result: partitions.collect(),
+    }
+}

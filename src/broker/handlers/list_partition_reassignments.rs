@@ -1,0 +1,85 @@
+//! ListPartitionReassignments (key 46): lists the reassignments in progress (KIP-455).
+
+use super::{Call, Handler, RepeatLimitedItem};
+use crate::broker::convert::wire_str;
+use crate::broker::forwarding::ForwardedHandler;
+use crate::broker::{ControllerApis, error_mapping};
+use crate::common::BrokerId;
+use crate::controller::ReadImageParams;
+use crate::metadata::TopicImage;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::reassignments::{
+    OngoingPartitionReassignment, OngoingTopicReassignment,
+};
+use crate::protocol::messages::{
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = ListPartitionReassignmentsRequest;
+
+    fn repeat_limited_items(
+        request: &ListPartitionReassignmentsRequest,
+    ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
+        request.topics.iter().flatten().flat_map(|topic| {
+            let indexes = topic.partition_indexes.iter();
+            indexes.map(|index| RepeatLimitedItem::indexed(&topic.name, *index))
+        })
+    }
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<ListPartitionReassignmentsRequest>,
+    ) -> ListPartitionReassignmentsResponse {
+        let request = &call.request;
+        // Kafka ignores the timeout of this request.
+        let image = match controller.submit_within(ReadImageParams, None).await {
+            Ok(image) => image,
+            Err(error) => {
+                return Self::error_response(call, error_mapping::controller_call_code(&error));
+            }
+        };
+        let topics = match &request.topics {
+            None => {
+                let topics = image.topics().iter();
+                topics.filter_map(|topic| ongoing(topic, topic.partitions.keys())).collect()
+            }
+            Some(topics) => topics
+                .iter()
+                .filter_map(|it| ongoing(image.topic(&it.name)?, it.partition_indexes.iter()))
+                .collect(),
+        };
+        ListPartitionReassignmentsResponse { error_message: None, topics, ..Default::default() }
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(
+        _: &Call<ListPartitionReassignmentsRequest>,
+        code: ErrorCode,
+    ) -> ListPartitionReassignmentsResponse {
+        let error_code = code as i16;
+        ListPartitionReassignmentsResponse { error_code, error_message: None, ..Default::default() }
+    }
+}
+
+fn ongoing<'a>(
+    topic: &TopicImage,
+    indexes: impl Iterator<Item = &'a i32>,
+) -> Option<OngoingTopicReassignment> {
+    let numbers = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect();
+    let partitions = indexes.filter_map(|index| {
+        let partition = topic.partition(*index).filter(|it| it.is_reassigning())?;
+        Some(OngoingPartitionReassignment {
+            partition_index: *index,
+            replicas: numbers(&partition.replicas),
+            adding_replicas: numbers(&partition.adding_replicas),
+            removing_replicas: numbers(&partition.removing_replicas),
+        })
+    });
+    let partitions: Vec<_> = partitions.collect();
+    (!partitions.is_empty())
+        .then(|| OngoingTopicReassignment { name: wire_str(&topic.name), partitions })
+}

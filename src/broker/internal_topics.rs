@@ -1,0 +1,92 @@
+//! Gives the coordinators' topics three replicas where there are three brokers, unless the operator
+//! has set their replication factor (decision D19).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Broker;
+use super::convert::wire_str;
+use super::forwarding::forward;
+use super::handlers::{Call, alter_partition_reassignments};
+use crate::common::BrokerId;
+use crate::config::BrokerConfig;
+use crate::metadata::{GROUP_TOPIC, Image, PartitionRegistration, TXN_TOPIC};
+use crate::protocol::messages::AlterPartitionReassignmentsRequest;
+use crate::protocol::messages::reassignments::{ReassignablePartition, ReassignableTopic};
+
+const FACTOR: usize = 3;
+/// The pause after a request, so that one that keeps failing does not occupy the controller.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// The replication factor that the internal topic `name` should have now, or `None` if it is set.
+pub(super) fn automatic_factor(name: &str, config: &BrokerConfig, image: &Image) -> Option<usize> {
+    let key = match name {
+        GROUP_TOPIC => "offsets.topic.replication.factor",
+        TXN_TOPIC => "transaction.state.log.replication.factor",
+        _ => return None,
+    };
+    let is_automatic = image.has_replication() && !config.is_explicit(key);
+    is_automatic.then(|| usable_brokers(image).len().clamp(1, FACTOR))
+}
+
+fn usable_brokers(image: &Image) -> Vec<BrokerId> {
+    let usable = image.brokers().filter(|broker| broker.is_active() && !broker.is_cordoned());
+    usable.map(|broker| broker.id).collect()
+}
+
+impl Broker {
+    /// Adds replicas to the internal partitions that this broker leads, until the future is dropped.
+    pub async fn grow_internal_topics(self: Arc<Self>) {
+        let mut applied = self.publisher.applied_offset();
+        loop {
+            let topics =
+                [GROUP_TOPIC, TXN_TOPIC].into_iter().filter_map(|name| self.plan_growth(name));
+            let topics: Vec<_> = topics.collect();
+            if topics.is_empty() {
+                // The sender lives in `self`, so waiting cannot fail.
+                let _ = applied.changed().await;
+                continue;
+            }
+            let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
+            // The next image tells what has become of it.
+            forward::<alter_partition_reassignments::Api>(&self, &Call::internal(request, 0)).await;
+            self.env.clock.sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    fn plan_growth(&self, name: &str) -> Option<ReassignableTopic> {
+        let image = self.image();
+        let topic = image.topic(name)?;
+        let factor = automatic_factor(name, &self.config.load(), &image)?;
+        let partitions = topic.partitions.iter().filter_map(|(index, partition)| {
+            let is_due = partition.leader == Some(self.id)
+                && partition.replicas.len() < factor
+                && !partition.is_reassigning();
+            let replicas = is_due.then(|| grown_replicas(&image, *index, partition, factor))?;
+            Some(ReassignablePartition { partition_index: *index, replicas: Some(replicas) })
+        });
+        let partitions: Vec<_> = partitions.collect();
+        (!partitions.is_empty()).then(|| ReassignableTopic { name: wire_str(name), partitions })
+    }
+}
+
+/// Adds brokers from racks that have no replica yet first, and for each partition other ones.
+fn grown_replicas(
+    image: &Image,
+    index: i32,
+    partition: &PartitionRegistration,
+    factor: usize,
+) -> Vec<i32> {
+    let rack = |id: BrokerId| image.broker(id).and_then(|broker| broker.rack.as_deref());
+    let mut candidates = usable_brokers(image);
+    candidates.retain(|id| !partition.replicas.contains(id));
+    let start = index as usize % candidates.len().max(1);
+    candidates.rotate_left(start);
+    let mut replicas = partition.replicas.clone();
+    while replicas.len() < factor && !candidates.is_empty() {
+        let is_in_new_rack = |id: &BrokerId| replicas.iter().all(|other| rack(*other) != rack(*id));
+        let position = candidates.iter().position(is_in_new_rack).unwrap_or(0);
+        replicas.push(candidates.remove(position));
+    }
+    replicas.into_iter().map(|id| id.0).collect()
+}

@@ -1,0 +1,122 @@
+//! AlterPartition: a leader's changes of its ISR, with the checks in Kafka's order.
+
+use std::collections::BTreeSet;
+
+use super::brokers::{ControllerSoftState, check_broker_epoch};
+use super::election::LeaderElection;
+use super::error::{ControllerError, SizeLimitError};
+use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
+use super::partition_change::PartitionChangeBuilder;
+use super::request::{AlterPartitionParams, AlteredPartition, IsrChange};
+use crate::common::{BrokerId, LeaderEpoch};
+use crate::metadata::{Image, PartitionRegistration};
+use crate::protocol::error::ErrorCode;
+use crate::protocol::records::metadata::MetadataRecord;
+
+impl ControllerRequest for AlterPartitionParams {
+    /// Only brokers read these errors, and they have no messages.
+    type Response = Result<Vec<Result<AlteredPartition, ErrorCode>>, ControllerError>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        if let Err(error) = check_broker_epoch(image, self.broker, self.broker_epoch) {
+            return ControllerResult::from_error(error);
+        }
+        let election = LeaderElection::new(image, cx);
+        let mut records = Vec::new();
+        let mut changed = BTreeSet::new();
+        let results = self.changes.iter().map(|change| {
+            // A second change of a partition was made for the epoch that the first has ended.
+            if changed.contains(&(change.topic_id, change.index)) {
+                return Err(ErrorCode::InvalidUpdateVersion);
+            }
+            let count = records.len();
+            let result = self.alter(image, &election, change, &mut records);
+            if records.len() > count {
+                changed.insert((change.topic_id, change.index));
+            }
+            result
+        });
+        let response = Ok(results.collect());
+        let plan = ControllerResult { records, response };
+        if !plan.fits_in_batch(cx) {
+            return ControllerResult::from_error(SizeLimitError::Batch);
+        }
+        soft.schedule_rebalance(cx);
+        plan
+    }
+}
+
+impl AlterPartitionParams {
+    /// Unlike in Kafka, an unchanged ISR bumps the partition epoch too. That is how a leader rules
+    /// out that an earlier request of unknown fate takes effect later.
+    fn alter(
+        &self,
+        image: &Image,
+        election: &LeaderElection<'_>,
+        requested: &IsrChange,
+        records: &mut Vec<MetadataRecord>,
+    ) -> Result<AlteredPartition, ErrorCode> {
+        let topic = image.topics().by_id(requested.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let partition =
+            topic.partition(requested.index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        self.check_epochs(partition, requested)?;
+        let isr: Vec<BrokerId> = requested.isr.iter().map(|(id, _)| *id).collect();
+        let is_valid = isr.contains(&self.broker)
+            && isr.iter().all(|id| partition.replicas.contains(id))
+            && BTreeSet::from_iter(&isr).len() == isr.len()
+            && (!requested.is_recovering || (partition.is_recovering && isr.len() == 1));
+        if !is_valid {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        let is_eligible = |(id, epoch): &(BrokerId, i64)| {
+            election.is_acceptable_leader(partition, *id)
+                && (*epoch == -1 || image.broker(*id).is_some_and(|it| it.epoch == *epoch))
+        };
+        if !requested.isr.iter().all(is_eligible) {
+            return Err(ErrorCode::IneligibleReplica);
+        }
+
+        let mut change = PartitionChangeBuilder::new(topic.id, requested.index, partition);
+        change.target.is_recovering = requested.is_recovering;
+        election.set_isr(&mut change, topic, isr);
+        election.finish_reassignment(&mut change, topic);
+        let record = change.build_even_if_empty();
+        let epoch_step = i32::from(record.leader >= 0);
+        records.push(record.into());
+        if change.target.leader != Some(self.broker) {
+            return Err(ErrorCode::NewLeaderElected);
+        }
+        Ok(AlteredPartition {
+            leader_epoch: LeaderEpoch(partition.leader_epoch.0 + epoch_step),
+            partition_epoch: partition.partition_epoch + 1,
+            isr: change.target.isr,
+            is_recovering: change.target.is_recovering,
+        })
+    }
+
+    fn check_epochs(
+        &self,
+        partition: &PartitionRegistration,
+        requested: &IsrChange,
+    ) -> Result<(), ErrorCode> {
+        // A leader that knows more than this controller has heard from its successor.
+        if requested.leader_epoch > partition.leader_epoch
+            || requested.partition_epoch > partition.partition_epoch
+        {
+            Err(ErrorCode::NotController)
+        } else if requested.leader_epoch < partition.leader_epoch {
+            Err(ErrorCode::FencedLeaderEpoch)
+        } else if partition.leader != Some(self.broker) {
+            Err(ErrorCode::InvalidRequest)
+        } else if requested.partition_epoch < partition.partition_epoch {
+            Err(ErrorCode::InvalidUpdateVersion)
+        } else {
+            Ok(())
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! ISR changes, elections and reassignments of replicated partitions.
+
+use super::*;
+use crate::common::LeaderEpoch;
+use crate::metadata::{LOST_DIRECTORY_ID, PartitionRegistration, REPLICATION_FEATURE};
+use crate::protocol::error::ErrorCode;
+
+fn ids(numbers: &[i32]) -> Vec<BrokerId> {
+    numbers.iter().copied().map(BrokerId).collect()
+}
+
+/// Four brokers and the partition `t-0` on the first three, led by broker 1.
+fn fixture(min_isr: &str) -> ControllerFixture {
+    let mut fixture = ControllerFixture::with_elr(4);
+    let topic = NewTopic {
+        assignments: vec![(0, ids(&[1, 2, 3]))],
+        configs: vec![("min.insync.replicas".into(), Some(min_isr.into()))],
+        ..NewTopic::with_defaults("t")
+    };
+    fixture.submit(CreateTopicsParams { topics: vec![topic], validate_only: false });
+    fixture
+}
+
+impl ControllerFixture {
+    fn partition(&self) -> &PartitionRegistration {
+        self.image().topic("t").unwrap().partition(0).unwrap()
+    }
+
+    fn isr_change(&self, isr: &[i32]) -> IsrChange {
+        IsrChange {
+            topic_id: self.image().topic("t").unwrap().id,
+            index: 0,
+            leader_epoch: self.partition().leader_epoch,
+            partition_epoch: self.partition().partition_epoch,
+            isr: isr.iter().map(|id| (BrokerId(*id), -1)).collect(),
+            is_recovering: false,
+        }
+    }
+
+    fn alter_as(&mut self, id: i32, change: IsrChange) -> ErrorCode {
+        let broker_epoch = self.broker(id).epoch;
+        let request =
+            AlterPartitionParams { broker: BrokerId(id), broker_epoch, changes: vec![change] };
+        self.submit(request).unwrap().remove(0).err().unwrap_or(ErrorCode::None)
+    }
+
+    fn set_isr(&mut self, isr: &[i32]) -> ErrorCode {
+        self.alter_as(self.partition().leader.unwrap().0, self.isr_change(isr))
+    }
+
+    fn fence(&mut self, id: i32) {
+        let broker_epoch = self.broker(id).epoch;
+        self.submit(FenceBrokerParams { id: BrokerId(id), broker_epoch }).unwrap();
+    }
+
+    fn report_damage(&mut self, id: i32) {
+        let replicas = vec![(self.image().topic("t").unwrap().id, 0, LOST_DIRECTORY_ID)];
+        let broker_epoch = self.broker(id).epoch;
+        self.submit(AssignDirectoriesParams { broker: BrokerId(id), broker_epoch, replicas })
+            .unwrap();
+        self.fire_timers();
+    }
+
+    fn reassign(&mut self, replicas: Option<&[i32]>) -> i16 {
+        let reassignment = Reassignment { index: 0, replicas: replicas.map(ids) };
+        let topics = vec![("t".into(), vec![reassignment])];
+        let results = self.submit(ReassignPartitionsParams { topics, may_change_factor: true });
+        code_and_message(&results.unwrap()[0].partitions[0].1).0
+    }
+
+    fn elect(&mut self, election_type: i8) -> i16 {
+        let topics = Some(vec![("t".into(), vec![0])]);
+        let results = self.submit(ElectLeadersParams { election_type, topics });
+        code_and_message(&results.unwrap()[0].partitions[0].1).0
+    }
+
+    fn summary(&self) -> String {
+        self.partition_summary("t", 0)
+    }
+}
+
+#[test]
+fn a_change_of_the_isr_is_checked_in_kafkas_order() {
+    let mut fixture = fixture("1");
+    fixture.fence(3);
+    let valid = fixture.isr_change(&[1, 2]);
+    let with = |isr: &[i32]| IsrChange {
+        isr: isr.iter().map(|id| (BrokerId(*id), -1)).collect(),
+        ..valid.clone()
+    };
+    let restarted = vec![(BrokerId(1), -1), (BrokerId(2), fixture.broker(2).epoch - 1)];
+    #[rustfmt::skip] // columns
+    let table = [
+        (1, IsrChange { index: 1, ..with(&[]) },                        ErrorCode::UnknownTopicOrPartition),
+        (2, IsrChange { leader_epoch: LeaderEpoch(1), ..with(&[]) },    ErrorCode::NotController),
+        (2, IsrChange { leader_epoch: LeaderEpoch(-1), ..with(&[]) },   ErrorCode::FencedLeaderEpoch),
+        (2, IsrChange { partition_epoch: 0, ..with(&[2]) },             ErrorCode::InvalidRequest),
+        (1, IsrChange { partition_epoch: 0, ..with(&[]) },              ErrorCode::InvalidUpdateVersion),
+        (1, with(&[2]),                                                 ErrorCode::InvalidRequest),
+        (1, with(&[1, 4]),                                              ErrorCode::InvalidRequest),
+        (1, with(&[1, 1]),                                              ErrorCode::InvalidRequest),
+        (1, IsrChange { is_recovering: true, ..with(&[1]) },            ErrorCode::InvalidRequest),
+        (1, with(&[1, 2, 3]),                                           ErrorCode::IneligibleReplica),
+        (1, IsrChange { isr: restarted, ..with(&[]) },                  ErrorCode::IneligibleReplica),
+        // Even an unchanged ISR ends the partition epoch.
+        (1, valid.clone(),                                              ErrorCode::None),
+        (1, valid.clone(),                                              ErrorCode::InvalidUpdateVersion),
+    ];
+    for (row, (broker, change, expected)) in table.into_iter().enumerate() {
+        assert_eq!(fixture.alter_as(broker, change), expected, "row {row}");
+    }
+}
+
+#[test]
+fn a_replica_that_leaves_a_small_isr_stays_eligible_until_it_restarts_uncleanly() {
+    let mut fixture = fixture("2");
+    fixture.set_isr(&[1, 2]);
+    fixture.set_isr(&[1]);
+    assert_eq!(fixture.summary(), "isr 1 elr 2 leader 1 epoch 0");
+    fixture.fence(1);
+    assert_eq!(fixture.summary(), "isr 2 elr 1 leader 2 epoch 1");
+    fixture.submit(remote_registration(1, 2)).unwrap();
+    assert_eq!(fixture.summary(), "isr 2 elr  leader 2 epoch 1");
+}
+
+#[test]
+fn a_replica_that_has_lost_records_does_not_stay_eligible() {
+    let mut fixture = fixture("2");
+    fixture.set_isr(&[1, 2]);
+    fixture.report_damage(1);
+    assert_eq!(fixture.summary(), "isr 2 elr  leader 2 epoch 1");
+}
+
+#[test]
+fn the_broker_of_a_sole_voter_gives_up_its_replicated_partitions_after_a_crash() {
+    let mut fixture = fixture("1");
+    fixture.submit(registration(1, 2)).unwrap();
+    assert_eq!(fixture.summary(), "isr 23 elr  leader 2 epoch 1");
+}
+
+#[test]
+fn only_an_operator_elects_a_replica_that_is_behind_or_has_lost_records() {
+    let mut fixture = fixture("1");
+    fixture.set_isr(&[1]);
+    assert_eq!(fixture.elect(1), 84);
+    fixture.report_damage(1);
+    assert_eq!(fixture.summary(), "isr  elr  leader none epoch 1");
+    assert_eq!(fixture.elect(1), 0);
+    assert_eq!(fixture.summary(), "isr 2 elr  leader 2 epoch 2 recovering");
+
+    fixture.fence(3);
+    fixture.fence(2);
+    assert_eq!(fixture.elect(1), 0);
+    assert_eq!(fixture.summary(), "isr 1 elr  leader 1 epoch 4 recovering");
+    assert!(fixture.partition().replica_directory(BrokerId(1)).is_nil());
+}
+
+#[test]
+fn the_preferred_replica_leads_again_once_it_is_in_sync() {
+    for is_by_operator in [true, false] {
+        let mut fixture = fixture("1");
+        fixture.fence(1);
+        fixture.keep_alive(&[1]);
+        assert_eq!(fixture.elect(0), 80);
+        fixture.set_isr(&[2, 3, 1]);
+        if is_by_operator {
+            assert_eq!(fixture.elect(0), 0);
+        }
+        for second in (5..=300).step_by(5).filter(|_| !is_by_operator) {
+            assert_eq!(fixture.partition().leader, Some(BrokerId(2)));
+            fixture.keep_alive(&[1, 2, 3, 4]);
+            fixture.advance_to(second);
+        }
+        assert_eq!(fixture.summary(), "isr 231 elr  leader 1 epoch 2");
+    }
+}
+
+#[test]
+fn a_reassignment_completes_when_its_new_replica_is_in_sync() {
+    let mut fixture = fixture("2");
+    assert_eq!(fixture.reassign(Some(&[4, 2, 3])), 0);
+    assert_eq!(fixture.partition().replicas, ids(&[4, 2, 3, 1]));
+    assert_eq!(fixture.summary(), "isr 123 elr  leader 1 epoch 0");
+    assert_eq!(fixture.set_isr(&[1, 2, 3, 4]), ErrorCode::NewLeaderElected);
+    assert_eq!(fixture.summary(), "isr 234 elr  leader 4 epoch 1");
+    assert_eq!(fixture.partition().replicas, ids(&[4, 2, 3]));
+    assert_eq!(fixture.reassign(None), 85);
+}
+
+#[test]
+fn a_partition_shrinks_only_to_replicas_that_are_in_sync() {
+    let mut fixture = fixture("1");
+    fixture.set_isr(&[1, 2]);
+    assert_eq!(fixture.reassign(Some(&[1, 3])), 0);
+    assert_eq!(fixture.partition().replicas, ids(&[1, 3, 2]));
+    assert_eq!(fixture.set_isr(&[1, 2, 3]), ErrorCode::None);
+    assert_eq!(fixture.summary(), "isr 13 elr  leader 1 epoch 1");
+}
+
+#[test]
+fn a_reassignment_is_cancelled_unless_only_new_replicas_have_the_records() {
+    let mut fixture = fixture("1");
+    fixture.reassign(Some(&[1, 2]));
+    fixture.reassign(Some(&[3, 4]));
+    assert_eq!(fixture.reassign(None), 0);
+    assert_eq!(fixture.partition().replicas, ids(&[1, 2]));
+
+    fixture.reassign(Some(&[3, 4]));
+    fixture.set_isr(&[1, 3]);
+    fixture.fence(1);
+    assert_eq!(fixture.reassign(None), 39);
+}
+
+#[test]
+fn replication_begins_with_the_second_broker_unless_a_node_does_not_support_it() {
+    assert!(!ControllerFixture::new(1).image().has_replication());
+    assert!(ControllerFixture::new(2).image().has_replication());
+
+    let mut fixture = ControllerFixture::new(1);
+    let mut old = registration(2, 1);
+    old.features.retain(|range| *range.name != *REPLICATION_FEATURE);
+    fixture.submit(old).unwrap();
+    let set_level = |fixture: &mut ControllerFixture, level, upgrade_type| {
+        let updates =
+            vec![FeatureUpdate { feature: REPLICATION_FEATURE.into(), level, upgrade_type }];
+        fixture.submit(UpdateFeaturesParams { updates, ..Default::default() }).is_ok()
+    };
+    assert!(!set_level(&mut fixture, 1, 1));
+    fixture.submit(registration(2, 2)).unwrap();
+    assert!(!fixture.image().has_replication(), "the way back stays open after an upgrade");
+    assert!(set_level(&mut fixture, 1, 1));
+    fixture.create_topic("t", 1, 2);
+    assert!(!set_level(&mut fixture, 0, 2));
+}

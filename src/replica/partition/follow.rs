@@ -1,0 +1,222 @@
+//! A follower's steps: saying where its log ends, appending what the leader sends, and cutting what
+//! the leader does not have.
+//!
+//! The lock is released while a fetch is under way. Each step therefore takes the position that was
+//! fetched, and does nothing if the replica has since moved on from it.
+
+use std::sync::Arc;
+
+use tokio::sync::Notify;
+
+use super::Partition;
+use super::maintenance::FlushScope;
+use super::state::PartitionState;
+use super::waiters::{WaitCondition, WaiterRegistration};
+use crate::common::{LeaderEpoch, Offset};
+use crate::storage::{DiskError, Log};
+
+/// Where a follower's log ends, and whom it follows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FetchPosition {
+    pub leader_epoch: LeaderEpoch,
+    pub end_offset: Offset,
+    /// The epoch of the last record. An epoch without records is never named, since no leader could
+    /// tell this replica what to cut of it.
+    pub last_epoch: Option<LeaderEpoch>,
+}
+
+/// What a follower does next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FollowerStep {
+    Fetch {
+        position: FetchPosition,
+        start_offset: Offset,
+        high_watermark: Offset,
+    },
+    /// With `flush.messages=1`, fetching from the log end would acknowledge unflushed records.
+    Flush,
+    /// The log is corrupt from `offset` on.
+    Repair {
+        position: FetchPosition,
+        offset: Offset,
+    },
+    /// The replica leads, has no log, or is damaged but still in the ISR.
+    Idle,
+}
+
+/// What the leader has sent for a [`FetchPosition`].
+pub struct LeaderRecords<'a> {
+    pub batches: &'a [u8],
+    pub high_watermark: Offset,
+    pub start_offset: Offset,
+}
+
+/// How a follower's log has to be cut.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Truncation {
+    /// The leader's last epoch that this log may share, and where it ends on the leader.
+    Diverged {
+        epoch: LeaderEpoch,
+        end_offset: Offset,
+    },
+    To(Offset),
+    /// The leader has deleted all that this log has, and starts at this offset.
+    RestartAt(Offset),
+}
+
+/// The work that remains after a follower's append.
+#[derive(Default)]
+pub struct ReplicatedAppend {
+    pub due_flush: Option<FlushScope>,
+    /// The replica was damaged and has caught up, which the controller must be told.
+    pub is_repaired: bool,
+}
+
+impl Partition {
+    pub(in crate::replica) fn next_follower_step(&self) -> FollowerStep {
+        let config = self.config();
+        self.with_state(|state, _| {
+            let (Some(position), Some(log)) = (fetch_position(state), state.log()) else {
+                return FollowerStep::Idle;
+            };
+            match state.damaged_from() {
+                Some(_) if state.role().isr().contains(&self.broker_id) => FollowerStep::Idle,
+                Some(offset) if offset < position.end_offset => {
+                    FollowerStep::Repair { position, offset }
+                }
+                _ if state.acknowledgeable_end_offset(&config) < position.end_offset => {
+                    FollowerStep::Flush
+                }
+                _ => FollowerStep::Fetch {
+                    position,
+                    start_offset: log.start_offset(),
+                    high_watermark: state.high_watermark(),
+                },
+            }
+        })
+    }
+
+    /// Completes when [`FollowerStep::Flush`] is done, or when the role or the log has changed.
+    pub(in crate::replica) async fn wait_for_flush(self: &Arc<Self>) {
+        let notify = Arc::new(Notify::new());
+        let registration = self.with_state(|state, _| {
+            let end_offset = state.log()?.end_offset();
+            let condition = WaitCondition::Durable { above: end_offset - 1 };
+            (state.acknowledgeable_end_offset(&self.config()) < end_offset)
+                .then(|| WaiterRegistration::new(self, state, condition, notify.clone()))
+        });
+        if registration.is_some() {
+            notify.notified().await;
+        }
+    }
+
+    pub(in crate::replica) fn append_replicated(
+        &self,
+        position: FetchPosition,
+        records: &LeaderRecords<'_>,
+        now_ms: i64,
+    ) -> Result<ReplicatedAppend, DiskError> {
+        let config = self.config();
+        self.with_state(|state, wakeups| {
+            let high_watermark = state.high_watermark().max(records.high_watermark);
+            let Some(log) = log_at(state, position) else { return Ok(ReplicatedAppend::default()) };
+            let segment = log.active_base_offset();
+            let result = log.append_replicated(records.batches, position.leader_epoch, now_ms);
+            let end_offset = log.end_offset();
+            let has_rolled = log.active_base_offset() != segment;
+            // The offset is within the log, so this cannot fail.
+            let _ =
+                log.advance_start_offset(records.start_offset.min(high_watermark).min(end_offset));
+            state.set_high_watermark(high_watermark);
+            state.wake_satisfied_waiters(&config, wakeups);
+
+            let count = i32::try_from(end_offset - position.end_offset).unwrap_or(i32::MAX);
+            let due_flush = (count > 0).then(|| state.record_append(count, has_rolled, &config));
+            let was_damaged = state.damaged_from().is_some_and(|from| from >= position.end_offset);
+            let is_repaired = was_damaged && end_offset >= records.high_watermark;
+            if was_damaged {
+                state.set_damaged_from((!is_repaired).then_some(end_offset));
+            }
+            result.map(|()| ReplicatedAppend { due_flush: due_flush.flatten(), is_repaired })
+        })
+    }
+
+    /// The first half of [`Partition::truncate`], after which the checkpoints must be written.
+    pub(in crate::replica) fn prepare_truncation(
+        &self,
+        position: FetchPosition,
+        truncation: Truncation,
+    ) {
+        self.with_state(|state, _| {
+            let Some(log) = log_at(state, position) else { return };
+            let offset = cut_offset(log, truncation);
+            log.prepare_truncation(offset);
+            if let Some(future) = state.future_mut() {
+                future.prepare_truncation(offset);
+            }
+        });
+    }
+
+    /// Cuts the log. Blocks on the disk.
+    pub(in crate::replica) fn truncate(
+        &self,
+        position: FetchPosition,
+        truncation: Truncation,
+        now_ms: i64,
+    ) -> Result<(), DiskError> {
+        self.with_state(|state, wakeups| {
+            let high_watermark = state.high_watermark();
+            let damaged_from = state.damaged_from();
+            let Some(log) = log_at(state, position) else { return Ok(()) };
+            let offset = cut_offset(log, truncation);
+            match truncation {
+                Truncation::RestartAt(_) => log.truncate_fully(offset, now_ms)?,
+                _ => _ = log.truncate_to(offset, now_ms)?,
+            }
+            let (partition, from, to) = (self.name(), position.end_offset, log.end_offset());
+            match to < high_watermark && damaged_from.is_none() {
+                true => tracing::warn!(%partition, from, to, high_watermark, "cutting committed records that the leader lacks"),
+                false => tracing::info!(%partition, from, to, "the log now ends where the leader's continues it"),
+            }
+            state.set_high_watermark(high_watermark);
+            state.set_damaged_from(damaged_from.map(|offset| if to > from { to } else { offset.min(to) }));
+            state.waiters_mut().wake_all(wakeups);
+            state.future_mut().map_or(Ok(()), |future| future.truncate_to(to, now_ms))
+        })
+    }
+
+    /// Notes that the records at `offset` are corrupt, if another replica in sync can take over and
+    /// has them. Returns whether that is so.
+    pub(in crate::replica) fn give_up_corrupt_records(&self, offset: Offset) -> bool {
+        self.with_state(|state, wakeups| {
+            let has_other_copy = state.role().isr().iter().any(|id| *id != self.broker_id);
+            let Some(log) = state.log().filter(|_| has_other_copy) else { return false };
+            state.mark_damaged(log.segment_base_for(offset), wakeups);
+            self.notify_leadership(state);
+            true
+        })
+    }
+}
+
+fn fetch_position(state: &PartitionState) -> Option<FetchPosition> {
+    let log = state.log().filter(|_| !state.role().is_leader)?;
+    let end_offset = log.end_offset();
+    let last_epoch = log.epoch_for_offset(end_offset - 1);
+    Some(FetchPosition { leader_epoch: state.role().leader_epoch, end_offset, last_epoch })
+}
+
+fn log_at(state: &mut PartitionState, position: FetchPosition) -> Option<&mut Log> {
+    let is_current = fetch_position(state) == Some(position);
+    state.log_mut().filter(|_| is_current)
+}
+
+/// If this log does not have the leader's epoch, it is cut to the end of the one before, and the
+/// next fetch compares that.
+fn cut_offset(log: &Log, truncation: Truncation) -> Offset {
+    match truncation {
+        Truncation::Diverged { epoch, end_offset } => log
+            .end_offset_for_epoch(epoch)
+            .map_or(end_offset, |(_, own_end)| own_end.min(end_offset)),
+        Truncation::To(offset) | Truncation::RestartAt(offset) => offset,
+    }
+}

@@ -1,0 +1,253 @@
+//! What a leader knows of its followers, and the changes of the ISR that follow from it (Kafka:
+//! `Replica` and the ISR half of `Partition`).
+//!
+//! Only the metadata image changes the ISR here. From the moment that an addition could reach the
+//! controller until the partition epoch has moved on, the new member holds the high watermark back
+//! as if it were in the ISR, because the controller may already be free to elect it.
+
+use std::time::Duration;
+
+use crate::common::{BrokerId, NO_OFFSET, Offset};
+use crate::env::Instant;
+use crate::metadata::PartitionRegistration;
+
+/// How long the high watermark waits for a follower that keeps up but has not reached it yet.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause before a proposal is repeated.
+pub const PROPOSAL_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The broker epoch of a member that is in the ISR already. A restart would have removed it.
+const ANY_BROKER_EPOCH: i64 = -1;
+
+#[derive(Default)]
+pub(super) struct Followers {
+    followers: Vec<Follower>,
+    /// The ISR of the image, with the leader.
+    isr: Vec<BrokerId>,
+    partition_epoch: i32,
+    proposal: Option<Proposal>,
+}
+
+pub(super) struct Follower {
+    pub id: BrokerId,
+    /// The offsets that it reported last in this leader epoch, or -1.
+    pub end_offset: Offset,
+    pub start_offset: Offset,
+    membership: Membership,
+    last_fetch: Instant,
+    leader_end_at_last_fetch: Option<Offset>,
+    /// The latest time at which the leader had nothing that this follower now lacks.
+    last_caught_up: Instant,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Membership {
+    Outside,
+    /// It keeps up, but under steady load could never reach a high watermark that does not wait.
+    Joining {
+        deadline: Instant,
+    },
+    /// It is in the ISR, or may be.
+    Member,
+}
+
+/// An ISR that the controller has been or will be asked for.
+struct Proposal {
+    isr: Vec<(BrokerId, i64)>,
+    /// `None` once the controller has accepted it.
+    send_at: Option<Instant>,
+}
+
+/// One fetch of a follower whose log agrees with the leader's up to `end_offset`.
+pub(super) struct FollowerProgress {
+    pub id: BrokerId,
+    pub end_offset: Offset,
+    pub start_offset: Offset,
+    /// The follower's broker epoch, if the image allows it to join the ISR.
+    pub eligible_epoch: Option<i64>,
+    pub leader_end_offset: Offset,
+    pub isr_entry_offset: Offset,
+    pub now: Instant,
+}
+
+/// What is to be done about a partition's ISR.
+pub(super) enum IsrStep {
+    Propose(Vec<(BrokerId, i64)>),
+    /// Look again after [`PROPOSAL_RETRY_DELAY`].
+    Wait,
+    Settled,
+}
+
+impl Followers {
+    pub fn apply_registration(
+        &mut self,
+        partition: &PartitionRegistration,
+        leader: BrokerId,
+        now: Instant,
+    ) {
+        if self.partition_epoch == partition.partition_epoch && !self.followers.is_empty() {
+            return;
+        }
+        // Whatever was proposed for an earlier epoch has taken effect by now, or never will.
+        self.partition_epoch = partition.partition_epoch;
+        self.proposal = None;
+        self.isr.clone_from(&partition.isr);
+        self.followers.retain(|follower| partition.replicas.contains(&follower.id));
+        for id in partition.replicas.iter().copied().filter(|id| *id != leader) {
+            if self.get(id).is_none() {
+                self.followers.push(Follower::new(id, now));
+            }
+        }
+        for follower in &mut self.followers {
+            let is_member = partition.isr.contains(&follower.id);
+            follower.membership = if is_member { Membership::Member } else { Membership::Outside };
+        }
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Follower> {
+        self.followers.iter()
+    }
+
+    pub fn get(&self, id: BrokerId) -> Option<&Follower> {
+        self.iter().find(|follower| follower.id == id)
+    }
+
+    pub fn partition_epoch(&self) -> i32 {
+        self.partition_epoch
+    }
+
+    /// The offset up to which the followers allow the high watermark to rise.
+    pub fn replicated_offset(&self) -> Offset {
+        let awaited = self.iter().filter(|follower| follower.membership != Membership::Outside);
+        awaited.map(|follower| follower.end_offset).min().unwrap_or(Offset::MAX)
+    }
+
+    /// Returns whether [`Self::next_step`] has something new to do.
+    pub fn record_fetch(&mut self, progress: &FollowerProgress) -> bool {
+        self.expire_joins(progress.now);
+        let Some(follower) = self.followers.iter_mut().find(|it| it.id == progress.id) else {
+            return false;
+        };
+        let is_recent = progress.now <= follower.last_fetch + JOIN_TIMEOUT;
+        let keeps_up = follower.record_fetch(progress) && is_recent;
+        if follower.membership == Membership::Member {
+            return false;
+        }
+        let Some(broker_epoch) = progress.eligible_epoch else {
+            follower.membership = Membership::Outside;
+            return false;
+        };
+        if progress.end_offset >= progress.isr_entry_offset && self.proposal.is_none() {
+            follower.membership = Membership::Member;
+            follower.last_caught_up = progress.now;
+            let mut isr = self.members(|_| true);
+            isr.push((progress.id, broker_epoch));
+            self.proposal = Some(Proposal { isr, send_at: Some(progress.now) });
+            return true;
+        }
+        let begins_to_join = keeps_up && follower.membership == Membership::Outside;
+        if begins_to_join {
+            follower.membership = Membership::Joining { deadline: progress.now + JOIN_TIMEOUT };
+        }
+        begins_to_join
+    }
+
+    /// Proposes to remove the members that have lagged since before `cutoff`, and returns them.
+    pub fn shrink_isr(
+        &mut self,
+        leader_end_offset: Offset,
+        cutoff: Instant,
+        now: Instant,
+    ) -> Vec<BrokerId> {
+        let is_lagging = |follower: &&Follower| {
+            self.isr.contains(&follower.id)
+                && follower.end_offset != leader_end_offset
+                && follower.last_caught_up < cutoff
+        };
+        let lagging: Vec<BrokerId> = self.iter().filter(is_lagging).map(|it| it.id).collect();
+        if lagging.is_empty() || self.proposal.is_some() {
+            return Vec::new();
+        }
+        let isr = self.members(|id| !lagging.contains(id));
+        self.proposal = Some(Proposal { isr, send_at: Some(now) });
+        lagging
+    }
+
+    /// Counts all lags from `now`, after a time in which this broker did not run.
+    pub fn forgive_lags(&mut self, now: Instant) {
+        self.followers.iter_mut().for_each(|follower| follower.last_caught_up = now);
+    }
+
+    /// Stops waiting for the followers whose time to join is up. Returns whether any is left.
+    fn expire_joins(&mut self, now: Instant) -> bool {
+        let mut is_anyone_joining = false;
+        for follower in &mut self.followers {
+            match follower.membership {
+                Membership::Joining { deadline } if deadline <= now => {
+                    follower.membership = Membership::Outside;
+                }
+                Membership::Joining { .. } => is_anyone_joining = true,
+                Membership::Outside | Membership::Member => {}
+            }
+        }
+        is_anyone_joining
+    }
+
+    pub fn next_step(&mut self, now: Instant) -> IsrStep {
+        let is_anyone_joining = self.expire_joins(now);
+        match &mut self.proposal {
+            Some(Proposal { isr, send_at: Some(send_at) }) if *send_at <= now => {
+                *send_at = now + PROPOSAL_RETRY_DELAY;
+                IsrStep::Propose(isr.clone())
+            }
+            Some(Proposal { send_at: Some(_), .. }) => IsrStep::Wait,
+            _ if is_anyone_joining => IsrStep::Wait,
+            _ => IsrStep::Settled,
+        }
+    }
+
+    pub fn on_proposal_accepted(&mut self) {
+        self.proposal.iter_mut().for_each(|proposal| proposal.send_at = None);
+    }
+
+    /// An earlier copy of the proposal may still be on its way and be accepted. So it cannot be
+    /// dropped, only be replaced by one without additions, which ends the partition epoch.
+    pub fn on_member_ineligible(&mut self) {
+        if let Some(proposal) = &mut self.proposal {
+            proposal.isr.retain(|(_, broker_epoch)| *broker_epoch == ANY_BROKER_EPOCH);
+        }
+    }
+
+    fn members(&self, stays: impl Fn(&BrokerId) -> bool) -> Vec<(BrokerId, i64)> {
+        self.isr.iter().filter(|id| stays(id)).map(|id| (*id, ANY_BROKER_EPOCH)).collect()
+    }
+}
+
+impl Follower {
+    fn new(id: BrokerId, now: Instant) -> Self {
+        Self {
+            id,
+            end_offset: NO_OFFSET,
+            start_offset: NO_OFFSET,
+            membership: Membership::Outside,
+            last_fetch: now,
+            leader_end_at_last_fetch: None,
+            last_caught_up: now,
+        }
+    }
+
+    /// Returns whether the follower has all that the leader had at its previous fetch.
+    fn record_fetch(&mut self, progress: &FollowerProgress) -> bool {
+        let FollowerProgress { end_offset, leader_end_offset, now, .. } = *progress;
+        let keeps_up = self.leader_end_at_last_fetch.is_some_and(|end| end_offset >= end);
+        if end_offset >= leader_end_offset {
+            self.last_caught_up = now;
+        } else if keeps_up {
+            self.last_caught_up = self.last_caught_up.max(self.last_fetch);
+        }
+        self.end_offset = end_offset;
+        self.start_offset = progress.start_offset;
+        self.last_fetch = now;
+        self.leader_end_at_last_fetch = Some(leader_end_offset);
+        keeps_up
+    }
+}

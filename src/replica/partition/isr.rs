@@ -1,0 +1,87 @@
+//! The leader's steps of changing its ISR, which `replication/isr_manager.rs` calls.
+
+use super::Partition;
+use super::followers::IsrStep;
+use crate::common::{BrokerId, LeaderEpoch, TopicId};
+use crate::env::Instant;
+
+/// An ISR for the controller, to replace that of one partition epoch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IsrProposal {
+    pub topic_id: TopicId,
+    pub index: i32,
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: i32,
+    /// Each member with the broker epoch that it must still have, or -1 for any.
+    pub isr: Vec<(BrokerId, i64)>,
+}
+
+/// The controller's response to an [`IsrProposal`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProposalOutcome {
+    Accepted,
+    /// A member is fenced, is leaving or has restarted.
+    Ineligible,
+    /// There was no response, or one that the next change of the image will explain.
+    Unknown,
+}
+
+/// What a partition needs of the ISR manager.
+pub enum IsrWork {
+    Propose(IsrProposal),
+    Wait,
+    Settled,
+}
+
+impl Partition {
+    pub(in crate::replica) fn next_isr_work(&self, now: Instant) -> IsrWork {
+        self.with_state(|state, wakeups| {
+            let leader_epoch = state.role().leader_epoch;
+            let Some(followers) = state.followers_mut() else { return IsrWork::Settled };
+            let partition_epoch = followers.partition_epoch();
+            let step = followers.next_step(now);
+            // A follower may have run out of time to join.
+            self.advance_high_watermark(state, wakeups);
+            let (topic_id, index) = (self.topic_id, self.index);
+            match step {
+                IsrStep::Propose(isr) => IsrWork::Propose(IsrProposal {
+                    topic_id,
+                    index,
+                    leader_epoch,
+                    partition_epoch,
+                    isr,
+                }),
+                IsrStep::Wait => IsrWork::Wait,
+                IsrStep::Settled => IsrWork::Settled,
+            }
+        })
+    }
+
+    pub(in crate::replica) fn complete_proposal(
+        &self,
+        partition_epoch: i32,
+        outcome: ProposalOutcome,
+    ) {
+        self.with_state(|state, _| {
+            let followers = state.followers_mut();
+            match (followers.filter(|it| it.partition_epoch() == partition_epoch), outcome) {
+                (Some(followers), ProposalOutcome::Accepted) => followers.on_proposal_accepted(),
+                (Some(followers), ProposalOutcome::Ineligible) => followers.on_member_ineligible(),
+                _ => {}
+            }
+        });
+    }
+
+    /// Proposes an ISR without the members that have lagged since before `cutoff`. Returns those.
+    pub(in crate::replica) fn shrink_isr(&self, cutoff: Instant, now: Instant) -> Vec<BrokerId> {
+        self.with_state(|state, _| {
+            let end_offset = state.log().map(|log| log.end_offset());
+            let leader = state.followers_mut().zip(end_offset);
+            leader.map_or(Vec::new(), |(followers, end)| followers.shrink_isr(end, cutoff, now))
+        })
+    }
+
+    pub(in crate::replica) fn forgive_lags(&self, now: Instant) {
+        self.with_state(|state, _| state.followers_mut().map(|it| it.forgive_lags(now)));
+    }
+}

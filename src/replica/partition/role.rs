@@ -1,0 +1,58 @@
+//! What the metadata image says about a partition, as seen from this broker.
+
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use crate::common::{BrokerId, LeaderEpoch};
+use crate::config::TopicConfig;
+use crate::metadata::PartitionRegistration;
+use crate::replica::error::{ReplicaError, RetriableReplicaError};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicaRole {
+    pub partition: Arc<PartitionRegistration>,
+    /// Whether this replica acts as the leader. A closed or damaged one does not, even if the image
+    /// still names it.
+    pub is_leader: bool,
+    pub leader_epoch: LeaderEpoch,
+    /// The id of the log directory that the image assigns to this replica, or nil if unassigned.
+    pub directory_id: Uuid,
+}
+
+impl ReplicaRole {
+    pub(super) fn unassigned() -> Self {
+        let (partition, directory_id) = (Arc::default(), Uuid::nil());
+        Self { partition, is_leader: false, leader_epoch: LeaderEpoch::NONE, directory_id }
+    }
+
+    pub fn for_broker(partition: &Arc<PartitionRegistration>, broker_id: BrokerId) -> Self {
+        Self {
+            partition: partition.clone(),
+            is_leader: partition.leader == Some(broker_id),
+            leader_epoch: partition.leader_epoch,
+            directory_id: partition.replica_directory(broker_id),
+        }
+    }
+
+    #[inline]
+    pub fn isr(&self) -> &[BrokerId] {
+        &self.partition.isr
+    }
+
+    pub fn is_replicated(&self) -> bool {
+        self.partition.replicas.len() > 1
+    }
+
+    /// The ISR size that acks=all requires: `min.insync.replicas`, capped at the replica count.
+    #[inline]
+    pub fn min_isr(&self, config: &TopicConfig) -> usize {
+        usize::try_from(config.min_insync_replicas).unwrap_or(1).min(self.partition.replicas.len())
+    }
+
+    /// The error that redirects a client to the current leader (KIP-951).
+    pub fn not_leader_error(&self) -> ReplicaError {
+        let leader = self.partition.leader;
+        RetriableReplicaError::NotLeader { leader, epoch: self.leader_epoch }.into()
+    }
+}

@@ -1,0 +1,103 @@
+//! Applies a leader's responses to this broker's followers, and does what must not run under their
+//! locks: flushes, checkpoints and the handling of disk errors.
+
+use std::sync::Arc;
+
+use super::throttle::ReplicationThrottle;
+use crate::env::Env;
+use crate::replica::log_dirs::LogDirectories;
+use crate::replica::partition::{
+    FetchPosition, FlushScope, FollowerStep, LeaderRecords, Partition, Truncation,
+};
+use crate::storage::DiskError;
+use crate::telemetry::Metrics;
+
+/// A cut that the response for `position` calls for.
+pub struct PendingTruncation {
+    pub partition: Arc<Partition>,
+    pub position: FetchPosition,
+    pub truncation: Truncation,
+}
+
+pub struct ReplicaFollower {
+    env: Env,
+    metrics: Arc<Metrics>,
+    log_dirs: Arc<LogDirectories>,
+    pub throttle: ReplicationThrottle,
+}
+
+impl ReplicaFollower {
+    pub(in crate::replica) fn new(
+        env: &Env,
+        metrics: &Arc<Metrics>,
+        log_dirs: &Arc<LogDirectories>,
+    ) -> Self {
+        let throttle = ReplicationThrottle::new(&env.clock);
+        Self { env: env.clone(), metrics: metrics.clone(), log_dirs: log_dirs.clone(), throttle }
+    }
+
+    /// For [`FollowerStep::Flush`] this also starts the flush.
+    pub fn next_step(&self, partition: &Arc<Partition>) -> FollowerStep {
+        let step = partition.next_follower_step();
+        if step == FollowerStep::Flush {
+            self.log_dirs.schedule_flush(partition, FlushScope::WholeLog);
+        }
+        step
+    }
+
+    /// Completes when the flush that [`Self::next_step`] has started is done or no longer needed.
+    pub async fn wait_for_flush(&self, partition: &Arc<Partition>) {
+        partition.wait_for_flush().await;
+    }
+
+    /// Appends `records`, unless the replica has left `position`. Returns `false` after a failure,
+    /// which has been logged. A full disk is one that passes.
+    pub fn append(
+        &self,
+        partition: &Arc<Partition>,
+        position: FetchPosition,
+        records: &LeaderRecords<'_>,
+    ) -> bool {
+        let result = partition.append_replicated(position, records, self.env.clock.wall_ms());
+        let Ok(appended) = result.inspect_err(|error| self.handle_error(partition, error)) else {
+            return false;
+        };
+        self.metrics.replication_bytes_in.inc_by(records.batches.len() as u64);
+        if let Some(scope) = appended.due_flush {
+            self.log_dirs.schedule_flush(partition, scope);
+        }
+        if appended.is_repaired {
+            tracing::info!(partition = %partition.name(), "a damaged replica has caught up");
+            self.log_dirs.notify_placement_changed();
+        }
+        true
+    }
+
+    /// Cuts the logs on the blocking pool. Returns `false` if that has to be tried again later.
+    pub async fn truncate(self: &Arc<Self>, truncations: Vec<PendingTruncation>) -> bool {
+        let follower = self.clone();
+        let truncating = self.env.tasks.spawn_blocking(move || follower.truncate_now(&truncations));
+        truncating.await.unwrap_or(false)
+    }
+
+    fn truncate_now(&self, truncations: &[PendingTruncation]) -> bool {
+        truncations
+            .iter()
+            .for_each(|it| it.partition.prepare_truncation(it.position, it.truncation));
+        if !self.log_dirs.write_checkpoints() {
+            return false;
+        }
+        for PendingTruncation { partition, position, truncation } in truncations {
+            if let Err(error) = partition.truncate(*position, *truncation, self.env.clock.wall_ms())
+            {
+                // Whatever the cause, only a startup can tell how far the cut got.
+                self.log_dirs.take_offline(partition.dir_index(), &error.to_string());
+            }
+        }
+        true
+    }
+
+    fn handle_error(&self, partition: &Partition, error: &DiskError) {
+        self.log_dirs.handle_dir_error(partition.dir_index(), error);
+    }
+}

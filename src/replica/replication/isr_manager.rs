@@ -1,0 +1,118 @@
+//! Takes the leaders' ISR proposals to the controller, and looks for followers that lag (Kafka:
+//! `AlterPartitionManager` and the task `isr-expiration`).
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use crate::common::{TopicId, lock};
+use crate::env::{Clock, Instant};
+use crate::replica::partition::{
+    IsrProposal, IsrWork, PROPOSAL_RETRY_DELAY, Partition, ProposalOutcome,
+};
+use crate::replica::topics::TopicTable;
+
+/// Sends proposals to the controller. The outcomes are in the same order, and missing ones are
+/// unknown.
+pub type AlterPartitionCallback = Box<
+    dyn Fn(Vec<IsrProposal>) -> Pin<Box<dyn Future<Output = Vec<ProposalOutcome>> + Send>>
+        + Send
+        + Sync,
+>;
+
+/// The number of proposals in one request.
+const PROPOSALS_MAX: usize = 2_000;
+const LAG_CHECKS_PER_LIMIT: u32 = 4;
+
+pub struct IsrManager {
+    clock: Clock,
+    topics: Arc<TopicTable>,
+    /// The partitions whose ISR is not settled.
+    watched: Mutex<BTreeMap<(TopicId, i32), Arc<Partition>>>,
+    has_work: Notify,
+}
+
+impl IsrManager {
+    pub(in crate::replica) fn new(clock: &Clock, topics: &Arc<TopicTable>) -> Self {
+        Self {
+            clock: clock.clone(),
+            topics: topics.clone(),
+            watched: Mutex::default(),
+            has_work: Notify::new(),
+        }
+    }
+
+    pub(in crate::replica) fn watch(&self, partition: &Arc<Partition>) {
+        lock(&self.watched).insert((partition.topic_id, partition.index), partition.clone());
+        self.has_work.notify_one();
+    }
+
+    /// Runs until the future is dropped. `lag_max` is `replica.lag.time.max.ms`.
+    pub async fn run(self: Arc<Self>, lag_max: Duration, alter_partition: AlterPartitionCallback) {
+        tokio::select! {
+            biased;
+            () = self.send_proposals(&alter_partition) => {}
+            () = self.check_lags(lag_max) => {}
+        }
+    }
+
+    async fn send_proposals(&self, alter_partition: &AlterPartitionCallback) {
+        loop {
+            let watched = std::mem::take(&mut *lock(&self.watched));
+            let now = self.clock.now();
+            let mut proposals = Vec::new();
+            let mut unsettled = Vec::new();
+            for (key, partition) in watched {
+                match partition.next_isr_work(now) {
+                    IsrWork::Propose(proposal) => proposals.push((partition.clone(), proposal)),
+                    IsrWork::Wait => {}
+                    IsrWork::Settled => continue,
+                }
+                unsettled.push((key, partition));
+            }
+            for chunk in proposals.chunks(PROPOSALS_MAX) {
+                let outcomes =
+                    alter_partition(chunk.iter().map(|(_, it)| it.clone()).collect()).await;
+                for ((partition, proposal), outcome) in chunk.iter().zip(outcomes) {
+                    partition.complete_proposal(proposal.partition_epoch, outcome);
+                }
+            }
+            if unsettled.is_empty() {
+                self.has_work.notified().await;
+                continue;
+            }
+            for (key, partition) in unsettled {
+                // An entry that is there already may be a newer replica of the same partition.
+                lock(&self.watched).entry(key).or_insert(partition);
+            }
+            let retry_at = self.clock.deadline_in(PROPOSAL_RETRY_DELAY);
+            self.clock.timeout_at(retry_at, self.has_work.notified()).await;
+        }
+    }
+
+    async fn check_lags(&self, lag_max: Duration) {
+        let interval = (lag_max / LAG_CHECKS_PER_LIMIT).max(Duration::from_millis(10));
+        loop {
+            let due = self.clock.deadline_in(interval);
+            self.clock.sleep_until(due).await;
+            let now = self.clock.now();
+            // This broker served no fetches while it was paused, which says nothing of followers.
+            let was_paused = now > due + interval;
+            let cutoff = Instant(now.0.saturating_sub(lag_max));
+            for partition in self.topics.local_partitions() {
+                if was_paused {
+                    partition.forgive_lags(now);
+                    continue;
+                }
+                let lagging = partition.shrink_isr(cutoff, now);
+                if !lagging.is_empty() {
+                    tracing::info!(partition = %partition.name(), ?lagging, "shrinking the ISR");
+                    self.watch(&partition);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! The work of replication that spans partitions.
+//!
+//! - `isr_manager.rs`: a leader's changes of ISRs, on their way to the controller.
+//! - `follower.rs`: applies a leader's responses to the local replicas. `cluster` fetches them.
+//! - `throttle.rs`: the quota of replicas that are catching up.
+
+mod follower;
+mod isr_manager;
+#[cfg(test)]
+mod tests;
+mod throttle;
+
+pub use follower::{PendingTruncation, ReplicaFollower};
+pub use isr_manager::{AlterPartitionCallback, IsrManager};
+pub use throttle::ReplicationThrottle;

@@ -1,0 +1,308 @@
+//! One broker's part in replication, as a leader and as a follower. The test plays the others.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::PendingTruncation;
+use crate::common::{BrokerId, LeaderEpoch, Offset};
+use crate::env::{Files, Instant};
+use crate::metadata::BrokerRegistration;
+use crate::protocol::records::metadata::{MetadataRecord, TopicRecord};
+use crate::replica::fetch::{FetchParams, FetchResult};
+use crate::replica::partition::{
+    FetchPosition, FetchReader, FollowerFetch, FollowerStep, IsrProposal, IsrWork, LeaderRecords,
+    ProposalOutcome, Truncation,
+};
+use crate::replica::produce::PartitionAppendResult;
+use crate::replica::testing::{
+    TestNode, batch, config_record, partition_change, partition_record, summarize,
+};
+
+const UNCHANGED: i32 = -2;
+const BROKER_EPOCH: i64 = 40;
+
+/// Broker 1 with a replica of `t-0`, whose replicas are 1, 2 and 3.
+fn node_with(files: Files, leader: i32, isr: &[i32], configs: &[(&str, &str)]) -> TestNode {
+    let mut node = TestNode::with_files(files);
+    let topic = TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1) };
+    let mut records =
+        vec![MetadataRecord::Topic(topic), partition_record(1, 0, leader, &[1, 2, 3])];
+    records.extend(configs.iter().map(|(key, value)| config_record("t", key, Some(value))));
+    records.push(partition_change(1, 0, UNCHANGED, Some(isr)));
+    node.apply(records);
+    node
+}
+
+fn node(leader: i32, isr: &[i32], configs: &[(&str, &str)]) -> TestNode {
+    node_with(Files::Sim(Default::default()), leader, isr, configs)
+}
+
+fn follower_params(node: &TestNode, id: i32, offset: Offset) -> FetchParams {
+    let registration = BrokerRegistration {
+        id: BrokerId(id),
+        epoch: BROKER_EPOCH,
+        incarnation_id: Uuid::nil(),
+        endpoints: Vec::new(),
+        features: Vec::new(),
+        rack: None,
+        is_fenced: false,
+        in_controlled_shutdown: false,
+        log_dirs: Vec::new(),
+        cordoned_log_dirs: None,
+    };
+    let follower = FollowerFetch {
+        id: BrokerId(id),
+        registration: Some(Arc::new(registration)),
+        now: node.env.clock.now(),
+        is_over_quota: false,
+    };
+    let mut params = node.fetch_params(&[(0, offset, 1 << 20)]);
+    params.partitions[0].log_start_offset = 0;
+    FetchParams { reader: FetchReader::Follower(Box::new(follower)), ..params }
+}
+
+async fn fetch_as(node: &TestNode, id: i32, offset: Offset) -> FetchResult {
+    node.replicas.reader.fetch(follower_params(node, id, offset)).await
+}
+
+/// Appends one record, and returns the wait for its acknowledgement by the ISR.
+async fn produce(node: &TestNode) -> impl Future<Output = Vec<PartitionAppendResult>> + use<> {
+    node.replicas.writer.produce(node.produce_params(-1, vec![(0, batch(&["v"]))])).await.wait()
+}
+
+fn high_watermark(node: &TestNode) -> Offset {
+    node.partition(0).offsets().unwrap().high_watermark
+}
+
+fn proposal(node: &TestNode) -> Option<IsrProposal> {
+    match node.partition(0).next_isr_work(node.env.clock.now()) {
+        IsrWork::Propose(proposal) => Some(proposal),
+        IsrWork::Wait | IsrWork::Settled => None,
+    }
+}
+
+fn members(proposal: &IsrProposal) -> Vec<(i32, i64)> {
+    proposal.isr.iter().map(|(id, epoch)| (id.0, *epoch)).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_is_acknowledged_when_the_whole_isr_has_fetched_past_it() {
+    let node = node(1, &[1, 2, 3], &[]);
+    let acknowledged = produce(&node).await;
+    assert!(fetch_as(&node, 2, 0).await.partitions[0].result.as_ref().unwrap().size_bytes() > 0);
+    fetch_as(&node, 2, 1).await;
+    assert_eq!(high_watermark(&node), 0);
+    fetch_as(&node, 3, 1).await;
+    assert_eq!(summarize(&acknowledged.await[0]), ("ok", 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_id_without_its_broker_epoch_moves_no_high_watermark() {
+    let node = node(1, &[1, 2], &[]);
+    let acknowledged = produce(&node).await;
+    let mut params = follower_params(&node, 2, 1);
+    if let FetchReader::Follower(follower) = &mut params.reader {
+        follower.registration = None;
+    }
+    node.replicas.reader.fetch(params).await;
+    assert_eq!(summarize(&acknowledged.await[0]).0, "timed out");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_proposed_member_holds_the_high_watermark_until_the_partition_epoch_ends() {
+    let mut node = node(1, &[1], &[]);
+    fetch_as(&node, 2, 0).await;
+    let first = proposal(&node).unwrap();
+    assert_eq!(members(&first), [(1, -1), (2, BROKER_EPOCH)]);
+    let acknowledged = produce(&node).await;
+
+    // The first request may still be accepted, so a refusal of its copy settles nothing.
+    node.partition(0).complete_proposal(first.partition_epoch, ProposalOutcome::Ineligible);
+    node.env.clock.sleep(Duration::from_secs(2)).await;
+    assert_eq!(members(&proposal(&node).unwrap()), [(1, -1)]);
+    assert_eq!(high_watermark(&node), 0);
+
+    node.apply([partition_change(1, 0, UNCHANGED, None)]);
+    assert_eq!(summarize(&acknowledged.await[0]), ("ok", 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_keeps_up_joins_under_steady_load_but_is_not_awaited_for_ever() {
+    let node = node(1, &[1], &[]);
+    for offset in 0..2 {
+        drop(produce(&node).await);
+        fetch_as(&node, 2, offset).await;
+        fetch_as(&node, 3, offset).await;
+    }
+    drop(produce(&node).await);
+    assert_eq!((high_watermark(&node), proposal(&node)), (2, None));
+    fetch_as(&node, 2, 3).await;
+    assert_eq!(members(&proposal(&node).unwrap()), [(1, -1), (2, BROKER_EPOCH)]);
+    node.env.clock.sleep(Duration::from_secs(2)).await;
+    proposal(&node);
+    assert_eq!(high_watermark(&node), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_follower_that_lacks_records_leaves_the_isr_and_not_for_a_pause_of_the_leader() {
+    let node = node(1, &[1, 2, 3], &[]);
+    drop(produce(&node).await);
+    fetch_as(&node, 2, 1).await;
+    node.env.clock.sleep(Duration::from_secs(40)).await;
+    let (partition, now) = (node.partition(0), node.env.clock.now());
+    partition.forgive_lags(now);
+    assert_eq!(partition.shrink_isr(Instant(now.0 - Duration::from_secs(30)), now), []);
+    assert_eq!(partition.shrink_isr(now + Duration::from_secs(1), now), [BrokerId(3)]);
+    assert_eq!(members(&proposal(&node).unwrap()), [(1, -1), (2, -1)]);
+    assert_eq!(high_watermark(&node), 0, "the controller has not agreed yet");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_producer_learns_at_once_that_the_isr_is_too_small() {
+    let mut node = node(1, &[1, 2], &[("min.insync.replicas", "2")]);
+    let acknowledged = node.env.tasks.spawn_control(produce(&node).await);
+    tokio::task::yield_now().await;
+    let started = node.env.clock.now();
+    node.apply([partition_change(1, 0, UNCHANGED, Some(&[1]))]);
+    assert_eq!(summarize(&acknowledged.await.unwrap()[0]).0, "few replicas after");
+    assert_eq!((node.env.clock.now(), high_watermark(&node)), (started, 0));
+}
+
+/// A batch of one record as the leader of `epoch` has stored it.
+fn stored(offset: Offset, epoch: i32) -> Bytes {
+    let mut bytes = batch(&["theirs"]).to_vec();
+    bytes[..8].copy_from_slice(&offset.to_be_bytes());
+    bytes[12..16].copy_from_slice(&epoch.to_be_bytes());
+    bytes.into()
+}
+
+fn position(node: &TestNode) -> FetchPosition {
+    match node.replicas.follower.next_step(&node.partition(0)) {
+        FollowerStep::Fetch { position, .. } => position,
+        step => panic!("{step:?}"),
+    }
+}
+
+fn replicate(
+    node: &TestNode,
+    position: FetchPosition,
+    batches: &[Bytes],
+    high_watermark: Offset,
+) -> bool {
+    let records = LeaderRecords { batches: &batches.concat(), high_watermark, start_offset: 0 };
+    node.replicas.follower.append(&node.partition(0), position, &records)
+}
+
+async fn truncate(node: &TestNode, position: FetchPosition, truncation: Truncation) {
+    let pending = PendingTruncation { partition: node.partition(0), position, truncation };
+    assert!(node.replicas.follower.truncate(vec![pending]).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_leaders_record_at_the_same_offset_acknowledges_nothing() {
+    let mut node = node(1, &[1, 2], &[]);
+    let acknowledged = produce(&node).await;
+    node.apply([partition_change(1, 0, 2, None)]);
+    let diverged = Truncation::Diverged { epoch: LeaderEpoch(0), end_offset: 0 };
+    truncate(&node, position(&node), diverged).await;
+    replicate(&node, position(&node), &[stored(0, 1)], 1);
+    node.apply([partition_change(1, 0, 1, None)]);
+    assert_eq!(high_watermark(&node), 1);
+    assert_eq!(summarize(&acknowledged.await[0]).0, "not leader");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_never_names_an_epoch_in_which_it_wrote_nothing() {
+    let mut node = node(2, &[1, 2], &[]);
+    replicate(&node, position(&node), &[stored(0, 0)], 1);
+    node.apply([partition_change(1, 0, 1, None)]);
+    node.apply([partition_change(1, 0, 2, None)]);
+    assert_eq!(position(&node).last_epoch, Some(LeaderEpoch(0)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_takes_only_valid_batches_of_the_leader_that_it_asked() {
+    let mut node = node(2, &[1, 2], &[]);
+    let first = position(&node);
+    assert!(replicate(&node, first, &[stored(0, 0), stored(1, 1)], 2));
+    assert_eq!((position(&node).end_offset, high_watermark(&node)), (1, 1));
+
+    let mut flipped = stored(1, 0).to_vec();
+    *flipped.last_mut().unwrap() ^= 1;
+    assert!(!replicate(&node, position(&node), &[flipped.into()], 2));
+
+    let second = position(&node);
+    node.apply([partition_change(1, 0, 3, None)]);
+    replicate(&node, second, &[stored(1, 0)], 2);
+    truncate(&node, second, Truncation::To(0)).await;
+    assert_eq!(position(&node).end_offset, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_cuts_to_the_last_epoch_that_it_may_share() {
+    for (epoch, leader_end, expected_end) in [(0, 1, 1), (0, 9, 2), (1, 9, 2), (2, 3, 3)] {
+        let mut node = node(2, &[1, 2], &[]);
+        node.apply([partition_change(1, 0, 3, None), partition_change(1, 0, 2, None)]);
+        replicate(
+            &node,
+            position(&node),
+            &[stored(0, 0), stored(1, 0), stored(2, 2), stored(3, 2)],
+            0,
+        );
+        let diverged = Truncation::Diverged { epoch: LeaderEpoch(epoch), end_offset: leader_end };
+        truncate(&node, position(&node), diverged).await;
+        assert_eq!(position(&node).end_offset, expected_end, "epoch {epoch} ends at {leader_end}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_acknowledges_only_flushed_records_if_the_topic_says_so() {
+    let node = node(2, &[1, 2], &[("flush.messages", "1")]);
+    node.use_manual_flusher();
+    replicate(&node, position(&node), &[stored(0, 0)], 0);
+    assert_eq!(node.replicas.follower.next_step(&node.partition(0)), FollowerStep::Flush);
+    node.run_flusher();
+    assert_eq!(position(&node).end_offset, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_has_lost_durable_records_does_not_lead_until_it_has_caught_up() {
+    let node = node(2, &[1, 2], &[]);
+    replicate(&node, position(&node), &[stored(0, 0), stored(1, 0)], 2);
+    node.replicas.lifecycle.close(7).unwrap();
+    let files = node.stop().await;
+    files.write("/data/t-0/00000000000000000000.log".as_ref(), &stored(0, 0)).unwrap();
+
+    let mut node = node_with(files, 1, &[1, 2], &[]);
+    assert_eq!(summarize(&produce(&node).await.await[0]).0, "not leader");
+    node.apply([partition_change(1, 0, 2, Some(&[2]))]);
+    replicate(&node, position(&node), &[stored(1, 0)], 2);
+    node.apply([partition_change(1, 0, 1, Some(&[1]))]);
+    assert_eq!(summarize(&produce(&node).await.await[0]), ("ok", 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_throttled_follower_outside_the_isr_gets_nothing_beyond_the_quota() {
+    let node = node(1, &[1, 2], &[("leader.replication.throttled.replicas", "0:1")]);
+    node.replicas.reader.leader_throttle.set_rate(10);
+    drop(produce(&node).await);
+    for (id, has_records) in [(3, true), (3, false), (2, true)] {
+        let fetched = fetch_as(&node, id, 0).await.partitions.remove(0);
+        assert_eq!(fetched.result.unwrap().size_bytes() > 0, has_records, "follower {id}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_is_sent_to_a_follower_in_its_rack_that_is_in_sync() {
+    let node = node(1, &[1, 2], &[]);
+    fetch_as(&node, 2, 0).await;
+    for (rack_broker, expected) in [(2, Some(BrokerId(2))), (3, None)] {
+        let reader = FetchReader::Consumer { rack_brokers: vec![BrokerId(rack_broker)] };
+        let params = FetchParams { reader, ..node.fetch_params(&[(0, 0, 1 << 20)]) };
+        let fetched = node.replicas.reader.fetch(params).await.partitions.remove(0);
+        assert_eq!(fetched.result.unwrap().preferred_replica, expected);
+    }
+}
