@@ -76,6 +76,8 @@ impl BrokerServer {
         }
         let starts_alone = registration.is_caught_up;
         let (replicas, epoch) = load_and_register(context, &link, log_dirs, registration).await?;
+        #[cfg(test)]
+        super::sim::cluster::observe_replicas(&replicas);
 
         let coordinators = Coordinators::new(context, live_config, &link, &replicas);
         let cleaner_config = budget.cleaner_config(&live_config.load());

@@ -67,6 +67,8 @@ pub use partition::{
     LeaderRecords, ListedOffset, LogDescription, LogReadInfo, OffsetRequester, OffsetSpec,
     Partition, ProposalOutcome, Truncation, VerificationParams,
 };
+#[cfg(test)]
+pub use partition::{ReplicaChange, ReplicaSnapshot};
 pub use produce::{
     PartitionAppend, PartitionAppendResult, PartitionJournal, ProduceParams, ProduceResult,
 };

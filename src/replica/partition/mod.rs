@@ -25,6 +25,8 @@ mod maintenance;
 mod offsets;
 mod read;
 mod role;
+#[cfg(test)]
+mod snapshot;
 mod state;
 mod stats;
 mod waiters;
@@ -60,6 +62,8 @@ pub(super) use read::READ_ATTEMPTS_MAX;
 pub use read::{FetchReader, FollowerFetch, IsolationLevel, LogReadInfo};
 pub(super) use read::{FetchWaiter, PartitionReadParams, retry_if_segment_deleted};
 pub(super) use role::ReplicaRole;
+#[cfg(test)]
+pub use snapshot::{ReplicaChange, ReplicaSnapshot};
 pub use stats::LogDescription;
 pub(super) use stats::PartitionStats;
 
@@ -300,7 +304,12 @@ impl Partition {
                     &format!("{}-{}", self.topic, self.index),
                 )
             };
-            operation(&mut state, &mut wakeups)
+            #[cfg(test)]
+            let before = ReplicaSnapshot::take(&state);
+            let result = operation(&mut state, &mut wakeups);
+            #[cfg(test)]
+            self.expose_change(before, &state);
+            result
         };
         wakeups.send();
         result

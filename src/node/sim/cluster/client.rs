@@ -13,7 +13,8 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use uuid::Uuid;
 
 use super::super::connection::{decode_response, read_frame, write_request};
-use super::topology::{BROKER_PORT, NodeId, ip};
+use super::invariants::SharedObserver;
+use super::topology::{BROKER_PORT, NodeId, Topology, ip};
 use super::{ClusterModel, RECOVERY_TIME};
 use crate::env::{Env, Instant, Stream};
 
@@ -25,9 +26,10 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 const THINK_TIME_MS_MAX: u64 = 800;
 
 /// UNKNOWN_TOPIC_OR_PARTITION, LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER, REQUEST_TIMED_OUT, the
-/// three coordinator availability errors, NOT_ENOUGH_REPLICAS (which stands for them in a Produce
-/// response), NOT_CONTROLLER, CONCURRENT_TRANSACTIONS, UNSTABLE_OFFSET_COMMIT and UNKNOWN_TOPIC_ID.
-const RETRIABLE_ERRORS: [i16; 12] = [3, 5, 6, 7, 14, 15, 16, 19, 41, 51, 88, 100];
+/// three coordinator availability errors, NOT_ENOUGH_REPLICAS (which also stands for them in a
+/// Produce response), NOT_ENOUGH_REPLICAS_AFTER_APPEND, NOT_CONTROLLER, CONCURRENT_TRANSACTIONS,
+/// OFFSET_NOT_AVAILABLE, UNSTABLE_OFFSET_COMMIT and UNKNOWN_TOPIC_ID.
+const RETRIABLE_ERRORS: [i16; 14] = [3, 5, 6, 7, 14, 15, 16, 19, 20, 41, 51, 78, 88, 100];
 
 /// The node that a request is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,6 +44,10 @@ pub enum Destination {
 pub struct ClusterClient {
     pub env: Env,
     pub brokers: Vec<NodeId>,
+    /// The replication factor of the topics that it creates.
+    pub factor: i16,
+    /// Tells a response that is allowed to be out of date from one that is wrong.
+    pub observer: SharedObserver,
     /// The broker that gave the last response to [`Self::request`].
     pub last_broker: NodeId,
     /// How long a response may take.
@@ -57,11 +63,18 @@ pub struct ClusterClient {
 }
 
 impl ClusterClient {
-    pub fn new(env: Env, brokers: Vec<NodeId>, model: Arc<Mutex<ClusterModel>>) -> Self {
+    pub fn new(
+        env: Env,
+        topology: &Topology,
+        model: Arc<Mutex<ClusterModel>>,
+        observer: SharedObserver,
+    ) -> Self {
         Self {
             env,
-            last_broker: brokers[0],
-            brokers,
+            last_broker: topology.brokers[0],
+            brokers: topology.brokers.clone(),
+            factor: topology.replication.factor,
+            observer,
             request_timeout: REQUEST_TIMEOUT,
             model,
             connections: BTreeMap::new(),

@@ -1,11 +1,15 @@
 //! The faults of a random run. Each picks its victims by their present role, and may be left in
 //! place while the next one begins.
+//!
+//! No fault may cost an acknowledged record. A wiped broker, and a power loss where appends are not
+//! flushed, therefore hit one broker of a complete cluster, which then becomes complete again.
 
 use std::time::Duration;
 
 use super::hosts::SimCluster;
 use super::topology::{NodeId, ip};
 use crate::env::{LinkState, Random};
+use crate::metadata::PartitionRegistration;
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
@@ -27,6 +31,10 @@ enum Fault {
     },
     /// A voter without the broker role comes back with an empty disk.
     Wipe,
+    /// A broker comes back with an empty disk.
+    BrokerWipe,
+    /// A broker loses power, and with it acknowledged records that were not flushed.
+    UnflushedPowerLoss,
 }
 
 /// Which of a victim's links a fault affects.
@@ -50,9 +58,15 @@ pub async fn inject_series(cluster: &mut SimCluster) -> u64 {
     for _ in 0..count {
         let quiet_ms_max = pick(&random, &[20, 500, 2_000]);
         cluster.clock.sleep(Duration::from_millis(random.below(quiet_ms_max))).await;
-        let fault = pick_fault(cluster);
+        let mut fault = pick_fault(cluster);
+        let loses_records = matches!(fault, Fault::BrokerWipe | Fault::UnflushedPowerLoss);
+        if loses_records && !settle_with_second_copies(cluster).await {
+            fault = Fault::Kill;
+        }
         let victims = match fault {
             Fault::Wipe => vec![pick(&random, &cluster.topology.controllers)],
+            Fault::BrokerWipe => vec![pick(&random, &wipeable_brokers(cluster))],
+            Fault::UnflushedPowerLoss => vec![pick(&random, &cluster.topology.brokers)],
             _ => pick_victims(cluster),
         };
         tracing::info!(?fault, ?victims);
@@ -72,11 +86,31 @@ pub async fn inject_series(cluster: &mut SimCluster) -> u64 {
         if let Fault::PowerLossAt(_) = fault {
             cluster.cut_power(&victims).await;
         }
-        if random.below(3) > 0 {
+        if loses_records {
+            cluster.start_complete().await;
+        } else if random.below(3) > 0 {
             cluster.heal().await;
         }
     }
     count
+}
+
+/// Heals the cluster, and returns whether each partition then has a second replica in sync.
+async fn settle_with_second_copies(cluster: &mut SimCluster) -> bool {
+    cluster.heal().await;
+    cluster.start_complete().await;
+    // A leader may still be asking to shrink its ISR because of an earlier fault.
+    cluster.clock.sleep(Duration::from_secs(1)).await;
+    cluster.start_complete().await;
+    let image = cluster.image();
+    image.topics().partitions().all(|(_, _, partition)| partition.isr.len() > 1)
+}
+
+/// The brokers whose disks the quorum can do without.
+fn wipeable_brokers(cluster: &SimCluster) -> Vec<NodeId> {
+    let controllers = &cluster.topology.controllers;
+    let brokers = cluster.topology.brokers.iter().copied();
+    brokers.filter(|broker| controllers.len() >= 3 || !controllers.contains(broker)).collect()
 }
 
 fn pick_fault(cluster: &SimCluster) -> Fault {
@@ -85,8 +119,13 @@ fn pick_fault(cluster: &SimCluster) -> Fault {
     let may_wipe = topology.controllers.len() == 3
         && !topology.brokers.contains(&topology.controllers[0])
         && cluster.observer().do_all_controllers_vote(topology);
-    match random.below(18) {
+    let replication = topology.replication;
+    match random.below(19) {
         0..3 => Fault::Kill,
+        3..6 if !replication.flushes_every_append => match replication.min_isr {
+            1 => Fault::Kill,
+            _ => Fault::UnflushedPowerLoss,
+        },
         3 => Fault::PowerLoss,
         4 | 5 => Fault::PowerLossAt(random.below(30)),
         6 | 7 => Fault::OrderlyStop,
@@ -95,6 +134,7 @@ fn pick_fault(cluster: &SimCluster) -> Fault {
         10 => Fault::ClockStep { step_ms: pick(random, &[-600_000, -5_000, 5_000, 3_600_000]) },
         11 => Fault::SlowDisk { call_duration: Duration::from_millis(1 + random.below(20)) },
         12 | 13 if may_wipe => Fault::Wipe,
+        14 if replication.factor > 1 => Fault::BrokerWipe,
         _ => {
             let slow = LinkState::Slow(Duration::from_millis(random.below(1_000)));
             let link = pick(random, &[slow, LinkState::Held, LinkState::Cut, LinkState::Refusing]);
@@ -109,24 +149,44 @@ fn pick_fault(cluster: &SimCluster) -> Fault {
 fn pick_victims(cluster: &SimCluster) -> Vec<NodeId> {
     let SimCluster { random, topology, .. } = cluster;
     let any_controller = pick(random, &topology.controllers);
-    let leader = cluster.observer().active_controller().unwrap_or(any_controller);
-    let broker = pick(random, &topology.brokers);
-    let mut victims = match random.below(10) {
-        0..3 => vec![leader],
-        3 | 4 => vec![any_controller],
-        5 | 6 => vec![broker],
-        7 => vec![leader, pick(random, &topology.nodes())],
-        8 => topology.controllers.clone(),
+    let active = cluster.observer().active_controller().unwrap_or(any_controller);
+    let [leader, follower] = pick_leader_and_follower(cluster, false);
+    let [coordinator, standby] = pick_leader_and_follower(cluster, true);
+    let mut victims = match random.below(16) {
+        0..3 => vec![active],
+        3 => vec![any_controller],
+        4..7 => vec![leader],
+        7 | 8 => vec![follower],
+        9 => vec![coordinator],
+        10 => vec![leader, follower],
+        11 => vec![coordinator, pick(random, &[leader, standby])],
+        12 | 13 => vec![active, pick(random, &[leader, coordinator, any_controller])],
+        14 => topology.controllers.clone(),
         _ => topology.nodes(),
     };
     victims.dedup();
     victims
 }
 
+/// Picks a partition of the coordinators or of the clients. Any broker fills a role that it lacks.
+fn pick_leader_and_follower(cluster: &SimCluster, is_internal: bool) -> [NodeId; 2] {
+    let (random, image) = (&cluster.random, cluster.image());
+    let any = pick(random, &cluster.topology.brokers);
+    let partitions =
+        image.topics().partitions().filter(|(topic, _, _)| topic.is_internal() == is_internal);
+    let partitions: Vec<&PartitionRegistration> = partitions.map(|(_, _, it)| it).collect();
+    if partitions.is_empty() {
+        return [any, any];
+    }
+    let partition = pick(random, &partitions);
+    let follower = partition.replicas.iter().copied().find(|id| Some(*id) != partition.leader);
+    [partition.leader, follower].map(|id| id.map_or(any, |id| id.0))
+}
+
 async fn begin(cluster: &mut SimCluster, fault: Fault, victims: &[NodeId]) {
     match fault {
         Fault::Kill => cluster.kill(victims).await,
-        Fault::PowerLoss => cluster.cut_power(victims).await,
+        Fault::PowerLoss | Fault::UnflushedPowerLoss => cluster.cut_power(victims).await,
         Fault::PowerLossAt(calls) => {
             victims.iter().for_each(|node| cluster.disk(*node).lose_power_after(calls));
         }
@@ -141,7 +201,7 @@ async fn begin(cluster: &mut SimCluster, fault: Fault, victims: &[NodeId]) {
         Fault::SlowDisk { call_duration } => {
             victims.iter().for_each(|node| cluster.disk(*node).set_call_duration(call_duration));
         }
-        Fault::Wipe => cluster.wipe(victims[0]).await,
+        Fault::Wipe | Fault::BrokerWipe => cluster.wipe(victims[0]).await,
     }
 }
 

@@ -98,7 +98,7 @@ impl SimCluster {
 
     pub fn client(&self) -> ClusterClient {
         let env = Env { random: Random::seeded(self.random.next_u64()), ..self.client_env.clone() };
-        ClusterClient::new(env, self.topology.brokers.clone(), self.model.clone())
+        ClusterClient::new(env, &self.topology, self.model.clone(), self.observer.clone())
     }
 
     pub fn model(&self) -> MutexGuard<'_, ClusterModel> {
@@ -308,7 +308,8 @@ impl SimCluster {
         }
     }
 
-    /// Waits until all nodes run, all controllers vote, and all nodes see all brokers unfenced.
+    /// Waits until all nodes run, all controllers vote, all nodes see all brokers unfenced, and all
+    /// replicas are in sync.
     pub async fn wait_until_complete(&self, limit: Duration) {
         let deadline = self.clock.deadline_in(limit);
         while let Some(defect) = self.find_defect() {

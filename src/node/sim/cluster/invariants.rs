@@ -5,18 +5,22 @@
 //! - An offset has the same committed record, and the same image, on every node at every time.
 //! - No node publishes metadata that is not committed.
 //! - Terms and broker epochs never fall, and neither do the offsets of a running process.
+//!
+//! The replicas that a step has changed go on to `partitions.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use tokio::sync::watch;
 
+use super::partitions::PartitionChecks;
 use super::topology::{NodeId, Topology};
 use crate::common::{BrokerId, Offset};
 use crate::env::SimProcess;
 use crate::machine::{Journal, JournalEntry, Leadership};
 use crate::metadata::{Image, Publisher};
 use crate::quorum::{Quorum, QuorumLeader};
+use crate::replica::{ReplicaChange, Replicas};
 use crate::telemetry::Metrics;
 
 /// A side of a starting node. The references are weak, so that being observed keeps nothing alive.
@@ -43,6 +47,11 @@ pub fn observe(
     });
 }
 
+/// Shows the calling broker's replicas to the checks, before any of them has a role.
+pub fn observe_replicas(replicas: &Arc<Replicas>) {
+    SimProcess::expose(Arc::downgrade(replicas));
+}
+
 #[derive(Clone, Default)]
 pub struct SharedObserver(Arc<Mutex<ClusterObserver>>);
 
@@ -57,6 +66,7 @@ impl SharedObserver {
 pub struct ClusterObserver {
     processes: BTreeMap<NodeId, ProcessView>,
     history: History,
+    pub partitions: PartitionChecks,
 }
 
 #[derive(Default)]
@@ -75,6 +85,7 @@ struct ProcessView {
     quorum: Option<QuorumView>,
     /// One for each of the node's roles.
     images: Vec<ImageView>,
+    replicas: Weak<Replicas>,
     metrics: Weak<Metrics>,
 }
 
@@ -99,6 +110,16 @@ fn unseen<T>(mut receiver: watch::Receiver<T>) -> watch::Receiver<T> {
 
 fn take_change<T: Clone>(receiver: &mut watch::Receiver<T>) -> Option<T> {
     receiver.has_changed().ok()?.then(|| receiver.borrow_and_update().clone())
+}
+
+impl ProcessView {
+    fn add_side(&mut self, probe: NodeProbe) {
+        self.metrics = probe.metrics;
+        self.images.extend(ImageView::new(probe.publisher));
+        if let Some(quorum) = probe.quorum.and_then(|quorum| quorum.upgrade()) {
+            self.quorum = Some(QuorumView::new(&quorum));
+        }
+    }
 }
 
 impl QuorumView {
@@ -126,17 +147,19 @@ impl ImageView {
 impl ClusterObserver {
     /// Checks whatever the last step of `process` has changed.
     pub fn check_step(&mut self, node: NodeId, process: &SimProcess) {
-        let Self { processes, history } = self;
+        let Self { processes, history, partitions } = self;
         let view = processes.entry(node).or_default();
-        for probe in process.take_exposed() {
-            let NodeProbe { cluster_id, metrics, publisher, quorum } =
-                *probe.downcast().expect("a probe");
-            let first = history.cluster_id.get_or_insert_with(|| cluster_id.clone());
-            assert_eq!(*first, cluster_id, "node {node} is in a second cluster");
-            view.metrics = metrics;
-            view.images.extend(ImageView::new(publisher));
-            if let Some(quorum) = quorum.and_then(|quorum| quorum.upgrade()) {
-                view.quorum = Some(QuorumView::new(&quorum));
+        let mut changed = BTreeSet::new();
+        for exposed in process.take_exposed() {
+            if let Some(change) = exposed.downcast_ref::<ReplicaChange>() {
+                changed.insert((change.topic_id, change.index));
+            } else if let Some(replicas) = exposed.downcast_ref::<Weak<Replicas>>() {
+                view.replicas = replicas.clone();
+            } else {
+                let probe = *exposed.downcast::<NodeProbe>().expect("a probe");
+                let first = history.cluster_id.get_or_insert_with(|| probe.cluster_id.clone());
+                assert_eq!(*first, probe.cluster_id, "node {node} is in a second cluster");
+                view.add_side(probe);
             }
         }
         let panics = view.metrics.upgrade().map_or(0, |metrics| metrics.handler_panics.get());
@@ -149,6 +172,16 @@ impl ClusterObserver {
         for image in &mut view.images {
             history.check_image(node, image);
         }
+        for (topic_id, index) in changed {
+            let topic = view.replicas.upgrade().and_then(|it| it.topics.by_id(topic_id));
+            match topic.and_then(|topic| topic.partition(index).ok()) {
+                Some(partition) => partitions.check_replica(node, &partition),
+                None => partitions.forget_replica(node, topic_id, index),
+            }
+        }
+        if let Some((_, newest)) = history.images.last_key_value() {
+            partitions.check_image(newest);
+        }
         if has_begun_to_lead {
             let leaders: Vec<_> = self.active_controllers().collect();
             assert!(leaders.len() <= 1, "the leases of {leaders:?} overlap");
@@ -157,6 +190,7 @@ impl ClusterObserver {
 
     pub fn forget_process(&mut self, node: NodeId) {
         self.processes.remove(&node);
+        self.partitions.forget_process(node);
     }
 
     /// A node with an empty disk is a new member, whose term begins anew.
@@ -179,6 +213,11 @@ impl ClusterObserver {
     /// The image of the first side of `node` that has started.
     pub fn image(&self, node: NodeId) -> Arc<Image> {
         self.processes[&node].images[0].image.clone()
+    }
+
+    /// The images that any node has had, from `since` on.
+    pub fn images_since(&self, since: &Image) -> Vec<Arc<Image>> {
+        self.history.images.range(since.end_offset..).map(|(_, image)| image.clone()).collect()
     }
 
     /// Whether any image since `since` has shown `node` fenced.
@@ -225,9 +264,7 @@ impl ClusterObserver {
         if alive != topology.brokers {
             return Some(format!("only the brokers {alive:?} are unfenced"));
         }
-        let mut topics = image.topics().iter();
-        let topic = topics.find(|topic| topic.partitions.values().any(|it| it.leader.is_none()))?;
-        Some(format!("a partition has no leader: {topic:?}"))
+        self.partitions.find_defect()
     }
 }
 

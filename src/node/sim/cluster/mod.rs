@@ -2,16 +2,17 @@
 //! disk, wall clock and host on a simulated network, and is started with ordinary settings.
 //!
 //! A seed picks a topology and a series of faults. Clients work through any broker meanwhile, and
-//! the quorum's invariants are checked after every poll of every task. Then all faults are healed:
-//! the cluster must be complete within [`RECOVERY_TIME`] plus a session timeout, and must have kept
-//! all that it acknowledged.
+//! the invariants of the quorum and the partitions are checked after every poll of every task. Then
+//! all faults are healed: the cluster must be complete within [`RECOVERY_TIME`] plus a session
+//! timeout, and must have kept all that it acknowledged.
 //!
 //! - `topology.rs`: the nodes' roles and settings. `hosts.rs`: starting and ending nodes.
 //! - `faults.rs`: what goes wrong. Add new faults here.
-//! - `invariants.rs`: the checks that look into the nodes.
+//! - `invariants.rs`, `partitions.rs`: the checks that look into the nodes.
 //! - `client.rs`: routing and retries. `topics.rs`, `offsets.rs`, `txns.rs`: the clients' actions,
-//!   each with its model. Add new actions here.
-//! - `seeds.rs`: the tests of random runs. `scenarios.rs`: the tests of particular faults.
+//!   each with its model. Add new actions here. `operator.rs`: elections and reassignments.
+//! - `seeds.rs`: the tests of random runs. `scenarios.rs`, `replication_scenarios.rs`: the tests
+//!   of particular faults.
 //! - `log.rs`: the nodes' log, for finding out why a seed fails.
 //!
 //! A seed replays as long as the code is the same. Keep a bug that it finds as a scenario.
@@ -28,6 +29,9 @@ mod hosts;
 mod invariants;
 mod log;
 mod offsets;
+mod operator;
+mod partitions;
+mod replication_scenarios;
 mod scenarios;
 mod seeds;
 mod topics;
@@ -36,6 +40,8 @@ mod txns;
 
 use std::time::Duration;
 
+use tokio::task::JoinHandle;
+
 use crate::env::Random;
 use hosts::SimCluster;
 use offsets::OffsetCommitter;
@@ -43,7 +49,7 @@ use topics::{TopicOwner, TopicsModel};
 use topology::Topology;
 use txns::TxnProducer;
 
-pub use invariants::observe;
+pub use invariants::{observe, observe_replicas};
 
 /// How long a healed cluster may take to serve again, beyond the expiry of old sessions.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
@@ -69,6 +75,36 @@ impl ClusterModel {
     }
 }
 
+/// The clients that work while faults are injected.
+struct Workload {
+    owners: [JoinHandle<()>; 2],
+    committer: JoinHandle<OffsetCommitter>,
+    producer: JoinHandle<TxnProducer>,
+}
+
+impl Workload {
+    fn start(cluster: &SimCluster) -> Self {
+        let tasks = &cluster.client_env.tasks;
+        Self {
+            owners: ["left", "right"]
+                .map(|name| tasks.spawn_data(TopicOwner::new(cluster.client(), name).run())),
+            committer: tasks.spawn_data(OffsetCommitter::new(cluster.client()).run()),
+            producer: tasks.spawn_data(TxnProducer::new(cluster.client()).run()),
+        }
+    }
+
+    /// Ends the work, and asserts that a cluster without faults has kept all of it.
+    async fn verify(self, cluster: &SimCluster) {
+        cluster.model().is_workload_over = true;
+        for owner in self.owners {
+            owner.await.expect("finished");
+        }
+        self.committer.await.expect("finished").verify().await;
+        self.producer.await.expect("finished").verify().await;
+        topics::verify_all(&mut cluster.client()).await;
+    }
+}
+
 /// The statistics and digests of a run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct ClusterSimResult {
@@ -90,23 +126,16 @@ fn run_seed(seed: u64) -> ClusterSimResult {
         if random.below(4) > 0 {
             cluster.wait_until_complete(RECOVERY_TIME).await;
         }
-        let tasks = cluster.client_env.tasks.clone();
-        let owners = ["left", "right"]
-            .map(|name| tasks.spawn_data(TopicOwner::new(cluster.client(), name).run()));
-        let committer = tasks.spawn_data(OffsetCommitter::new(cluster.client()).run());
-        let producer = tasks.spawn_data(TxnProducer::new(cluster.client()).run());
+        let workload = Workload::start(cluster);
+        if cluster.topology.replication.factor > 1 && random.below(2) == 0 {
+            cluster.client_env.tasks.spawn_data(operator::run(cluster.client()));
+        }
 
         let faults = faults::inject_series(cluster).await;
         cluster.heal().await;
         cluster.verify_recovery().await;
+        workload.verify(cluster).await;
 
-        cluster.model().is_workload_over = true;
-        for owner in owners {
-            owner.await.expect("finished");
-        }
-        committer.await.expect("finished").verify().await;
-        producer.await.expect("finished").verify().await;
-        topics::verify_all(&mut cluster.client()).await;
         let (trace, terms) = (cluster.trace(), cluster.term() as u64);
         let model = cluster.model();
         let acknowledged_batches = model.topics.acknowledged_batches;

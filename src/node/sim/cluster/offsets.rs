@@ -17,6 +17,7 @@ use super::super::client::topic_name;
 use super::client::{ClusterClient, Destination};
 use super::{LEDGER_TOPIC, topics};
 use crate::common::Offset;
+use crate::metadata::GROUP_TOPIC;
 
 const GROUP: &str = "readers";
 const NO_OFFSET: Offset = -1;
@@ -79,7 +80,7 @@ impl OffsetCommitter {
         self.read_back().await;
     }
 
-    async fn commit(&mut self) {
+    pub async fn commit(&mut self) {
         self.last_offset += 1;
         let offset = self.last_offset;
         let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
@@ -106,12 +107,18 @@ impl OffsetCommitter {
     }
 
     async fn read_back(&mut self) {
+        let deposed = self.client.observer.lock().partitions.deposed_leaders(GROUP_TOPIC);
         let Some(offset) = fetch_offset(&mut self.client, GROUP).await else { return };
+        let broker = self.client.last_broker;
+        // As in Kafka, a coordinator that has not heard of its successor answers from its old state.
+        if deposed.contains(&broker) && offset < self.acknowledged {
+            return;
+        }
         let Self { acknowledged, in_doubt, .. } = self;
         let is_possible = offset == *acknowledged || in_doubt.contains(&offset);
         assert!(
             is_possible,
-            "the committed offset is {offset}, not {acknowledged} or {in_doubt:?}"
+            "the committed offset on broker {broker} is {offset}, not {acknowledged} or {in_doubt:?}"
         );
     }
 }

@@ -15,11 +15,14 @@ use crate::env::{Files, LinkState, seeds};
 use crate::machine::Journal;
 use crate::metadata::Image;
 
-const SECOND: Duration = Duration::from_secs(1);
+pub const SECOND: Duration = Duration::from_secs(1);
 const NOT_CONTROLLER: i16 = 41;
 
 /// Runs `scenario` on a complete cluster, in a few orders of events.
-fn run(topology: Topology, scenario: impl AsyncFn(&mut SimCluster) + std::panic::RefUnwindSafe) {
+pub fn run(
+    topology: Topology,
+    scenario: impl AsyncFn(&mut SimCluster) + std::panic::RefUnwindSafe,
+) {
     let run_seed = |seed| {
         SimCluster::run(seed, topology.clone(), async |cluster| {
             cluster.start_complete().await;
@@ -31,7 +34,7 @@ fn run(topology: Topology, scenario: impl AsyncFn(&mut SimCluster) + std::panic:
 
 impl SimCluster {
     /// Creates a topic with a partition on each broker, and writes to all of them.
-    async fn fill_topic(&self, name: &'static str) -> Uuid {
+    pub async fn fill_topic(&self, name: &'static str) -> Uuid {
         let mut client = self.client();
         // Each question to a silent broker would use up a third of the client's time.
         client.brokers.retain(|broker| self.status(*broker) == NodeStatus::Running);
@@ -51,10 +54,17 @@ impl SimCluster {
         topics::delete(&mut client, Destination::AnyBroker, topic_id).await;
     }
 
-    async fn heal_and_verify(&mut self) {
+    pub async fn heal_and_verify(&mut self) {
         self.heal().await;
         self.verify_recovery().await;
         topics::verify_all(&mut self.client()).await;
+    }
+
+    pub fn assert_clean_shutdowns(&self) {
+        let mark = Path::new(DATA_DIR).join(".kafka_cleanshutdown");
+        for broker in &self.topology.brokers {
+            assert!(Files::Sim(self.disk(*broker).clone()).exists(&mark), "broker {broker}");
+        }
     }
 
     fn is_fenced(&self, broker: NodeId) -> bool {
@@ -174,7 +184,7 @@ fn a_paused_active_controller_answers_nothing_from_its_old_state() {
         // The request waits in the socket. In the old state, the topic exists already.
         let mut client = cluster.client();
         client.request_timeout = 60 * SECOND;
-        let request = topics::create_request("t", 1);
+        let request = topics::create_request("t", 1, 1);
         let response = client.call((ip(leader), CONTROLLER_PORT).into(), &request, 7);
         let (response, ()) = tokio::join!(response, async {
             cluster.clock.sleep_until(resume_at).await;
@@ -207,11 +217,11 @@ fn the_directory_of_a_single_node_becomes_node_1_of_three() {
 }
 
 #[test]
-fn a_killed_broker_is_fenced_after_its_session_timeout_while_the_others_go_on() {
+fn a_silent_broker_is_fenced_after_its_session_timeout_while_the_others_go_on() {
     run(Topology::new(&[1], &[2, 3, 4]), async |cluster| {
         cluster.fill_topic("t").await;
         let (interval, image) = (cluster.topology.heartbeat_interval(), cluster.image());
-        cluster.kill(&[3]).await;
+        cluster.cut_power(&[3]).await;
         cluster.clock.sleep(cluster.topology.session_timeout - interval - SECOND / 10).await;
         assert!(!cluster.is_fenced(3));
         cluster.wait_until(interval + SECOND, "it is fenced", |it| it.is_fenced(3)).await;
@@ -262,10 +272,7 @@ fn nodes_that_are_all_stopped_at_once_exit_cleanly_within_their_grace() {
             let start = cluster.clock.now();
             cluster.stop(&cluster.topology.nodes()).await;
             assert!(cluster.clock.now() - start <= SHUTDOWN_GRACE);
-            let mark = Path::new(DATA_DIR).join(".kafka_cleanshutdown");
-            for broker in &cluster.topology.brokers {
-                assert!(Files::Sim(cluster.disk(*broker).clone()).exists(&mark), "broker {broker}");
-            }
+            cluster.assert_clean_shutdowns();
             cluster.heal_and_verify().await;
         });
     }

@@ -20,14 +20,15 @@ use super::super::client::{topic_name, visit_records};
 use super::super::model::RecordValue;
 use super::client::{ClusterClient, Destination};
 use super::{LEDGER_PARTITION_COUNT, LEDGER_TOPIC};
-use crate::common::Offset;
+use crate::common::{Offset, TopicId};
 use crate::protocol::batch::BatchBuilder;
 
 const TOPIC_ALREADY_EXISTS: i16 = 36;
-/// The response to CreateTopics while all brokers are fenced.
+/// The response to CreateTopics while all brokers are fenced, or too few have registered.
 const INVALID_REPLICATION_FACTOR: i16 = 38;
 const UNKNOWN_TOPIC_ID: i16 = 100;
 const LEADER_NOT_AVAILABLE: i16 = 5;
+const OFFSET_NOT_AVAILABLE: i16 = 78;
 pub const READ_UNCOMMITTED: i8 = 0;
 
 /// The topics that clients have seen.
@@ -61,11 +62,15 @@ impl TopicsModel {
     }
 }
 
-pub fn create_request(name: &'static str, partition_count: i32) -> CreateTopicsRequest {
+pub fn create_request(
+    name: &'static str,
+    partition_count: i32,
+    factor: i16,
+) -> CreateTopicsRequest {
     let topic = CreatableTopic::default()
         .with_name(topic_name(name))
         .with_num_partitions(partition_count)
-        .with_replication_factor(1);
+        .with_replication_factor(factor);
     CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000)
 }
 
@@ -76,7 +81,7 @@ pub async fn create(
     name: &'static str,
     partition_count: i32,
 ) -> Option<Uuid> {
-    let request = create_request(name, partition_count);
+    let request = create_request(name, partition_count, client.factor);
     let response =
         client.request(via, &request, 7, |response| match response.topics[0].error_code {
             INVALID_REPLICATION_FACTOR => LEADER_NOT_AVAILABLE,
@@ -163,7 +168,8 @@ pub async fn produce(client: &mut ClusterClient, topic_id: Uuid, index: i32) -> 
     Some(())
 }
 
-/// Fetches all of a partition's records.
+/// Fetches all of a partition's records. A follower, a deposed leader and a new one may each know
+/// of fewer than are committed, and are asked again as a consumer would.
 pub async fn fetch(
     client: &mut ClusterClient,
     topic_id: Uuid,
@@ -180,8 +186,17 @@ pub async fn fetch(
         .with_session_epoch(-1)
         .with_topics(vec![topic]);
     let leader = Destination::Leader { topic_id, index };
-    let response =
-        client.request(leader, &request, 13, |it| it.responses[0].partitions[0].error_code);
+    let committed_end = match client.factor {
+        1 => 0,
+        _ => client.observer.lock().partitions.committed_end(TopicId(topic_id), index),
+    };
+    let response = client.request(leader, &request, 13, |response| {
+        let partition = &response.responses[0].partitions[0];
+        match partition.error_code {
+            0 if partition.high_watermark < committed_end => OFFSET_NOT_AVAILABLE,
+            code => code,
+        }
+    });
     let partition = response.await?.responses.remove(0).partitions.remove(0);
     assert_eq!(partition.error_code, 0, "fetch of {topic_id}-{index}");
     Some(partition)

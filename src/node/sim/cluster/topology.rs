@@ -23,6 +23,44 @@ pub struct Topology {
     /// The nodes name the controllers as bootstrap servers instead of as static voters.
     pub uses_bootstrap_servers: bool,
     pub session_timeout: Duration,
+    pub replication: ReplicationSettings,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct ReplicationSettings {
+    /// The replication factor of the clients' topics. Internal topics choose their own.
+    pub factor: i16,
+    pub min_isr: i16,
+    /// Only this lets an acknowledged record survive the power loss of all its replicas.
+    pub flushes_every_append: bool,
+    pub lag_max: Duration,
+    pub fetch_wait_max: Duration,
+    pub imbalance_check_interval: Duration,
+}
+
+impl ReplicationSettings {
+    /// One replica that is flushed, and Kafka's timers.
+    const SINGLE: Self = Self {
+        factor: 1,
+        min_isr: 1,
+        flushes_every_append: true,
+        lag_max: Duration::from_secs(30),
+        fetch_wait_max: Duration::from_millis(500),
+        imbalance_check_interval: Duration::from_secs(300),
+    };
+
+    fn pick(random: &Random, broker_count: usize) -> Self {
+        let factor = [1_usize, 2, 2, 3, 3, 3][random.below(6) as usize].min(broker_count) as i16;
+        Self {
+            factor,
+            min_isr: factor.min(1 + random.below(2) as i16),
+            flushes_every_append: factor == 1 || random.below(2) == 0,
+            lag_max: Duration::from_millis(1_500 + random.below(2_000)),
+            // Each fetch that ends without records costs a round trip.
+            fetch_wait_max: Duration::from_secs(1),
+            imbalance_check_interval: Duration::from_secs([2, 300, 300][random.below(3) as usize]),
+        }
+    }
 }
 
 pub fn ip(node: NodeId) -> IpAddr {
@@ -36,7 +74,19 @@ impl Topology {
             brokers: brokers.to_vec(),
             uses_bootstrap_servers: false,
             session_timeout: SESSION_TIMEOUT,
+            replication: ReplicationSettings::SINGLE,
         }
+    }
+
+    /// Gives the clients' topics `factor` replicas, which are not flushed.
+    pub fn replicated(self, factor: i16, min_isr: i16) -> Self {
+        let replication = ReplicationSettings {
+            factor,
+            min_isr,
+            flushes_every_append: false,
+            ..self.replication
+        };
+        Self { replication, ..self }
     }
 
     /// Three nodes with both roles.
@@ -52,11 +102,14 @@ impl Topology {
     pub fn pick(random: &Random) -> Self {
         let mut topology = match random.below(16) {
             0..6 => Self::combined(),
-            6..11 => Self::separate(),
-            11 => Self::new(&[1, 2, 3, 4, 5], &[4, 5]),
-            12 | 13 => Self::new(&[1], &[2, 3]),
+            6..9 => Self::separate(),
+            9 => Self::new(&[1, 2, 3, 4, 5], &[4, 5]),
+            10 => Self::new(&[1], &[2, 3]),
+            11 | 12 => Self::new(&[1], &[2, 3, 4, 5]),
+            13 => Self::new(&[1, 2, 3], &[1, 2, 3, 4]),
             _ => Self::new(&[1], &[1, 2, 3]),
         };
+        topology.replication = ReplicationSettings::pick(random, topology.brokers.len());
         topology.uses_bootstrap_servers = random.below(4) == 0;
         if random.below(8) > 0 {
             topology.session_timeout = SHORT_SESSION_TIMEOUT;
@@ -94,6 +147,9 @@ impl Topology {
             false => "controller.quorum.voters",
         };
         let joins_by_itself = self.uses_bootstrap_servers && is_controller;
+        let replication = self.replication;
+        let flush_messages = if replication.flushes_every_append { 1 } else { i64::MAX };
+        let imbalance_seconds = replication.imbalance_check_interval.as_secs();
         node_options(&[
             ("node.id", &node.to_string()),
             ("process.roles", &roles.join(",")),
@@ -108,8 +164,11 @@ impl Topology {
             ("auto.create.topics.enable", "false"),
             ("offsets.topic.num.partitions", "3"),
             ("transaction.state.log.num.partitions", "3"),
-            // With one replica, only this lets an acknowledged record survive a power loss.
-            ("log.flush.interval.messages", "1"),
+            ("log.flush.interval.messages", &flush_messages.to_string()),
+            ("min.insync.replicas", &replication.min_isr.to_string()),
+            ("replica.lag.time.max.ms", &replication.lag_max.as_millis().to_string()),
+            ("replica.fetch.wait.max.ms", &replication.fetch_wait_max.as_millis().to_string()),
+            ("leader.imbalance.check.interval.seconds", &imbalance_seconds.to_string()),
         ])
     }
 }

@@ -1,0 +1,88 @@
+//! An operator who moves leaders and replicas while the other clients work.
+
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, BrokerId,
+    ElectLeadersRequest, ElectLeadersResponse, TopicName,
+};
+
+use super::client::{ClusterClient, Destination};
+
+/// With fewer replicas, a wiped broker could take the only copy with it.
+const FACTOR_MIN: usize = 2;
+/// Success, PREFERRED_LEADER_NOT_AVAILABLE and ELECTION_NOT_NEEDED.
+const ELECTION_CODES: [i16; 3] = [0, 80, 84];
+/// Success, INVALID_REPLICA_ASSIGNMENT (a broker has not registered yet, or a cancellation would
+/// lose records) and NO_REASSIGNMENT_IN_PROGRESS.
+const REASSIGNMENT_CODES: [i16; 3] = [0, 39, 85];
+
+pub async fn run(mut client: ClusterClient) {
+    while client.think().await && client.think().await {
+        run_random_action(&mut client).await;
+    }
+}
+
+async fn run_random_action(client: &mut ClusterClient) -> Option<()> {
+    let via = client.brokers[client.below(client.brokers.len())];
+    let topics = client.metadata(via).await?.topics;
+    let topic = topics.get(client.below(topics.len().max(1)))?;
+    let (name, index) = (topic.name.clone()?, client.below(topic.partitions.len().max(1)) as i32);
+    if client.below(3) == 0 {
+        return elect_preferred(client, name, index).await;
+    }
+    let mut candidates = client.brokers.clone();
+    let factor = FACTOR_MIN + client.below(candidates.len() - FACTOR_MIN + 1);
+    let replicas = (0..factor).map(|_| BrokerId(candidates.remove(client.below(candidates.len()))));
+    let replicas: Vec<_> = replicas.collect();
+    reassign(client, name.clone(), index, Some(replicas)).await?;
+    match client.below(3) {
+        0 => reassign(client, name, index, None).await,
+        1 => elect_preferred(client, name, index).await,
+        _ => Some(()),
+    }
+}
+
+pub async fn elect_preferred(
+    client: &mut ClusterClient,
+    topic: TopicName,
+    index: i32,
+) -> Option<()> {
+    let partitions = TopicPartitions::default().with_topic(topic).with_partitions(vec![index]);
+    let request = ElectLeadersRequest::default()
+        .with_topic_partitions(Some(vec![partitions]))
+        .with_timeout_ms(30_000);
+    let error_code = |response: &ElectLeadersResponse| match response.error_code {
+        0 => response.replica_election_results[0].partition_result[0].error_code,
+        code => code,
+    };
+    let response = client.request(Destination::AnyBroker, &request, 2, error_code).await?;
+    assert!(ELECTION_CODES.contains(&error_code(&response)), "{request:?}: {response:?}");
+    Some(())
+}
+
+/// Without `replicas`, this cancels the partition's reassignment.
+async fn reassign(
+    client: &mut ClusterClient,
+    topic: TopicName,
+    index: i32,
+    replicas: Option<Vec<BrokerId>>,
+) -> Option<()> {
+    tracing::info!(?topic, index, ?replicas, "reassign");
+    let partition =
+        ReassignablePartition::default().with_partition_index(index).with_replicas(replicas);
+    let topic = ReassignableTopic::default().with_name(topic).with_partitions(vec![partition]);
+    let request = AlterPartitionReassignmentsRequest::default()
+        .with_allow_replication_factor_change(true)
+        .with_topics(vec![topic])
+        .with_timeout_ms(30_000);
+    let error_code = |response: &AlterPartitionReassignmentsResponse| match response.error_code {
+        0 => response.responses[0].partitions[0].error_code,
+        code => code,
+    };
+    let response = client.request(Destination::AnyBroker, &request, 1, error_code).await?;
+    assert!(REASSIGNMENT_CODES.contains(&error_code(&response)), "{request:?}: {response:?}");
+    Some(())
+}
