@@ -188,3 +188,77 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: A request met a bug in Ottla. Please report it with the log.
+
+  - interval: 1m
+    input_series:
+      - series: kafka_server_replicamanager_underreplicatedpartitions{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: kafka_server_replicamanager_underreplicatedpartitions{job="ottla", instance="well"}
+        values: "0x25 1x4"
+    alert_rule_test:
+      - alertname: OttlaUnderReplicated
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: Some partitions that this broker leads have a replica out of sync.
+
+  - interval: 1m
+    input_series:
+      - series: kafka_server_replicafetchermanager_maxlag{job="ottla", instance="ill", clientId="Replica"}
+        values: "200000x30"
+      - series: kafka_server_replicafetchermanager_maxlag{job="ottla", instance="well", clientId="Replica"}
+        values: "200000x25 10x4"
+    alert_rule_test:
+      - alertname: OttlaFollowerLags
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: This broker stays over 100 000 records behind the leader of a partition.
+
+  - interval: 1m
+    input_series:
+      - series: kafka_server_replicamanager_isrshrinks_total{job="ottla", instance="ill"}
+        values: "0+1x30"
+      - series: kafka_server_replicamanager_isrshrinks_total{job="ottla", instance="well"}
+        values: "0x9 500x9 1000x10"
+    alert_rule_test:
+      - alertname: OttlaIsrFlaps
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: Followers keep dropping out of the ISRs of this broker's partitions.
+
+  - interval: 1m
+    input_series:
+      - series: kafka_controller_controllerstats_uncleanleaderelections_total{job="ottla", instance="ill"}
+        values: "0x25 1x4"
+      - series: kafka_controller_controllerstats_uncleanleaderelections_total{job="ottla", instance="well"}
+        values: "0 1x29"
+    alert_rule_test:
+      - alertname: OttlaUncleanElection
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: A replica that may lack committed records was elected.
+
+  # This alert is about the cluster, which loses its active controller after 20 minutes.
+  - interval: 1m
+    input_series:
+      - series: kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="a"}
+        values: "1x20 0x9"
+      - series: kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="b"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaNoActiveController
+        eval_time: 15m
+        exp_alerts: []
+      - alertname: OttlaNoActiveController
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, severity: critical }
+            exp_annotations:
+              summary: No controller is active, so no leader can be elected.

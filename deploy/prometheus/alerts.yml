@@ -34,6 +34,40 @@ groups:
         annotations:
           summary: Some partitions have fewer in-sync replicas than min.insync.replicas.
 
+      - alert: OttlaUnderReplicated
+        expr: kafka_server_replicamanager_underreplicatedpartitions{job="ottla"} > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Some partitions that this broker leads have a replica out of sync.
+
+      - alert: OttlaFollowerLags
+        expr: max without (clientId) (kafka_server_replicafetchermanager_maxlag{job="ottla"}) > 100000
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: This broker stays over 100 000 records behind the leader of a partition.
+
+      # One restart shrinks many ISRs at once, so this counts the occasions.
+      - alert: OttlaIsrFlaps
+        expr: changes(kafka_server_replicamanager_isrshrinks_total{job="ottla"}[30m]) > 5
+        labels: { severity: warning }
+        annotations:
+          summary: Followers keep dropping out of the ISRs of this broker's partitions.
+
+      - alert: OttlaUncleanElection
+        expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total{job="ottla"}[15m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: A replica that may lack committed records was elected.
+
+      - alert: OttlaNoActiveController
+        expr: sum without (instance, node_id) (kafka_controller_kafkacontroller_activecontrollercount{job="ottla"}) < 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: No controller is active, so no leader can be elected.
+
       # The series of an error begins with its first occurrence, which increase() does not see.
       - alert: OttlaStorageErrors
         expr: |
