@@ -1,5 +1,5 @@
 # Three nodes, each a broker and a controller. Programs on the host connect to 127.0.0.1:9092, other
-# services to kafka-1:19092. Partitions have one replica: those of a node that is down wait for it.
+# services to kafka-1:19092. By default a topic has three replicas, and stays writable with one node down.
 
 x-node: &node
   image: ottla:latest
@@ -16,6 +16,8 @@ x-settings: &settings
   KAFKA_LISTENERS: HOST://:9092,NETWORK://:19092,CONTROLLER://:9093
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,NETWORK:PLAINTEXT,CONTROLLER:PLAINTEXT
   KAFKA_INTER_BROKER_LISTENER_NAME: NETWORK
+  KAFKA_DEFAULT_REPLICATION_FACTOR: "3"
+  KAFKA_MIN_INSYNC_REPLICAS: "2"
   KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS: "0"
 
 services:
@@ -48,6 +50,7 @@ services:
     volumes: ["data-3:/var/lib/kafka/data"]
 
   # Partitions are placed on the brokers that are up, so topics are created when all three are.
+  # This one has a single replica, to show the difference: its partitions wait for a node that is down.
   topics:
     image: ottla:latest
     depends_on:
@@ -55,7 +58,7 @@ services:
       kafka-2: { condition: service_healthy }
       kafka-3: { condition: service_healthy }
     healthcheck: { disable: true }
-    command: kafka-topics --bootstrap-server kafka-1:19092 --create --if-not-exists --topic orders --partitions 6
+    command: kafka-topics --bootstrap-server kafka-1:19092 --create --if-not-exists --topic orders --partitions 6 --replication-factor 1
 
 volumes:
   data-1:

@@ -33,7 +33,7 @@ def write_tarball(release: Release, folder: Path) -> None:
         entry.mode = 0o755 if entry.mode & 0o100 else 0o644
         return entry
 
-    extras = ("README.md", "docs", "deploy/systemd", "deploy/prometheus", "deploy/grafana")
+    extras = ("README.md", "docs", "deploy/systemd", "deploy/kubernetes", "deploy/prometheus", "deploy/grafana")
     with tarfile.open(folder / f"{release.stem}.tar.gz", "w:gz", compresslevel=6) as tarball:
         for file in (release.binary, *release.documents):
             tarball.add(file, f"{release.stem}/{file.name}", filter=without_owner)

@@ -1,0 +1,124 @@
+# Three nodes, each a broker and a controller. Clients in the namespace connect to ottla:9092.
+# It needs Kubernetes 1.28 or later. docs/kubernetes.md explains the probes and the rolling restart.
+apiVersion: v1
+kind: Service
+metadata:
+  name: ottla
+  labels: { app.kubernetes.io/name: ottla }
+spec:
+  clusterIP: None
+  # A node becomes ready only after it has reached the others, and they have reached it.
+  publishNotReadyAddresses: true
+  selector: { app.kubernetes.io/name: ottla }
+  ports:
+    - { name: kafka, port: 9092 }
+    - { name: controller, port: 9093 }
+    - { name: http, port: 9664 }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: ottla
+  labels: { app.kubernetes.io/name: ottla }
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app.kubernetes.io/name: ottla }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: ottla
+  labels: { app.kubernetes.io/name: ottla }
+spec:
+  serviceName: ottla
+  replicas: 3
+  # The first startup needs all voters, and every later one a majority. Updates still go pod by pod.
+  podManagementPolicy: Parallel
+  updateStrategy: { type: RollingUpdate }
+  selector:
+    matchLabels: { app.kubernetes.io/name: ottla }
+  template:
+    metadata:
+      labels: { app.kubernetes.io/name: ottla }
+    spec:
+      # The variables that Kubernetes derives from a Service named kafka or ottla would be read as settings.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      # A shutdown flushes all logs. One that is cut short counts as a crash.
+      terminationGracePeriodSeconds: 120
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      affinity:
+        # Replicas on one machine lose power together. Remove this only for a trial on fewer machines.
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: { app.kubernetes.io/name: ottla }
+      containers:
+        - name: ottla
+          image: ottla:latest
+          imagePullPolicy: IfNotPresent
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: { fieldPath: metadata.name }
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: { fieldPath: metadata.namespace }
+            - name: KAFKA_NODE_ID
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
+            - name: KAFKA_CONTROLLER_QUORUM_VOTERS
+              value: 0@ottla-0.ottla.$(POD_NAMESPACE).svc:9093,1@ottla-1.ottla.$(POD_NAMESPACE).svc:9093,2@ottla-2.ottla.$(POD_NAMESPACE).svc:9093
+            - name: KAFKA_LISTENERS
+              value: PLAINTEXT://:9092,CONTROLLER://:9093
+            - name: KAFKA_ADVERTISED_LISTENERS
+              value: PLAINTEXT://$(POD_NAME).ottla.$(POD_NAMESPACE).svc:9092
+            - name: KAFKA_DEFAULT_REPLICATION_FACTOR
+              value: "3"
+            - name: KAFKA_MIN_INSYNC_REPLICAS
+              value: "2"
+          ports:
+            - { name: kafka, containerPort: 9092 }
+            - { name: controller, containerPort: 9093 }
+            - { name: http, containerPort: 9664 }
+          # This gates a rolling restart: a new pod is not ready before all replicas are in sync again.
+          # As a readiness probe it would make every pod unready when one is down. It never gives up,
+          # because killing a node that recovers its logs, catches up or waits for another helps nobody.
+          startupProbe:
+            httpGet: { path: /health/restart, port: http }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 1000000000
+          readinessProbe:
+            httpGet: { path: /health, port: http }
+            periodSeconds: 5
+            timeoutSeconds: 5
+          livenessProbe:
+            httpGet: { path: /health/alive, port: http }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          resources:
+            requests: { cpu: 500m, memory: 1Gi }
+            limits: { memory: 1Gi }
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/kafka/data }
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 10Gi }
