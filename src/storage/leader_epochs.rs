@@ -21,15 +21,18 @@ impl LeaderEpochs {
         self.entries.last().map(|entry| entry.0)
     }
 
-    /// Records that `epoch` starts at `start_offset`, and removes entries whose epoch or offset is
-    /// not lower. Returns whether anything changed.
+    /// Records that `epoch` starts at `start_offset` at the latest, and removes the entries that
+    /// contradict this. Returns whether anything changed.
     pub(super) fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> bool {
         if epoch.0 < 0 || self.latest() == Some(epoch) && start_offset >= self.latest_start_offset()
         {
             return false;
         }
-        self.entries.retain(|(e, start)| *e < epoch && *start < start_offset);
-        self.entries.push((epoch, start_offset));
+        self.entries.retain(|(e, start)| *e <= epoch && *start < start_offset);
+        // A replica that has led without writing may go on to fetch records of the epoch before.
+        if self.latest() != Some(epoch) {
+            self.entries.push((epoch, start_offset));
+        }
         true
     }
 
@@ -149,10 +152,11 @@ mod tests {
     #[test]
     fn a_new_entry_removes_conflicting_ones() {
         #[rustfmt::skip]
-        let table: [(&[_], _, &[_]); 5] = [
+        let table: [(&[_], _, &[_]); 6] = [
             (&[(1, 10)],          (1, 12), &[(1, 10)]), // the same epoch goes on
             (&[(1, 10)],          (1, 5),  &[(1, 5)]),
             (&[(1, 10), (2, 20)], (3, 20), &[(1, 10), (3, 20)]), // epoch 2 wrote nothing
+            (&[(1, 10), (2, 20)], (1, 20), &[(1, 10)]), // and the next leader has more of epoch 1
             (&[(1, 10), (5, 20)], (3, 30), &[(1, 10), (3, 30)]),
             (&[(1, 10), (2, 20)], (3, 5),  &[(3, 5)]),
         ];
