@@ -112,6 +112,11 @@ impl FetchSession {
             self.positions.get(&key).and_then(|position| self.partitions.get_mut(position))
         {
             cached.request = request;
+            // A follower that has cut its log or changed its epoch did not take over the offsets of
+            // the last response. Its fetches do not wait until it has them.
+            if self.privileged {
+                cached.high_watermark = -1;
+            }
             return;
         }
         let mut cached = CachedPartition { request, high_watermark: -1, log_start_offset: -1 };

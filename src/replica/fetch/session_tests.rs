@@ -121,6 +121,21 @@ fn a_session_returns_only_changes_and_rejects_wrong_epochs() {
 }
 
 #[test]
+fn a_follower_that_changes_its_position_is_told_the_offsets_again() {
+    for (privileged, expected) in [(true, vec![1]), (false, vec![])] {
+        let sessions = sessions(10);
+        let read = |_| empty_read(5, 0);
+        let full = FetchSessionParams { privileged, ..session_params(0, 0, &[0, 1]) };
+        let (id, _) = serve_fetch(&sessions, full, at(0), read).unwrap();
+        let next = |epoch, partitions: &[i32]| {
+            serve_fetch(&sessions, session_params(id, epoch, partitions), at(0), read)
+        };
+        assert_eq!(next(1, &[1]), Ok((id, expected)));
+        assert_eq!(next(2, &[]), Ok((id, vec![])));
+    }
+}
+
+#[test]
 fn partitions_join_change_and_leave_a_session() {
     let sessions = sessions(10);
     let read = |_| empty_read(5, 0);
