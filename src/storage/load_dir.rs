@@ -55,6 +55,8 @@ pub struct LoadLogsResult {
     pub had_clean_shutdown: bool,
     /// Directories of deleted logs, which the caller removes in the background.
     pub deleted: Vec<DeletedLog>,
+    /// The partitions that had committed records at the clean shutdown, and whose log is gone.
+    pub vanished: Vec<TopicPartition>,
 }
 
 /// A log that has been listed but not loaded yet.
@@ -78,6 +80,13 @@ impl StartupCheckpoints {
     /// Returns `None` if it is unknown how much of the log was flushed.
     fn recovery_point(&self, partition: &TopicPartition) -> Option<Offset> {
         self.recovery_points.get(partition).copied().or(self.unlisted_logs_are_new.then_some(0))
+    }
+
+    /// The partitions with committed records that are not among `logs`.
+    fn vanished(&self, logs: &[LoadedLog]) -> Vec<TopicPartition> {
+        let present: BTreeSet<&TopicPartition> = logs.iter().map(|log| &log.partition).collect();
+        let committed = self.high_watermarks.iter().filter(|(_, offset)| **offset > 0);
+        committed.map(|(name, _)| name).filter(|name| !present.contains(*name)).cloned().collect()
     }
 }
 
@@ -178,7 +187,9 @@ impl LogDir {
             pending.push(PendingLog { partition, is_future, loader });
         }
         let logs = try_map_parallel(params.threads, pending, |log| self.load_log(log))?;
-        let mut loaded = LoadLogsResult { logs, had_clean_shutdown, deleted };
+        // After a crash, the checkpoints may still list logs that were deleted on purpose.
+        let vanished = if had_clean_shutdown { checkpoints.vanished(&logs) } else { Vec::new() };
+        let mut loaded = LoadLogsResult { logs, had_clean_shutdown, deleted, vanished };
         self.correct_recovery_points(&mut loaded, |partition| {
             checkpoints.recovery_point(partition).filter(|_| !imported.contains(partition))
         })?;

@@ -1,6 +1,6 @@
 //! Loads the logs of all directories at startup, before the metadata image is applied.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -35,6 +35,7 @@ pub fn load_directories(
     let mut unopened_paths = config.unopened_dirs.clone();
     let mut had_clean_shutdown = true;
     let mut logs = LogsByPartition::new();
+    let mut vanished = BTreeSet::new();
     let mut last_failure = None;
     let log_config = |name: &TopicPartition| {
         Arc::new(ArcSwap::from_pointee(initial_log_config(&config.topic_defaults, image, name)))
@@ -60,20 +61,11 @@ pub fn load_directories(
             Err(error) => return Err(error),
         };
         had_clean_shutdown &= loaded.had_clean_shutdown;
+        vanished.extend(loaded.vanished);
         let dir_index = opened.len();
         let dir = ManagedLogDir::new(storage, path, loaded.logs.len());
         for loaded in loaded.logs {
-            let LoadedLog { partition, topic_id, log, high_watermark, is_future, has_lost_records } =
-                loaded;
-            let unclaimed = UnclaimedLog {
-                dir_index,
-                is_future,
-                topic_id,
-                log,
-                high_watermark,
-                has_lost_records,
-            };
-            logs.entry(partition).or_default().push(unclaimed);
+            logs.entry(loaded.partition.clone()).or_default().push(to_unclaimed(loaded, dir_index));
         }
         for log in loaded.deleted {
             dir.schedule_removal(env.clock.now(), DeletedFiles::Log(log));
@@ -91,7 +83,12 @@ pub fn load_directories(
         .is_some_and(|broker| broker.log_dirs.iter().any(|id| !opened_ids.contains(id)));
     report_missing_dirs(config.broker_id, image, &opened_ids, &logs);
     let loaded = LoadedDirectories { dirs: opened, unopened_paths, had_clean_shutdown };
-    Ok((loaded, UnclaimedLogs::new(logs, has_missing_dir)))
+    Ok((loaded, UnclaimedLogs::new(logs, vanished, has_missing_dir)))
+}
+
+fn to_unclaimed(loaded: LoadedLog, dir_index: usize) -> UnclaimedLog {
+    let LoadedLog { topic_id, log, high_watermark, is_future, has_lost_records, .. } = loaded;
+    UnclaimedLog { dir_index, is_future, topic_id, log, high_watermark, has_lost_records }
 }
 
 /// Logs an error for each missing directory that holds the only log of some partition.

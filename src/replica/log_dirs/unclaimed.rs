@@ -10,7 +10,7 @@
 //! reassigned to another broker is deleted, and those of unknown partitions are left untouched.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -41,6 +41,8 @@ pub(super) type LogsByPartition = BTreeMap<TopicPartition, Vec<UnclaimedLog>>;
 /// The logs and the directory preferences of partitions that have no replica on this broker yet.
 pub struct UnclaimedLogs {
     logs: LogsByPartition,
+    /// The partitions whose log was removed while the broker was stopped.
+    vanished: BTreeSet<TopicPartition>,
     /// Directories requested by AlterReplicaLogDirs before the replica existed.
     preferred_dirs: HashMap<TopicPartition, usize>,
     /// A directory from the broker's last registration is missing, and may hold more logs.
@@ -48,8 +50,12 @@ pub struct UnclaimedLogs {
 }
 
 impl UnclaimedLogs {
-    pub(super) fn new(logs: LogsByPartition, has_missing_dir: bool) -> Self {
-        Self { logs, preferred_dirs: HashMap::new(), has_missing_dir }
+    pub(super) fn new(
+        logs: LogsByPartition,
+        vanished: BTreeSet<TopicPartition>,
+        has_missing_dir: bool,
+    ) -> Self {
+        Self { logs, vanished, preferred_dirs: HashMap::new(), has_missing_dir }
     }
 
     pub fn partition_count(&self) -> usize {
@@ -86,7 +92,8 @@ impl UnclaimedLogs {
         let high_watermark = current.as_ref().map_or(0, |current| current.high_watermark);
         let is_dir_gone =
             is_assigned_directory(claim.assigned_id) && claim.assigned_index().is_none();
-        let has_lost_records = current.as_ref().is_some_and(|current| current.has_lost_records);
+        let has_vanished = self.vanished.remove(claim.name) && claim.is_startup;
+        let has_lost_records = current.as_ref().map_or(has_vanished, |log| log.has_lost_records);
         let is_damaged = claim.is_replicated && (is_dir_gone || has_lost_records);
         let (dir_index, log) = match current {
             Some(current) => (current.dir_index, Some(configure(current.log))),

@@ -285,6 +285,18 @@ async fn a_log_that_has_lost_durable_records_does_not_lead_until_it_has_caught_u
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_replica_whose_log_was_removed_after_a_clean_shutdown_does_not_lead() {
+    let node = node(2, &[1, 2], &[]);
+    replicate(&node, position(&node), &[stored(0, 0)], 1);
+    node.replicas.lifecycle.close(7).unwrap();
+    let files = node.stop().await;
+    files.remove_dir_all("/data/t-0".as_ref()).unwrap();
+
+    let node = node_with(files, 1, &[1], &[]);
+    assert_eq!(summarize(&produce(&node).await.await[0]).0, "not leader");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_throttled_follower_outside_the_isr_gets_nothing_beyond_the_quota() {
     let node = node(1, &[1, 2], &[("leader.replication.throttled.replicas", "0:1")]);
     node.replicas.reader.leader_throttle.set_rate(10);
