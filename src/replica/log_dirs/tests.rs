@@ -272,6 +272,26 @@ async fn a_move_survives_a_crash_at_every_step() {
     assert!(swapped > 0 && swapped < 28, "{swapped} of 28 got as far as the swap");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_is_longer_than_a_replicated_log_is_not_continued_after_a_restart() {
+    for is_cut in [false, true] {
+        let records = || [topic_record(), partition_record(1, 0, 2, &[1, 2])];
+        let mut node = two_dirs();
+        node.apply(records());
+        node.partition(0).with_log_mut(|log| log.append_copied(&batch(&["a"]), NOW_MS).unwrap());
+        node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
+        assert_eq!(node.replicas.mover.advance_move(&node.partition(0)), MoveProgress::Copying);
+        if is_cut {
+            node.partition(0).with_log_mut(|log| log.truncate_to(0, NOW_MS).unwrap());
+        }
+        node.replicas.lifecycle.close(7).unwrap();
+
+        let mut node = TestNode::with_dirs(node.stop().await, &DIRS);
+        node.apply(records());
+        assert_eq!(node.replicas.mover.moving_partitions().is_empty(), is_cut);
+    }
+}
+
 fn topic_record() -> MetadataRecord {
     let topic_id = Uuid::from_u128(1);
     let record = crate::protocol::records::metadata::TopicRecord { name: "t".into(), topic_id };

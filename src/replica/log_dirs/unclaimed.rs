@@ -212,7 +212,13 @@ impl LogClaim<'_> {
         }
         futures.for_each(|surplus| self.discard(&surplus, current.as_ref()));
         if let Some(current) = &mut current {
-            if let Some(surplus) = future.take_if(|log| log.dir_index == current.dir_index) {
+            // If a crash has left the copy longer than the log, the leader may have other records
+            // at those offsets, and the move would continue the copy after the wrong ones.
+            let is_surplus = |copy: &mut UnclaimedLog| {
+                copy.dir_index == current.dir_index
+                    || (self.is_replicated && copy.log.end_offset() > current.log.end_offset())
+            };
+            if let Some(surplus) = future.take_if(is_surplus) {
                 self.discard(&surplus, Some(current));
             }
             self.repair_topic_id(current);
