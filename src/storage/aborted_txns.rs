@@ -62,6 +62,10 @@ impl ReadPlan {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub fn aborted_txns(&self, slices: &LogSlices) -> Result<Vec<AbortedTxn>, DiskError> {
+        self.find_aborted_txns(slices).map_err(|error| self.view.classify_read_error(error))
+    }
+
+    fn find_aborted_txns(&self, slices: &LogSlices) -> Result<Vec<AbortedTxn>, DiskError> {
         let mut overlapping = Vec::new();
         let (Some(active), Some((first, end))) = (&self.active_aborted, slices.end) else {
             return Ok(overlapping);

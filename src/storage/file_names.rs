@@ -1,6 +1,7 @@
 //! The names of segment files and partition directories, and the current location of a log.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{PoisonError, RwLock};
 
 use uuid::Uuid;
@@ -143,9 +144,14 @@ pub(super) fn future_dir_name(partition: &TopicPartition, id: Uuid) -> Option<St
     (name.len() <= NAME_BYTES_MAX).then_some(name)
 }
 
-/// The current path of a partition directory, which can be renamed while readers still use it.
+/// What can change about a log's files while readers still use them: the partition directory can be
+/// renamed, and the end of the log can be cut.
 #[derive(Debug)]
-pub(super) struct LogLocation(RwLock<LocationState>);
+pub(super) struct LogLocation {
+    state: RwLock<LocationState>,
+    /// How often the end was cut, or was about to be. Work that was planned before a cut is void.
+    truncation_count: AtomicU32,
+}
 
 #[derive(Debug)]
 struct LocationState {
@@ -155,25 +161,35 @@ struct LocationState {
 
 impl LogLocation {
     pub(super) fn new(dir: PathBuf) -> Self {
-        Self(RwLock::new(LocationState { dir, is_deleted: false }))
+        let state = RwLock::new(LocationState { dir, is_deleted: false });
+        Self { state, truncation_count: AtomicU32::new(0) }
+    }
+
+    pub(super) fn truncation_count(&self) -> u32 {
+        self.truncation_count.load(Ordering::SeqCst)
+    }
+
+    /// Call this before any file is cut.
+    pub(super) fn count_truncation(&self) {
+        self.truncation_count.fetch_add(1, Ordering::SeqCst);
     }
 
     pub(super) fn dir(&self) -> PathBuf {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).dir.clone()
+        self.state.read().unwrap_or_else(PoisonError::into_inner).dir.clone()
     }
 
     pub(super) fn file_path(&self, name: &str) -> PathBuf {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).dir.join(name)
+        self.state.read().unwrap_or_else(PoisonError::into_inner).dir.join(name)
     }
 
     /// Runs `action` on the directory's path, blocking renames until it returns.
     pub(super) fn with_dir<T>(&self, action: impl FnOnce(&Path) -> T) -> T {
-        action(&self.0.read().unwrap_or_else(PoisonError::into_inner).dir)
+        action(&self.state.read().unwrap_or_else(PoisonError::into_inner).dir)
     }
 
     /// Whether the log as a whole was deleted; its files may be gone.
     pub(super) fn is_deleted(&self) -> bool {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).is_deleted
+        self.state.read().unwrap_or_else(PoisonError::into_inner).is_deleted
     }
 
     pub(super) fn segment_path(&self, base_offset: Offset, kind: FileKind) -> PathBuf {
@@ -188,7 +204,7 @@ impl LogLocation {
         is_deleted: bool,
         rename: impl FnOnce(&Path) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut state = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         rename(&state.dir)?;
         *state = LocationState { dir: to.to_owned(), is_deleted };
         Ok(())

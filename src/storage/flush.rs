@@ -138,7 +138,7 @@ impl Log {
     pub fn plan_flush(&mut self, until: Offset) -> Result<FlushPlan, DiskError> {
         let mut plan = FlushPlan::for_log(&self.location);
         plan.until = until;
-        plan.truncation_count = self.truncation_count;
+        plan.truncation_count = self.truncation_count();
         self.plan_epoch_checkpoint(&mut plan)?;
         let needs_sync = |base: Offset| base >= self.unsynced_from && base < until;
         for segment in self.sealed.iter().filter(|segment| needs_sync(segment.base_offset())) {
@@ -185,7 +185,7 @@ impl Log {
 
     /// Records that `plan` succeeded. Only one plan per log may be in flight at a time.
     pub fn complete_flush(&mut self, plan: &FlushPlan) {
-        if plan.truncation_count != self.truncation_count {
+        if plan.truncation_count != self.truncation_count() {
             return;
         }
         self.durable_until = self.durable_until.max(plan.until.min(self.end_offset));

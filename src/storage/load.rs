@@ -150,7 +150,6 @@ impl LogLoader {
             dir_unsynced: !self.had_clean_shutdown,
             metadata_unsynced: !self.had_clean_shutdown,
             snapshots_unsynced: Vec::new(),
-            truncation_count: 0,
         };
         log.active.jitter_ms = log.random_jitter_ms();
         log

@@ -112,8 +112,6 @@ pub struct Log {
     pub(super) metadata_unsynced: bool,
     /// The offsets of the producer snapshots that are not yet durable, in ascending order.
     pub(super) snapshots_unsynced: Vec<Offset>,
-    /// How often the end was cut, or was about to be. Work that was planned before a cut is void.
-    pub(super) truncation_count: u32,
 }
 
 impl Log {
@@ -144,7 +142,7 @@ impl Log {
 
     /// Changes whenever records may have been replaced by others at the same offsets.
     pub fn truncation_count(&self) -> u32 {
-        self.truncation_count
+        self.location.truncation_count()
     }
 
     /// The total size of the data files.

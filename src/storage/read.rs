@@ -1,7 +1,8 @@
 //! Reading a log by offset.
 //!
 //! A [`ReadPlan`] is taken under the partition lock, in constant time. Locating and reading the
-//! bytes needs no lock, because the planned segments are immutable or append-only.
+//! bytes needs no lock, because the planned segments are immutable or append-only. A read that
+//! fails because a follower has cut them meanwhile reports them as deleted.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -43,6 +44,11 @@ impl ReadPlan {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub fn locate(&self, max_bytes: usize, min_one_batch: bool) -> Result<LogSlices, DiskError> {
+        self.find_slices(max_bytes, min_one_batch)
+            .map_err(|error| self.view.classify_read_error(error))
+    }
+
+    fn find_slices(&self, max_bytes: usize, min_one_batch: bool) -> Result<LogSlices, DiskError> {
         if self.from >= self.until {
             return Ok(LogSlices::EMPTY);
         }
@@ -135,7 +141,8 @@ impl ReadPlan {
             || segment.file.verified.covers(&(position..position + size_bytes as u64));
         let unverified = (!is_verified).then_some(bounds);
         let file = segment.file.clone();
-        let slice = LogSlice { file, pinned, position, size_bytes, unverified };
+        let truncation_count = self.view.truncation_count;
+        let slice = LogSlice { file, pinned, position, size_bytes, unverified, truncation_count };
         Ok(LogSlices { slice: Some(slice), bytes_to_end, available_bytes, end: None })
     }
 }
@@ -150,6 +157,8 @@ struct LogSlice {
     size_bytes: usize,
     /// The bounds to verify the batches against, or `None` if they need no verification.
     unverified: Option<SegmentBounds>,
+    /// The log's count when the read was planned.
+    truncation_count: u32,
 }
 
 impl LogSlice {
@@ -161,17 +170,22 @@ impl LogSlice {
         self.pinned.clone().map_or_else(|| self.file.open_log(), Ok)
     }
 
+    fn classify_error(&self, error: DiskError) -> DiskError {
+        self.file.classify_read_error(self.truncation_count, error)
+    }
+
     /// Verifies the batches if necessary, and ends the slice before the first corrupt one.
     fn verify(&mut self, handle: &File) -> Result<(), DiskError> {
         let Some(bounds) = self.unverified.take() else { return Ok(()) };
         let path = self.file.path(FileKind::Log);
+        let verified = self.file.verified.verify(handle, self.range(), &bounds);
         let corrupt =
-            self.file.verified.verify(handle, self.range(), &bounds).context("read", &path)?;
+            verified.context("read", &path).map_err(|error| self.classify_error(error))?;
         let Some(CorruptBatch { position, reason }) = corrupt else { return Ok(()) };
         self.size_bytes = (position - self.position) as usize;
         let error = DiskError::corrupt(&path, format!("the batch at byte {position}: {reason}"));
         self.file.report_corruption(&error);
-        if self.size_bytes == 0 { Err(error) } else { Ok(()) }
+        if self.size_bytes == 0 { Err(self.classify_error(error)) } else { Ok(()) }
     }
 }
 
@@ -243,7 +257,8 @@ impl LogSlices {
         let read = |slice: &LogSlice| {
             let mut bytes = Vec::new();
             let read = handle.read_append(&mut bytes, slice.position, slice.size_bytes);
-            read.context("read", &slice.file.path(FileKind::Log)).map(|()| Bytes::from(bytes))
+            let read = read.context("read", &slice.file.path(FileKind::Log));
+            read.map(|()| Bytes::from(bytes)).map_err(|error| slice.classify_error(error))
         };
         if slice.unverified.is_none() {
             return read(slice);

@@ -202,6 +202,15 @@ impl SegmentFiles {
         }
     }
 
+    /// Turns the error of a read into [`DiskError::deleted`] if the log has been cut since the read
+    /// was planned at `truncation_count`. The missing bytes then say nothing about the disk.
+    pub(super) fn classify_read_error(&self, truncation_count: u32, error: DiskError) -> DiskError {
+        match self.location.truncation_count() == truncation_count {
+            true => error,
+            false => DiskError::deleted(&error.path),
+        }
+    }
+
     /// Logs corrupt data once per segment, since clients may retry the read indefinitely.
     pub(super) fn report_corruption(&self, error: &DiskError) {
         if !self.corruption_reported.swap(true, Ordering::Relaxed) {

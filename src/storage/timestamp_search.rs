@@ -41,6 +41,10 @@ impl TimestampSearch {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub fn first_at_or_after(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
+        self.search_segments().map_err(|error| self.view.classify_read_error(error))
+    }
+
+    fn search_segments(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
         for index in self.view.segment_index(self.start_offset)..self.view.segment_count() {
             let segment = self.view.segment(index);
             let max = match segment.sealed {

@@ -149,7 +149,7 @@ impl Log {
         let base_offset = self.segment_base_for(offset).min(offset);
         self.durable_until = self.durable_until.min(base_offset);
         self.unsynced_from = self.unsynced_from.min(base_offset);
-        self.truncation_count = self.truncation_count.wrapping_add(1);
+        self.location.count_truncation();
     }
 
     /// The base offset of the segment that holds `offset`, or of the first one.
@@ -176,7 +176,7 @@ impl Log {
             return Ok(true);
         }
         self.preallocation = None;
-        self.truncation_count = self.truncation_count.wrapping_add(1);
+        self.location.count_truncation();
         while self.active.base_offset() > offset {
             self.active.file.delete_now()?;
             self.reopen_last_sealed(now_ms)?;
@@ -209,7 +209,7 @@ impl Log {
     /// # Errors
     /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
     pub fn truncate_fully(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
-        self.truncation_count = self.truncation_count.wrapping_add(1);
+        self.location.count_truncation();
         self.active.file.delete_now()?;
         let sealed = std::mem::take(&mut self.sealed);
         sealed.iter().rev().try_for_each(|segment| segment.file.delete_now())?;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::error::DiskError;
 use super::log::Log;
 use super::sealed_segment::SealedSegment;
 use super::segment_files::SegmentFiles;
@@ -17,6 +18,8 @@ pub(super) struct LogView {
     /// See [`Log::verified_from`].
     pub verified_from: Offset,
     pub compacted: bool,
+    /// See [`Log::truncation_count`].
+    pub truncation_count: u32,
 }
 
 /// One segment of a [`LogView`].
@@ -38,7 +41,13 @@ impl LogView {
             end_offset: log.end_offset,
             verified_from: log.verified_from,
             compacted: log.config.load().compacted,
+            truncation_count: log.truncation_count(),
         }
+    }
+
+    /// See [`SegmentFiles::classify_read_error`].
+    pub fn classify_read_error(&self, error: DiskError) -> DiskError {
+        self.active.classify_read_error(self.truncation_count, error)
     }
 
     pub fn segment_count(&self) -> usize {

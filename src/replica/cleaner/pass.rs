@@ -23,8 +23,9 @@ impl LogCleaner {
         // Write the recovery points first. Crash recovery scans the log above them and would treat
         // the offset gaps that compaction leaves as corruption.
         self.log_dirs.write_checkpoints();
-        let (view, context) =
-            partition.with_log(|log| (log.clean_view(), log.clean_context())).ok()?;
+        let (view, context, truncation_count) = partition
+            .with_log(|log| (log.clean_view(), log.clean_context(), log.truncation_count()))
+            .ok()?;
         let mut pass = PartitionPass { cleaner: self, partition };
         match clean(&view, &context, &selected.cleanable, &self.limits(partition), &mut pass) {
             Ok(stats) => {
@@ -40,7 +41,9 @@ impl LogCleaner {
                 None
             }
             Err(CleanError::Disk(error)) => {
-                if partition.is_cleanable() {
+                // A follower may have cut a segment while the pass was reading it.
+                let is_uncut = partition.with_log(|log| log.truncation_count() == truncation_count);
+                if partition.is_cleanable() && is_uncut.unwrap_or(false) {
                     self.handle_disk_error(partition, error);
                 }
                 None

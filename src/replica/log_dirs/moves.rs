@@ -23,7 +23,7 @@ use crate::metadata::LOST_DIRECTORY_ID;
 use crate::replica::error::{ReplicaClientError, ReplicaError};
 use crate::replica::partition::{MoveError, Partition};
 use crate::replica::topics::TopicTable;
-use crate::storage::LogDir;
+use crate::storage::{LogDir, StorageError};
 
 /// A topic id, a partition index, and the id of the directory that holds the local replica.
 pub type DirAssignment = (TopicId, i32, Uuid);
@@ -232,9 +232,15 @@ impl ReplicaMover {
 
     /// Runs one short step of a move. Blocks on the disk.
     pub(super) fn advance_move(&self, partition: &Partition) -> MoveProgress {
-        self.try_advance_move(partition).unwrap_or_else(|error| {
-            self.abandon_move(partition, error);
-            MoveProgress::Finished
+        self.try_advance_move(partition).unwrap_or_else(|error| match error {
+            // Retention or a truncation has overtaken the read, and the next step plans it anew.
+            MoveError::Current(StorageError::Disk(error)) if error.is_deleted() => {
+                MoveProgress::Copying
+            }
+            error => {
+                self.abandon_move(partition, error);
+                MoveProgress::Finished
+            }
         })
     }
 

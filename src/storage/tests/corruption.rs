@@ -452,3 +452,17 @@ fn recovery_preserves_intact_stray_records_but_not_torn_ones() {
         }
     }
 }
+
+#[test]
+fn a_read_that_a_truncation_overtakes_is_neither_corruption_nor_a_disk_failure() {
+    let disk = TestDisk::new(LogConfig::default());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    fill(&mut log, 5);
+    let plan = log.plan_read(3, 5).unwrap();
+    let slices = plan.locate(1 << 20, true).unwrap();
+    log.truncate_to(2, NOW).unwrap();
+    for read in [slices.read(), plan.locate(1 << 20, true).and_then(|slices| slices.read())] {
+        assert!(read.unwrap_err().is_deleted());
+    }
+}
