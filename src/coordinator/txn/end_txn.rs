@@ -35,13 +35,19 @@ impl TxnRequest for EndTxnParams {
 pub(super) struct MarkersWritten {
     pub transactional_id: TransactionalId,
     pub prepare_position: Position,
+    /// The coordinator epoch that the markers carried.
+    pub coordinator_epoch: i32,
 }
 
 impl TxnRequest for MarkersWritten {
     type Response = ();
 
     fn handle(self, decider: &mut TxnDecider<'_>) {
-        decider.complete(&self.transactional_id, self.prepare_position);
+        // A later epoch has sent markers of its own. If they were still under way after the
+        // completion, they could end the next transaction of a client that keeps its epoch.
+        if self.coordinator_epoch == decider.cx.epoch {
+            decider.complete(&self.transactional_id, self.prepare_position);
+        }
     }
 }
 

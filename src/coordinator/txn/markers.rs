@@ -162,6 +162,7 @@ impl TxnCoordinator {
         let request = MarkersWritten {
             transactional_id: id.clone(),
             prepare_position: markers.prepare_position,
+            coordinator_epoch: markers.coordinator_epoch,
         };
         shard.submit(request).await.is_ok()
     }

@@ -189,7 +189,11 @@ impl TxnFixture {
     }
 
     pub fn complete(&mut self, transactional_id: TransactionalId, prepare_position: Position) {
-        self.submit(MarkersWritten { transactional_id, prepare_position });
+        self.submit(MarkersWritten {
+            transactional_id,
+            prepare_position,
+            coordinator_epoch: self.epoch,
+        });
     }
 
     pub fn producer(&self) -> ProducerIdAndEpoch {

@@ -8,6 +8,7 @@ mod random;
 use std::time::Duration;
 
 use super::describe::DescribeTxnParams;
+use super::end_txn::MarkersWritten;
 use super::machine::validate_request;
 use super::*;
 use crate::common::{ProducerId, TopicPartition, TransactionalId};
@@ -326,6 +327,21 @@ fn a_new_leader_resends_the_markers_of_prepared_transactions() {
         fixture.complete(ID.into(), written.prepare_position);
         assert_eq!(fixture.log.len(), 4, "a repeated completion writes nothing");
     }
+}
+
+#[test]
+fn the_markers_of_an_earlier_coordinator_epoch_complete_nothing() {
+    let mut fixture = TxnFixture::new(0);
+    let producer = fixture.init().unwrap();
+    fixture.add(producer, 0, 0).unwrap();
+    fixture.end(producer, 0, true).unwrap();
+    let TxnMarkers { transactional_id, prepare_position, coordinator_epoch, .. } =
+        fixture.pending_markers.remove(0);
+    fixture.fail_over();
+    fixture.submit(MarkersWritten { transactional_id, prepare_position, coordinator_epoch });
+    assert_eq!(fixture.state(), PrepareCommit);
+    fixture.write_markers();
+    assert_eq!(fixture.state(), CompleteCommit);
 }
 
 #[test]
