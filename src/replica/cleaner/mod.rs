@@ -263,6 +263,13 @@ impl LogCleaner {
 
     /// Returns the cleanable range of the log, or `None` if the log cannot be measured.
     fn find_cleanable(&self, partition: &Arc<Partition>, now_ms: i64) -> Option<CleanableRange> {
+        // The leader may not have compacted what was fetched after a cut. If that counted as clean,
+        // its tombstones would expire without removing the values before them.
+        if let Some(cut) = partition.take_lowest_cut()
+            && self.clean_until(partition).is_some_and(|offset| offset > cut)
+        {
+            self.update_checkpoint(partition, cut);
+        }
         let (view, measured) = self.measure_log(partition, now_ms)?;
         match measured {
             Ok(cleanable) => {
@@ -297,18 +304,22 @@ impl LogCleaner {
         now_ms: i64,
     ) -> CleanBounds {
         let config = partition.config();
-        let state = self.state();
-        let checkpoint = state.checkpoints[partition.dir_index()].get(&partition.name());
-        // Ignore the checkpoint of a deleted topic that had the same name.
-        let checkpoint =
-            checkpoint.filter(|entry| entry.topic_id.is_none_or(|id| id == partition.topic_id));
         CleanBounds {
-            clean_until: checkpoint.map(|entry| entry.first_dirty_offset),
+            clean_until: self.clean_until(partition),
             last_stable_offset,
             min_lag_ms: config.min_compaction_lag_ms,
             max_lag_ms: config.max_compaction_lag_ms,
             now_ms,
         }
+    }
+
+    fn clean_until(&self, partition: &Partition) -> Option<Offset> {
+        let state = self.state();
+        let checkpoint = state.checkpoints[partition.dir_index()].get(&partition.name());
+        // Ignore the checkpoint of a deleted topic that had the same name.
+        let checkpoint =
+            checkpoint.filter(|entry| entry.topic_id.is_none_or(|id| id == partition.topic_id));
+        checkpoint.map(|entry| entry.first_dirty_offset)
     }
 
     fn handle_measure_error(&self, partition: &Arc<Partition>, view: &CleanView, error: DiskError) {

@@ -4,6 +4,7 @@ use super::*;
 use crate::config::BrokerConfig;
 use crate::protocol::batch::{BatchBuilder, records};
 use crate::replica::testing::*;
+use crate::replica::{FollowerStep, PendingTruncation, Truncation};
 
 fn default_settings() -> CleanerKeys {
     BrokerConfig::default().cleaner
@@ -226,4 +227,25 @@ async fn an_invalid_compaction_setting_suspends_compaction() {
     assert!(!cleaner.clean_filthiest(0));
     node.apply([config_record("t", "delete.retention.ms", Some("1"))]);
     assert!(cleaner.clean_filthiest(0), "the setting is valid now");
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_that_replace_those_of_a_truncation_are_cleaned() {
+    let mut node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
+    let cleaner = node.manual_cleaner();
+    assert!(cleaner.clean_filthiest(0) && cleaner.clean_filthiest(0));
+    node.apply([partition_change(1, 0, 2, None)]);
+    let partition = node.partition(0);
+    let FollowerStep::Fetch { position, .. } = node.replicas.follower.next_step(&partition) else {
+        panic!("the replica does not follow")
+    };
+    let cut = PendingTruncation { partition, position, truncation: Truncation::To(0) };
+    assert!(node.replicas.follower.truncate(vec![cut]).await);
+    node.apply([partition_change(1, 0, 1, None)]);
+    for index in 0..6 {
+        node.append(keyed_batch("k", &format!("{index} {}", "v".repeat(500)))).await;
+    }
+    flush(&node);
+    assert!(cleaner.clean_filthiest(0));
+    assert_eq!(offsets(&node, 0), [3, 4, 5]);
 }

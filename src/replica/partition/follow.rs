@@ -180,6 +180,7 @@ impl Partition {
             }
             state.set_high_watermark(high_watermark);
             state.set_damaged_from(damaged_from.map(|offset| if to > from { to } else { offset.min(to) }));
+            state.record_cut(to);
             state.waiters_mut().wake_all(wakeups);
             state.future_mut().map_or(Ok(()), |future| future.truncate_to(to, now_ms))
         })

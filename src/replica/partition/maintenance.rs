@@ -77,6 +77,11 @@ impl Partition {
         self.config().is_compacted() && self.with_state(|state, _| state.cleanable_log().is_some())
     }
 
+    /// The offset from which records have been fetched anew since the last call, if there is one.
+    pub(in crate::replica) fn take_lowest_cut(&self) -> Option<Offset> {
+        self.with_state(|state, _| state.take_lowest_cut())
+    }
+
     /// A snapshot of the segments, and the last stable offset.
     pub(in crate::replica) fn clean_view(&self) -> Option<(CleanView, Offset)> {
         self.with_state(|state, _| {

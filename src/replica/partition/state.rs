@@ -30,6 +30,8 @@ pub(super) struct PartitionState {
     /// From this offset on, records that the replica once had are missing or corrupt. It does not
     /// lead until it has caught up with another leader.
     damaged_from: Option<Offset>,
+    /// The lowest offset at which the log has been cut since the cleaner last asked.
+    lowest_cut: Option<Offset>,
     waiters: Waiters,
     /// The number of records appended since the last full flush was requested.
     unflushed_records: i64,
@@ -63,6 +65,7 @@ impl PartitionState {
             followers: None,
             resignation_count: 0,
             damaged_from: is_damaged.then_some(end_offset),
+            lowest_cut: is_damaged.then_some(end_offset),
             waiters: Waiters::default(),
             unflushed_records: 0,
             last_flush: None,
@@ -245,6 +248,14 @@ impl PartitionState {
     /// The log, unless it is being moved. A move relies on the segments not being rewritten.
     pub fn cleanable_log(&mut self) -> Option<&mut Log> {
         self.log.as_mut().filter(|_| self.future.is_none())
+    }
+
+    pub fn record_cut(&mut self, offset: Offset) {
+        self.lowest_cut = Some(self.lowest_cut.map_or(offset, |known| known.min(offset)));
+    }
+
+    pub fn take_lowest_cut(&mut self) -> Option<Offset> {
+        self.lowest_cut.take()
     }
 
     pub fn future(&self) -> Option<&FutureLog> {
