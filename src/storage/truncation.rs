@@ -152,6 +152,11 @@ impl Log {
         self.location.count_truncation();
     }
 
+    /// Whether no flush has raised the recovery point since [`Log::prepare_truncation`].
+    pub fn is_prepared_for_truncation(&self, offset: Offset) -> bool {
+        self.durable_until <= self.segment_base_for(offset).min(offset)
+    }
+
     /// The base offset of the segment that holds `offset`, or of the first one.
     pub fn segment_base_for(&self, offset: Offset) -> Offset {
         let bases =

@@ -169,6 +169,10 @@ impl Partition {
             let damaged_from = state.damaged_from();
             let Some(log) = log_at(state, position) else { return Ok(()) };
             let offset = cut_offset(log, truncation);
+            // A checkpoint may have the flushed offset by now. The next fetch repeats the cut.
+            if !log.is_prepared_for_truncation(offset) {
+                return Ok(());
+            }
             match truncation {
                 Truncation::RestartAt(_) => log.truncate_fully(offset, now_ms)?,
                 _ => _ = log.truncate_to(offset, now_ms)?,

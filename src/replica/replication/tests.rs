@@ -259,6 +259,19 @@ async fn a_follower_cuts_to_the_last_epoch_that_it_may_share() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_cut_is_put_off_if_a_flush_has_raised_the_recovery_point_again() {
+    let node = node(2, &[1, 2], &[]);
+    replicate(&node, position(&node), &[stored(0, 0), stored(1, 0)], 0);
+    let (partition, before) = (node.partition(0), position(&node));
+    partition.prepare_truncation(before, Truncation::To(1));
+    partition.with_log_mut(|log| log.flush().unwrap());
+    partition.truncate(before, Truncation::To(1), 0).unwrap();
+    assert_eq!(position(&node), before);
+    truncate(&node, before, Truncation::To(1)).await;
+    assert_eq!(position(&node).end_offset, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_follower_acknowledges_only_flushed_records_if_the_topic_says_so() {
     let node = node(2, &[1, 2], &[("flush.messages", "1")]);
     node.use_manual_flusher();
