@@ -208,7 +208,6 @@ fn feature_area(key: ApiKey) -> &'static str {
         4..=7 => "ZooKeeper mode (removed in Kafka 4.0)",
         17 | 36 | 38..=41 | 50 | 51 => "Authentication",
         29..=31 => "ACLs",
-        43 | 45 | 46 => "Leader election and reassignment",
         48 | 49 => "Client quotas",
         52..=54 => "KRaft's elections (Ottla's controllers use a protocol of their own)",
         56 => "Replication",
