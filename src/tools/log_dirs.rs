@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use serde::Serialize;
 
-use super::admin::{Admin, RequestTarget};
+use super::admin::Admin;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::{Exception, Output, ToolError, ToolResult, java};
 use crate::common::TopicPartition;
@@ -89,10 +88,8 @@ fn describe(
     broker: i32,
     topics: &BTreeSet<&str>,
 ) -> Result<BrokerReport, Exception> {
-    let request = DescribeLogDirsRequest::default().with_topics(None);
-    let response = admin.call(RequestTarget::Node(broker), &request)?;
-    Exception::check(response.error_code, None)?;
-    let mut log_dirs: Vec<_> = response.results.iter().map(|it| log_dir(it, topics)).collect();
+    let results = admin.log_dirs(broker)?;
+    let mut log_dirs: Vec<_> = results.iter().map(|it| log_dir(it, topics)).collect();
     let count = log_dirs.len();
     java::sort_in_sized_hash_order(&mut log_dirs, count, |it| java::string_hash(&it.log_dir));
     Ok(BrokerReport { broker, log_dirs })

@@ -1,4 +1,4 @@
-//! Every script of Kafka's `bin/`, and what happens when it is called.
+//! Every script of Kafka's `bin/`, Ottla's own `kafka-rebalance`, and what happens when it is called.
 
 use super::{Output, ToolResult};
 use crate::protocol::api::ApiKey;
@@ -55,6 +55,11 @@ pub const TOOLS: &[Tool] = &[
     tool("kafka-metadata-quorum", Support::Main(super::metadata_quorum::main)),
     tool("kafka-transactions", Support::Main(super::transactions::main)),
 
+    // Leaders and replicas.
+    tool("kafka-leader-election", Support::Main(super::leader_election::main)),
+    tool("kafka-reassign-partitions", Support::Main(super::reassign::main)),
+    tool("kafka-rebalance", Support::Main(super::rebalance::main)),
+
     // The process and its files.
     tool("kafka-dump-log", Support::Main(super::dump_log::main)),
     tool("kafka-run-class", Support::Main(super::run_class::main)),
@@ -71,8 +76,6 @@ pub const TOOLS: &[Tool] = &[
     tool("kafka-client-metrics", Support::MissingApi(ApiKey::GetTelemetrySubscriptions)),
     tool("kafka-console-share-consumer", Support::MissingApi(ApiKey::ShareFetch)),
     tool("kafka-delegation-tokens", Support::MissingApi(ApiKey::CreateDelegationToken)),
-    tool("kafka-leader-election", Support::MissingApi(ApiKey::ElectLeaders)),
-    tool("kafka-reassign-partitions", Support::MissingApi(ApiKey::AlterPartitionReassignments)),
     tool("kafka-share-consumer-perf-test", Support::MissingApi(ApiKey::ShareFetch)),
     tool("kafka-share-groups", Support::MissingApi(ApiKey::ShareGroupDescribe)),
     tool("kafka-streams-groups", Support::MissingApi(ApiKey::StreamsGroupDescribe)),
@@ -89,7 +92,7 @@ pub const TOOLS: &[Tool] = &[
     tool("connect-plugin-path", Support::None("it manages the Java plugins of Kafka Connect")),
     tool("kafka-jmx", Support::None("Ottla has no JMX; its metrics are at /metrics on its HTTP port")),
     tool("kafka-metadata-shell", Support::None("kafka-topics, kafka-configs and kafka-features show the metadata")),
-    tool("kafka-replica-verification", Support::None("a partition has only one replica")),
+    tool("kafka-replica-verification", Support::None("Kafka has deprecated it; kafka-topics --describe shows the replicas that are in sync")),
     tool("trogdor", Support::None("it is the test framework of Apache Kafka")),
 ];
 

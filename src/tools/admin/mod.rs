@@ -9,6 +9,7 @@ mod configs;
 mod connection;
 mod offsets;
 mod registration;
+mod replicas;
 mod routing;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,7 @@ pub use bootstrap::{Bootstrap, address, await_resolution};
 pub use configs::{ConfigEntry, ResourceType};
 use connection::{NodeConnection, api_name};
 pub use offsets::{EARLIEST, LATEST};
+pub use replicas::{ElectionType, Reassignments, Replica};
 pub use routing::{Cluster, Node, RequestTarget};
 pub use topics::{Topics, check_topic_name, reject_empty_name};
 

@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition as PartitionState;
-use kafka_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
-use kafka_protocol::messages::{
-    BrokerId, DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest,
-};
+use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest};
 
 use super::{HEALTH_FILTERS, existing_topics, visible_topics};
 use crate::common::{TopicPartition, format_uuid, parse_uuid};
 use crate::config::ConfigSource;
-use crate::tools::admin::{Admin, ConfigEntry, RequestTarget, ResourceType, Topics, topic_name};
+use crate::tools::admin::{
+    Admin, ConfigEntry, Reassignments, RequestTarget, ResourceType, Topics, topic_name,
+};
 use crate::tools::options::Options;
 use crate::tools::{Exception, Output, ToolError, ToolResult, java};
 
@@ -26,7 +25,7 @@ struct TopicReport<'a> {
     /// The source of eligible leader replicas. Empty with `--topic-id`, where Kafka's tool omits
     /// them.
     states: BTreeMap<TopicPartition, PartitionState>,
-    reassignments: BTreeMap<TopicPartition, OngoingPartitionReassignment>,
+    reassignments: Reassignments,
 }
 
 pub(super) fn describe(options: &Options, admin: &mut Admin, out: &mut Output) -> ToolResult {
@@ -43,7 +42,7 @@ pub(super) fn describe(options: &Options, admin: &mut Admin, out: &mut Output) -
         options,
         live_brokers: admin.cluster()?.nodes.iter().map(|node| node.id).collect(),
         states,
-        reassignments: default_if_unavailable(reassignments(admin))?,
+        reassignments: default_if_unavailable(admin.reassignments())?,
     };
     let mut names: Vec<&str> = topics.keys().map(String::as_str).collect();
     java::sort_in_sized_hash_order(&mut names, topics.len(), |name| java::string_hash(name));
@@ -94,20 +93,6 @@ fn partition_states(
         request.cursor = Some(cursor.with_partition_index(next.partition_index));
     }
     Ok(states)
-}
-
-fn reassignments(
-    admin: &mut Admin,
-) -> Result<BTreeMap<TopicPartition, OngoingPartitionReassignment>, Exception> {
-    let request = ListPartitionReassignmentsRequest::default().with_timeout_ms(admin.timeout_ms());
-    let response =
-        admin.call_with_retries(RequestTarget::Controller, &request, |it| [it.error_code])?;
-    Exception::check(response.error_code, response.error_message.as_deref())?;
-    let reassignments = response.topics.into_iter().flat_map(|topic| {
-        let partitions = topic.partitions.into_iter();
-        partitions.map(move |it| (TopicPartition::new(topic.name.as_str(), it.partition_index), it))
-    });
-    Ok(reassignments.collect())
 }
 
 /// Omits details whose API the broker lacks or the user is not authorized to call.

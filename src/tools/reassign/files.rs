@@ -1,0 +1,167 @@
+//! The JSON files that `kafka-reassign-partitions` reads and prints.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::{Assignment, Directories};
+use crate::common::TopicPartition;
+use crate::tools::admin::Replica;
+use crate::tools::client::properties::read_text;
+use crate::tools::{ToolError, ToolResult, java};
+
+const ANY_DIRECTORY: &str = "any";
+
+#[derive(Deserialize, Serialize)]
+#[serde(expecting = "a JSON object")]
+struct ReassignmentFile {
+    version: Option<i32>,
+    #[serde(default)]
+    partitions: Vec<PartitionEntry>,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(expecting = "a JSON object")]
+struct PartitionEntry {
+    topic: String,
+    partition: i32,
+    replicas: Vec<i32>,
+    log_dirs: Option<Vec<String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "a JSON object")]
+struct TopicsFile {
+    version: Option<i32>,
+    #[serde(default)]
+    topics: Vec<TopicEntry>,
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "a JSON object")]
+struct TopicEntry {
+    topic: String,
+}
+
+/// The content of `--reassignment-json-file`.
+#[derive(Default)]
+pub struct Targets {
+    pub assignment: Assignment,
+    pub directories: Directories,
+    /// Partitions with several entries. Only `--execute` rejects them.
+    repeated: BTreeSet<TopicPartition>,
+}
+
+impl Targets {
+    pub fn read(path: &str) -> ToolResult<Self> {
+        let file: ReassignmentFile = read_json(path)?;
+        check_version(file.version)?;
+        let mut targets = Self::default();
+        for PartitionEntry { topic, partition, replicas, log_dirs } in file.partitions {
+            let partition = TopicPartition::new(topic, partition);
+            let paths = log_dirs.unwrap_or_else(|| vec![ANY_DIRECTORY.to_owned(); replicas.len()]);
+            if paths.len() != replicas.len() {
+                return Err(command_failure(format!(
+                    "Size of replicas list {replicas:?} is different from size of log dirs list \
+                     [{}] for partition {partition}",
+                    paths.join(", ")
+                )));
+            }
+            for (&broker, path) in replicas.iter().zip(paths) {
+                if path != ANY_DIRECTORY {
+                    let replica = Replica { broker, partition: partition.clone() };
+                    targets.directories.insert(replica, path);
+                }
+            }
+            if targets.assignment.insert(partition.clone(), replicas).is_some() {
+                targets.repeated.insert(partition);
+            }
+        }
+        Ok(targets)
+    }
+
+    pub fn check_executable(&self) -> ToolResult {
+        let mut repeated_replicas = Vec::new();
+        for (partition, replicas) in &self.assignment {
+            let ids = java::join(duplicates(replicas), ",");
+            if !ids.is_empty() {
+                repeated_replicas.push(format!("{partition} contains multiple entries for {ids}"));
+            }
+        }
+        let message: String = if self.assignment.is_empty() {
+            "Partition reassignment list cannot be empty".into()
+        } else if self.assignment.values().any(Vec::is_empty) {
+            "Partition replica list cannot be empty".into()
+        } else if !self.repeated.is_empty() {
+            let names = java::join(&self.repeated, ",");
+            format!("Partition reassignment contains duplicate topic partitions: {names}")
+        } else if !repeated_replicas.is_empty() {
+            let details = repeated_replicas.join(". ");
+            format!("Partition replica lists may not contain duplicate entries: {details}")
+        } else {
+            return Ok(());
+        };
+        Err(command_failure(message))
+    }
+}
+
+/// Reads `--topics-to-move-json-file`.
+pub fn read_topics(path: &str) -> ToolResult<Vec<String>> {
+    let file: TopicsFile = read_json(path)?;
+    check_version(file.version)?;
+    let topics: Vec<String> = file.topics.into_iter().map(|entry| entry.topic).collect();
+    let repeated = java::join(duplicates(&topics), ", ");
+    if !repeated.is_empty() {
+        return Err(command_failure(format!(
+            "List of topics to reassign contains duplicate entries: [{repeated}]"
+        )));
+    }
+    Ok(topics)
+}
+
+/// Formats an assignment as a reassignment file.
+pub fn to_json(assignment: &Assignment, directories: &Directories) -> ToolResult<String> {
+    let entries = assignment.iter().map(|(partition, replicas)| {
+        let paths = replicas.iter().map(|&broker| {
+            let path = directories.get(&Replica { broker, partition: partition.clone() });
+            path.map_or(ANY_DIRECTORY, String::as_str).to_owned()
+        });
+        PartitionEntry {
+            topic: partition.topic.to_string(),
+            partition: partition.partition,
+            replicas: replicas.clone(),
+            log_dirs: Some(paths.collect()),
+        }
+    });
+    let file = ReassignmentFile { version: Some(1), partitions: entries.collect() };
+    serde_json::to_string(&file).map_err(ToolError::message)
+}
+
+/// The items that occur more than once.
+pub fn duplicates<T: Ord>(items: &[T]) -> BTreeSet<&T> {
+    let mut seen = BTreeSet::new();
+    items.iter().filter(|item| !seen.insert(*item)).collect()
+}
+
+pub fn command_failure(message: impl Display) -> ToolError {
+    ToolError::exception("org.apache.kafka.tools.AdminCommandFailedException", message)
+}
+
+pub fn operation_failure(message: impl Display) -> ToolError {
+    ToolError::exception("org.apache.kafka.tools.AdminOperationException", message)
+}
+
+fn read_json<T: DeserializeOwned>(path: &str) -> ToolResult<T> {
+    serde_json::from_str(&read_text(path)?).map_err(|error| {
+        operation_failure(format!("The input string is not a valid JSON: {error}"))
+    })
+}
+
+fn check_version(version: Option<i32>) -> ToolResult {
+    match version {
+        None | Some(1) => Ok(()),
+        Some(other) => Err(operation_failure(format!("Not supported version field value {other}"))),
+    }
+}
