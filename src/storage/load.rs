@@ -47,7 +47,7 @@ impl LogLoader {
     ///
     /// # Errors
     /// [`DiskError`] if a file operation fails.
-    pub(super) fn load(mut self) -> Result<Log, DiskError> {
+    pub(super) fn load(&mut self) -> Result<Log, DiskError> {
         match self.try_load() {
             Err(error) if error.is_corruption() && self.had_clean_shutdown => {
                 // The files have changed since the clean shutdown, so fall back to recovery.

@@ -45,8 +45,8 @@ pub struct LoadedLog {
     pub high_watermark: Offset,
     /// The log is the destination of an unfinished move between log directories.
     pub is_future: bool,
-    /// The log ends before an offset that was durable.
-    pub has_lost_records: bool,
+    /// From here on, records that were durable are missing or have changed.
+    pub damaged_from: Option<Offset>,
 }
 
 /// The result of [`LogDir::load`].
@@ -216,15 +216,20 @@ impl LogDir {
     }
 
     fn load_log(&self, pending: PendingLog) -> Result<LoadedLog, StorageError> {
-        let PendingLog { partition, is_future, loader } = pending;
+        let PendingLog { partition, is_future, mut loader } = pending;
         let topic_id = self.read_topic_id(&loader.location.dir())?;
         let high_watermark = loader.high_watermark.unwrap_or(0);
         let flushed_high_watermark = if loader.had_clean_shutdown { high_watermark } else { 0 };
         let durable_offset = loader.recovery_point.unwrap_or(0).max(flushed_high_watermark);
+        let was_marked_clean = loader.had_clean_shutdown;
         let log = loader.load()?;
-        let has_lost_records = log.end_offset() < durable_offset;
+        let damaged_from = if was_marked_clean && !loader.had_clean_shutdown {
+            Some(log.active_base_offset())
+        } else {
+            Some(log.end_offset()).filter(|end_offset| *end_offset < durable_offset)
+        };
         let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
-        Ok(LoadedLog { partition, topic_id, log, high_watermark, is_future, has_lost_records })
+        Ok(LoadedLog { partition, topic_id, log, high_watermark, is_future, damaged_from })
     }
 
     /// Rewrites the checkpoints if they would mislead the next recovery. Recovery assumes that data

@@ -159,7 +159,7 @@ impl LogDir {
         let content = encode_partition_metadata(topic_id);
         self.context.files.write(&metadata, content.as_bytes()).context("write", &metadata)?;
         self.unsynced.store(true, Ordering::Relaxed);
-        let loader = LogLoader {
+        let mut loader = LogLoader {
             dir: self.context.clone(),
             location: Arc::new(LogLocation::new(dir)),
             config,

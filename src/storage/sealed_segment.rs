@@ -90,6 +90,31 @@ impl SealedSegment {
         }
     }
 
+    /// Whether the end of the file is corrupt or missing. Compaction also makes a segment end before
+    /// the next one begins, but then its indexes name no offset that it lacks.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(super) fn is_cut_short(&self) -> Result<bool, DiskError> {
+        let reaches = |offset| {
+            let from = self.position_before(offset)?;
+            find_batch(&self.file, from, self.size_bytes, offset).map(|batch| batch.is_some())
+        };
+        let lacks_indexed_offset = || {
+            let by_offset = last_entry::<OffsetEntry>(&self.file.offset_index()?);
+            let by_time = last_entry::<TimeEntry>(&self.file.time_index()?);
+            match by_offset.map(|it| it.relative_offset).max(by_time.map(|it| it.relative_offset)) {
+                Some(last) => reaches(self.base_offset() + i64::from(last)).map(|found| !found),
+                None => Ok(false),
+            }
+        };
+        let result = match reaches(self.next_base_offset - 1) {
+            Ok(false) => lacks_indexed_offset(),
+            result => result.map(|_| false),
+        };
+        result.or_else(|error| if error.is_corruption() { Ok(true) } else { Err(error) })
+    }
+
     /// Looks up a position at or before the batch that contains `offset`.
     ///
     /// # Errors

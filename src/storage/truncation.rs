@@ -164,6 +164,17 @@ impl Log {
         bases.take_while(|base| *base <= offset).last().unwrap_or(self.first_base_offset())
     }
 
+    /// The base offset of the first sealed segment that has lost its end. It reads a few KiB of each
+    /// segment. One that cannot be read now is left to the reads that need it.
+    pub fn find_cut_segment(&self) -> Option<Offset> {
+        let is_cut = |segment: &&Arc<SealedSegment>| {
+            let is_cut = segment.is_cut_short().unwrap_or(false);
+            segment.file.close();
+            is_cut
+        };
+        self.sealed.iter().find(is_cut).map(|segment| segment.base_offset())
+    }
+
     /// Truncates the log to `offset`, or to the start of the batch that contains it, and rolls back
     /// the producer state and leader epochs. Returns whether anything was removed.
     ///
@@ -184,7 +195,7 @@ impl Log {
         self.location.count_truncation();
         while self.active.base_offset() > offset {
             self.active.file.delete_now()?;
-            self.reopen_last_sealed(now_ms)?;
+            self.reopen_last_sealed(offset, now_ms)?;
         }
         let active = &mut self.active;
         let from = active.position_before(offset);
@@ -258,8 +269,9 @@ impl Log {
         Ok(())
     }
 
-    /// Makes the last sealed segment the active one.
-    fn reopen_last_sealed(&mut self, now_ms: i64) -> Result<(), DiskError> {
+    /// Makes the last sealed segment the active one. It is not read if it has nothing below
+    /// `cut_offset`, since it may be cut for being corrupt.
+    fn reopen_last_sealed(&mut self, cut_offset: Offset, now_ms: i64) -> Result<(), DiskError> {
         let Some(last) = Arc::make_mut(&mut self.sealed).pop() else {
             return Err(DiskError::corrupt(&self.location.dir(), "no segment is left to truncate"));
         };
@@ -267,6 +279,11 @@ impl Log {
         last.file.close_indexes();
         let files = &self.dir.files;
         let jitter_ms = self.random_jitter_ms();
+        self.end_offset = last.next_base_offset;
+        if last.base_offset() >= cut_offset {
+            self.active = ActiveSegment::empty(last.file.clone(), now_ms, jitter_ms);
+            return Ok(());
+        }
         let indexes = SegmentIndexes::read(files, &last.file, last.size_bytes)?;
         self.active = match indexes {
             Some(indexes) => {
@@ -288,7 +305,6 @@ impl Log {
                 .into_complete()?
             }
         };
-        self.end_offset = last.next_base_offset;
         Ok(())
     }
 

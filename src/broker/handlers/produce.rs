@@ -137,10 +137,18 @@ async fn enroll_transactional_partitions(
     let Some(producer) = producer else { return Ok(enrollments) };
     let enrollment = PartitionEnrollment::for_produce(version);
     let writer = TransactionalWriter { transactional_id: arc_str(id), producer, enrollment };
+    let epochs: Vec<_> = targets.iter().map(|target| target.partition.leader_epoch()).collect();
     let guards = enroll_partitions(broker, &writer, &targets).await;
-    for (position, guard) in positions.into_iter().zip(guards) {
-        enrollments[position] =
-            guard.map_err(|rejection| error_mapping::enrollment_error(&rejection, enrollment));
+    for (index, guard) in guards.into_iter().enumerate() {
+        enrollments[positions[index]] = match guard {
+            Err(rejection) => Err(error_mapping::enrollment_error(&rejection, enrollment)),
+            // The replica may have lost the guard as a follower, which would be fatal to the client.
+            Ok(_) if targets[index].partition.leader_epoch() != epochs[index] => {
+                let code = ErrorCode::NotLeaderOrFollower;
+                Err(PartitionProduceError { code, message: None, record_errors: Vec::new() })
+            }
+            Ok(guard) => Ok(guard),
+        };
     }
     Ok(enrollments)
 }

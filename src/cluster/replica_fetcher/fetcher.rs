@@ -16,6 +16,7 @@ use super::{FetcherCommand, FetcherContext, FetcherId, FetcherLane, PartitionKey
 use crate::cluster::BrokerPeers;
 use crate::common::{LeaderEpoch, Offset, RetryBackoff, TopicId};
 use crate::env::Instant;
+use crate::protocol::batch::BatchHeader;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::fetch::{FetchPartition, PartitionData, ReplicaState};
 use crate::protocol::messages::{FetchRequest, FetchResponse};
@@ -320,11 +321,17 @@ impl Fetcher {
     ) -> bool {
         let Some(followed) = self.partitions.get_mut(&key) else { return true };
         let partition = followed.partition.clone();
+        let first_batch = BatchHeader::parse(batches).ok();
+        let first_offset = first_batch.map_or(position.end_offset, |header| header.base_offset);
         let truncation = match check_code(data.error_code) {
             Ok(()) if data.diverging_epoch.end_offset >= 0 => Truncation::Diverged {
                 epoch: LeaderEpoch(data.diverging_epoch.epoch),
                 end_offset: data.diverging_epoch.end_offset,
             },
+            // Replicas share the bounds of their batches, so an offset in this log is corrupt.
+            Ok(()) if first_offset < position.end_offset && position.last_epoch.is_some() => {
+                Truncation::To(first_offset)
+            }
             Ok(()) => {
                 let (high_watermark, start_offset) = (data.high_watermark, data.log_start_offset);
                 let records = LeaderRecords { batches, high_watermark, start_offset };

@@ -87,8 +87,8 @@ pub fn load_directories(
 }
 
 fn to_unclaimed(loaded: LoadedLog, dir_index: usize) -> UnclaimedLog {
-    let LoadedLog { topic_id, log, high_watermark, is_future, has_lost_records, .. } = loaded;
-    UnclaimedLog { dir_index, is_future, topic_id, log, high_watermark, has_lost_records }
+    let LoadedLog { topic_id, log, high_watermark, is_future, damaged_from, .. } = loaded;
+    UnclaimedLog { dir_index, is_future, topic_id, log, high_watermark, damaged_from }
 }
 
 /// Logs an error for each missing directory that holds the only log of some partition.

@@ -32,7 +32,7 @@ pub(super) struct UnclaimedLog {
     pub topic_id: Option<TopicId>,
     pub log: Log,
     pub high_watermark: Offset,
-    pub has_lost_records: bool,
+    pub damaged_from: Option<Offset>,
 }
 
 /// Ordered, so that a shutdown closes the logs in the same order in every run of a simulation.
@@ -93,8 +93,13 @@ impl UnclaimedLogs {
         let is_dir_gone =
             is_assigned_directory(claim.assigned_id) && claim.assigned_index().is_none();
         let has_vanished = self.vanished.remove(claim.name) && claim.is_startup;
-        let has_lost_records = current.as_ref().map_or(has_vanished, |log| log.has_lost_records);
-        let is_damaged = claim.is_replicated && (is_dir_gone || has_lost_records);
+        let damaged_from = match &current {
+            _ if !claim.is_replicated => None,
+            Some(current) => (current.log.find_cut_segment().or(current.damaged_from))
+                .or(is_dir_gone.then(|| current.log.end_offset())),
+            None => (is_dir_gone || has_vanished).then_some(0),
+        };
+        let is_damaged = damaged_from.is_some();
         let (dir_index, log) = match current {
             Some(current) => (current.dir_index, Some(configure(current.log))),
             None if may_be_offline && (!is_damaged || log_dirs.has_offline_dirs()) => {
@@ -113,7 +118,7 @@ impl UnclaimedLogs {
         if is_damaged && log.is_some() {
             tracing::warn!(partition = %claim.name, "a replica has lost records, and will not lead before it has fetched them");
         }
-        PartitionLogs { dir_index, log, log_config, high_watermark, future, is_damaged }
+        PartitionLogs { dir_index, log, log_config, high_watermark, future, damaged_from }
     }
 
     /// Deletes the logs of a replica that was reassigned to another broker while this one was down.

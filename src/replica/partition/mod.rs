@@ -100,8 +100,8 @@ pub struct PartitionLogs {
     pub high_watermark: Offset,
     /// The copy left by a move that a restart interrupted.
     pub future: Option<FutureLog>,
-    /// The log lacks records that this replica once had.
-    pub is_damaged: bool,
+    /// From here on, the log lacks records that this replica once had.
+    pub damaged_from: Option<Offset>,
 }
 
 /// Why a partition is closed.
@@ -140,7 +140,7 @@ impl Partition {
                 logs.log,
                 logs.future,
                 logs.high_watermark,
-                logs.is_damaged,
+                logs.damaged_from,
             )),
             journal_watches: OnceLock::new(),
         }

@@ -51,7 +51,7 @@ impl PartitionState {
         log: Option<Log>,
         future: Option<FutureLog>,
         high_watermark: Offset,
-        is_damaged: bool,
+        damaged_from: Option<Offset>,
     ) -> Self {
         let start_offset = log.as_ref().map_or(0, Log::start_offset);
         let end_offset = log.as_ref().map_or(0, Log::end_offset);
@@ -64,8 +64,8 @@ impl PartitionState {
             high_watermark: high_watermark.clamp(start_offset, end_offset),
             followers: None,
             resignation_count: 0,
-            damaged_from: is_damaged.then_some(end_offset),
-            lowest_cut: is_damaged.then_some(end_offset),
+            damaged_from,
+            lowest_cut: damaged_from,
             waiters: Waiters::default(),
             unflushed_records: 0,
             last_flush: None,

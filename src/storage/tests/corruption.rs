@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use crate::common::{BrokerId, LeaderEpoch, Offset, TopicPartition, VerificationGuard};
 use crate::storage::error::DiskError;
+use crate::storage::file_names::FileKind;
 use crate::storage::log_dir::LogDirOptions;
 use crate::storage::testing::{
     EPOCH, NOW, TestDisk, abort_marker_offsets, append, batch, contents, decode_records, fill,
@@ -465,4 +466,33 @@ fn a_read_that_a_truncation_overtakes_is_neither_corruption_nor_a_disk_failure()
     for read in [slices.read(), plan.locate(1 << 20, true).and_then(|slices| slices.read())] {
         assert!(read.unwrap_err().is_deleted());
     }
+}
+
+#[test]
+fn a_sealed_segment_that_has_lost_its_end_is_found_and_can_be_cut_away() {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    fill(&mut log, 30);
+    let segment = log.segments()[1];
+    let path = log.location.segment_path(segment.base_offset, FileKind::Log);
+    assert_eq!(log.find_cut_segment(), None);
+    let bytes = disk.files.read(&path).unwrap();
+    let batch_bytes = bytes.len() / (segment.next_base_offset - segment.base_offset) as usize;
+    disk.shut_down(dir, log);
+
+    for size in [0, 2 * batch_bytes, bytes.len() - 1] {
+        disk.files.write(&path, &bytes[..size]).unwrap();
+        let (dir, log) = disk.reopen(Some(7));
+        assert_eq!(log.find_cut_segment(), Some(segment.base_offset), "{size} bytes");
+        disk.shut_down(dir, log);
+    }
+    disk.files.write(&path, &bytes[..batch_bytes + 1]).unwrap();
+    let (dir, mut log) = disk.reopen(Some(7));
+    log.truncate_to(segment.base_offset, NOW).unwrap();
+    fill(&mut log, 30);
+    disk.shut_down(dir, log);
+    let (_dir, log) = disk.reopen(Some(7));
+    assert_eq!(log.find_cut_segment(), None);
+    assert_eq!(contents(&log, 0).len() as Offset, segment.base_offset + 30);
 }
