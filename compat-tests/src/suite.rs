@@ -53,6 +53,9 @@ pub struct Suite {
 /// The time limit of a suite's script. A `limit` file in its directory overrides it, in seconds.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
 
+/// With `--long`, the faults of `replication` alone take an hour.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(3 * 3600);
+
 /// The name, tier and kind of every suite outside `clients/`, in the order in which they start.
 const BUILT_IN: &[(&str, Tier, SuiteKind)] = &[
     ("tables", Tier::Ci, SuiteKind::Standalone(tables::run)),
@@ -68,6 +71,7 @@ const BUILT_IN: &[(&str, Tier, SuiteKind)] = &[
     ("jbod", Tier::Ci, SuiteKind::SingleBroker(jbod::run)),
     ("cluster", Tier::Ci, SuiteKind::SingleBroker(cluster::run)),
     ("cluster-more", Tier::All, SuiteKind::SingleBroker(cluster::run)),
+    ("replication", Tier::Ci, SuiteKind::Standalone(run_replication)),
     ("from-kafka", Tier::Ci, SuiteKind::SingleBroker(from_kafka::run)),
     ("kafka-tests", Tier::Ci, SuiteKind::SingleBroker(kafka_tests::run)),
     ("kafka-tests-more", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),
@@ -108,6 +112,26 @@ pub fn all(context: &RunContext) -> Result<Vec<Suite>, String> {
         suites.push(Suite { dir, tier, kind: SuiteKind::Client });
     }
     Ok(suites)
+}
+
+/// The script starts its own nodes, so it gets the binary in place of an address.
+fn run_replication(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    let binary = std::path::absolute(context.ottla_binary()).map_err(|e| e.to_string())?;
+    let suite_dir = SuiteDir::built_in(context, "replication");
+    let script = Script {
+        context,
+        suite_dir: &suite_dir,
+        bootstrap: binary.display().to_string(),
+        extra_args: if context.tier == Tier::Long { vec!["--long".into()] } else { Vec::new() },
+        broker_ctl: "false".into(),
+        label: "ottla".into(),
+        timeout: REPLICATION_TIMEOUT,
+    };
+    let tests = script.run(|_| false)?;
+    // No test asserts a duration, so they are printed for the reader to judge, with the counts.
+    let seconds = context.scratch_dir("replication-ottla")?.join("seconds");
+    print!("{}", std::fs::read_to_string(seconds).unwrap_or_default());
+    Ok(tests)
 }
 
 fn first_line(path: &Path) -> Option<String> {

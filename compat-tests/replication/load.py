@@ -1,0 +1,188 @@
+"""The writers and readers of three client libraries on one topic, their history, and its audit."""
+
+import itertools
+import os
+import subprocess
+import sys
+import threading
+import time
+from collections import Counter
+from contextlib import suppress
+from pathlib import Path
+
+from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
+
+import ask
+from history import History, Logs, is_transactional, writer_of
+from nodes import JAVA
+from replicas import INTERNAL_TOPICS, ReplicatedCluster
+from runner import PATIENCE_SECONDS, eventually, expect, note
+from wire import call
+from workload import JAVA_CLIENT
+
+TOPIC = "history"
+SPREAD = [[1, 2, 3], [2, 3, 1], [3, 1, 2]]
+PROGRAMS = os.environ["LOAD_PROGRAMS"]
+COMMANDS = {
+    "librdkafka": [sys.executable, Path(__file__).parent / "clients/librdkafka.py"],
+    "java": [*JAVA, "-cp", f"{PROGRAMS}:{JAVA_CLIENT}", "Load"],
+    "franz-go": [f"{PROGRAMS}/load"],
+}
+WRITERS = {f"{client}-{mode}" for client in COMMANDS for mode in ("plain", "idempotent", "transactional")}
+READERS = [f"{client}-reader" for client in COMMANDS]
+# The writers' pauses in milliseconds. They hurry only around the moment of a fault, to keep the suite cheap.
+RESTING, HURRIED, STEADY = 0, 20, 600
+
+
+class Load:
+    def __init__(self, cluster: ReplicatedCluster, replicas: list[list[int]] = SPREAD) -> None:
+        self.cluster, self.history, self.lock = cluster, History(), threading.Lock()
+        cluster.create(TOPIC, replicas, {"segment.ms": 30_000})
+        directory = cluster.nodes[0].host.directory
+        self.file = open(directory / "history", "w", buffering=1)
+        self.resting: set[str] = set()
+        self.successes: Counter[str] = Counter()
+        self.pause_ms, self.is_closed = RESTING, False
+        self.processes = []
+        for name, command in COMMANDS.items():
+            with open(directory / f"{name}.log", "wb") as log:
+                streams = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": log}
+                self.processes.append(subprocess.Popen([*command, cluster.bootstrap(), TOPIC], **streams))
+            threading.Thread(target=self.listen, args=[self.processes[-1]], daemon=True).start()
+        threading.Thread(target=self.commit_marks, daemon=True).start()
+
+    def __enter__(self) -> "Load":
+        return self
+
+    def __exit__(self, *_) -> None:
+        self.is_closed = True
+        for process in self.processes:
+            process.kill()
+            process.wait()
+
+    def listen(self, process: subprocess.Popen) -> None:
+        for line in process.stdout:
+            self.record(line.decode(errors="replace").strip())
+
+    def record(self, event: str) -> None:
+        verb, subject = (*event.split(), "", "")[:2]
+        with self.lock:
+            print(f"{time.time() % 86400:.3f} {event}", file=self.file)
+            if verb == "resting":
+                self.resting.add(subject)
+                return
+            self.history.add(event)
+            if verb == "sent":
+                self.resting.discard(writer_of(subject))
+            elif verb == ("committed" if is_transactional(subject) else "acked"):
+                self.successes[writer_of(subject)] += 1
+
+    def commit_marks(self) -> None:
+        """A reader's next commit would hide the loss of its last. So each of these groups commits only once."""
+        for number in itertools.takewhile(lambda _: not self.is_closed, itertools.count()):
+            time.sleep((self.pause_ms or STEADY) / 1000)
+            group, nodes = f"mark-{number}", self.cluster.nodes[:]
+            with suppress(OSError, StopIteration):
+                if self.pause_ms == RESTING:
+                    continue
+                (found,) = ask.coordinators(nodes[number % len(nodes)].external, ask.GROUP, [group])
+                coordinator = self.cluster.node(found.node_id)
+                self.record(f"storing {group} 0 {number}")
+                if ask.commit_offset(coordinator, group, TOPIC, number) == 0:
+                    self.record(f"stored {group} 0 {number}")
+
+    def set_pause(self, pause_ms: int) -> None:
+        self.pause_ms = pause_ms
+        for process in self.processes:
+            os.write(process.stdin.fileno(), b"%d\n" % pause_ms)
+
+    def work(self) -> None:
+        """Waits until every writer has had another record acknowledged, or another transaction committed."""
+        before = self.successes.copy()
+        self.set_pause(STEADY)
+        eventually(lambda: expect({w for w in WRITERS if self.successes[w] == before[w]}, set(), "writers that are stuck"))
+
+    def fetch_offsets(self, are_marks_included: bool = False) -> None:
+        """Only errors are waited out. The cluster must be whole, since a coordinator that is cut off may lag."""
+        self.record("asking")
+        keys = [key for key in self.history.stored_when_asked if are_marks_included or not key[0].startswith("mark-")]
+        unanswered = {group for group, _ in keys}
+
+        def fetch() -> None:
+            for found in ask.coordinators(self.cluster.nodes[0].external, ask.GROUP, sorted(unanswered)):
+                if found.error_code:
+                    continue
+                groups = [{"group_id": found.key, "topics": [{"name": TOPIC, "partition_indexes": [0, 1, 2]}]}]
+                (answer,) = call((found.host, found.port), "OffsetFetch", 8, groups=groups, require_stable=True).groups
+                partitions = [partition for topic in answer.topics for partition in topic.partitions]
+                if not answer.error_code and not any(one.error_code for one in partitions):
+                    unanswered.remove(found.key)
+                    for one in partitions:
+                        self.record(f"fetched {found.key} {one.partition_index} {one.committed_offset}")
+            expect(unanswered, set(), "groups whose offsets cannot be fetched")
+
+        eventually(fetch)
+
+    def mark_end(self, partition: int) -> int:
+        response = ask.produce_response(self.cluster.leader_of(TOPIC, partition).external, TOPIC, partition)
+        (result,) = response.responses[0].partition_responses
+        expect(result.error_code, 0, f"Produce to {TOPIC}-{partition}")
+        return result.base_offset
+
+    def read_logs(self, ends: list[int]) -> Logs:
+        """A transaction that hangs keeps this consumer from the ends."""
+        settings = {"group.id": "audit", "enable.auto.commit": False, "check.crcs": True, "log_level": 3}
+        consumer = Consumer(settings | {"bootstrap.servers": self.cluster.bootstrap()})
+        consumer.assign([TopicPartition(TOPIC, partition, OFFSET_BEGINNING) for partition in range(len(ends))])
+        logs: Logs = [{} for _ in ends]
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while any(end not in log for end, log in zip(ends, logs)) and time.monotonic() < deadline:
+            for message in consumer.consume(10_000, 0.1):
+                if not message.error():
+                    logs[message.partition()][message.offset()] = message.value().decode()
+        consumer.close()
+        expect([max(log, default=-1) for log in logs], ends, "the last offsets that can be read")
+        return logs
+
+    def check_readers_reached(self, ends: list[int]) -> None:
+        with self.lock:
+            for group, (partition, end) in itertools.product(READERS, enumerate(ends)):
+                reads = self.history.reads[group, partition]
+                expect(reads[-1][0] if reads else -1, end, f"the position of {group} in partition {partition}")
+
+    def check_history(self, logs: Logs) -> None:
+        with self.lock:
+            found = self.history.anomalies(logs)
+        assert not found, "; ".join(f"{len(cases)} × {kind}, such as {cases[:3]}" for kind, cases in found.items())
+
+    def audit(self) -> None:
+        """Lets the writers rest. Then the history must have no anomaly, and all replicas the same bytes."""
+        self.cluster.wait_until_whole()
+        self.work()
+        self.set_pause(RESTING)
+        eventually(lambda: expect(WRITERS - self.resting, set(), "writers that do not finish"))
+        ends = [eventually(lambda: self.mark_end(partition)) for partition in range(3)]
+        logs = self.read_logs(ends)
+        self.fetch_offsets(are_marks_included=True)
+        # An anomaly explains more than a reader that is stuck because of it, so it is looked for first.
+        self.check_history(logs)
+        eventually(lambda: self.check_readers_reached(ends))
+        self.check_history(logs)
+        self.cluster.wait_until_replicas_equal([TOPIC, *INTERNAL_TOPICS])
+        self.cluster.check_no_panic()
+
+    def check_no_errors(self) -> None:
+        expect(self.history.errors[:5], [], "errors that the clients did not retry")
+
+    def report_counts(self) -> None:
+        with self.lock:
+            counts = {
+                "records acknowledged": len(self.history.acked),
+                "read": sum(map(len, self.history.reads.values())),
+                "transactions committed": len(self.history.units["committed"]),
+                "aborted": len(self.history.units["aborted"]),
+                "offsets committed": sum(map(len, self.history.stored.values())),
+            }
+        summary = ", ".join(f"{count} {what}" for what, count in counts.items())
+        note(f"           {summary}, {len(self.history.errors)} errors reported by clients")
+        assert all(counts.values()), f"the clients did too little: {summary}"

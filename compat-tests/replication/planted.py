@@ -1,0 +1,51 @@
+"""Shows the checker a sound history, and then the same with one anomaly after the other."""
+
+from history import History, Logs
+from runner import expect
+
+PLAIN, FIRST, SECOND = "a-plain/1/0", "a-idempotent/1/0", "a-idempotent/2/0"
+COMMITTED, ABORTED, UNSURE = "a-transactional/1", "a-transactional/2", "a-transactional/3"
+EVENTS = f"""sent {PLAIN} 0; acked {PLAIN} 1; sent a-plain/2/0 0
+    sent {FIRST} 0; acked {FIRST} 2; sent {SECOND} 0; acked {SECOND} -1
+    sent {COMMITTED}/0 1; acked {COMMITTED}/0 0; committing {COMMITTED}; committed {COMMITTED}
+    sent {ABORTED}/0 1; acked {ABORTED}/0 2; aborted {ABORTED}
+    sent {UNSURE}/0 1; sent {UNSURE}/1 1; committing {UNSURE}
+    read g 0 0 {PLAIN}; storing g 0 1; stored g 0 1; read g 0 1 {PLAIN}; storing g 0 2; stored g 0 2
+    read g 0 1 {PLAIN}; storing g 0 3; asking; fetched g 0 2; fetched g 0 3"""
+LOGS = [{0: PLAIN, 1: PLAIN, 2: FIRST, 4: SECOND}, {0: f"{COMMITTED}/0"}]
+
+# The anomaly that must be the only one, further events, and changes to the logs by partition and offset.
+PLANTS = [
+    ("lost write", "", {(0, 4): None}),
+    ("lost write", "", {(1, 0): None}),
+    ("lost after it was read", "read h 0 0 a-plain/1/0", {(0, 0): None}),
+    ("duplicate", "", {(0, 5): SECOND}),
+    ("reordered", f"acked {FIRST} 5", {(0, 2): None, (0, 5): FIRST}),
+    ("inconsistent offsets", "read h 0 0 a-plain/2/0", {}),
+    ("inconsistent offsets", "", {(0, 2): None, (0, 3): FIRST}),
+    ("aborted read", "", {(1, 2): f"{ABORTED}/0"}),
+    ("torn transaction", "", {(1, 4): f"{UNSURE}/0"}),
+    ("never sent", "", {(0, 5): "a-plain/9/0"}),
+    ("reader skipped", f"read g 0 4 {SECOND}", {}),
+    ("reader went back", f"read g 0 0 {PLAIN}", {}),
+    ("committed offset went back", "fetched g 0 1", {}),
+    ("committed offset went back", "fetched g 0 -1", {}),
+    ("offset that nobody committed", "fetched g 0 4", {}),
+]
+
+
+def kinds_found(events: str, changes: dict[tuple[int, int], str | None]) -> list[str]:
+    history = History()
+    for event in filter(None, f"{EVENTS};{events}".replace("\n", ";").split(";")):
+        history.add(event)
+    logs: Logs = [dict(log) for log in LOGS]
+    for (partition, offset), value in changes.items():
+        logs[partition][offset] = value
+    return list(history.anomalies([{offset: log[offset] for offset in sorted(log) if log[offset]} for log in logs]))
+
+
+def check_plants() -> None:
+    expect(kinds_found("", {}), [], "anomalies of the sound history")
+    expect(kinds_found("", {(1, 4): f"{UNSURE}/0", (1, 5): f"{UNSURE}/1"}), [], "anomalies of an unanswered commit")
+    for kind, events, changes in PLANTS:
+        expect(kinds_found(events, changes), [kind], f"anomalies with `{events}` and {changes}")

@@ -1,0 +1,42 @@
+"""The suite `replication`. `replicas` has the cluster, `load` the clients, and `history` the checker."""
+
+import os
+import random
+from functools import partial
+
+import backlog
+import nemesis
+import operators
+import planted
+import power
+import upgrade
+from runner import main
+
+# A seed that has found a bug belongs here.
+SEEDS = [1, 2]
+CI_SECONDS, LONG_SECONDS, LONG_SEEDS = 300, 3600, 12
+UPGRADE = "a rolling upgrade from the previous release, back, and forth to replication"
+
+
+def nemesis_tests() -> dict:
+    seeds, seconds = SEEDS, CI_SECONDS
+    if "IS_LONG" in os.environ:
+        seeds, seconds = random.sample(range(1 << 32), LONG_SEEDS), LONG_SECONDS
+    if seed := os.environ.get("OTTLA_FAULTS_SEED"):
+        seeds, seconds = [int(seed)], seconds / len(seeds)
+    rounds_min = len(nemesis.FAULTS)
+    if chosen := os.environ.get("OTTLA_NEMESIS_SECONDS"):
+        seconds, rounds_min = float(chosen), 1
+    torment = partial(nemesis.torment, seconds=seconds / len(seeds), rounds_min=rounds_min)
+    return {f"no anomaly under the faults of seed {seed}": partial(torment, seed) for seed in seeds}
+
+
+tests = {"the checker names each planted anomaly": planted.check_plants} | operators.TESTS
+tests["a paused follower under 200 large producers leaves the leader's memory bounded"] = backlog.pause_follower
+if previous := os.environ.get("OTTLA_PREVIOUS_BINARY"):
+    tests[UPGRADE] = partial(upgrade.roll_forth_back_and_forth, previous)
+else:
+    print(f"SKIP {UPGRADE} -- OTTLA_PREVIOUS_BINARY is not set")
+tests["with flush.messages=1, a power loss on all nodes loses nothing"] = power.lose_power
+
+main(tests | nemesis_tests(), {}, operators.discard)
