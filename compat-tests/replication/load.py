@@ -2,12 +2,14 @@
 
 import itertools
 import os
+import re
 import subprocess
 import sys
 import threading
 import time
 from collections import Counter
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
@@ -31,7 +33,8 @@ COMMANDS = {
 WRITERS = {f"{client}-{mode}" for client in COMMANDS for mode in ("plain", "idempotent", "transactional")}
 READERS = [f"{client}-reader" for client in COMMANDS]
 # The writers' pauses in milliseconds. They hurry only around the moment of a fault, to keep the suite cheap.
-RESTING, HURRIED, STEADY = 0, 20, 600
+RESTING, HURRIED, STEADY = 0, 30, 1500
+HURRY_SECONDS, MARK_SECONDS = 0.15, 0.5
 
 
 class Load:
@@ -80,11 +83,12 @@ class Load:
     def commit_marks(self) -> None:
         """A reader's next commit would hide the loss of its last. So each of these groups commits only once."""
         for number in itertools.takewhile(lambda _: not self.is_closed, itertools.count()):
-            time.sleep((self.pause_ms or STEADY) / 1000)
+            time.sleep(MARK_SECONDS)
             group, nodes = f"mark-{number}", self.cluster.nodes[:]
+            if self.pause_ms == RESTING:
+                continue
+            # The node may be down, or know no coordinator.
             with suppress(OSError, StopIteration):
-                if self.pause_ms == RESTING:
-                    continue
                 (found,) = ask.coordinators(nodes[number % len(nodes)].external, ask.GROUP, [group])
                 coordinator = self.cluster.node(found.node_id)
                 self.record(f"storing {group} 0 {number}")
@@ -96,11 +100,24 @@ class Load:
         for process in self.processes:
             os.write(process.stdin.fileno(), b"%d\n" % pause_ms)
 
+    @contextmanager
+    def hurrying(self) -> Iterator[None]:
+        """Makes it likely that requests are under way when the body strikes."""
+        self.set_pause(HURRIED)
+        time.sleep(HURRY_SECONDS)
+        yield
+        self.set_pause(STEADY)
+
     def work(self) -> None:
         """Waits until every writer has had another record acknowledged, or another transaction committed."""
-        before = self.successes.copy()
+
+        def count() -> Counter[str]:
+            with self.lock:
+                return self.successes.copy()
+
+        before = count()
         self.set_pause(STEADY)
-        eventually(lambda: expect({w for w in WRITERS if self.successes[w] == before[w]}, set(), "writers that are stuck"))
+        eventually(lambda: expect(WRITERS - (count() - before).keys(), set(), "writers that are stuck"))
 
     def fetch_offsets(self, are_marks_included: bool = False) -> None:
         """Only errors are waited out. The cluster must be whole, since a coordinator that is cut off may lag."""
@@ -185,4 +202,6 @@ class Load:
             }
         summary = ", ".join(f"{count} {what}" for what, count in counts.items())
         note(f"           {summary}, {len(self.history.errors)} errors reported by clients")
+        for text, count in Counter(re.sub(r"\d+", "N", error)[:120] for error in self.history.errors).items():
+            note(f"             {count} × {text}")
         assert all(counts.values()), f"the clients did too little: {summary}"

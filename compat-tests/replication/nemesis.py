@@ -2,7 +2,6 @@
 
 A seed fixes the faults, the roles that they hit and their lengths. Who has a role at that moment is up to the cluster."""
 
-import itertools
 import sys
 import time
 from collections import Counter
@@ -14,7 +13,7 @@ from pathlib import Path
 from random import Random
 
 import ask
-from load import HURRIED, READERS, STEADY, TOPIC, Load
+from load import READERS, TOPIC, Load
 from network import run
 from nodes import CONTROLLER_PORT, INTERNAL_PORT, cut, start, stop
 from replicas import INTERNAL_TOPICS, MIN_ISR, Broker, ReplicatedCluster, batches
@@ -253,12 +252,10 @@ def play_round(load: Load, names: list[str], random: Random) -> float:
     with ExitStack() as healing:
         for name, role, victim in zip(names, roles, victims):
             hold_seconds = random.choice(HOLD_SECONDS)
-            load.set_pause(HURRIED)
-            time.sleep(STEADY / 1000)
             log(f"{name} for {hold_seconds} s: {victim}, {role} ({partition})")
             strike = Strike(cluster, victim, partition, Random(random.random()))
-            healing.enter_context(contextmanager(FAULTS[name])(strike))
-            load.set_pause(STEADY)
+            with load.hurrying():
+                healing.enter_context(contextmanager(FAULTS[name])(strike))
             time.sleep(hold_seconds)
     healed = time.monotonic()
     recover(cluster)
@@ -280,19 +277,22 @@ def torment(seed: int, seconds: float, rounds_min: int) -> None:
         for node in cluster.nodes:
             give_own_clock(node)
         cluster.start()
-        cluster.create(CLOCKS_TOPIC, [[1], [2], [3]], {"message.timestamp.type": "LogAppendTime", "min.insync.replicas": 1})
+        stamping = {"message.timestamp.type": "LogAppendTime", "min.insync.replicas": 1}
+        cluster.create(CLOCKS_TOPIC, [[1], [2], [3]], stamping)
         with Load(cluster) as load:
             load.work()
             random, deadline = Random(seed), time.monotonic() + seconds
             faults, recoveries = Counter(), []
             rounds = schedule(Random(random.random()))
-            for names in itertools.takewhile(lambda _: len(recoveries) < rounds_min or time.monotonic() < deadline, rounds):
+            while len(recoveries) < rounds_min or time.monotonic() < deadline:
+                names = next(rounds)
                 recoveries.append((play_round(load, names, random), " and ".join(names)))
                 faults.update(names)
             load.audit()
             load.report_counts()
     assert faults, "no fault was injected"
-    note(f"           {faults.total()} faults in {len(recoveries)} rounds: {', '.join(f'{n} × {f}' for f, n in faults.items())}")
+    kinds = ", ".join(f"{count} × {name}" for name, count in faults.most_common())
+    note(f"           {faults.total()} faults in {len(recoveries)} rounds: {kinds}")
     recoveries.sort()
     note(f"{recoveries[len(recoveries) // 2][0]:5.1f} s    in sync after a healed fault, median (session timeout 3 s)")
     note(f"{recoveries[-1][0]:5.1f} s    the slowest, after {recoveries[-1][1]}")

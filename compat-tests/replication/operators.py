@@ -278,6 +278,7 @@ def replace_broker() -> None:
         isrs = [[1, 2, 4]] * 3
         eventually(lambda: expect([isr for *_, isr in describe(cluster, "--topic", TOPIC)], isrs, "the ISRs"))
     load.report_counts()
+    # The other tests need nodes 1 to 3.
     discard()
 
 

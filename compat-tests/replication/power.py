@@ -1,10 +1,9 @@
 """All nodes lose power at once, on ext4 disks that then forget whatever was not flushed."""
 
 import sys
-import time
 from pathlib import Path
 
-from load import HURRIED, STEADY, TOPIC, Load
+from load import TOPIC, Load
 from nemesis import SHORT_TIMEOUTS
 from network import run
 from nodes import start
@@ -26,9 +25,7 @@ def give_ext4_disk(node: Broker) -> None:
 
 
 def cut_power(nodes: list[Broker]) -> None:
-    """The processes are frozen first, so that none sees its disk fail."""
-    for node in nodes:
-        node.pause()
+    """The processes must be paused, so that none sees its disk fail."""
     for node in nodes:
         (node.disk / "unflushed").write_text("lost")
         run(sys.executable, "-S", POWER_OFF, node.disk)
@@ -49,12 +46,13 @@ def lose_power() -> None:
                 load.work()
                 early = [cluster.leader_of(TOPIC, number % 3)] if number % 2 else []
                 if early:
+                    early[0].pause()
                     cut_power(early)
                     load.work()
-                load.set_pause(HURRIED)
-                time.sleep(STEADY / 1000 + 0.2)
+                with load.hurrying():
+                    for node in cluster.nodes:
+                        node.pause()
                 cut_power([node for node in cluster.nodes if node not in early])
-                load.set_pause(STEADY)
                 for witness in (node.disk / "unflushed" for node in cluster.nodes):
                     forgotten += not witness.exists() or not witness.read_text()
                     witness.unlink(missing_ok=True)

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import struct
 import subprocess
 from collections.abc import Iterator
@@ -89,6 +90,12 @@ class ReplicatedCluster(Cluster):
         self.nodes = [Broker(id, COMBINED, settings) for id in (1, 2, 3)]
         for node in self.nodes:
             node.settings |= voters(self.nodes)
+
+    def __exit__(self, failure: type | None, *_) -> None:
+        """The disks vanish with the namespace, so a failure leaves a copy beside each node's log."""
+        self.kill()
+        for node in self.nodes if failure else []:
+            shutil.copytree(node.disk, node.host.directory / "disk-copy", ignore=shutil.ignore_patterns("ballast"))
 
     def add_broker(self) -> Broker:
         self.nodes.append(Broker(len(self.nodes) + 1, "broker", self.settings | voters(self.nodes)))

@@ -43,10 +43,11 @@ final class Load extends Thread {
         bootstrap = arguments[0];
         topic = arguments[1];
         new Load("plain", Map.of("enable.idempotence", false)).start();
-        new Load("idempotent", Map.of("enable.idempotence", true)).start();
+        // With more requests in flight, this client can hang after a failover (FINDINGS.md).
+        new Load("idempotent", Map.of("enable.idempotence", true, "max.in.flight.requests.per.connection", 1)).start();
         new Load("transactional", Map.of("transactional.id", "java", "transaction.timeout.ms", PATIENCE_MS)).start();
         new Thread(Load::read).start();
-        new BufferedReader(new InputStreamReader(System.in)).lines().forEach(line -> pauseMs = Integer.parseInt(line));
+        new BufferedReader(new InputStreamReader(System.in)).lines().forEach(line -> setPause(Integer.parseInt(line)));
         Runtime.getRuntime().halt(0);
     }
 
@@ -63,6 +64,19 @@ final class Load extends Thread {
         return all;
     }
 
+    private static synchronized void setPause(int milliseconds) {
+        pauseMs = milliseconds;
+        Load.class.notifyAll();
+    }
+
+    private static synchronized void waitWhileResting() throws InterruptedException {
+        while (pauseMs == 0) Load.class.wait();
+    }
+
+    private static synchronized void waitForNextUnit() throws InterruptedException {
+        if (pauseMs > 0) Load.class.wait(pauseMs);
+    }
+
     private static void pause(int milliseconds) {
         try {
             Thread.sleep(milliseconds);
@@ -76,7 +90,7 @@ final class Load extends Thread {
             var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
             try {
                 writeUntilError(producer);
-            } catch (KafkaException | IllegalStateException error) {
+            } catch (KafkaException | IllegalStateException | InterruptedException error) {
                 say("error", writer, error, error.getCause());
             }
             producer.close(Duration.ZERO);
@@ -84,7 +98,7 @@ final class Load extends Thread {
         }
     }
 
-    private void writeUntilError(Producer<String, String> producer) {
+    private void writeUntilError(Producer<String, String> producer) throws InterruptedException {
         boolean isTransactional = settings.containsKey("transactional.id");
         if (isTransactional) producer.initTransactions();
         while (true) {
@@ -92,11 +106,11 @@ final class Load extends Thread {
                 producer.flush();
                 say("resting", writer);
             }
-            while (pauseMs == 0) pause(100);
+            waitWhileResting();
             String unit = writer + "/" + ++number;
             if (isTransactional) transact(producer, unit);
             else send(producer, unit);
-            pause(pauseMs);
+            waitForNextUnit();
         }
     }
 
@@ -150,7 +164,7 @@ final class Load extends Thread {
             } catch (KafkaException error) {
                 say("error", GROUP, error, error.getCause());
             }
-            pause(500);
+            pause(1000);
         }
     }
 

@@ -1,8 +1,8 @@
 """librdkafka.py BOOTSTRAP TOPIC : a plain, an idempotent and a transactional writer, and a group member that reads.
 
-Each line on stdin is the writers' pause in milliseconds, and 0 lets them rest. Between two pauses a writer writes one
-unit: three records on two of the three partitions. Every fourth transaction is aborted after its records have arrived.
-Stdout has the events that `history.py` describes.
+Each line on stdin is the writers' pause in milliseconds, which holds at once; 0 lets them rest. Between two pauses a
+writer writes one unit: three records on two of the three partitions. Every fourth transaction is aborted after its
+records have arrived. Stdout has the events that `history.py` describes.
 """
 
 import itertools
@@ -23,14 +23,18 @@ COMMON = {
     "metadata.max.age.ms": 900_000,
 }
 IMPATIENT = {"socket.timeout.ms": 5000}
+FEW_FETCHES = {"fetch.min.bytes": 10_000, "fetch.wait.max.ms": 1000}
+# With more, this client can write duplicates (FINDINGS.md).
+ONE_IN_FLIGHT = {"max.in.flight": 1}
 MODES = {
     "plain": IMPATIENT | {"acks": "all"},
-    "idempotent": IMPATIENT | {"enable.idempotence": True},
+    "idempotent": IMPATIENT | ONE_IN_FLIGHT | {"enable.idempotence": True},
     # This client has one epoch for all its transactions. An EndTxn that it gave up on could end the next one, on Kafka
     # too, so its socket timeout outlasts every fault.
-    "transactional": {"transactional.id": "librdkafka", "transaction.timeout.ms": 300_000, "socket.timeout.ms": 200_000},
+    "transactional": ONE_IN_FLIGHT
+    | {"transactional.id": "librdkafka", "transaction.timeout.ms": 300_000, "socket.timeout.ms": 200_000},
 }
-pause_ms = 0
+pause_ms, pause_changed = 0, threading.Condition()
 
 
 def say(*words):
@@ -82,10 +86,11 @@ def write_until_error(mode, numbers):
         if not pause_ms:
             producer.flush()
             say("resting", writer)
-        while not pause_ms:
-            time.sleep(0.1)
+        with pause_changed:
+            pause_changed.wait_for(lambda: pause_ms)
         (transact if mode == "transactional" else send)(producer, f"{writer}/{number}", number)
-        time.sleep(pause_ms / 1000)
+        with pause_changed:
+            pause_changed.wait(pause_ms / 1000)
         producer.poll(0)
 
 
@@ -114,7 +119,7 @@ def store(consumer, ends):
 
 def read():
     settings = {"group.id": GROUP, "enable.auto.commit": False, "auto.offset.reset": "earliest", "check.crcs": True}
-    consumer = Consumer(COMMON | IMPATIENT | settings)
+    consumer = Consumer(COMMON | IMPATIENT | settings | FEW_FETCHES)
     consumer.subscribe([topic])
     highest, unstored = {}, {}
     while True:
@@ -133,5 +138,7 @@ for name in MODES:
     threading.Thread(target=write, args=[name], daemon=True).start()
 threading.Thread(target=read, daemon=True).start()
 for line in sys.stdin:
-    pause_ms = int(line)
+    with pause_changed:
+        pause_ms = int(line)
+        pause_changed.notify_all()
 os._exit(0)

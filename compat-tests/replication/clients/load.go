@@ -23,6 +23,8 @@ const (
 var (
 	ctx     = context.Background()
 	pauseMs atomic.Int64
+	// Holds a channel that is closed when the pause changes.
+	pauseChanged atomic.Value
 )
 
 type writer struct {
@@ -32,6 +34,7 @@ type writer struct {
 }
 
 func main() {
+	pauseChanged.Store(make(chan struct{}))
 	go write("plain", kgo.DisableIdempotentWrite())
 	go write("idempotent")
 	go write("transactional", kgo.TransactionalID("franz-go"), kgo.TransactionTimeout(patience))
@@ -39,6 +42,14 @@ func main() {
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		pause, _ := strconv.ParseInt(lines.Text(), 10, 64)
 		pauseMs.Store(pause)
+		close(pauseChanged.Swap(make(chan struct{})).(chan struct{}))
+	}
+}
+
+func waitForChange(limit time.Duration) {
+	select {
+	case <-pauseChanged.Load().(chan struct{}):
+	case <-time.After(limit):
 	}
 }
 
@@ -84,7 +95,7 @@ func (w *writer) writeUntilError(isTransactional bool) error {
 			say("resting", w.name)
 		}
 		for pauseMs.Load() == 0 {
-			time.Sleep(100 * time.Millisecond)
+			waitForChange(time.Second)
 		}
 		w.number++
 		unit := fmt.Sprintf("%s/%d", w.name, w.number)
@@ -93,7 +104,7 @@ func (w *writer) writeUntilError(isTransactional bool) error {
 		} else if err := w.transact(unit); err != nil {
 			return err
 		}
-		time.Sleep(time.Duration(pauseMs.Load()) * time.Millisecond)
+		waitForChange(time.Duration(pauseMs.Load()) * time.Millisecond)
 	}
 }
 
@@ -158,7 +169,7 @@ func read() {
 		if len(unstored) > 0 {
 			store(client, unstored)
 		}
-		time.Sleep(500 * time.Millisecond)
+		time.Sleep(time.Second)
 	}
 }
 
