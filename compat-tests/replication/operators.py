@@ -50,8 +50,12 @@ def under_load() -> Iterator[tuple[ReplicatedCluster, Load]]:
     load.check_no_errors()
 
 
-def fill(cluster: ReplicatedCluster, topic: str, count: int) -> None:
-    producer, errors = Producer({"bootstrap.servers": cluster.bootstrap(), "enable.idempotence": True}), []
+def fill(cluster: ReplicatedCluster, topic: str, count: int, records_per_batch: int = 50) -> None:
+    """Writes to the first partition. Only the last batch may be smaller."""
+    batching = {"batch.num.messages": records_per_batch, "linger.ms": 60_000, "max.in.flight": 1}
+    producer, errors = Producer(batching | {"bootstrap.servers": cluster.bootstrap(), "enable.idempotence": True}), []
+    # Otherwise librdkafka looks up the topic only at its next scan, a second later.
+    producer.list_topics(topic, PATIENCE_SECONDS)
     for _ in range(count):
         producer.produce(topic, bytes(RECORD_BYTES), partition=0, on_delivery=lambda error, _: errors.append(error))
     producer.flush(PATIENCE_SECONDS)

@@ -133,8 +133,15 @@ class ReplicatedCluster(Cluster):
 
         return eventually(find)
 
+    def check_no_exit(self) -> None:
+        """Waiting would not help, so this raises an error that `eventually` does not wait out."""
+        for node in self.nodes:
+            if not node.is_running() and not node.may_exit:
+                raise RuntimeError(f"{node} exited with {node.process.returncode}: {node.output()[-600:]}")
+
     def check_whole(self) -> None:
         """All brokers are unfenced and name the same leaders, and every replica and running voter is in sync."""
+        self.check_no_exit()
         leaders = set()
         for node in self.nodes:
             expect(ask.fencing(node), {one.id: False for one in self.nodes}, f"fencing according to {node}")
@@ -151,6 +158,7 @@ class ReplicatedCluster(Cluster):
         expect(behind, [], "voters that lag")
 
     def check_replicas_equal(self, topic: str, index: int) -> None:
+        self.check_no_exit()
         end = ask.log_end(self.leader_of(topic, index), topic, index)
         expect(end.error_code, 0, f"ListOffsets of {topic}-{index}")
         ids = self.partition(topic, index).replica_nodes

@@ -5,6 +5,7 @@ import random
 from functools import partial
 
 import backlog
+import damaged
 import nemesis
 import operators
 import planted
@@ -33,6 +34,7 @@ def nemesis_tests() -> dict:
 
 tests = {"the checker names each planted anomaly": planted.check_plants} | operators.TESTS
 tests["a paused follower under 200 large producers leaves the leader's memory bounded"] = backlog.pause_follower
+tests |= damaged.TESTS
 if previous := os.environ.get("OTTLA_PREVIOUS_BINARY"):
     tests[UPGRADE] = partial(upgrade.roll_forth_back_and_forth, previous)
 else:
