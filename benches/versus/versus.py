@@ -24,6 +24,7 @@ import groups
 import growth
 import lifecycle
 import loads
+import replication
 import sizes
 import transactions
 
@@ -39,6 +40,7 @@ LIFECYCLE_ROWS = {
     **transactions.LIFECYCLE_ROWS,
     **growth.LIFECYCLE_ROWS,
     **cluster.LIFECYCLE_ROWS,
+    **replication.LIFECYCLE_ROWS,
 }
 # Rows that share running brokers: name → (description, function of broker, scale and run id).
 LOAD_ROWS = {
@@ -59,7 +61,12 @@ LOAD_ROWS = {
 # Rows that write little, and so need neither the produce warm-up nor a prefaulted page cache.
 LIGHT_ROWS = {*groups.LOAD_ROWS, *transactions.LOAD_ROWS}
 # Aliases that --rows accepts.
-ROW_SETS = {"groups": groups.ROWS, "transactions": transactions.ROWS, "cluster": cluster.ROWS}
+ROW_SETS = {
+    "groups": groups.ROWS,
+    "transactions": transactions.ROWS,
+    "cluster": cluster.ROWS,
+    "replication": replication.ROWS,
+}
 WARM_UP = loads.Load("warm-up", 100, 1_500_000, partitions=1)
 
 
@@ -68,7 +75,8 @@ def parse_options():
     parser.add_argument(
         "--rows",
         default="",
-        help="comma-separated rows, or `groups`, `transactions` or `cluster`; default: all (see --list)",
+        help="comma-separated rows, or `groups`, `transactions`, `cluster` or `replication`; "
+        "default: all (see --list)",
     )
     parser.add_argument("--brokers", help="comma-separated, in this order (null,kafka,ottla)")
     parser.add_argument("--runs", type=int, default=3, help="runs of each load, interleaved (3)")
@@ -170,6 +178,7 @@ def measure(rows, kinds, options, work):
             transactions.rows(kind, work, rows, options.scale),
             growth.rows(kind, work, rows, options.scale),
             cluster.rows(kind, work, rows, options.scale),
+            replication.rows(kind, work, rows, options.scale),
         )
         for name, unit, text in itertools.chain(*results):
             table.put(name, unit, kind.name, text)

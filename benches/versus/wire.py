@@ -6,7 +6,7 @@ import struct
 import time
 
 FETCH, LIST_OFFSETS, METADATA, API_VERSIONS, CREATE_TOPICS, DELETE_TOPICS = 1, 2, 3, 18, 19, 20
-DESCRIBE_QUORUM = 55
+PRODUCE, DESCRIBE_QUORUM = 0, 55
 
 
 def text(value):
@@ -96,8 +96,8 @@ def fetch_base_offset(connection, topic, offset, bytes_max):
     return struct.unpack_from(">q", response, 44 + len(topic))[0]
 
 
-def create_topic(port, name, partitions, configs):
-    topic = text(name) + struct.pack(">ihii", partitions, 1, 0, len(configs))
+def create_topic(port, name, partitions, configs, replicas=1):
+    topic = text(name) + struct.pack(">ihii", partitions, replicas, 0, len(configs))
     topic += b"".join(text(key) + text(value) for key, value in configs.items())
     body = struct.pack(">i", 1) + topic + struct.pack(">i?", 60_000, False)
     with connect(port, 60.0) as connection:
