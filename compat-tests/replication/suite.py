@@ -10,13 +10,11 @@ import nemesis
 import operators
 import planted
 import power
-import upgrade
 from runner import main
 
 # A seed that has found a bug belongs here.
 SEEDS = [1, 2]
 CI_SECONDS, LONG_SECONDS, LONG_SEEDS = 300, 3600, 12
-UPGRADE = "a rolling upgrade from the previous release, back, and forth to replication"
 
 
 def nemesis_tests() -> dict:
@@ -35,10 +33,6 @@ def nemesis_tests() -> dict:
 tests = {"the checker names each planted anomaly": planted.check_plants} | operators.TESTS
 tests["a paused follower under 200 large producers leaves the leader's memory bounded"] = backlog.pause_follower
 tests |= damaged.TESTS
-if previous := os.environ.get("OTTLA_PREVIOUS_BINARY"):
-    tests[UPGRADE] = partial(upgrade.roll_forth_back_and_forth, previous)
-else:
-    print(f"SKIP {UPGRADE} -- OTTLA_PREVIOUS_BINARY is not set")
 tests["with flush.messages=1, a power loss on all nodes loses nothing"] = power.lose_power
 
 main(tests | nemesis_tests(), {}, operators.discard)

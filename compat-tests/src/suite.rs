@@ -5,7 +5,7 @@ use crate::broker::{Broker, BrokerKind};
 use crate::context::RunContext;
 use crate::suite_dir::SuiteDir;
 use crate::suite_dir::script::Script;
-use crate::verdict::{TestResult, Verdict};
+use crate::verdict::TestResult;
 use crate::{
     cluster, compaction, containers, differential, faults, formats, from_kafka, fuzz, hostile,
     install, jbod, kafka_tests, metrics, restart, retention, simulation, tables, tools, torture,
@@ -71,7 +71,8 @@ const BUILT_IN: &[(&str, Tier, SuiteKind)] = &[
     ("jbod", Tier::Ci, SuiteKind::SingleBroker(jbod::run)),
     ("cluster", Tier::Ci, SuiteKind::SingleBroker(cluster::run)),
     ("cluster-more", Tier::All, SuiteKind::SingleBroker(cluster::run)),
-    ("replication", Tier::Ci, SuiteKind::Standalone(run_replication)),
+    ("replication", Tier::Ci, SuiteKind::Standalone(|it| run_replicated(it, "replication"))),
+    ("upgrade", Tier::All, SuiteKind::Standalone(|it| run_replicated(it, "upgrade"))),
     ("from-kafka", Tier::Ci, SuiteKind::SingleBroker(from_kafka::run)),
     ("kafka-tests", Tier::Ci, SuiteKind::SingleBroker(kafka_tests::run)),
     ("kafka-tests-more", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),
@@ -115,9 +116,9 @@ pub fn all(context: &RunContext) -> Result<Vec<Suite>, String> {
 }
 
 /// The script starts its own nodes, so it gets the binary in place of an address.
-fn run_replication(context: &RunContext) -> Result<Vec<TestResult>, String> {
+fn run_replicated(context: &RunContext, name: &str) -> Result<Vec<TestResult>, String> {
     let binary = std::path::absolute(context.ottla_binary()).map_err(|e| e.to_string())?;
-    let suite_dir = SuiteDir::built_in(context, "replication");
+    let suite_dir = SuiteDir::built_in(context, name);
     let script = Script {
         context,
         suite_dir: &suite_dir,
@@ -127,14 +128,9 @@ fn run_replication(context: &RunContext) -> Result<Vec<TestResult>, String> {
         label: "ottla".into(),
         timeout: REPLICATION_TIMEOUT,
     };
-    let mut tests = script.run(|_| false)?;
-    // A standalone suite fails on a skipped test, but the rolling upgrade needs a second binary.
-    for test in tests.iter().filter(|test| test.verdict == Verdict::Skip) {
-        println!("SKIP {} -- {}", test.name, test.detail);
-    }
-    tests.retain(|test| test.verdict != Verdict::Skip);
+    let tests = script.run(|_| false)?;
     // No test asserts a duration, so they are printed for the reader to judge, with the counts.
-    let seconds = context.scratch_dir("replication-ottla")?.join("seconds");
+    let seconds = context.scratch_dir(&format!("{name}-ottla"))?.join("seconds");
     print!("{}", std::fs::read_to_string(seconds).unwrap_or_default());
     Ok(tests)
 }

@@ -1,13 +1,17 @@
 """A cluster of the release before replication changes its binaries one by one, under load."""
 
 import os
+import sys
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parent.parent / "replication"))
 
 import ask
 from load import SPREAD, TOPIC, Load
 from nodes import start, stop, tool
 from operators import check_three_replicas, plan, reassign
 from replicas import INTERNAL_TOPICS, ReplicatedCluster
-from runner import eventually, expect
+from runner import eventually, expect, main
 from wire import call
 
 
@@ -27,7 +31,8 @@ def check_factor_refused(cluster: ReplicatedCluster) -> None:
     expect(result.error_code, ask.INVALID_REPLICATION_FACTOR, "CreateTopics with three replicas before the upgrade")
 
 
-def roll_forth_back_and_forth(previous: str) -> None:
+def roll_forth_back_and_forth() -> None:
+    previous = os.environ["PREVIOUS_BINARY"]
     with ReplicatedCluster({}) as cluster:
         for node in cluster.nodes:
             node.binary = previous
@@ -48,3 +53,6 @@ def roll_forth_back_and_forth(previous: str) -> None:
             load.audit()
             load.check_no_errors()
             load.report_counts()
+
+
+main({"a rolling upgrade, back, and forth to replication": roll_forth_back_and_forth}, {}, lambda: None)
