@@ -170,6 +170,17 @@ def run(load, broker, scale, run_id):
     broker.delete_topic(topic)
 
 
+def prefault_page_cache(work, size):
+    """Writes and deletes a large file, so that a VM's host has backed the page cache before the
+    measurement."""
+    path = Path(work) / "touched"
+    with open(path, "wb") as file:
+        for _ in range(size >> 20):
+            file.write(bytes(1 << 20))
+    path.unlink()
+    os.sync()
+
+
 def prepare(load, broker, topic, records):
     """Writes the records for a consume load, in large batches as on a busy topic."""
     if load.consume:

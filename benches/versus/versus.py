@@ -13,7 +13,6 @@ import subprocess
 import sys
 import tempfile
 from functools import partial
-from pathlib import Path
 
 import brokers
 import cluster
@@ -165,7 +164,7 @@ def measure(rows, kinds, options, work):
                     transactions.warm_up(broker)
             for row in under_load:
                 if row in heavy_rows:
-                    prefault_page_cache(work, 4 << 30)
+                    loads.prefault_page_cache(work, 4 << 30)
                 interleave(row, running, options, table)
         finally:
             for broker in running:
@@ -200,17 +199,6 @@ def interleave(row, running, options, table):
                     f"{figure.name}, run {number + 1}, {broker.name}: {figure.value:.4g} {figure.unit}{rate}, "
                     f"{faults}others {figure.others:.0%}"
                 )
-
-
-def prefault_page_cache(work, size):
-    """Writes and deletes a large file, so that a VM's host has backed the page cache before the
-    measurement."""
-    path = Path(work) / "touched"
-    with open(path, "wb") as file:
-        for _ in range(size >> 20):
-            file.write(bytes(1 << 20))
-    path.unlink()
-    os.sync()
 
 
 def log_progress(text):
