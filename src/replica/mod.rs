@@ -53,7 +53,7 @@ pub use cleaner::LogCleaner;
 pub use error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 pub use fetch::{
     FetchParams, FetchPartition, FetchResult, FetchSessionError, FetchSessionParams,
-    FetchedPartition, ListOffsetParams, SessionTicket,
+    FetchedPartition, ListOffsetParams, ParkingParams, SessionTicket,
 };
 pub use gauges::count_partitions_with_late_transactions;
 pub use housekeeping::HousekeepingIntervals;

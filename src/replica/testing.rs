@@ -12,7 +12,7 @@ use super::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use super::fetch::{FetchParams, FetchPartition};
 use super::log_dirs::{DirectorySettings, Flusher};
 use super::memory::ReplicaMemoryLimits;
-use super::partition::{FetchReader, IsolationLevel, Partition};
+use super::partition::{FetchReader, FollowerFetch, IsolationLevel, Partition};
 use super::produce::{PartitionAppend, PartitionAppendResult, ProduceParams};
 use super::replicas::{Replicas, ReplicasConfig};
 use crate::common::{
@@ -21,7 +21,7 @@ use crate::common::{
 use crate::config::{BrokerConfig, TopicConfig};
 use crate::env::{Clock, Env, Files, Net, Random, Tasks};
 use crate::machine::Position;
-use crate::metadata::{Image, MetadataDelta};
+use crate::metadata::{BrokerRegistration, Image, MetadataDelta};
 use crate::protocol::batch::{BatchBuilder, BatchError, BatchProducer};
 use crate::protocol::records::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord,
@@ -31,6 +31,7 @@ use crate::storage::{LogClientError, LogDir, LogDirOptions, LogDirOwner};
 use crate::telemetry::Metrics;
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
+pub const BROKER_EPOCH: i64 = 40;
 
 pub struct TestNode {
     pub replicas: Arc<Replicas>,
@@ -210,6 +211,28 @@ impl TestNode {
         result.base_offset
     }
 
+    /// Broker `id`, registered with [`BROKER_EPOCH`].
+    pub fn follower_reader(&self, id: i32) -> FetchReader {
+        let registration = BrokerRegistration {
+            id: BrokerId(id),
+            epoch: BROKER_EPOCH,
+            incarnation_id: Uuid::nil(),
+            endpoints: Vec::new(),
+            features: Vec::new(),
+            rack: None,
+            is_fenced: false,
+            in_controlled_shutdown: false,
+            log_dirs: Vec::new(),
+            cordoned_log_dirs: None,
+        };
+        FetchReader::Follower(Box::new(FollowerFetch {
+            id: BrokerId(id),
+            registration: Some(Arc::new(registration)),
+            now: self.env.clock.now(),
+            is_over_quota: false,
+        }))
+    }
+
     pub fn fetch_params(&self, partitions: &[(i32, Offset, i32)]) -> FetchParams {
         let to_request =
             |(partition, fetch_offset, bytes_max): &(i32, Offset, i32)| FetchPartition {
@@ -223,6 +246,7 @@ impl TestNode {
                 high_watermark: Offset::MAX,
             };
         FetchParams {
+            parked: None,
             reader: FetchReader::LeaderOnly,
             isolation: IsolationLevel::ReadUncommitted,
             max_wait: Duration::ZERO,

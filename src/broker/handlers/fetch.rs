@@ -22,8 +22,8 @@ use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::wire::ResponseRecords;
 use crate::replica::{
     FetchParams, FetchPartition, FetchReader, FetchResult, FetchSessionParams, FetchedPartition,
-    FollowerFetch, IsolationLevel, LogReadInfo, ReplicaClientError, ReplicaError, SessionTicket,
-    TopicRef,
+    FollowerFetch, IsolationLevel, LogReadInfo, ParkingParams, ReplicaClientError, ReplicaError,
+    SessionTicket, TopicRef,
 };
 
 /// The state that a Fetch holds while its partitions are read.
@@ -63,6 +63,7 @@ pub async fn begin<'a>(
     let requested = context.partitions.clone();
     let reader = to_reader(broker, request, version);
     let mut params = fetch_params(request, version, reader, isolation, context.partitions);
+    params.parked = context.parked;
     if permit.as_ref().is_some_and(|permit| !permit.may_wait) {
         params.max_wait = Duration::ZERO;
     }
@@ -70,7 +71,7 @@ pub async fn begin<'a>(
 }
 
 /// Updates the session and builds the response. `result` must have one entry for each partition
-/// that [`begin`] returned, in the same order.
+/// that [`begin`] returned or the read has unparked, in the same order.
 pub async fn finish(
     broker: &Broker,
     call: &Call<FetchRequest>,
@@ -178,9 +179,17 @@ fn session_params(broker: &Broker, request: &FetchRequest, version: i16) -> Fetc
         epoch: request.session_epoch,
         by_topic_id,
         privileged: is_follower(request),
+        parking: parking_params(request),
         partitions: requested,
         forgotten: forgotten.collect(),
     }
+}
+
+/// A returned ticket ends a wait, which would defeat a minimum size.
+fn parking_params(request: &FetchRequest) -> Option<ParkingParams> {
+    let follower = BrokerId(request.replica_state.replica_id);
+    (follower.0 >= 0 && request.min_bytes <= 1)
+        .then(|| ParkingParams { follower, duration_max: max_wait(request) })
 }
 
 fn known_epoch(wire_epoch: i32) -> Option<LeaderEpoch> {
@@ -210,6 +219,7 @@ fn fetch_params(
         max_bytes: request.max_bytes,
         by_topic_id: version >= 13,
         partitions: requested,
+        parked: None,
     }
 }
 

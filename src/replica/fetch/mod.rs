@@ -7,12 +7,14 @@
 //! 3. `records.rs` verifies the slices if necessary, and copies the small ones into memory. `net`
 //!    sends the others directly from their files.
 //!
-//! `list_offsets.rs` serves ListOffsets.
+//! `parking.rs` leaves a follower's idle partitions out of its fetches, and `list_offsets.rs` serves
+//! ListOffsets.
 //!
 //! Records are located and read without holding the partition's lock, and so are the aborted
 //! transactions that they may belong to.
 
 mod list_offsets;
+mod parking;
 mod planner;
 mod records;
 mod session;
@@ -33,6 +35,7 @@ use crate::storage::DiskError;
 use crate::telemetry::Metrics;
 
 pub use list_offsets::ListOffsetParams;
+pub use parking::ParkingParams;
 pub use planner::{FetchParams, FetchPartition, FetchResult, FetchedPartition};
 pub(super) use session::FetchSessionCache;
 pub use session::{FetchSessionError, FetchSessionParams, SessionTicket};

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::ReplicaReader;
+use super::parking::ParkedPartitions;
 use crate::common::{LeaderEpoch, Offset};
 use crate::env::Instant;
 use crate::replica::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
@@ -27,6 +28,8 @@ pub struct FetchParams {
     /// Topics are named by id (v13 and later).
     pub by_topic_id: bool,
     pub partitions: Vec<FetchPartition>,
+    /// Those that get records during the wait are added to `partitions`.
+    pub parked: Option<ParkedPartitions>,
 }
 
 /// What a Fetch request asks of one partition.
@@ -139,7 +142,7 @@ impl ReplicaReader {
             true => plan.result,
             false => {
                 drop(plan);
-                self.wait_for_data(&params, deadline).await
+                self.wait_for_data(&mut params, deadline).await
             }
         };
         match params.reader {
@@ -178,9 +181,10 @@ impl ReplicaReader {
         }
     }
 
-    async fn wait_for_data(&self, params: &FetchParams, deadline: Instant) -> FetchResult {
+    async fn wait_for_data(&self, params: &mut FetchParams, deadline: Instant) -> FetchResult {
         let _gauge_guard = GaugeGuard::new(&self.delayed_requests);
-        let mut waiter = FetchWaiter::default();
+        let mut waiter =
+            params.parked.as_ref().map_or_else(FetchWaiter::default, ParkedPartitions::waiter);
         // Plan again to register the waiter. Records may have arrived since the first pass.
         let mut plan = self.plan_fetch(params, Some(&mut waiter)).await;
         let initial_partitions = plan.local_partitions;
@@ -188,8 +192,13 @@ impl ReplicaReader {
             // The plan keeps segment files open, so drop it before waiting.
             drop(plan);
             let woken = self.clock.timeout_at(deadline, waiter.notified()).await;
+            let watched_count = params.partitions.len();
+            if let Some(parked) = &params.parked {
+                parked.unpark_into(&mut params.partitions);
+            }
             plan = self.plan_fetch(params, None).await;
-            if woken.is_none() {
+            // The waiter would not notice later records of a partition that was parked.
+            if woken.is_none() || params.partitions.len() > watched_count {
                 break;
             }
         }
@@ -332,7 +341,8 @@ impl ReplicaReader {
 impl FetchPlan {
     fn is_satisfied(&self, params: &FetchParams) -> bool {
         let min_bytes = usize::try_from(params.min_bytes).unwrap_or(0);
-        self.must_respond_now || self.local_partitions == 0 || self.bytes >= min_bytes
+        let cannot_wait = self.local_partitions == 0 && params.parked.is_none();
+        self.must_respond_now || cannot_wait || self.bytes >= min_bytes
     }
 
     /// Whether a waiting fetch completes. `initial_partitions` is the value that

@@ -10,9 +10,11 @@ use std::time::Duration;
 use hashbrown::HashMap;
 use prometheus::IntCounter;
 
+use super::parking::{ParkedPartition, ParkedPartitions, ParkingParams};
 use super::planner::{FetchPartition, FetchResult, FetchedPartition};
-use crate::common::{Offset, TopicId, TopicName, lock};
+use crate::common::{BrokerId, Offset, TopicId, TopicName, lock};
 use crate::env::{Instant, Random};
+use crate::replica::partition::ReturnedTickets;
 use crate::replica::topics::TopicRef;
 
 /// A session that is unused for this long can be evicted by any new session. An active session that
@@ -46,6 +48,7 @@ pub struct FetchSessionParams {
     pub by_topic_id: bool,
     /// The request comes from a follower, whose session may evict those of consumers.
     pub privileged: bool,
+    pub parking: Option<ParkingParams>,
     /// The added or changed partitions, or all partitions in a full fetch.
     pub partitions: Vec<FetchPartition>,
     pub forgotten: Vec<(TopicRef, i32)>,
@@ -53,8 +56,9 @@ pub struct FetchSessionParams {
 
 /// A request merged with its session.
 pub struct FetchContext {
-    /// All partitions, in the order to serve them.
+    /// All partitions that are not parked, in the order to serve them.
     pub partitions: Vec<FetchPartition>,
+    pub parked: Option<ParkedPartitions>,
     pub ticket: SessionTicket,
 }
 
@@ -64,8 +68,15 @@ pub struct SessionTicket(FetchKind);
 
 enum FetchKind {
     Sessionless,
-    Full { by_topic_id: bool, privileged: bool },
-    Incremental { session: Arc<Mutex<FetchSession>>, epoch: i32 },
+    Full {
+        by_topic_id: bool,
+        privileged: bool,
+    },
+    Incremental {
+        session: Arc<Mutex<FetchSession>>,
+        epoch: i32,
+        parking_follower: Option<BrokerId>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -83,31 +94,44 @@ fn partition_key(topic: &TopicRef, partition: i32, by_topic_id: bool) -> Partiti
     }
 }
 
-struct FetchSession {
+pub(super) struct FetchSession {
     id: i32,
     by_topic_id: bool,
     privileged: bool,
     /// The epoch that the next request must carry.
-    epoch: i32,
+    pub epoch: i32,
     created: Instant,
-    last_used: Instant,
+    pub last_used: Instant,
     /// The partitions in serving order. One that returned records moves to the back, for fairness.
-    partitions: BTreeMap<u64, CachedPartition>,
-    /// Each partition's key in `partitions`.
+    pub partitions: BTreeMap<u64, CachedPartition>,
+    /// The other partitions, oldest first. A key is the number of the partition's ticket.
+    pub parked: BTreeMap<u64, ParkedPartition>,
+    /// `None` until the session first parks.
+    pub returned: Option<Arc<ReturnedTickets>>,
+    /// Each partition's key in `partitions` or `parked`.
     positions: HashMap<PartitionKey, u64, ahash::RandomState>,
-    next_position: u64,
+    pub next_position: u64,
 }
 
 /// One partition of a session, with the offsets that were last sent to the client.
-struct CachedPartition {
-    request: FetchPartition,
-    high_watermark: Offset,
+pub(super) struct CachedPartition {
+    pub request: FetchPartition,
+    pub high_watermark: Offset,
     log_start_offset: Offset,
 }
 
 impl FetchSession {
+    fn size(&self) -> usize {
+        self.positions.len()
+    }
+
     fn add(&mut self, request: FetchPartition, fetched: Option<&FetchedPartition>) {
         let key = partition_key(&request.topic, request.partition, self.by_topic_id);
+        if !self.parked.is_empty()
+            && let Some(&position) = self.positions.get(&key)
+        {
+            self.unpark(position);
+        }
         if let Some(cached) =
             self.positions.get(&key).and_then(|position| self.partitions.get_mut(position))
         {
@@ -123,14 +147,13 @@ impl FetchSession {
         if let Some(fetched) = fetched {
             cached.update_response_state(fetched);
         }
-        self.positions.insert(key, self.next_position);
-        self.partitions.insert(self.next_position, cached);
-        self.next_position += 1;
+        self.push_back(cached);
     }
 
     fn forget(&mut self, key: &PartitionKey) {
         if let Some(position) = self.positions.remove(key) {
             self.partitions.remove(&position);
+            self.parked.remove(&position);
         }
     }
 
@@ -139,11 +162,24 @@ impl FetchSession {
     }
 
     fn move_to_back(&mut self, position: u64) {
-        let Some(cached) = self.partitions.remove(&position) else { return };
+        if let Some(cached) = self.partitions.remove(&position) {
+            self.push_back(cached);
+        }
+    }
+
+    /// Returns the partition's new position.
+    pub fn push_back(&mut self, cached: CachedPartition) -> u64 {
+        let position = self.assign_position(&cached);
+        self.partitions.insert(position, cached);
+        position
+    }
+
+    /// Gives the partition a position that none has had before.
+    pub fn assign_position(&mut self, cached: &CachedPartition) -> u64 {
         let key = partition_key(&cached.request.topic, cached.request.partition, self.by_topic_id);
         self.positions.insert(key, self.next_position);
-        self.partitions.insert(self.next_position, cached);
         self.next_position += 1;
+        self.next_position - 1
     }
 }
 
@@ -226,8 +262,15 @@ impl FetchSessionCache {
         params: FetchSessionParams,
         now: Instant,
     ) -> Result<FetchContext, FetchSessionError> {
-        let FetchSessionParams { id, epoch, by_topic_id, privileged, partitions, forgotten } =
-            params;
+        let FetchSessionParams {
+            id,
+            epoch,
+            by_topic_id,
+            privileged,
+            parking,
+            partitions,
+            forgotten,
+        } = params;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             lock(&self.by_id).remove(&id);
             let kind = match epoch {
@@ -235,7 +278,7 @@ impl FetchSessionCache {
                 _ => FetchKind::Full { by_topic_id, privileged },
             };
             let partitions = deduplicate(partitions, by_topic_id, &self.hasher);
-            return Ok(FetchContext { partitions, ticket: SessionTicket(kind) });
+            return Ok(FetchContext { partitions, parked: None, ticket: SessionTicket(kind) });
         }
         let mut by_id = lock(&self.by_id);
         let shared = by_id.get(&id).cloned().ok_or(FetchSessionError::NotFound { id })?;
@@ -250,31 +293,35 @@ impl FetchSessionCache {
         if session.by_topic_id != by_topic_id {
             return Err(FetchSessionError::TopicIdMismatch { id });
         }
-        let size_before = session.partitions.len();
+        let size_before = session.size();
         partitions.iter().for_each(|request| session.add(request.clone(), None));
         for (topic, partition) in &forgotten {
             session.forget(&partition_key(topic, *partition, by_topic_id));
         }
-        if session.partitions.is_empty() {
+        if session.size() == 0 {
             by_id.remove(&id);
             drop(session);
             // As in Kafka, partitions that one request both adds and forgets are still served.
             let partitions = deduplicate(partitions, by_topic_id, &self.hasher);
-            return Ok(FetchContext { partitions, ticket: SessionTicket(FetchKind::Sessionless) });
+            let ticket = SessionTicket(FetchKind::Sessionless);
+            return Ok(FetchContext { partitions, parked: None, ticket });
         }
         session.last_used = now;
         session.bump_epoch();
-        let epoch = session.epoch;
+        session.unpark_due(parking, now);
+        let (epoch, has_grown) = (session.epoch, session.size() > size_before);
+        let parked = ParkedPartitions::of(&shared, &session);
         let partitions: Vec<_> =
             session.partitions.values().map(|cached| cached.request.clone()).collect();
         drop(session);
-        if partitions.len() > size_before && !self.reserve_partitions(&mut by_id, 0, now) {
+        if has_grown && !self.reserve_partitions(&mut by_id, 0, now) {
             by_id.remove(&id);
             self.evicted.inc();
             return Err(FetchSessionError::NotFound { id });
         }
-        let ticket = SessionTicket(FetchKind::Incremental { session: shared, epoch });
-        Ok(FetchContext { partitions, ticket })
+        let parking_follower = parking.map(|parking| parking.follower);
+        let kind = FetchKind::Incremental { session: shared, epoch, parking_follower };
+        Ok(FetchContext { partitions, parked, ticket: SessionTicket(kind) })
     }
 
     /// Removes unchanged partitions from an incremental `result`, or creates the session for a full
@@ -295,14 +342,14 @@ impl FetchSessionCache {
             FetchKind::Full { by_topic_id, privileged } => {
                 Ok(self.create(by_topic_id, privileged, requested, &result.partitions, now))
             }
-            FetchKind::Incremental { session, epoch } => {
+            FetchKind::Incremental { session, epoch, parking_follower } => {
                 let mut session = lock(&session);
                 if session.epoch != epoch {
                     let id = session.id;
                     let expected = session.epoch;
                     return Err(FetchSessionError::InvalidEpoch { id, requested: epoch, expected });
                 }
-                retain_changed(&mut session, &mut result.partitions);
+                retain_changed(&mut session, &mut result.partitions, parking_follower);
                 Ok(session.id)
             }
         }
@@ -340,6 +387,8 @@ impl FetchSessionCache {
             created: now,
             last_used: now,
             partitions: BTreeMap::new(),
+            parked: BTreeMap::new(),
+            returned: None,
             positions: HashMap::with_hasher(self.hasher.clone()),
             next_position: 0,
         };
@@ -379,7 +428,11 @@ fn deduplicate(
 
 /// Retains the partitions that the response must include. `partitions` has one entry per partition
 /// of the session, in the session's order.
-fn retain_changed(session: &mut FetchSession, partitions: &mut Vec<FetchedPartition>) {
+fn retain_changed(
+    session: &mut FetchSession,
+    partitions: &mut Vec<FetchedPartition>,
+    parking_follower: Option<BrokerId>,
+) {
     let positions: Vec<u64> = session.partitions.keys().copied().collect();
     let mut index = 0;
     let mut with_records = Vec::new();
@@ -395,13 +448,18 @@ fn retain_changed(session: &mut FetchSession, partitions: &mut Vec<FetchedPartit
         }
         cached.update_response_state(fetched)
     });
+    // Without records, the next fetch is far off and would unpark everything again.
+    let parking_follower = parking_follower.filter(|_| !with_records.is_empty());
     with_records.into_iter().for_each(|position| session.move_to_back(position));
+    if let Some(follower) = parking_follower {
+        session.park(positions, follower);
+    }
 }
 
 type SessionsById = HashMap<i32, Arc<Mutex<FetchSession>>, ahash::RandomState>;
 
 fn count_partitions(by_id: &SessionsById) -> usize {
-    by_id.values().map(|session| lock(session).partitions.len()).sum()
+    by_id.values().map(|session| lock(session).size()).sum()
 }
 
 /// Tries to free a slot for a new session. Evicts a stale session if there is one, and otherwise
@@ -416,7 +474,7 @@ fn evict(by_id: &mut SessionsById, privileged: bool, size: usize, now: Instant) 
         let is_old = session.last_used - session.created > EVICTION_AGE;
         let is_evictable = is_old || (privileged && !session.privileged);
         if is_evictable {
-            let value = (session.privileged, session.partitions.len(), *id);
+            let value = (session.privileged, session.size(), *id);
             cheapest = cheapest.into_iter().chain([value]).min();
         }
     }

@@ -32,6 +32,7 @@ fn session_params(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionParams
         epoch,
         by_topic_id: false,
         privileged: false,
+        parking: None,
         partitions: partitions.iter().map(|partition| fetch_partition(*partition, 0)).collect(),
         forgotten: Vec::new(),
     }
@@ -67,7 +68,7 @@ fn serve_fetch(
     now: Instant,
     read: impl Fn(i32) -> Result<LogReadInfo, ReplicaError>,
 ) -> SessionFetchResult {
-    let FetchContext { partitions, ticket } = sessions.begin_fetch(params, now)?;
+    let FetchContext { partitions, ticket, .. } = sessions.begin_fetch(params, now)?;
     let fetched = |request: &FetchPartition| FetchedPartition {
         topic: request.topic.clone(),
         partition: request.partition,

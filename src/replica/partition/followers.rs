@@ -5,8 +5,10 @@
 //! controller until the partition epoch has moved on, the new member holds the high watermark back
 //! as if it were in the ISR, because the controller may already be free to elect it.
 
+use std::ops::Range;
 use std::time::Duration;
 
+use super::parking::ParkingTicket;
 use crate::common::{BrokerId, NO_OFFSET, Offset};
 use crate::env::Instant;
 use crate::metadata::PartitionRegistration;
@@ -37,6 +39,7 @@ pub(super) struct Follower {
     leader_end_at_last_fetch: Option<Offset>,
     /// The latest time at which the leader had nothing that this follower now lacks.
     last_caught_up: Instant,
+    ticket: Option<ParkingTicket>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,6 +103,7 @@ impl Followers {
         for follower in &mut self.followers {
             let is_member = partition.isr.contains(&follower.id);
             follower.membership = if is_member { Membership::Member } else { Membership::Outside };
+            follower.ticket = None;
         }
     }
 
@@ -119,6 +123,26 @@ impl Followers {
     pub fn replicated_offset(&self) -> Offset {
         let awaited = self.iter().filter(|follower| follower.membership != Membership::Outside);
         awaited.map(|follower| follower.end_offset).min().unwrap_or(Offset::MAX)
+    }
+
+    /// Keeps a ticket for a member of the ISR that has all of `log`. Returns whether `id` is one.
+    pub fn park(
+        &mut self,
+        id: BrokerId,
+        log: &Range<Offset>,
+        ticket: impl FnOnce() -> ParkingTicket,
+    ) -> bool {
+        let mut followers = self.followers.iter_mut();
+        let follower =
+            followers.find(|it| it.id == id && it.has_all_of(log) && self.isr.contains(&id));
+        follower.map(|follower| follower.ticket = Some(ticket())).is_some()
+    }
+
+    /// Returns the tickets of the followers whose logs no longer equal `log`.
+    pub fn unpark(&mut self, log: &Range<Offset>) {
+        for follower in self.followers.iter_mut().filter(|follower| !follower.has_all_of(log)) {
+            follower.ticket = None;
+        }
     }
 
     /// Returns whether [`Self::next_step`] has something new to do.
@@ -232,7 +256,12 @@ impl Follower {
             last_fetch: now,
             leader_end_at_last_fetch: None,
             last_caught_up: now,
+            ticket: None,
         }
+    }
+
+    fn has_all_of(&self, log: &Range<Offset>) -> bool {
+        self.end_offset == log.end && self.start_offset >= log.start
     }
 
     /// Returns whether the follower has all that the leader had at its previous fetch.

@@ -6,6 +6,7 @@
 //! - `read.rs`: planning a fetch.
 //! - `follow.rs`: what a follower does with its leader's responses.
 //! - `followers.rs`, `isr.rs`: what a leader knows of its followers, and its changes of the ISR.
+//! - `parking.rs`: followers that have everything and are told when that ends.
 //! - `offsets.rs`: offset queries and DeleteRecords.
 //! - `maintenance.rs`: flushes, retention, compaction and checkpoints.
 //! - `future_log.rs`: the copy of the log that a move between directories builds.
@@ -23,6 +24,7 @@ mod future_log;
 mod isr;
 mod maintenance;
 mod offsets;
+mod parking;
 mod read;
 mod role;
 #[cfg(test)]
@@ -57,6 +59,7 @@ pub(super) use isr::IsrWork;
 pub use isr::{IsrProposal, ProposalOutcome};
 pub(super) use maintenance::{FlushRound, FlushScope};
 pub use offsets::{ListedOffset, OffsetRequester, OffsetSpec};
+pub(super) use parking::{ParkingPosition, ReturnedTickets};
 #[cfg(test)]
 pub(super) use read::READ_ATTEMPTS_MAX;
 pub use read::{FetchReader, FollowerFetch, IsolationLevel, LogReadInfo};

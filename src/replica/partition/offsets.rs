@@ -199,7 +199,9 @@ impl Partition {
                 );
             }
             log.advance_start_offset(before).map_err(ReplicaError::from_storage_error)?;
-            Ok(log.start_offset())
+            let start_offset = log.start_offset();
+            state.unpark_followers();
+            Ok(start_offset)
         })
     }
 

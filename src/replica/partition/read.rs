@@ -115,6 +115,11 @@ pub struct FetchWaiter {
 }
 
 impl FetchWaiter {
+    /// A waiter that others can wake too, through `notify`.
+    pub fn with_notify(notify: Arc<Notify>) -> Self {
+        Self { notify, registrations: Vec::new() }
+    }
+
     /// Completes when one of the partitions has new readable records, or loses its leader or log.
     pub fn notified(&self) -> Notified<'_> {
         self.notify.notified()

@@ -352,8 +352,17 @@ impl PartitionState {
         &mut self.waiters
     }
 
+    /// Call it when the start or the end of a leader's log has moved.
+    #[inline]
+    pub fn unpark_followers(&mut self) {
+        if let (Some(followers), Some(log)) = (&mut self.followers, &self.log) {
+            followers.unpark(&(log.start_offset()..log.end_offset()));
+        }
+    }
+
     #[inline]
     pub fn wake_satisfied_waiters(&mut self, config: &TopicConfig, wakeups: &mut PendingWakeups) {
+        self.unpark_followers();
         if self.waiters.is_empty() {
             return;
         }

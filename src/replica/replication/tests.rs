@@ -1,6 +1,5 @@
 //! One broker's part in replication, as a leader and as a follower. The test plays the others.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,20 +8,18 @@ use uuid::Uuid;
 use super::PendingTruncation;
 use crate::common::{BrokerId, LeaderEpoch, Offset};
 use crate::env::{Files, Instant};
-use crate::metadata::BrokerRegistration;
 use crate::protocol::records::metadata::{MetadataRecord, TopicRecord};
 use crate::replica::fetch::{FetchParams, FetchResult};
 use crate::replica::partition::{
-    FetchPosition, FetchReader, FollowerFetch, FollowerStep, IsrProposal, IsrWork, LeaderRecords,
-    ProposalOutcome, Truncation,
+    FetchPosition, FetchReader, FollowerStep, IsrProposal, IsrWork, LeaderRecords, ProposalOutcome,
+    Truncation,
 };
 use crate::replica::produce::PartitionAppendResult;
 use crate::replica::testing::{
-    TestNode, batch, config_record, partition_change, partition_record, summarize,
+    BROKER_EPOCH, TestNode, batch, config_record, partition_change, partition_record, summarize,
 };
 
 const UNCHANGED: i32 = -2;
-const BROKER_EPOCH: i64 = 40;
 
 /// Broker 1 with a replica of `t-0`, whose replicas are 1, 2 and 3.
 fn node_with(files: Files, leader: i32, isr: &[i32], configs: &[(&str, &str)]) -> TestNode {
@@ -41,27 +38,9 @@ fn node(leader: i32, isr: &[i32], configs: &[(&str, &str)]) -> TestNode {
 }
 
 fn follower_params(node: &TestNode, id: i32, offset: Offset) -> FetchParams {
-    let registration = BrokerRegistration {
-        id: BrokerId(id),
-        epoch: BROKER_EPOCH,
-        incarnation_id: Uuid::nil(),
-        endpoints: Vec::new(),
-        features: Vec::new(),
-        rack: None,
-        is_fenced: false,
-        in_controlled_shutdown: false,
-        log_dirs: Vec::new(),
-        cordoned_log_dirs: None,
-    };
-    let follower = FollowerFetch {
-        id: BrokerId(id),
-        registration: Some(Arc::new(registration)),
-        now: node.env.clock.now(),
-        is_over_quota: false,
-    };
     let mut params = node.fetch_params(&[(0, offset, 1 << 20)]);
     params.partitions[0].log_start_offset = 0;
-    FetchParams { reader: FetchReader::Follower(Box::new(follower)), ..params }
+    FetchParams { reader: node.follower_reader(id), ..params }
 }
 
 async fn fetch_as(node: &TestNode, id: i32, offset: Offset) -> FetchResult {

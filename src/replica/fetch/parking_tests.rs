@@ -1,0 +1,116 @@
+//! Broker 1 leads twenty partitions, and the test fetches them as broker 2.
+
+use uuid::Uuid;
+
+use super::*;
+use crate::protocol::records::metadata::{MetadataRecord, TopicRecord};
+use crate::replica::fetch::{FetchParams, FetchSessionParams};
+use crate::replica::testing::{TestNode, batch, partition_change, partition_record};
+
+const PARTITIONS: i32 = 20;
+const MAX_WAIT: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+struct Session {
+    id: i32,
+    epoch: i32,
+}
+
+#[derive(Debug, PartialEq)]
+struct Round {
+    /// How many partitions the leader has read.
+    read_count: usize,
+    with_records: Vec<i32>,
+    wait: Duration,
+}
+
+impl Session {
+    /// `positions` has the partitions that the request names, with their offsets.
+    async fn fetch(&mut self, node: &TestNode, positions: &[(i32, i64)]) -> Round {
+        let positions =
+            Vec::from_iter(positions.iter().map(|&(index, offset)| (index, offset, 999)));
+        let mut partitions = node.fetch_params(&positions).partitions;
+        partitions.iter_mut().for_each(|partition| partition.log_start_offset = 0);
+        let params = FetchSessionParams {
+            id: self.id,
+            epoch: self.epoch,
+            by_topic_id: false,
+            privileged: true,
+            parking: Some(ParkingParams { follower: BrokerId(2), duration_max: MAX_WAIT }),
+            partitions,
+            forgotten: Vec::new(),
+        };
+        let (sessions, start) = (&node.replicas.fetch_sessions, node.env.clock.now());
+        let context = sessions.begin_fetch(params, start).unwrap();
+        let params = FetchParams {
+            reader: node.follower_reader(2),
+            max_wait: MAX_WAIT,
+            partitions: context.partitions.clone(),
+            parked: context.parked,
+            ..node.fetch_params(&[])
+        };
+        let mut result = node.replicas.reader.fetch(params).await;
+        let (read_count, now) = (result.partitions.len(), node.env.clock.now());
+        self.id =
+            sessions.finish_fetch(context.ticket, &mut result, context.partitions, now).unwrap();
+        self.epoch += 1;
+        result.partitions.retain(|it| it.result.as_ref().unwrap().size_bytes() > 0);
+        let with_records = result.partitions.iter().map(|it| it.partition).collect();
+        Round { read_count, with_records, wait: now - start }
+    }
+}
+
+async fn append(node: &TestNode, index: i32) {
+    node.replicas.writer.produce(node.produce_params(1, vec![(index, batch(&["v"]))])).await;
+}
+
+/// The follower has just received a record of partition 0, and all others are parked.
+async fn parked_session() -> (TestNode, Session) {
+    let mut node = TestNode::new();
+    let topic = TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1) };
+    let partitions = (0..PARTITIONS).map(|index| partition_record(1, index, 1, &[1, 2]));
+    node.apply([MetadataRecord::Topic(topic)].into_iter().chain(partitions));
+    let mut session = Session::default();
+    session.fetch(&node, &Vec::from_iter((0..PARTITIONS).map(|index| (index, 0)))).await;
+    append(&node, 0).await;
+    assert_eq!(session.fetch(&node, &[]).await.read_count, PARTITIONS as usize);
+    (node, session)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_reads_only_the_partitions_that_were_written_before_or_during_it() {
+    let (node, mut session) = parked_session().await;
+    append(&node, 7).await;
+    let expected = Round { read_count: 2, with_records: vec![7], wait: Duration::ZERO };
+    assert_eq!(session.fetch(&node, &[(0, 1)]).await, expected);
+
+    let wait = Duration::from_millis(30);
+    let later_append = async {
+        node.env.clock.sleep(wait).await;
+        append(&node, 0).await;
+    };
+    let (round, ()) = tokio::join!(session.fetch(&node, &[(7, 1)]), later_append);
+    assert_eq!(round, Round { read_count: 2, with_records: vec![0], wait });
+    assert_eq!(node.replicas.fetch_sessions.partition_count(), PARTITIONS as usize);
+}
+
+#[tokio::test(start_paused = true)]
+async fn parking_ends_for_a_few_at_half_time_and_for_all_when_the_time_is_up() {
+    let (node, mut session) = parked_session().await;
+    node.env.clock.sleep(MAX_WAIT / 2).await;
+    let expected =
+        Round { read_count: 1 + EARLY_PARTITIONS_MAX, with_records: vec![], wait: MAX_WAIT };
+    assert_eq!(session.fetch(&node, &[(0, 1)]).await, expected);
+    assert_eq!(session.fetch(&node, &[]).await.read_count, PARTITIONS as usize);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_the_isr_or_of_the_log_start_ends_the_parking() {
+    let (mut node, mut session) = parked_session().await;
+    append(&node, 1).await;
+    session.fetch(&node, &[(0, 1)]).await;
+    node.partition(0).delete_records(1).unwrap();
+    node.apply([partition_change(1, 5, -2, Some(&[1]))]);
+    let expected = Round { read_count: 3, with_records: vec![], wait: Duration::ZERO };
+    assert_eq!(session.fetch(&node, &[(1, 1)]).await, expected);
+}
