@@ -73,9 +73,7 @@ impl Net {
         if let Self::Sim(sim) = self {
             return sim.connect(address).await;
         }
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        Ok(Stream::Tcp(stream))
+        connect_tcp(address).await
     }
 
     /// Like [`Net::connect`], but survives a shortage of threads. tokio looks up a name on the
@@ -88,9 +86,7 @@ impl Net {
         let name = address.to_owned();
         let lookup = tasks.spawn_blocking(move || name.to_socket_addrs());
         let addresses: Vec<SocketAddr> = lookup.await.map_err(io::Error::other)??.collect();
-        let stream = TcpStream::connect(addresses.as_slice()).await?;
-        stream.set_nodelay(true)?;
-        Ok(Stream::Tcp(stream))
+        connect_tcp(addresses.as_slice()).await
     }
 
     /// Resolves `host` with the system's blocking resolver.
@@ -331,6 +327,12 @@ impl AsyncWrite for Stream {
             Self::Simulated(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }
+}
+
+async fn connect_tcp(addresses: impl tokio::net::ToSocketAddrs) -> io::Result<Stream> {
+    let stream = TcpStream::connect(addresses).await?;
+    stream.set_nodelay(true)?;
+    Ok(Stream::Tcp(stream))
 }
 
 #[cfg(test)]

@@ -22,8 +22,9 @@ use crate::protocol::wire::{DecodeError, EncodeError};
 
 /// No response between nodes comes near this. A larger size is the text of another protocol.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
-/// The buffer grows in these steps as bytes arrive, whatever size the frame claims.
-const READ_STEP_BYTES: usize = 1 << 20;
+const FIRST_READ_BYTES: usize = 1000;
+/// A full buffer doubles or grows by this much, whatever size the frame claims.
+const READ_STEP_BYTES: usize = 4 << 20;
 /// How long the connections of a burst stay open. They occupy the other node's reserve.
 const SURPLUS_LIFETIME: Duration = Duration::from_secs(10);
 
@@ -117,8 +118,9 @@ impl PeerPool {
                 }
             };
             let response = connection.exchange(request, version, &self.client_id).await?;
-            lock(&destination.idle).push(connection);
-            self.schedule_trim(&destination);
+            if destination.put_idle(connection) > 1 {
+                self.schedule_trim(&destination);
+            }
             Ok(response)
         };
         let result = self.clock.timeout_at(deadline, exchange).await;
@@ -154,8 +156,7 @@ impl PeerPool {
 
     fn schedule_trim(&self, destination: &Arc<Destination>) {
         let mut trimmer = lock(&destination.trimmer);
-        let is_scheduled = trimmer.as_ref().is_some_and(|task| !task.is_finished());
-        if is_scheduled || lock(&destination.idle).len() <= 1 {
+        if trimmer.as_ref().is_some_and(|task| !task.is_finished()) {
             return;
         }
         let (clock, destination) = (self.clock.clone(), Arc::downgrade(destination));
@@ -187,6 +188,13 @@ impl PeerPool {
 }
 
 impl Destination {
+    /// Returns how many connections are idle now.
+    fn put_idle(&self, connection: PeerConnection) -> usize {
+        let mut idle = lock(&self.idle);
+        idle.push(connection);
+        idle.len()
+    }
+
     fn take_idle(&self) -> Option<PeerConnection> {
         let mut idle = lock(&self.idle);
         std::iter::from_fn(|| idle.pop())
@@ -222,18 +230,24 @@ impl PeerConnection {
         }
     }
 
+    /// A peer sends nothing unasked, so one read can take the size and a small response together.
     async fn read_frame(&mut self) -> Result<Bytes, PeerError> {
-        let size = self.stream.read_u32().await.map_err(PeerError::Disconnected)? as usize;
-        if size > RESPONSE_BYTES_MAX {
-            return Err(PeerError::ForeignProtocol);
+        let mut frame = Vec::with_capacity(FIRST_READ_BYTES);
+        let mut end = usize::MAX;
+        while frame.len() < end {
+            if frame.len() == frame.capacity() {
+                frame.reserve_exact((end - frame.len()).min(frame.len().max(READ_STEP_BYTES)));
+            }
+            if self.stream.read_buf(&mut frame).await.map_err(PeerError::Disconnected)? == 0 {
+                return Err(PeerError::Disconnected(io::ErrorKind::UnexpectedEof.into()));
+            }
+            let Some(size) = frame.first_chunk() else { continue };
+            end = 4 + u32::from_be_bytes(*size) as usize;
+            if end > RESPONSE_BYTES_MAX || frame.len() > end {
+                return Err(PeerError::ForeignProtocol);
+            }
         }
-        let mut frame = Vec::new();
-        while frame.len() < size {
-            let start = frame.len();
-            frame.resize(size.min(start + READ_STEP_BYTES), 0);
-            self.stream.read_exact(&mut frame[start..]).await.map_err(PeerError::Disconnected)?;
-        }
-        Ok(frame.into())
+        Ok(Bytes::from(frame).slice(4..))
     }
 }
 
