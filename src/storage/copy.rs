@@ -22,12 +22,20 @@ impl Log {
         self.append_batches(batches, LeaderEpoch(i32::MAX), now_ms)
     }
 
+    /// Accounts for `batches` of producers that a follower is about to append.
+    ///
+    /// # Errors
+    /// A disk-full error if they would take the last of the disk's reserve.
+    pub fn reserve_for_replicated(&self, batches: &[u8]) -> Result<(), DiskError> {
+        match batches.len() {
+            0 => Ok(()),
+            size_bytes => self.dir.reserve.charge_replicated(size_bytes, || self.location.dir()),
+        }
+    }
+
     /// Like [`Log::append_copied`], for what the leader of `leader_epoch` has sent. A batch of a
     /// later epoch ends the append: that leader has become a follower while it was sending, and its
     /// log has changed since it compared it with this one.
-    ///
-    /// The disk's reserve does not apply, because these records are already on their way to being
-    /// committed.
     ///
     /// # Errors
     /// The same as [`Log::append_copied`].

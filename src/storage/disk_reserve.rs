@@ -46,16 +46,34 @@ impl DiskReserve {
         size_bytes: usize,
         path: impl FnOnce() -> PathBuf,
     ) -> Result<(), DiskError> {
+        self.charge_above(self.reserve_bytes, size_bytes, path)
+    }
+
+    /// Like [`Self::charge`], for a follower's copy of such batches. It may use half the reserve, so
+    /// that on equal disks the leader refuses producers before its followers drop out of the ISR.
+    pub(super) fn charge_replicated(
+        &self,
+        size_bytes: usize,
+        path: impl FnOnce() -> PathBuf,
+    ) -> Result<(), DiskError> {
+        self.charge_above(self.reserve_bytes / 2, size_bytes, path)
+    }
+
+    #[inline]
+    fn charge_above(
+        &self,
+        reserve_bytes: u64,
+        size_bytes: usize,
+        path: impl FnOnce() -> PathBuf,
+    ) -> Result<(), DiskError> {
         let size = size_bytes as i64;
         if self.reserve_bytes == 0 || self.budget_bytes.fetch_sub(size, Ordering::Relaxed) >= size {
             return Ok(());
         }
         // If the query fails, let the write proceed and report the real problem.
         let Ok(free_bytes) = self.files.free_bytes(&self.dir) else { return Ok(()) };
-        let spare = free_bytes.saturating_sub(self.reserve_bytes);
-        if spare < size_bytes as u64 {
+        if free_bytes.saturating_sub(reserve_bytes) < size_bytes as u64 {
             self.budget_bytes.store(0, Ordering::Relaxed);
-            let reserve_bytes = self.reserve_bytes;
             let reason =
                 format!("{free_bytes} bytes are free, {reserve_bytes} are kept in reserve");
             let source = io::Error::new(io::ErrorKind::StorageFull, reason);
@@ -63,7 +81,7 @@ impl DiskReserve {
             self.report_if_full(&error);
             return Err(error);
         }
-        let budget = spare.min(self.reserve_bytes / 2);
+        let budget = free_bytes.saturating_sub(self.reserve_bytes).min(self.reserve_bytes / 2);
         let budget = i64::try_from(budget).unwrap_or(i64::MAX);
         self.budget_bytes.store(budget.saturating_sub(size), Ordering::Relaxed);
         self.report_if_recovered();
@@ -108,6 +126,16 @@ mod tests {
         for (total_bytes, expected) in [(1 << 40, 32 << 20), (100 << 20, 10 << 20), (0, 0)] {
             assert_eq!(default_reserve_bytes(total_bytes), expected);
         }
+    }
+
+    #[test]
+    fn followers_use_half_the_reserve_and_leave_none_of_it_to_producers() {
+        let sim = crate::env::SimFiles::default();
+        let reserve = DiskReserve::new(&Files::Sim(sim.clone()), Path::new("/"), Some(1000));
+        sim.set_free_bytes(900);
+        assert!(reserve.charge_replicated(400, PathBuf::new).is_ok());
+        assert!(reserve.charge(1, PathBuf::new).is_err());
+        assert!(reserve.charge_replicated(401, PathBuf::new).unwrap_err().is_full());
     }
 
     #[test]

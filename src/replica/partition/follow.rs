@@ -13,6 +13,7 @@ use super::maintenance::FlushScope;
 use super::state::PartitionState;
 use super::waiters::{WaitCondition, WaiterRegistration};
 use crate::common::{LeaderEpoch, Offset};
+use crate::metadata::is_internal_topic;
 use crate::storage::{DiskError, Log};
 
 /// Where a follower's log ends, and whom it follows.
@@ -120,6 +121,9 @@ impl Partition {
         self.with_state(|state, wakeups| {
             let high_watermark = state.high_watermark().max(records.high_watermark);
             let Some(log) = log_at(state, position) else { return Ok(ReplicatedAppend::default()) };
+            if !is_internal_topic(&self.topic) {
+                log.reserve_for_replicated(records.batches)?;
+            }
             let segment = log.active_base_offset();
             let result = log.append_replicated(records.batches, position.leader_epoch, now_ms);
             let end_offset = log.end_offset();
