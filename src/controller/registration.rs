@@ -70,11 +70,7 @@ impl ControllerRequest for RegisterBrokerParams {
                 }
             },
         }
-        soft.sessions.start(self.id, self.is_caught_up, cx);
-        soft.sessions
-            .get_mut(self.id)
-            .into_iter()
-            .for_each(|it| it.registration_offset = cx.position.0);
+        soft.sessions.start(self.id, self.is_caught_up, cx).registration_offset = cx.position.0;
         let record = MetadataRecord::from(broker.to_record());
         let mut response = Ok(RegisterBrokerResult { broker_epoch: broker.epoch });
         if !changes.is_empty() {

@@ -53,11 +53,18 @@ impl BrokerSessions {
     }
 
     /// Starts the session of a new registration, in place of any other with that id.
-    pub fn start(&mut self, id: BrokerId, is_in_process: bool, cx: &ControllerContext<'_>) {
+    pub fn start(
+        &mut self,
+        id: BrokerId,
+        is_in_process: bool,
+        cx: &ControllerContext<'_>,
+    ) -> &mut BrokerSession {
         self.check_clock(cx);
         let can_expire = !is_in_process && cx.inputs.local_broker != Some(id);
         let deadline = can_expire.then(|| cx.now + cx.inputs.session_timeout);
-        self.by_broker.insert(id, BrokerSession { deadline, ..BrokerSession::NEW });
+        let session = self.by_broker.entry(id).or_insert(BrokerSession::NEW);
+        *session = BrokerSession { deadline, ..BrokerSession::NEW };
+        session
     }
 
     /// Notes a heartbeat of the broker's current registration.
