@@ -73,6 +73,7 @@ const BUILT_IN: &[(&str, Tier, SuiteKind)] = &[
     ("cluster-more", Tier::All, SuiteKind::SingleBroker(cluster::run)),
     ("replication", Tier::Ci, SuiteKind::Standalone(|it| run_replicated(it, "replication"))),
     ("upgrade", Tier::All, SuiteKind::Standalone(|it| run_replicated(it, "upgrade"))),
+    ("failover", Tier::All, SuiteKind::SingleBroker(cluster::run)),
     ("from-kafka", Tier::Ci, SuiteKind::SingleBroker(from_kafka::run)),
     ("kafka-tests", Tier::Ci, SuiteKind::SingleBroker(kafka_tests::run)),
     ("kafka-tests-more", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),
