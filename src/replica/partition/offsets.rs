@@ -236,13 +236,13 @@ impl Partition {
         })
     }
 
-    /// The state of every producer that the leader's log tracks.
+    /// The state of every producer that the log tracks. As in Kafka, a follower tells its own.
     ///
     /// # Errors
-    /// Fails if this broker is not the leader or the log is offline.
+    /// Fails if the log is offline.
     pub fn active_producers(&self) -> Result<Vec<(ProducerId, ProducerEntry)>, ReplicaError> {
         self.with_state(|state, _| {
-            let producers = state.leader_log()?.producers().iter();
+            let producers = state.online_log()?.producers().iter();
             Ok(producers.map(|(id, producer)| (id, producer.clone())).collect())
         })
     }

@@ -16,7 +16,8 @@ use crate::replica::partition::{
 };
 use crate::replica::produce::PartitionAppendResult;
 use crate::replica::testing::{
-    BROKER_EPOCH, TestNode, batch, config_record, partition_change, partition_record, summarize,
+    BROKER_EPOCH, TestNode, batch, config_record, idempotent_batch, partition_change,
+    partition_record, summarize,
 };
 
 const UNCHANGED: i32 = -2;
@@ -191,6 +192,15 @@ async fn another_leaders_record_at_the_same_offset_acknowledges_nothing() {
     node.apply([partition_change(1, 0, 1, None)]);
     assert_eq!(high_watermark(&node), 1);
     assert_eq!(summarize(&acknowledged.await[0]).0, "not leader");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_describes_the_producers_of_its_log() {
+    let mut node = node(1, &[1], &[]);
+    node.append(idempotent_batch(7, 0, 0, 1)).await;
+    node.apply([partition_change(1, 0, 2, Some(&[1, 2]))]);
+    let producers = node.partition(0).active_producers().unwrap();
+    assert_eq!(Vec::from_iter(producers.iter().map(|(id, _)| id.0)), [7]);
 }
 
 #[tokio::test(start_paused = true)]
