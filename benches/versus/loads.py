@@ -248,7 +248,8 @@ def command(broker, mode, topic, size, records, properties, *extra_args):
 
 
 def parse_record_count(output):
-    counts = re.findall(r"% (\d+) messages (?:produced|\(\d+ bytes\) consumed)", output)
+    """A producer's count of delivered records is exact, and that of produced ones is not."""
+    counts = re.findall(r"(\d+) (?:delivered \(|messages \(\d+ bytes\) consumed)", output)
     failed = re.findall(r", (\d+) failed", output)
     return int(counts[-1]) - (int(failed[-1]) if failed else 0) if counts else 0
 
