@@ -10,7 +10,7 @@ use super::topology::Topology;
 use super::{ClusterSimResult, RECOVERY_TIME, run_seed, topics};
 use crate::env::{Clock, Files, seeds};
 
-const SEED_COUNT_MIN: u64 = 40;
+const SEED_COUNT_MIN: u64 = 100;
 /// More seeds run while this much real time has not passed. It never fails a test.
 const TIME_BUDGET: Duration = Duration::from_secs(40);
 /// Bounds the memory that killed nodes leak, on a machine that is fast enough to get here.
