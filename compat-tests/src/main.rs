@@ -136,6 +136,8 @@ type SuiteResult = Result<ReportRow, String>;
 const SELF_CHECK_CONCURRENCY: usize = 5;
 /// Clients spend more time waiting than computing.
 const SUITE_CONCURRENCY: usize = 2;
+/// This suite sleeps through most of its ten minutes, so it does not count.
+const WAITING_SUITE: &str = "replication";
 
 /// Runs up to `concurrency` suites at a time. The rows are returned in the order of `suites`.
 fn run_concurrently(
@@ -143,21 +145,24 @@ fn run_concurrently(
     suites: &[&Suite],
     run: impl Fn(&Suite) -> SuiteResult + Sync,
 ) -> Vec<ReportRow> {
-    let next = AtomicUsize::new(0);
     let rows = Mutex::new(BTreeMap::new());
+    let run_at = |index: usize| {
+        let row = run_timed(suites[index], &run);
+        rows.lock().unwrap_or_else(PoisonError::into_inner).insert(index, row);
+    };
+    let (waiting, queue): (Vec<usize>, Vec<usize>) =
+        (0..suites.len()).partition(|index| suites[*index].dir.name == WAITING_SUITE);
+    let next = AtomicUsize::new(0);
     let worker = || {
-        while let Some((index, suite)) = claim_next(&next, suites) {
-            let row = run_timed(suite, &run);
-            rows.lock().unwrap_or_else(PoisonError::into_inner).insert(index, row);
+        while let Some(index) = queue.get(next.fetch_add(1, Ordering::Relaxed)) {
+            run_at(*index);
         }
     };
-    std::thread::scope(|scope| (0..concurrency).for_each(|_| drop(scope.spawn(worker))));
+    std::thread::scope(|scope| {
+        (0..concurrency).for_each(|_| drop(scope.spawn(worker)));
+        waiting.into_iter().for_each(run_at);
+    });
     rows.into_inner().unwrap_or_else(PoisonError::into_inner).into_values().collect()
-}
-
-fn claim_next<'a>(next: &AtomicUsize, suites: &[&'a Suite]) -> Option<(usize, &'a Suite)> {
-    let index = next.fetch_add(1, Ordering::Relaxed);
-    suites.get(index).map(|suite| (index, *suite))
 }
 
 fn run_timed(suite: &Suite, run: impl Fn(&Suite) -> SuiteResult) -> ReportRow {
