@@ -227,7 +227,10 @@ impl<'a> LeaderElection<'a> {
         // known whether it stays eligible.
         let eligible = || first_acceptable(elr).filter(|_| isr.is_empty());
         if let Some(leader) = first_acceptable(isr).or_else(eligible).or_else(sole) {
-            return change.set_leader(leader);
+            change.set_leader(leader);
+            // The minimum may have been lowered meanwhile, so that this leader commits on its own.
+            let isr = change.target.isr.clone();
+            return self.set_isr(change, topic, isr);
         }
         let last_known =
             first_acceptable(last_known_elr).filter(|_| isr.is_empty() && elr.is_empty());

@@ -195,13 +195,16 @@ impl Image {
     }
 
     /// Clears the ELR and the last known ELR of `topic`, or of all topics if the name is empty.
+    /// Unlike in Kafka, a partition without an ISR keeps them: it commits nothing, and they are all
+    /// that tells which replicas have its records.
     fn clear_elr(&mut self, topic: &str) {
         let topic_ids: Vec<TopicId> = match topic {
             "" => self.topics.ids_by_name.values().copied().collect(),
             name => self.topics.ids_by_name.get(name).copied().into_iter().collect(),
         };
         let has_elr = |(index, partition): (&i32, &Arc<PartitionRegistration>)| {
-            (!partition.elr.is_empty() || !partition.last_known_elr.is_empty()).then_some(*index)
+            let has_any = !partition.elr.is_empty() || !partition.last_known_elr.is_empty();
+            (has_any && !partition.isr.is_empty()).then_some(*index)
         };
         for id in topic_ids {
             let Some(topic) = self.topics.by_id.get(&id) else { continue };

@@ -124,6 +124,24 @@ fn a_replica_that_leaves_a_small_isr_stays_eligible_until_it_restarts_uncleanly(
 }
 
 #[test]
+fn a_partition_without_a_leader_keeps_its_eligible_replicas_when_its_minimum_changes() {
+    let mut fixture = fixture("2");
+    for id in [3, 2, 1] {
+        fixture.fence(id);
+    }
+    let key = "min.insync.replicas".to_owned();
+    let edits = vec![ConfigEdit { key, operation: 0, value: Some("1".to_owned()) }];
+    fixture.submit(AlterConfigsParams {
+        recipient: Recipient::Broker(BrokerId(4)),
+        resources: vec![ConfigEdits { kind: 2, name: "t".to_owned(), edits }],
+        validate_only: false,
+    });
+    assert_eq!(fixture.summary(), "isr  elr 21 leader none epoch 1");
+    fixture.keep_alive(&[3, 2]);
+    assert_eq!(fixture.summary(), "isr 2 elr  leader 2 epoch 2");
+}
+
+#[test]
 fn a_replica_that_has_lost_records_does_not_stay_eligible() {
     let mut fixture = fixture("2");
     fixture.set_isr(&[1, 2]);
