@@ -151,6 +151,21 @@ async fn a_waiting_producer_learns_at_once_that_the_isr_is_too_small() {
     assert_eq!((node.env.clock.now(), high_watermark(&node)), (started, 0));
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_isr_and_a_minimum_that_never_held_together_commit_nothing() {
+    let min_isr = |value| config_record("t", "min.insync.replicas", Some(value));
+    let mut node = node(1, &[1, 2], &[]);
+    drop(produce(&node).await);
+    node.apply([min_isr("2"), partition_change(1, 0, UNCHANGED, Some(&[1]))]);
+    assert_eq!(high_watermark(&node), 0);
+
+    node.apply([partition_change(1, 0, 2, Some(&[2])), min_isr("1")]);
+    node.apply([partition_change(1, 0, 1, Some(&[1, 2]))]);
+    assert_eq!(high_watermark(&node), 0, "it had been replaced when the minimum was lowered");
+    node.apply([partition_change(1, 0, UNCHANGED, Some(&[1]))]);
+    assert_eq!(high_watermark(&node), 1);
+}
+
 /// A batch of one record as the leader of `epoch` has stored it.
 fn stored(offset: Offset, epoch: i32) -> Bytes {
     let mut bytes = batch(&["theirs"]).to_vec();

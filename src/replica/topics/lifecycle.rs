@@ -53,7 +53,7 @@ impl ReplicaLifecycle {
         }
     }
 
-    /// Applies one metadata change: deleted topics first, then partitions, then topic configs.
+    /// Applies one metadata change: deleted topics first, then topic configs, then partitions.
     ///
     /// Deltas must be applied in order. This blocks on the disk to create and rename partition
     /// directories, but syncs them in the background.
@@ -65,6 +65,9 @@ impl ReplicaLifecycle {
             if let Some(topic) = topics.remove(deleted.id) {
                 self.delete_topic(&topic);
             }
+        }
+        for topic in self.reconfigured_topics(delta) {
+            self.reconfigure_ahead_of_roles(&topic, &delta.after);
         }
 
         let mut new_slots: BTreeMap<TopicId, Vec<PartitionSlot>> = BTreeMap::new();
@@ -84,12 +87,8 @@ impl ReplicaLifecycle {
         }
         self.topics.replace(topics);
 
-        for resource in delta.changed_configs() {
-            if resource.kind == ConfigResourceType::Topic
-                && let Some(topic) = self.topics.by_name(&resource.name)
-            {
-                self.reconfigure_topic(&topic, &delta.after);
-            }
+        for topic in self.reconfigured_topics(delta) {
+            self.reconfigure_topic(&topic, &delta.after, 0);
         }
         let unclaimed_count = unclaimed.partition_count();
         if is_startup && unclaimed_count > 0 {
@@ -105,12 +104,13 @@ impl ReplicaLifecycle {
         self.log_dirs.drop_offline_logs();
     }
 
-    /// Applies changed broker-level defaults to every topic.
+    /// Applies changed broker-level defaults to every topic. A lower `min.insync.replicas` waits for
+    /// the [`Self::apply_delta`] that follows.
     pub fn set_topic_defaults(&self, defaults: TopicConfig, image: &Image) {
         let _guard = lock(&self.unclaimed);
         self.topics.set_defaults(defaults);
         for topic in self.topics.snapshot().iter() {
-            self.reconfigure_topic(topic, image);
+            self.reconfigure_ahead_of_roles(topic, image);
         }
     }
 
@@ -185,8 +185,33 @@ impl ReplicaLifecycle {
         self.metrics.remove_topic(&topic.name);
     }
 
-    fn reconfigure_topic(&self, topic: &Topic, image: &Image) {
-        let config = self.resolve_config(&topic.name, image, &topic.config().ignored_settings);
+    /// The topics whose config `delta` may change.
+    fn reconfigured_topics(&self, delta: &MetadataDelta) -> Vec<Arc<Topic>> {
+        let mut topics = Vec::new();
+        for resource in delta.changed_configs() {
+            match resource.kind {
+                ConfigResourceType::Topic => topics.extend(self.topics.by_name(&resource.name)),
+                ConfigResourceType::Broker => {
+                    topics = self.topics.snapshot().iter().cloned().collect();
+                    break;
+                }
+                _ => {}
+            }
+        }
+        topics.retain(|topic| !topic.is_deleted());
+        topics
+    }
+
+    /// One delta can change both an ISR and its minimum size. A leader that paired the old one of
+    /// either with the new one of the other could commit records that an eligible replica lacks. So
+    /// the higher minimum holds until the roles have been applied.
+    fn reconfigure_ahead_of_roles(&self, topic: &Topic, image: &Image) {
+        self.reconfigure_topic(topic, image, topic.config().min_insync_replicas);
+    }
+
+    fn reconfigure_topic(&self, topic: &Topic, image: &Image, min_isr_floor: i32) {
+        let mut config = self.resolve_config(&topic.name, image, &topic.config().ignored_settings);
+        config.min_insync_replicas = config.min_insync_replicas.max(min_isr_floor);
         let log_config = Arc::new(to_log_config(&config));
         topic.set_config(config);
         for partition in topic.local_partitions() {
