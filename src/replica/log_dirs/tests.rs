@@ -221,6 +221,19 @@ async fn a_cancelled_move_deletes_the_future_log() {
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_replica_whose_directory_fails_before_the_swap_is_reported_in_that_directory() {
+    let mut node = two_dirs();
+    node.create_topic("t", 1, 1, &[]);
+    let source = commit_assignments(&mut node).unwrap();
+    node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
+    while node.replicas.mover.advance_move(&node.partition(0)) == MoveProgress::Copying {}
+    assert_ne!(commit_assignments(&mut node).unwrap(), source);
+    node.append(batch(&["only in the source"])).await;
+    node.replicas.log_dirs.take_offline(0, "gone");
+    assert_eq!(commit_assignments(&mut node), Some(source));
+}
+
 /// Fails each file creation or rename of a move in turn, then kills the process or cuts the power.
 #[tokio::test(start_paused = true)]
 async fn a_move_survives_a_crash_at_every_step() {

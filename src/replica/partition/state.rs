@@ -82,11 +82,11 @@ impl PartitionState {
         self.needs_log
     }
 
-    /// Whether the controller needs to know which directory this replica is in. That includes an
-    /// unassigned replica in a failed directory, whose leadership it could not revoke otherwise.
+    /// Whether the controller needs to know which directory this replica is in. That includes a
+    /// replica in a failed directory. The controller may have none for it, or the target of a move,
+    /// and would then leave it its leadership.
     pub fn needs_dir_assignment(&self) -> bool {
-        let is_unassigned = self.role.directory_id.is_nil();
-        !self.is_removed && (self.log.is_some() || (self.has_dir_failed && is_unassigned))
+        !self.is_removed && (self.log.is_some() || self.has_dir_failed)
     }
 
     pub fn resignation_count(&self) -> u32 {
