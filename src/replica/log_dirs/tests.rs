@@ -305,6 +305,26 @@ async fn a_copy_that_is_longer_than_a_replicated_log_is_not_continued_after_a_re
     }
 }
 
+/// A follower of `t-0` with one record, which it has copied from `/a` to a future log in `/b`.
+fn moving_follower() -> TestNode {
+    let mut node = two_dirs();
+    node.apply([topic_record(), partition_record(1, 0, 2, &[1, 2])]);
+    node.partition(0).with_log_mut(|log| log.append_copied(&batch(&["a"]), NOW_MS).unwrap());
+    node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
+    assert_eq!(node.replicas.mover.advance_move(&node.partition(0)), MoveProgress::Copying);
+    node
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_has_outlived_its_replicated_log_counts_as_damaged() {
+    let node = moving_follower();
+    node.replicas.lifecycle.close(7).unwrap();
+    let mut node = TestNode::with_dirs(node.stop().await, &["/b"]);
+    node.apply([topic_record(), partition_record(1, 0, 2, &[1, 2])]);
+    assert_eq!(values(&node.partition(0)), ["a"]);
+    assert_eq!(node.replicas.mover.pending_assignments()[0].2, LOST_DIRECTORY_ID);
+}
+
 fn topic_record() -> MetadataRecord {
     let topic_id = Uuid::from_u128(1);
     let record = crate::protocol::records::metadata::TopicRecord { name: "t".into(), topic_id };

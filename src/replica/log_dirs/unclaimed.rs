@@ -252,7 +252,9 @@ impl LogClaim<'_> {
         }
     }
 
-    fn promote(&self, future: UnclaimedLog) -> Option<UnclaimedLog> {
+    fn promote(&self, mut future: UnclaimedLog) -> Option<UnclaimedLog> {
+        // The log that is gone took records until the swap, which may never have come.
+        future.damaged_from = future.damaged_from.or(Some(future.log.end_offset()));
         match self.dir_of(&future).storage().promote_future(self.name, &future.log) {
             Ok(()) => {
                 self.log_dirs.mark_entries_unsynced();
