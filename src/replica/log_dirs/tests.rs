@@ -12,7 +12,8 @@ use crate::config::TopicConfig;
 use crate::env::{FileOp, Files, SimFiles};
 use crate::metadata::{Image, LOST_DIRECTORY_ID};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
-use crate::replica::partition::{LogDescription, Partition};
+use crate::replica::partition::{FollowerStep, LogDescription, Partition, Truncation};
+use crate::replica::replication::PendingTruncation;
 use crate::replica::testing::*;
 
 const DIRS: [&str; 2] = ["/a", "/b"];
@@ -323,6 +324,23 @@ async fn a_copy_that_has_outlived_its_replicated_log_counts_as_damaged() {
     node.apply([topic_record(), partition_record(1, 0, 2, &[1, 2])]);
     assert_eq!(values(&node.partition(0)), ["a"]);
     assert_eq!(node.replicas.mover.pending_assignments()[0].2, LOST_DIRECTORY_ID);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_cannot_be_cut_takes_only_its_own_directory_offline() {
+    let node = moving_follower();
+    let (files, target) = (&node.env.files, std::path::Path::new("/b"));
+    let mut entries = files.list(target).unwrap().into_iter();
+    let copy = entries.find(|entry| entry.name.ends_with("-future")).unwrap();
+    files.remove_dir_all(&target.join(&copy.name)).unwrap();
+
+    let partition = node.partition(0);
+    let FollowerStep::Fetch { position, .. } = node.replicas.follower.next_step(&partition) else {
+        panic!("the follower does not fetch")
+    };
+    let pending = PendingTruncation { partition, position, truncation: Truncation::To(0) };
+    assert!(node.replicas.follower.truncate(vec![pending]).await);
+    assert_eq!([0, 1].map(|index| node.replicas.log_dirs.is_offline(index)), [false, true]);
 }
 
 fn topic_record() -> MetadataRecord {

@@ -65,6 +65,13 @@ pub enum Truncation {
     RestartAt(Offset),
 }
 
+/// A cut that has failed in the current or in the future log.
+#[derive(Debug)]
+pub struct TruncationError {
+    pub dir_index: usize,
+    pub source: DiskError,
+}
+
 /// The work that remains after a follower's append.
 #[derive(Default)]
 pub struct ReplicatedAppend {
@@ -167,7 +174,7 @@ impl Partition {
         position: FetchPosition,
         truncation: Truncation,
         now_ms: i64,
-    ) -> Result<(), DiskError> {
+    ) -> Result<(), TruncationError> {
         self.with_state(|state, wakeups| {
             let high_watermark = state.high_watermark();
             let damaged_from = state.damaged_from();
@@ -177,10 +184,11 @@ impl Partition {
             if !log.is_prepared_for_truncation(offset) {
                 return Ok(());
             }
-            match truncation {
-                Truncation::RestartAt(_) => log.truncate_fully(offset, now_ms)?,
-                _ => _ = log.truncate_to(offset, now_ms)?,
-            }
+            let cut = match truncation {
+                Truncation::RestartAt(_) => log.truncate_fully(offset, now_ms),
+                _ => log.truncate_to(offset, now_ms).map(drop),
+            };
+            cut.map_err(|source| TruncationError { dir_index: self.dir_index(), source })?;
             let (partition, from, to) = (self.name(), position.end_offset, log.end_offset());
             match to < high_watermark && damaged_from.is_none() {
                 true => tracing::warn!(%partition, from, to, high_watermark, "cutting committed records that the leader lacks"),
@@ -190,7 +198,12 @@ impl Partition {
             state.set_damaged_from(damaged_from.map(|offset| if to > from { to } else { offset.min(to) }));
             state.record_cut(to);
             state.waiters_mut().wake_all(wakeups);
-            state.future_mut().map_or(Ok(()), |future| future.truncate_to(to, now_ms))
+            let Some(future) = state.future_mut() else { return Ok(()) };
+            let dir_index = future.dir_index();
+            let Err(source) = future.truncate_to(to, now_ms) else { return Ok(()) };
+            // The move must not go on with a copy that is partly cut.
+            state.take_future();
+            Err(TruncationError { dir_index, source })
         })
     }
 

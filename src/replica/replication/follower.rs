@@ -91,7 +91,7 @@ impl ReplicaFollower {
             if let Err(error) = partition.truncate(*position, *truncation, self.env.clock.wall_ms())
             {
                 // Whatever the cause, only a startup can tell how far the cut got.
-                self.log_dirs.take_offline(partition.dir_index(), &error.to_string());
+                self.log_dirs.take_offline(error.dir_index, &error.source.to_string());
             }
         }
         true
