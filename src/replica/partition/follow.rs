@@ -41,7 +41,7 @@ pub enum FollowerStep {
         position: FetchPosition,
         offset: Offset,
     },
-    /// The replica leads, has no log, or is damaged but still in the ISR.
+    /// The replica leads, has no log, or is damaged but still in the ISR or the ELR.
     Idle,
 }
 
@@ -87,8 +87,12 @@ impl Partition {
             let (Some(position), Some(log)) = (fetch_position(state), state.log()) else {
                 return FollowerStep::Idle;
             };
+            let is_electable = || {
+                let partition = &state.role().partition;
+                partition.isr.contains(&self.broker_id) || partition.elr.contains(&self.broker_id)
+            };
             match state.damaged_from() {
-                Some(_) if state.role().isr().contains(&self.broker_id) => FollowerStep::Idle,
+                Some(_) if is_electable() => FollowerStep::Idle,
                 Some(offset) if offset < position.end_offset => {
                     FollowerStep::Repair { position, offset }
                 }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::PendingTruncation;
 use crate::common::{BrokerId, LeaderEpoch, Offset};
 use crate::env::{Files, Instant};
-use crate::protocol::records::metadata::{MetadataRecord, TopicRecord};
+use crate::protocol::records::metadata::{MetadataRecord, PartitionChangeRecord, TopicRecord};
 use crate::replica::fetch::{FetchParams, FetchResult};
 use crate::replica::partition::{
     FetchPosition, FetchReader, FollowerStep, IsrProposal, IsrWork, LeaderRecords, ProposalOutcome,
@@ -311,6 +311,24 @@ async fn a_replica_whose_log_was_removed_after_a_clean_shutdown_does_not_lead() 
 
     let node = node_with(files, 1, &[1], &[]);
     assert_eq!(summarize(&produce(&node).await.await[0]).0, "not leader");
+}
+
+/// It could count as repaired at a high watermark that lags, before the controller has heard of it.
+#[tokio::test(start_paused = true)]
+async fn a_damaged_replica_fetches_nothing_while_it_is_eligible() {
+    let mut node = node(2, &[1, 2], &[]);
+    assert!(node.partition(0).give_up_corrupt_records(0));
+    for (elr, is_idle) in [(vec![1], true), (vec![], false)] {
+        node.apply([MetadataRecord::PartitionChange(PartitionChangeRecord {
+            partition_id: 0,
+            topic_id: Uuid::from_u128(1),
+            isr: Some(vec![2]),
+            eligible_leader_replicas: Some(elr),
+            ..Default::default()
+        })]);
+        let step = node.replicas.follower.next_step(&node.partition(0));
+        assert_eq!(step == FollowerStep::Idle, is_idle);
+    }
 }
 
 #[tokio::test(start_paused = true)]
