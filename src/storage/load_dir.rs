@@ -228,6 +228,10 @@ impl LogDir {
         } else {
             Some(log.end_offset()).filter(|end_offset| *end_offset < durable_offset)
         };
+        let scanned_from =
+            loader.recovery_point.filter(|_| !was_marked_clean && !loader.written_by_kafka);
+        let gap = scanned_from.and_then(|offset| log.find_unflushed_gap(offset));
+        let damaged_from = gap.or(damaged_from);
         let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
         Ok(LoadedLog { partition, topic_id, log, high_watermark, is_future, damaged_from })
     }

@@ -90,16 +90,22 @@ impl SealedSegment {
         }
     }
 
+    /// Whether the segment has `offset` or a later one.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(super) fn reaches(&self, offset: Offset) -> Result<bool, DiskError> {
+        let from = self.position_before(offset)?;
+        find_batch(&self.file, from, self.size_bytes, offset).map(|batch| batch.is_some())
+    }
+
     /// Whether the end of the file is corrupt or missing. Compaction also makes a segment end before
     /// the next one begins, but then its indexes name no offset that it lacks.
     ///
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub(super) fn is_cut_short(&self) -> Result<bool, DiskError> {
-        let reaches = |offset| {
-            let from = self.position_before(offset)?;
-            find_batch(&self.file, from, self.size_bytes, offset).map(|batch| batch.is_some())
-        };
+        let reaches = |offset| self.reaches(offset);
         let lacks_indexed_offset = || {
             let by_offset = last_entry::<OffsetEntry>(&self.file.offset_index()?);
             let by_time = last_entry::<TimeEntry>(&self.file.time_index()?);

@@ -175,6 +175,19 @@ impl Log {
         self.sealed.iter().find(is_cut).map(|segment| segment.base_offset())
     }
 
+    /// The base offset of the first sealed segment that was not flushed at `recovery_point` and ends
+    /// before the next one begins. A roll leaves no gap and the cleaner takes only flushed segments,
+    /// so a power loss has taken its end. Recovery keeps such a gap in a compacted log.
+    pub(super) fn find_unflushed_gap(&self, recovery_point: Offset) -> Option<Offset> {
+        let has_gap = |segment: &&Arc<SealedSegment>| {
+            let is_whole = segment.reaches(segment.next_base_offset - 1).unwrap_or(true);
+            segment.file.close();
+            !is_whole
+        };
+        let mut unflushed = self.sealed.iter().filter(|it| it.next_base_offset > recovery_point);
+        unflushed.find(has_gap).map(|segment| segment.base_offset())
+    }
+
     /// Truncates the log to `offset`, or to the start of the batch that contains it, and rolls back
     /// the producer state and leader epochs. Returns whether anything was removed.
     ///

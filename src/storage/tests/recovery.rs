@@ -260,6 +260,33 @@ fn a_gap_before_the_first_checkpoint_truncates_the_log_unless_a_cleaner_has_run(
     }
 }
 
+#[test]
+fn a_compacted_log_is_damaged_if_a_segment_above_its_recovery_point_has_lost_its_end() {
+    for (is_flushed, batches_kept, expected) in
+        [(false, 5, None), (false, 4, Some(0)), (false, 0, Some(0)), (true, 4, None)]
+    {
+        let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        fill(&mut log, 5);
+        log.roll(NOW).unwrap();
+        fill(&mut log, 4);
+        if is_flushed {
+            log.flush().unwrap();
+        }
+        dir.write_checkpoints([row(&log)]).unwrap();
+        drop((dir, log));
+        disk.sim.kill();
+        let first = disk.path.join("orders-0/00000000000000000000.log");
+        let bytes = disk.files.read(&first).unwrap();
+        disk.files.write(&first, &bytes[..bytes.len() / 5 * batches_kept]).unwrap();
+        let dir = disk.open().unwrap();
+        let loaded = disk.load(&dir, None).logs.remove(0);
+        let actual = (loaded.log.end_offset(), loaded.damaged_from);
+        assert_eq!(actual, (9, expected), "flushed: {is_flushed}, {batches_kept} batches");
+    }
+}
+
 /// After a failed fsync, the kernel marks the unwritten pages as clean.
 #[test]
 fn data_that_a_failed_fsync_left_in_the_page_cache_is_durable_after_a_restart() {
