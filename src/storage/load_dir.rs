@@ -190,6 +190,7 @@ impl LogDir {
         // After a crash, the checkpoints may still list logs that were deleted on purpose.
         let vanished = if had_clean_shutdown { checkpoints.vanished(&logs) } else { Vec::new() };
         let mut loaded = LoadLogsResult { logs, had_clean_shutdown, deleted, vanished };
+        self.merge_damage(&mut loaded)?;
         self.correct_recovery_points(&mut loaded, |partition| {
             checkpoints.recovery_point(partition).filter(|_| !imported.contains(partition))
         })?;

@@ -38,6 +38,7 @@ mod clean;
 mod clean_shutdown;
 mod copy;
 mod crc_check;
+mod damage;
 mod dir_checkpoints;
 mod disk_reserve;
 mod error;

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::directory::{DeletedFiles, ManagedLogDir};
 use super::flusher::{FlushFailureCallback, FlushTimer, Flusher, PendingFlush, flush_together};
 use super::load::LoadedDirectories;
-use crate::common::{Quota, TopicId, TopicPartition};
+use crate::common::{Offset, Quota, TopicId, TopicPartition};
 use crate::env::{DiskSpace, Env, Instant};
 use crate::replica::partition::{FlushScope, LogDescription, Partition, SharedLogConfig};
 use crate::replica::topics::TopicTable;
@@ -389,6 +389,19 @@ impl LogDirectories {
             let rows =
                 partitions.iter().filter_map(|partition| partition.checkpoint_row(dir_index));
             if let Err(error) = dir.storage().write_checkpoints(rows) {
+                self.handle_dir_error(dir_index, &error);
+                is_complete = false;
+            }
+        }
+        is_complete
+    }
+
+    /// Stores each directory's list of damaged logs. Returns whether that succeeded in all
+    /// directories that are online.
+    pub(super) fn write_damaged_logs(&self, by_dir: &[BTreeMap<TopicPartition, Offset>]) -> bool {
+        let mut is_complete = true;
+        for (dir_index, dir) in self.dirs.iter().enumerate().filter(|(_, dir)| !dir.is_offline()) {
+            if let Err(error) = dir.storage().write_damaged_logs(&by_dir[dir_index]) {
                 self.handle_dir_error(dir_index, &error);
                 is_complete = false;
             }

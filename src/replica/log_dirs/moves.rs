@@ -9,6 +9,7 @@
 //!
 //! After a restart, `unclaimed.rs` resumes or completes the move from what is on disk.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -17,7 +18,7 @@ use uuid::Uuid;
 
 use super::directories::{LogDirectories, disk_failure};
 use super::directory::{DeletedFiles, ManagedLogDir};
-use crate::common::{TokenBucket, TopicId, TopicPartition, lock};
+use crate::common::{Offset, TokenBucket, TopicId, TopicPartition, lock};
 use crate::env::Env;
 use crate::metadata::LOST_DIRECTORY_ID;
 use crate::replica::error::{ReplicaClientError, ReplicaError};
@@ -27,6 +28,9 @@ use crate::storage::{LogDir, StorageError};
 
 /// A topic id, a partition index, and the id of the directory that holds the local replica.
 pub type DirAssignment = (TopicId, i32, Uuid);
+
+/// For each log directory, its damaged replicas and the offsets from which they lack records.
+type DamagedReplicas = Vec<BTreeMap<TopicPartition, Offset>>;
 
 /// Resolves to whether the controller has accepted a report. If not, the report is sent again.
 type ReportFuture = Pin<Box<dyn Future<Output = bool> + Send>>;
@@ -147,9 +151,13 @@ impl ReplicaMover {
         report_failed: ReportFailedDirsCallback,
     ) {
         let mut reported_failures = 0;
+        let mut stored_damage = None;
         loop {
+            let pending = self.pending_assignments();
+            // A repaired replica leaves the stored list before it can return to the ISR.
+            let is_stored = self.store_damage(&mut stored_damage).await;
             let mut is_reported = true;
-            for assignments in self.pending_assignments().chunks(ASSIGNMENTS_MAX) {
+            for assignments in pending.chunks(ASSIGNMENTS_MAX) {
                 is_reported &= assign(assignments.to_vec()).await;
             }
             // Assignments come first, so that the controller knows which replicas a failure
@@ -164,7 +172,7 @@ impl ReplicaMover {
             }
 
             let mut has_more_work = false;
-            let mut backoff = (!is_reported).then_some(RETRY_BACKOFF);
+            let mut backoff = (!is_reported || !is_stored).then_some(RETRY_BACKOFF);
             for partition in self.moving_partitions() {
                 let throttle_time = self.throttle(0);
                 if !throttle_time.is_zero() {
@@ -194,6 +202,26 @@ impl ReplicaMover {
                 }
             }
         }
+    }
+
+    /// Writes down which replicas are damaged, unless that is `stored` already. Returns `false` if
+    /// it has to be tried again.
+    pub(super) async fn store_damage(&self, stored: &mut Option<DamagedReplicas>) -> bool {
+        let mut damaged: DamagedReplicas = vec![BTreeMap::new(); self.log_dirs.opened().len()];
+        for partition in self.topics.local_partitions() {
+            if let Some(offset) = partition.damage_mark()
+                && let Some(in_dir) = damaged.get_mut(partition.dir_index())
+            {
+                in_dir.insert(partition.name(), offset);
+            }
+        }
+        if stored.as_ref() == Some(&damaged) {
+            return true;
+        }
+        let log_dirs = self.log_dirs.clone();
+        let write = move || log_dirs.write_damaged_logs(&damaged).then_some(damaged);
+        *stored = self.env.tasks.spawn_blocking(write).await.ok().flatten();
+        stored.is_some()
     }
 
     /// Tells the controller which replicas have lost records, however long that takes. Call it

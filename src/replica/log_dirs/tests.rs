@@ -343,6 +343,38 @@ async fn a_copy_that_cannot_be_cut_takes_only_its_own_directory_offline() {
     assert_eq!([0, 1].map(|index| node.replicas.log_dirs.is_offline(index)), [false, true]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_replica_stays_damaged_across_restarts_until_it_is_repaired() {
+    let start = |files| {
+        let mut node = TestNode::with_files(files);
+        node.apply([topic_record(), partition_record(1, 0, 2, &[1, 2])]);
+        node
+    };
+    let mut node = start(Files::Sim(Default::default()));
+    node.partition(0).with_log_mut(|log| log.append_copied(&batch(&["a", "b"]), NOW_MS).unwrap());
+    for _ in 0..2 {
+        node.replicas.lifecycle.close(7).unwrap();
+        let files = node.stop().await;
+        files.write("/data/t-0/00000000000000000000.log".as_ref(), b"").unwrap();
+        node = start(files);
+        assert_eq!(node.partition(0).damage_mark(), Some(Offset::MAX));
+    }
+
+    // A sole replica has all the records that are left.
+    node.apply([MetadataRecord::PartitionChange(PartitionChangeRecord {
+        partition_id: 0,
+        topic_id: Uuid::from_u128(1),
+        leader: 1,
+        isr: Some(vec![1]),
+        replicas: Some(vec![1]),
+        directories: Some(vec![Uuid::nil()]),
+        ..Default::default()
+    })]);
+    assert!(node.replicas.mover.store_damage(&mut None).await);
+    node.replicas.lifecycle.close(7).unwrap();
+    assert_eq!(start(node.stop().await).partition(0).damage_mark(), None);
+}
+
 fn topic_record() -> MetadataRecord {
     let topic_id = Uuid::from_u128(1);
     let record = crate::protocol::records::metadata::TopicRecord { name: "t".into(), topic_id };

@@ -211,6 +211,16 @@ impl Partition {
         })
     }
 
+    /// If this replica is damaged, the offset from which a restart has to fetch it again. That is
+    /// the largest offset if the log is merely too short, so that no progress is thrown away.
+    pub(in crate::replica) fn damage_mark(&self) -> Option<Offset> {
+        self.with_state(|state, _| {
+            let offset = state.damaged_from()?;
+            let needs_cut = state.log().is_some_and(|log| offset < log.end_offset());
+            Some(if needs_cut { offset } else { Offset::MAX })
+        })
+    }
+
     /// Notes that the records at `offset` are corrupt, if another replica in sync can take over and
     /// has them. Returns whether that is so.
     pub(in crate::replica) fn give_up_corrupt_records(&self, offset: Offset) -> bool {

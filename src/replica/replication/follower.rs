@@ -94,6 +94,8 @@ impl ReplicaFollower {
                 self.log_dirs.take_offline(error.dir_index, &error.source.to_string());
             }
         }
+        // A damaged replica may have been cut, which changes what is stored about it.
+        self.log_dirs.notify_placement_changed();
         true
     }
 

@@ -311,11 +311,12 @@ impl ReplicaLifecycle {
 
     fn apply_role(&self, partition: &Arc<Partition>, change: &PartitionChange<'_>) {
         let role = ReplicaRole::for_broker(change.after, self.broker_id);
-        if self.log_dirs.get(partition.dir_index()).is_some_and(|dir| dir.id() != role.directory_id)
-        {
+        let assigned_id = role.directory_id;
+        partition.apply_role(role, self.clock.now());
+        // The mover must see the new role, which may have ended the replica's damage.
+        if self.log_dirs.get(partition.dir_index()).is_some_and(|dir| dir.id() != assigned_id) {
             self.log_dirs.notify_placement_changed();
         }
-        partition.apply_role(role, self.clock.now());
         self.flush_if_waiting(partition);
     }
 
