@@ -74,14 +74,13 @@ def partitions_spread() -> None:
     eventually(check)
 
 
-@only_on_ottla
-def second_replica_refused() -> None:
+def fourth_replica_refused() -> None:
     def check() -> None:
-        topic = ["--bootstrap-server", shared_cluster().bootstrap(), "--topic", "two-replicas"]
-        outcome = try_tool("topics", *topic, "--create", "--replication-factor", 2)
+        topic = ["--bootstrap-server", shared_cluster().bootstrap(), "--topic", "four-replicas"]
+        outcome = try_tool("topics", *topic, "--create", "--replication-factor", 4)
         printed = outcome.stdout + outcome.stderr
         assert outcome.code == 1 and "InvalidReplicationFactorException" in printed, printed
-        assert "keeps at most 1 replica" in printed, f"no reason: {printed}"
+        assert "only 3 broker(s)" in printed, f"no reason: {printed}"
 
     eventually(check)
 
@@ -181,7 +180,7 @@ TESTS = {
     "C038 all nodes, listeners and APIs tell one cluster id": one_cluster_id,
     "C030 the addresses told are those of the listener in use": addresses_per_listener,
     "kafka-topics spreads six partitions over three brokers": partitions_spread,
-    "a replication factor of 2 is refused with the reason": second_replica_refused,
+    "a replication factor of 4 is refused with the reason": fourth_replica_refused,
     "the broker that created a topic knows it at once": created_topic_known_at_once,
     "kafka-metadata-quorum describes three voters": quorum_described,
     "C098 only a partition's leader answers for it": only_leaders_answer,
