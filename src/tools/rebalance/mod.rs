@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use super::admin::{Admin, ElectionType, Reassignments, Replica, ResourceType};
+use super::admin::{Admin, ElectionType, Reassignments, Replica, ResourceType, Topics};
 use super::columns::Columns;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::reassign::directories::Locations;
@@ -42,6 +42,8 @@ struct Plan {
     planned: Assignment,
     /// The partitions whose replicas, or the order of them, change.
     changes: Assignment,
+    /// The partitions without a leader. They stay, because a move of one could never end.
+    offline: Vec<TopicPartition>,
     /// The replicas that are to be created in, or moved to, a particular directory.
     directories: Directories,
 }
@@ -82,8 +84,12 @@ impl Plan {
         }
         disks.retain(|_, paths| !paths.is_empty());
         nodes.retain(|node| disks.contains_key(&node.id));
-        let planned = plan::spread_partitions(&current, &racks_of(&nodes, options)?)
+        let mut planned = plan::spread_partitions(&current, &racks_of(&nodes, options)?)
             .map_err(|error| ToolError::Message(error.message))?;
+        let offline = offline_partitions(&topics);
+        for partition in &offline {
+            planned.insert(partition.clone(), current[partition].clone());
+        }
         let mut directories = Directories::new();
         for (&broker, paths) in &disks {
             let replicas: Vec<Replica> = planned
@@ -95,7 +101,7 @@ impl Plan {
         }
         let mut changes = planned.clone();
         changes.retain(|partition, ids| current[partition] != *ids);
-        Ok(Self { live, current, planned, changes, directories })
+        Ok(Self { live, current, planned, changes, offline, directories })
     }
 
     fn print(&self, out: &mut Output) -> ToolResult {
@@ -106,7 +112,10 @@ impl Plan {
         for (Replica { broker, partition }, path) in &self.directories {
             writeln!(out, "{partition}: on broker {broker} -> {path}")?;
         }
-        if self.changes.is_empty() && self.directories.is_empty() {
+        for partition in &self.offline {
+            writeln!(out, "{partition}: cannot be moved, because it has no leader")?;
+        }
+        if self.changes.is_empty() && self.directories.is_empty() && self.offline.is_empty() {
             writeln!(out, "No replica needs to move.")?;
         }
         let mut brokers = self.live.clone();
@@ -205,6 +214,16 @@ impl Plan {
             std::thread::sleep(POLL_PAUSE);
         }
     }
+}
+
+fn offline_partitions(topics: &Topics) -> Vec<TopicPartition> {
+    let mut offline = Vec::new();
+    for (name, topic) in topics {
+        for partition in topic.partitions.iter().filter(|it| it.leader_id.0 < 0) {
+            offline.push(TopicPartition::new(name.as_str(), partition.partition_index));
+        }
+    }
+    offline
 }
 
 /// Reads `--drain`. A broker that is down must be among them, so that a mere restart does not make
