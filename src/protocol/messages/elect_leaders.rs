@@ -6,7 +6,7 @@ messages! {
     struct ElectLeadersRequest "0-2" flexible "2+" {
         election_type: int8, "1+";
         topic_partitions: [TopicPartitions], "0+", null "0+";
-        timeout_ms: int32, "0+" = 60_000;
+        timeout_ms: int32, "0+" = 60000;
     }
 
     struct TopicPartitions {

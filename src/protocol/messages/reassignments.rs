@@ -4,7 +4,7 @@ use crate::protocol::dsl::messages;
 
 messages! {
     struct AlterPartitionReassignmentsRequest "0-1" flexible "0+" {
-        timeout_ms: int32, "0+" = 60_000;
+        timeout_ms: int32, "0+" = 60000;
         allow_replication_factor_change: bool, "1+" = true;
         topics: [ReassignableTopic], "0+";
     }
@@ -39,7 +39,7 @@ messages! {
     }
 
     struct ListPartitionReassignmentsRequest "0" flexible "0+" {
-        timeout_ms: int32, "0+" = 60_000;
+        timeout_ms: int32, "0+" = 60000;
         topics: [ListPartitionReassignmentsTopics], "0+", null "0+" = None;
     }
 
