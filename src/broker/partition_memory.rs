@@ -92,24 +92,30 @@ impl Broker {
         if self.image().topic(&topic.name).is_some() || check_topic_name(&topic.name).is_err() {
             return None;
         }
-        match (topic.assignments.is_empty(), topic.partitions) {
-            (true, -1) => self.placed_share(self.config.load().topics.num_partitions.into()),
-            (true, count) => self.placed_share(count.into()),
-            (false, _) => self.assigned_share(topic.assignments.iter().map(|(_, ids)| ids)),
+        if !topic.assignments.is_empty() {
+            return self.assigned_share(topic.assignments.iter().map(|(_, ids)| ids));
         }
+        let defaults = &self.config.load().topics;
+        let or_default = |value: i32, default: i32| if value == -1 { default } else { value };
+        let count = or_default(topic.partitions, defaults.num_partitions);
+        let factor =
+            or_default(topic.replication_factor.into(), defaults.default_replication_factor);
+        self.placed_share(count.into(), usize::try_from(factor).unwrap_or(1))
     }
 
     /// Like [`Broker::new_partition_count`], for a topic that gains partitions.
     pub(super) fn added_partition_count(&self, topic: &NewPartitions) -> Option<u64> {
-        let present = self.image().topic(&topic.name)?.partition_count();
-        let share = self.placed_share(i64::from(topic.count) - i64::from(present))?;
+        let image = self.image();
+        let present = image.topic(&topic.name)?;
+        let count = i64::from(topic.count) - i64::from(present.partition_count());
+        let share = self.placed_share(count, present.partition(0)?.replicas.len())?;
         topic.assignments.as_ref().map_or(Some(share), |ids| self.assigned_share(ids.iter()))
     }
 
-    /// This broker's share of `count` partitions that the controller spreads evenly.
-    fn placed_share(&self, count: i64) -> Option<u64> {
-        let broker_count = self.image().alive_brokers().count().max(1);
-        Some(valid_count(count)?.div_ceil(broker_count as u64))
+    /// This broker's share of `count` partitions with `factor` replicas, which the controller spreads
+    /// evenly.
+    fn placed_share(&self, count: i64, factor: usize) -> Option<u64> {
+        Some(even_share(valid_count(count)?, factor, self.image().alive_brokers().count()))
     }
 
     /// This broker's share of the partitions whose replicas the client has chosen.
@@ -151,4 +157,21 @@ impl Broker {
 
 fn valid_count(count: i64) -> Option<u64> {
     (1..=PARTITIONS_MAX).contains(&count).then_some(count as u64)
+}
+
+fn even_share(partition_count: u64, factor: usize, broker_count: usize) -> u64 {
+    let broker_count = broker_count.max(1);
+    (partition_count * factor.clamp(1, broker_count) as u64).div_ceil(broker_count as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_is_charged_for_every_replica_that_it_may_get() {
+        for (factor, broker_count, expected) in [(1, 3, 34), (3, 3, 100), (3, 5, 60), (3, 0, 100)] {
+            assert_eq!(even_share(100, factor, broker_count), expected);
+        }
+    }
 }
