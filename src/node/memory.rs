@@ -125,6 +125,7 @@ impl MemoryBudget {
                 _ => defaults.zstd_level,
             },
             journal_read_bytes: (ceiling / 4096) as usize,
+            replicated_bytes: Some((ceiling / 8) as usize),
         }
     }
 

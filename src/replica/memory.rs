@@ -15,6 +15,8 @@ pub struct ReplicaMemoryLimits {
     /// The size of one read from a coordinator's partition. A hundred of these partitions load
     /// concurrently.
     pub journal_read_bytes: usize,
+    /// The total size of the responses that this broker asks its leaders for. `None` means unlimited.
+    pub replicated_bytes: Option<usize>,
 }
 
 impl Default for ReplicaMemoryLimits {
@@ -25,6 +27,7 @@ impl Default for ReplicaMemoryLimits {
             heavy_checks: 4,
             zstd_level: i32::MAX,
             journal_read_bytes: usize::MAX,
+            replicated_bytes: None,
         }
     }
 }

@@ -103,7 +103,12 @@ impl Replicas {
                 ReaderLimits { memory: config.memory, fetch_bytes_max: config.fetch_bytes_max },
                 &isr_manager,
             ),
-            follower: Arc::new(ReplicaFollower::new(&env, &metrics, &log_dirs)),
+            follower: Arc::new(ReplicaFollower::new(
+                &env,
+                &metrics,
+                &log_dirs,
+                config.memory.replicated_bytes,
+            )),
             isr_manager,
             topics,
             log_dirs,

@@ -254,6 +254,17 @@ impl Fetcher {
         self.partitions.entry(key).and_modify(|followed| followed.position = Some(position));
     }
 
+    /// Under a memory ceiling, the fetchers of all leaders share one amount.
+    fn response_bytes_max(&self) -> i32 {
+        let context = &self.context;
+        let Some(total_bytes) = context.replicas.follower.response_bytes_max else {
+            return RESPONSE_BYTES_MAX;
+        };
+        let leader_count = context.publisher.image().alive_brokers().count().max(2) - 1;
+        let per_leader = context.config.load().replication.num_replica_fetchers as usize;
+        (total_bytes / leader_count / per_leader).clamp(1, RESPONSE_BYTES_MAX as usize) as i32
+    }
+
     fn next_request(&mut self, wait_max: Duration) -> FetchRequest {
         let context = &self.context;
         let settings = &context.config.load().replication;
@@ -267,7 +278,7 @@ impl Fetcher {
                 .as_micros()
                 .div_ceil(1_000) as i32,
             min_bytes: settings.replica_fetch_min_bytes,
-            max_bytes: settings.replica_fetch_response_max_bytes.min(RESPONSE_BYTES_MAX),
+            max_bytes: settings.replica_fetch_response_max_bytes.min(self.response_bytes_max()),
             ..FetchRequest::default()
         };
         self.session.complete_request(&mut request);

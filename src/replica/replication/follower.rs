@@ -24,6 +24,8 @@ pub struct ReplicaFollower {
     metrics: Arc<Metrics>,
     log_dirs: Arc<LogDirectories>,
     pub throttle: ReplicationThrottle,
+    /// The memory for the responses of all leaders, if it is limited.
+    pub response_bytes_max: Option<usize>,
 }
 
 impl ReplicaFollower {
@@ -31,9 +33,16 @@ impl ReplicaFollower {
         env: &Env,
         metrics: &Arc<Metrics>,
         log_dirs: &Arc<LogDirectories>,
+        response_bytes_max: Option<usize>,
     ) -> Self {
         let throttle = ReplicationThrottle::new(&env.clock);
-        Self { env: env.clone(), metrics: metrics.clone(), log_dirs: log_dirs.clone(), throttle }
+        Self {
+            env: env.clone(),
+            metrics: metrics.clone(),
+            log_dirs: log_dirs.clone(),
+            throttle,
+            response_bytes_max,
+        }
     }
 
     /// For [`FollowerStep::Flush`] this also starts the flush.
