@@ -52,6 +52,7 @@ const FRAMEWORKS_AND_TOOLS: &[Subject] = &[
     subject("connect", "Kafka Connect {KAFKA_CONNECT}"),
     subject("flink", "Flink {FLINK}, connector {FLINK_CONNECTOR_KAFKA}"),
     subject("flink-soak", "Flink {FLINK}, with workers and broker killed"),
+    subject("failover", "Kafka Streams {KAFKA_STREAMS} and Flink {FLINK}, over a failover"),
     subject("spark", "Spark {SPARK}"),
     subject("storm", "Storm {STORM}"),
     subject("kafka-transactions", "kafka-transactions {KAFKA}"),
