@@ -28,7 +28,7 @@ use crate::replica::{
 /// Later releases must keep serving it.
 const FETCH_VERSION: i16 = 18;
 /// The task yields after appending this much.
-const APPEND_STEP_BYTES: usize = 1 << 20;
+const APPEND_STEP_BYTES: usize = 256 << 10;
 /// How long the other partitions of a fetcher wait for one flush.
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The largest response that is asked for, whatever is configured. A larger one could not be read.

@@ -34,6 +34,8 @@ enum FetcherLane {
     Plain(u32),
     /// With `flush.messages=1`, each fetch waits for the disk.
     Flushing,
+    /// The responses for replicas outside the ISR are large, and no producer waits for them.
+    CatchingUp(u32),
     Throttled,
 }
 
@@ -173,15 +175,14 @@ impl ReplicaFetchers {
     fn lane_for(&self, partition: &Partition, registration: &PartitionRegistration) -> FetcherLane {
         let (config, id) = (partition.config(), self.context.id);
         let throttled = &config.follower_replication_throttled_replicas;
-        if !registration.isr.contains(&id) && is_throttled_replica(throttled, partition.index, id) {
-            return FetcherLane::Throttled;
-        }
-        if config.flush_messages <= 1 {
-            return FetcherLane::Flushing;
-        }
         let count = self.context.config.load().replication.num_replica_fetchers.max(1) as u32;
         let spread = (partition.topic_id.0.as_u128() as u32).wrapping_add(partition.index as u32);
-        FetcherLane::Plain(spread % count)
+        match registration.isr.contains(&id) {
+            false if is_throttled_replica(throttled, partition.index, id) => FetcherLane::Throttled,
+            false => FetcherLane::CatchingUp(spread % count),
+            true if config.flush_messages <= 1 => FetcherLane::Flushing,
+            true => FetcherLane::Plain(spread % count),
+        }
     }
 
     fn start_fetcher(&self, id: FetcherId) -> FetcherHandle {
