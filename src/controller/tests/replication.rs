@@ -250,3 +250,54 @@ fn replication_begins_with_the_second_broker_unless_a_node_does_not_support_it()
     fixture.create_topic("t", 1, 2);
     assert!(!set_level(&mut fixture, 0, 2));
 }
+
+/// Three brokers with a replica each of more partitions than one batch can change.
+fn wide_fixture() -> ControllerFixture {
+    let mut fixture = ControllerFixture::with_elr(3);
+    for name in ["a", "b"] {
+        let topic = NewTopic {
+            partitions: 6_000,
+            replication_factor: 3,
+            configs: vec![("min.insync.replicas".into(), Some("3".into()))],
+            ..NewTopic::with_defaults(name)
+        };
+        fixture.submit(CreateTopicsParams { topics: vec![topic], validate_only: false });
+    }
+    fixture
+}
+
+/// How many partitions have broker 1 in their ISR, and how many in their ELR.
+fn memberships_of_first_broker(fixture: &ControllerFixture) -> (usize, usize) {
+    let partitions = || fixture.image().topics().iter().flat_map(|it| it.partitions.values());
+    let id = BrokerId(1);
+    (
+        partitions().filter(|partition| partition.isr.contains(&id)).count(),
+        partitions().filter(|partition| partition.elr.contains(&id)).count(),
+    )
+}
+
+#[test]
+fn another_controller_finishes_an_unclean_restart_that_takes_several_batches() {
+    let mut fixture = wide_fixture();
+    let restart = remote_registration(1, 8);
+    assert!(fixture.decide(&restart).0.is_err());
+    assert!((1..12_000).contains(&memberships_of_first_broker(&fixture).0));
+    fixture.replace_controller();
+    fixture.fire_timers();
+    fixture.submit(restart).unwrap();
+    fixture.keep_alive(&[1]);
+    assert_eq!(memberships_of_first_broker(&fixture), (0, 0));
+}
+
+#[test]
+fn another_controller_finishes_a_controlled_shutdown_that_takes_several_batches() {
+    let mut fixture = wide_fixture();
+    assert!(!fixture.ask_to_shut_down(1));
+    assert!((1..12_000).contains(&memberships_of_first_broker(&fixture).0));
+    fixture.replace_controller();
+    assert!(!fixture.ask_to_shut_down(1));
+    fixture.fire_timers();
+    fixture.keep_alive(&[2, 3]);
+    assert!(fixture.ask_to_shut_down(1));
+    assert_eq!(memberships_of_first_broker(&fixture), (0, 12_000));
+}
