@@ -58,7 +58,7 @@ TESTS: dict[str, Test] = {
         "../../deploy/compose/compose.yaml", topics=TOPICS, has_volume=True
     ).check,
     "compose: three nodes of deploy/compose": ClusterComposeFile(
-        "../../deploy/compose/cluster.yaml", 3
+        "../../deploy/compose/cluster.yaml", 3, is_replicated=True
     ).check,
     "compose: a controller and two brokers": ClusterComposeFile(
         "compose/separate-roles.yaml", 2, controllers=("controller",)

@@ -58,7 +58,7 @@ services:
       kafka-2: { condition: service_healthy }
       kafka-3: { condition: service_healthy }
     healthcheck: { disable: true }
-    command: kafka-topics --bootstrap-server kafka-1:19092 --create --if-not-exists --topic orders --partitions 6 --replication-factor 1
+    command: kafka-topics --bootstrap-server kafka-1:19092 --create --if-not-exists --topic orders --partitions 6
 
 volumes:
   data-1:
