@@ -1,8 +1,12 @@
 #!/bin/bash
-# run.sh kafka | ottla BINARY | HOST:PORT "" [TESTS] : Kafka's own tests that need several brokers or controllers
+# run.sh kafka | ottla BINARY | HOST:PORT "" [TESTS] : Kafka's own tests that need several brokers or controllers.
+# CLASSES names another selection than this directory's.
 set -eu
 here=$(dirname "$(readlink -f "$0")")
 mkdir -p "$WORK/harness"
 cp -r "$here"/../kafka-tests{,-kit} "$WORK/harness"
 patch --quiet --fuzz=0 --strip=1 --directory="$WORK/harness" < "$here/several-nodes.patch" >&2
-exec "$WORK/harness/kafka-tests-kit/run.sh" "$here/classes" "$@"
+cp "$here/Replicas.java" "$WORK/harness/kafka-tests/src/harness"
+# Some tests put their logs under the working directory, and a file in this one would make the recording stale.
+cd "$WORK"
+exec "$WORK/harness/kafka-tests-kit/run.sh" "${CLASSES:-$here/classes}" "$@"

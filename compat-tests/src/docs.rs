@@ -68,6 +68,7 @@ const KAFKA_TESTS: &[Subject] = &[
     subject("kafka-tests-streams", "Kafka {KAFKA_TESTS}: Streams"),
     subject("kafka-tests-connect", "Kafka {KAFKA_TESTS}: Connect"),
     subject("kafka-tests-cluster", "Kafka {KAFKA_TESTS}: several brokers and controllers"),
+    subject("kafka-tests-replication", "Kafka {KAFKA_TESTS}: replication"),
 ];
 
 /// Third-party software in suites that have no `oracle.json`.
