@@ -33,6 +33,7 @@ const CLIENTS: &[Subject] = &[
     subject("librdkafka", "librdkafka {RDKAFKA_SYS} †"),
     subject("librdkafka-kip848", "librdkafka {RDKAFKA_SYS}, KIP-848 groups †"),
     subject("librdkafka-more", "librdkafka {RDKAFKA_SYS}, further tests †"),
+    subject("librdkafka-cluster", "librdkafka {RDKAFKA_SYS}, three brokers in racks †"),
     subject("confluent-kafka-python", "confluent-kafka-python {CONFLUENT_KAFKA}"),
     subject("kafka-python", "kafka-python {KAFKA_PYTHON} †"),
     subject("aiokafka", "aiokafka {AIOKAFKA}"),
