@@ -75,6 +75,8 @@ const BUILT_IN: &[(&str, Tier, SuiteKind)] = &[
     ("upgrade", Tier::All, SuiteKind::Standalone(|it| run_replicated(it, "upgrade"))),
     ("failover", Tier::All, SuiteKind::SingleBroker(cluster::run)),
     ("librdkafka-cluster", Tier::All, SuiteKind::SingleBroker(cluster::run)),
+    ("franz-go-cluster", Tier::All, SuiteKind::SingleBroker(cluster::run)),
+    ("sarama-cluster", Tier::All, SuiteKind::SingleBroker(cluster::run)),
     ("from-kafka", Tier::Ci, SuiteKind::SingleBroker(from_kafka::run)),
     ("kafka-tests", Tier::Ci, SuiteKind::SingleBroker(kafka_tests::run)),
     ("kafka-tests-more", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),

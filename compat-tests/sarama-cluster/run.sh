@@ -1,0 +1,4 @@
+#!/bin/bash
+# run.sh kafka|BINARY [PATTERN] : sarama's own functional tests on five brokers, which they stop and start
+here=$(dirname "$(readlink -f "$0")")
+exec "$here/../client-cluster-kit/run" "$1" 5 "$here/nodes.properties" "$here/tests.sh" "${@:2}"
