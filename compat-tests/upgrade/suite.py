@@ -44,7 +44,7 @@ def roll_forth_back_and_forth() -> None:
             load.work()
             order = ["upgrade", "--feature", "ottla.replication.version=1"]
             eventually(lambda: tool("features", "--bootstrap-server", cluster.bootstrap(), *order))
-            reassign(cluster, "--execute", *plan(TOPIC, SPREAD))
+            reassign(cluster, "--execute", "--additional", *plan(TOPIC, SPREAD))
             eventually(lambda: check_three_replicas(cluster, [TOPIC, *INTERNAL_TOPICS]))
             victim = cluster.leader_of(TOPIC)
             victim.kill()
