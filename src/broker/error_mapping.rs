@@ -280,6 +280,15 @@ pub fn item_code_and_message(outcome: &Result<(), ControllerError>) -> (ErrorCod
     }
 }
 
+/// The response of a request that the controller may fail as a whole, or the code and the message
+/// of that failure.
+pub fn response_or_failure<T>(
+    outcome: Result<Result<T, ControllerError>, ControllerCallError>,
+) -> Result<T, (ErrorCode, Option<String>)> {
+    let response = outcome.map_err(|error| (controller_call_code(&error), None))?;
+    response.map_err(|error| (controller_code(&error), Some(error.to_string())))
+}
+
 /// The code for a failed producer id allocation. It is retriable unless the ids are exhausted.
 pub fn producer_ids_code(error: &ControllerClientError) -> ErrorCode {
     let controller_code = match error {

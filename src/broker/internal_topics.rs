@@ -10,7 +10,7 @@ use super::forwarding::forward;
 use super::handlers::{Call, alter_partition_reassignments};
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
-use crate::metadata::{GROUP_TOPIC, Image, PartitionRegistration, TXN_TOPIC};
+use crate::metadata::{GROUP_TOPIC, Image, PartitionRegistration, TXN_TOPIC, TopicImage};
 use crate::protocol::messages::AlterPartitionReassignmentsRequest;
 use crate::protocol::messages::reassignments::{ReassignablePartition, ReassignableTopic};
 
@@ -32,6 +32,10 @@ pub(super) fn automatic_factor(name: &str, config: &BrokerConfig, image: &Image)
 fn usable_brokers(image: &Image) -> Vec<BrokerId> {
     let usable = image.brokers().filter(|broker| broker.is_active() && !broker.is_cordoned());
     usable.map(|broker| broker.id).collect()
+}
+
+fn has_grown(topic: &TopicImage) -> bool {
+    topic.partitions.values().all(|it| it.replicas.len() - it.adding_replicas.len() >= FACTOR)
 }
 
 impl Broker {
@@ -57,6 +61,9 @@ impl Broker {
     fn plan_growth(&self, name: &str) -> Option<ReassignableTopic> {
         let image = self.image();
         let topic = image.topic(name)?;
+        if image.brokers().nth(1).is_none() || has_grown(topic) {
+            return None;
+        }
         let factor = automatic_factor(name, &self.config.load(), &image)?;
         let partitions = topic.partitions.iter().filter_map(|(index, partition)| {
             let is_due = partition.leader == Some(self.id)

@@ -168,17 +168,10 @@ impl<'a> LeaderElection<'a> {
             }
             return;
         }
-        let min_isr = self.rules.min_insync_replicas(self.image, self.overrides(topic));
-        if isr.len() >= min_isr.min(target.replicas.len()) {
-            target.elr.clear();
-            target.last_known_elr.clear();
-        } else {
-            for id in &target.isr {
-                if !target.elr.contains(id) {
-                    target.elr.push(*id);
-                }
+        for id in &target.isr {
+            if !target.elr.contains(id) {
+                target.elr.push(*id);
             }
-            target.elr.retain(|id| !isr.contains(id));
         }
         if isr.is_empty() && target.last_known_elr.is_empty() {
             // Several members can go offline together, and leave one by one without a leader.
@@ -186,6 +179,22 @@ impl<'a> LeaderElection<'a> {
                 target.leader.or(target.isr.first().copied()).into_iter().collect();
         }
         target.isr = isr;
+        self.update_elr(change, topic);
+    }
+
+    /// Removes the ISR's members from the ELR, and empties it once the ISR is large enough to commit.
+    fn update_elr(&self, change: &mut PartitionChangeBuilder<'_>, topic: &TopicImage) {
+        let PartitionRegistration { replicas, isr, elr, last_known_elr, .. } = &mut change.target;
+        if self.image.feature_level(ELR_FEATURE) == 0 {
+            return elr.clear();
+        }
+        let min_isr = self.rules.min_insync_replicas(self.image, self.overrides(topic));
+        if isr.len() >= min_isr.min(replicas.len()) {
+            elr.clear();
+            last_known_elr.clear();
+        } else {
+            elr.retain(|id| !isr.contains(id));
+        }
     }
 
     /// Completes the target's reassignment if it is ready, and finds a leader among the replicas
@@ -193,8 +202,7 @@ impl<'a> LeaderElection<'a> {
     pub fn finish_reassignment(&self, change: &mut PartitionChangeBuilder<'_>, topic: &TopicImage) {
         change.complete_reassignment_if_ready();
         // The minimum size of the ISR depends on the number of replicas.
-        let isr = change.target.isr.clone();
-        self.set_isr(change, topic, isr);
+        self.update_elr(change, topic);
         self.ensure_leader(change, topic);
     }
 
@@ -229,8 +237,7 @@ impl<'a> LeaderElection<'a> {
         if let Some(leader) = first_acceptable(isr).or_else(eligible).or_else(sole) {
             change.set_leader(leader);
             // The minimum may have been lowered meanwhile, so that this leader commits on its own.
-            let isr = change.target.isr.clone();
-            return self.set_isr(change, topic, isr);
+            return self.update_elr(change, topic);
         }
         let last_known =
             first_acceptable(last_known_elr).filter(|_| isr.is_empty() && elr.is_empty());

@@ -34,18 +34,17 @@ impl Handler<ControllerApis> for Api {
         });
         let may_change_factor = request.allow_replication_factor_change;
         let params = ReassignPartitionsParams { topics: topics.collect(), may_change_factor };
-        match controller.submit_within(params, Some(request.timeout_ms)).await {
-            Ok(Ok(results)) => AlterPartitionReassignmentsResponse {
+        let outcome = controller.submit_within(params, Some(request.timeout_ms)).await;
+        match error_mapping::response_or_failure(outcome) {
+            Ok(results) => AlterPartitionReassignmentsResponse {
                 allow_replication_factor_change: may_change_factor,
                 error_message: None,
                 responses: results.iter().map(to_topic_response).collect(),
                 ..Default::default()
             },
-            Ok(Err(error)) => {
-                let code = error_mapping::controller_code(&error) as i16;
-                error_response(request, code, Some(wire_str(&error.to_string())))
+            Err((code, message)) => {
+                error_response(request, code as i16, message.as_deref().map(wire_str))
             }
-            Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
         }
     }
 }

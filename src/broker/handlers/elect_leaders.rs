@@ -27,16 +27,15 @@ impl Handler<ControllerApis> for Api {
             return ElectLeadersResponse::default();
         }
         let params = ElectLeadersParams { election_type: request.election_type, topics };
-        match controller.submit_within(params, Some(request.timeout_ms)).await {
-            Ok(Ok(results)) => ElectLeadersResponse {
+        let outcome = controller.submit_within(params, Some(request.timeout_ms)).await;
+        match error_mapping::response_or_failure(outcome) {
+            Ok(results) => ElectLeadersResponse {
                 replica_election_results: results.iter().map(to_topic_result).collect(),
                 ..Default::default()
             },
-            Ok(Err(error)) => {
-                let code = error_mapping::controller_code(&error) as i16;
-                error_response(request, code, Some(wire_str(&error.to_string())))
+            Err((code, message)) => {
+                error_response(request, code as i16, message.as_deref().map(wire_str))
             }
-            Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
         }
     }
 }
