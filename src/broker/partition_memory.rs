@@ -1,15 +1,19 @@
 //! Keeps new partitions within the memory ceiling. Partitions are counted, not measured: most of
 //! their memory is allocated on the first write, which must not be rejected.
 //!
-//! A broker checks the requests that it receives, and counts only its own share of them.
+//! A broker checks the requests that it receives, and counts only its own share of them. A
+//! reassignment names its brokers, so each of those is held to the ceiling of the broker that is asked.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::Broker;
 use crate::common::BrokerId;
 use crate::controller::{NewPartitions, NewTopic, PARTITIONS_MAX, check_topic_name};
+use crate::metadata::Image;
 use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::reassignments::ReassignableTopic;
 use crate::telemetry::RateLimit;
 
 /// The memory of a partition that has records and a producer, including its metadata.
@@ -27,6 +31,16 @@ pub struct PartitionMemoryError(u64);
 impl PartitionMemoryError {
     /// Kafka's code for a request with too many partitions.
     pub const CODE: ErrorCode = ErrorCode::PolicyViolation;
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "Broker {broker} has no memory for {count} more replicas. Move fewer partitions to it, or raise \
+     ottla.memory.max.bytes or the memory limit of the brokers' containers."
+)]
+pub struct ReplicaMemoryError {
+    broker: i32,
+    count: u64,
 }
 
 /// Limits the number of partitions on this node.
@@ -85,6 +99,16 @@ impl Broker {
         self.reserve(topics.iter().filter_map(|topic| self.added_partition_count(topic)).sum(), 0)
     }
 
+    /// # Errors
+    /// The reassignments would give some broker more replicas than this one could hold.
+    pub(super) fn check_reassignments(
+        &self,
+        topics: &[ReassignableTopic],
+    ) -> Result<(), ReplicaMemoryError> {
+        let count_max = self.partition_memory.count_max;
+        count_max.map_or(Ok(()), |count_max| check_added_replicas(&self.image(), topics, count_max))
+    }
+
     /// The number of a new topic's partitions that this broker will host. Returns `None` if there
     /// are none, or if the controller will reject the topic with Kafka's own error, such as one
     /// that already exists.
@@ -134,9 +158,7 @@ impl Broker {
         let Some(count_max) = memory_limit.count_max.filter(|_| count > 0) else {
             return Ok(reservation);
         };
-        let image = self.image();
-        let partitions = image.topics().iter().flat_map(|topic| topic.partitions.values());
-        let present = partitions.filter(|it| it.replicas.contains(&self.id)).count() as u64;
+        let present = replica_count(&self.image(), self.id);
         if present + pending > count_max {
             if memory_limit.warnings.try_acquire(self.env.clock.now().0).is_some() {
                 tracing::warn!(
@@ -155,6 +177,37 @@ impl Broker {
     }
 }
 
+fn replica_count(image: &Image, broker: BrokerId) -> u64 {
+    image.topics().partitions().filter(|(_, _, it)| it.replicas.contains(&broker)).count() as u64
+}
+
+/// The replicas that a broker gives up make no room, because they stay until their moves complete.
+fn check_added_replicas(
+    image: &Image,
+    topics: &[ReassignableTopic],
+    count_max: u64,
+) -> Result<(), ReplicaMemoryError> {
+    let mut added: BTreeMap<i32, u64> = BTreeMap::new();
+    for topic in topics {
+        let Some(present) = image.topic(&topic.name) else { continue };
+        for partition in &topic.partitions {
+            let Some(current) = present.partition(partition.partition_index) else { continue };
+            for id in partition.replicas.iter().flatten().copied().map(BrokerId) {
+                // The controller rejects an unknown broker with Kafka's own error.
+                if image.broker(id).is_some() && !current.replicas.contains(&id) {
+                    *added.entry(id.0).or_default() += 1;
+                }
+            }
+        }
+    }
+    for (broker, count) in added {
+        if replica_count(image, BrokerId(broker)) + count > count_max {
+            return Err(ReplicaMemoryError { broker, count });
+        }
+    }
+    Ok(())
+}
+
 fn valid_count(count: i64) -> Option<u64> {
     (1..=PARTITIONS_MAX).contains(&count).then_some(count as u64)
 }
@@ -166,7 +219,46 @@ fn even_share(partition_count: u64, factor: usize, broker_count: usize) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
+    use crate::protocol::messages::reassignments::ReassignablePartition;
+    use crate::protocol::records::metadata::{
+        MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+    };
+
+    #[test]
+    fn a_reassignment_may_not_add_replicas_to_a_broker_beyond_the_ceiling() {
+        let mut image = Image::default();
+        let topic_id = Uuid::from_u128(1);
+        image.apply_record(&MetadataRecord::Topic(TopicRecord { name: "t".into(), topic_id }));
+        for broker_id in [1, 2] {
+            let record = RegisterBrokerRecord { broker_id, ..Default::default() };
+            image.apply_record(&MetadataRecord::RegisterBroker(record));
+        }
+        for (partition_id, leader) in (0..).zip([1, 1, 1, 2]) {
+            image.apply_record(&MetadataRecord::Partition(PartitionRecord {
+                partition_id,
+                topic_id,
+                replicas: vec![leader],
+                isr: vec![leader],
+                leader,
+                directories: vec![Uuid::nil()],
+                ..Default::default()
+            }));
+        }
+        let check = |indexes: &[i32]| {
+            let partitions = indexes.iter().map(|index| ReassignablePartition {
+                partition_index: *index,
+                replicas: Some(vec![1, 2]),
+            });
+            let topic = ReassignableTopic { name: "t".into(), partitions: partitions.collect() };
+            check_added_replicas(&image, &[topic], 2)
+        };
+        assert_eq!(check(&[0]), Ok(()), "broker 1 is over the limit, but gains nothing");
+        assert_eq!(check(&[0, 1]), Err(ReplicaMemoryError { broker: 2, count: 2 }));
+        assert_eq!(check(&[3]), Err(ReplicaMemoryError { broker: 1, count: 1 }));
+    }
 
     #[test]
     fn a_broker_is_charged_for_every_replica_that_it_may_get() {

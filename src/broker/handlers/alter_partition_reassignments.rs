@@ -3,8 +3,9 @@
 
 use super::{Call, Handler};
 use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::forwarding::ForwardedHandler;
-use crate::broker::{ControllerApis, error_mapping};
+use crate::broker::forwarding::{ForwardedHandler, forward};
+use crate::broker::partition_memory::PartitionMemoryError;
+use crate::broker::{Broker, ControllerApis, error_mapping};
 use crate::common::BrokerId;
 use crate::controller::{PartitionResults, ReassignPartitionsParams, Reassignment};
 use crate::protocol::StrBytes;
@@ -55,6 +56,18 @@ impl ForwardedHandler for Api {
         code: ErrorCode,
     ) -> AlterPartitionReassignmentsResponse {
         error_response(&call.request, code as i16, None)
+    }
+
+    /// A plan that does not fit is rejected as a whole, since a part of it may be worse than none.
+    async fn handle_on_broker(
+        broker: &Broker,
+        call: &Call<AlterPartitionReassignmentsRequest>,
+    ) -> AlterPartitionReassignmentsResponse {
+        let Err(shortage) = broker.check_reassignments(&call.request.topics) else {
+            return forward::<Self>(broker, call).await;
+        };
+        let message = Some(wire_str(&shortage.to_string()));
+        error_response(&call.request, PartitionMemoryError::CODE as i16, message)
     }
 }
 
