@@ -10,13 +10,12 @@ use tokio::sync::Notify;
 use super::convert::arc_str;
 use super::forwarding::forward_until;
 use super::handlers::{Call, create_topics};
-use super::internal_topics::automatic_factor;
+use super::internal_topics::{MIN_ISR_KEY, automatic_factor, automatic_min_isr};
 use super::partition_memory::PartitionMemoryError;
 use super::{Broker, ControllerApis, Role};
 use crate::config::ConfigSource;
 use crate::controller::{NewTopic, check_topic_name};
 use crate::env::Instant;
-use crate::metadata::TXN_TOPIC;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::CreateTopicsRequest;
 use crate::protocol::messages::create_topics_response::CreatableTopicResult;
@@ -165,10 +164,9 @@ fn new_topic(broker: &Broker, name: &str) -> NewTopic {
     let mut topic = NewTopic::for_auto_creation(name, &config);
     if let Some(factor) = automatic_factor(name, &config, &broker.image()) {
         topic.replication_factor = factor as i16;
-        // This is Kafka's default, which needs three replicas to survive the loss of one.
-        if factor > 2 && name == TXN_TOPIC && !config.is_explicit("transaction.state.log.min.isr") {
-            let min_isr = topic.configs.iter_mut().filter(|(key, _)| key == "min.insync.replicas");
-            min_isr.for_each(|(_, value)| *value = Some("2".to_owned()));
+        if let Some(min_isr) = automatic_min_isr(name, factor, &config) {
+            let entries = topic.configs.iter_mut().filter(|(key, _)| key == MIN_ISR_KEY);
+            entries.for_each(|(_, value)| *value = Some(min_isr.to_owned()));
         }
     }
     if broker.active_local_controller().is_some() {

@@ -7,14 +7,22 @@ use std::time::Duration;
 use super::Broker;
 use super::convert::wire_str;
 use super::forwarding::forward;
-use super::handlers::{Call, alter_partition_reassignments};
+use super::handlers::{Call, alter_partition_reassignments, incremental_alter_configs};
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
-use crate::metadata::{GROUP_TOPIC, Image, PartitionRegistration, TXN_TOPIC, TopicImage};
-use crate::protocol::messages::AlterPartitionReassignmentsRequest;
+use crate::metadata::{
+    ConfigResourceType, GROUP_TOPIC, Image, PartitionRegistration, TXN_TOPIC, TopicImage,
+};
+use crate::protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use crate::protocol::messages::reassignments::{ReassignablePartition, ReassignableTopic};
+use crate::protocol::messages::{
+    AlterPartitionReassignmentsRequest, IncrementalAlterConfigsRequest,
+};
 
 const FACTOR: usize = 3;
+pub(super) const MIN_ISR_KEY: &str = "min.insync.replicas";
 /// The pause after a request, so that one that keeps failing does not occupy the controller.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -27,6 +35,17 @@ pub(super) fn automatic_factor(name: &str, config: &BrokerConfig, image: &Image)
     };
     let is_automatic = image.has_replication() && !config.is_explicit(key);
     is_automatic.then(|| usable_brokers(image).len().clamp(1, FACTOR))
+}
+
+/// The `min.insync.replicas` that the topic `name` should have with `factor` automatic replicas, or
+/// `None` to leave it. This is Kafka's default, which needs three replicas to survive the loss of one.
+pub(super) fn automatic_min_isr(
+    name: &str,
+    factor: usize,
+    config: &BrokerConfig,
+) -> Option<&'static str> {
+    let is_automatic = name == TXN_TOPIC && !config.is_explicit("transaction.state.log.min.isr");
+    (is_automatic && factor >= FACTOR).then_some("2")
 }
 
 fn usable_brokers(image: &Image) -> Vec<BrokerId> {
@@ -42,7 +61,13 @@ impl Broker {
     /// Adds replicas to the internal partitions that this broker leads, until the future is dropped.
     pub async fn grow_internal_topics(self: Arc<Self>) {
         let mut applied = self.publisher.applied_offset();
+        let mut has_seen_growth = false;
         loop {
+            if let Some(request) = self.plan_min_isr(&mut has_seen_growth) {
+                forward::<incremental_alter_configs::Api>(&self, &Call::internal(request, 1)).await;
+                self.env.clock.sleep(RETRY_PAUSE).await;
+                continue;
+            }
             let topics =
                 [GROUP_TOPIC, TXN_TOPIC].into_iter().filter_map(|name| self.plan_growth(name));
             let topics: Vec<_> = topics.collect();
@@ -56,6 +81,37 @@ impl Broker {
             forward::<alter_partition_reassignments::Api>(&self, &Call::internal(request, 0)).await;
             self.env.clock.sleep(RETRY_PAUSE).await;
         }
+    }
+
+    /// Raises the minimum ISR of the transactions' topic when that has grown. A minimum of 1 on a
+    /// topic that this broker has not seen growing with it is an operator's choice. All brokers keep
+    /// track, because any may lead the first partition by then.
+    fn plan_min_isr(&self, has_seen_growth: &mut bool) -> Option<IncrementalAlterConfigsRequest> {
+        let image = self.image();
+        let topic = image.topic(TXN_TOPIC)?;
+        let min_isr = image.topic_configs(TXN_TOPIC).and_then(|configs| configs.get(MIN_ISR_KEY));
+        if min_isr.is_none_or(|value| value != "1") {
+            *has_seen_growth = false;
+            return None;
+        }
+        if !has_grown(topic) {
+            *has_seen_growth = true;
+            return None;
+        }
+        if !*has_seen_growth || topic.partition(0)?.leader != Some(self.id) {
+            return None;
+        }
+        let config = self.config.load();
+        let factor = automatic_factor(TXN_TOPIC, &config, &image)?;
+        let value = automatic_min_isr(TXN_TOPIC, factor, &config)?;
+        let edit = AlterableConfig::default()
+            .with_name(wire_str(MIN_ISR_KEY))
+            .with_value(Some(wire_str(value)));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(ConfigResourceType::Topic as i8)
+            .with_resource_name(wire_str(TXN_TOPIC))
+            .with_configs(vec![edit]);
+        Some(IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))
     }
 
     fn plan_growth(&self, name: &str) -> Option<ReassignableTopic> {

@@ -40,7 +40,7 @@ pub mod fetch_metadata;
 mod fetch_snapshot;
 pub mod find_coordinator;
 mod heartbeat;
-mod incremental_alter_configs;
+pub mod incremental_alter_configs;
 mod init_producer_id;
 mod join_group;
 mod leave_group;

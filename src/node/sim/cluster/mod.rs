@@ -11,8 +11,8 @@
 //! - `invariants.rs`, `partitions.rs`: the checks that look into the nodes.
 //! - `client.rs`: routing and retries. `topics.rs`, `offsets.rs`, `txns.rs`: the clients' actions,
 //!   each with its model. Add new actions here. `operator.rs`: elections and reassignments.
-//! - `seeds.rs`: the tests of random runs. `scenarios.rs`, `replication_scenarios.rs`: the tests
-//!   of particular faults.
+//! - `seeds.rs`: the tests of random runs. `scenarios.rs`, `replication_scenarios.rs`,
+//!   `capacity_scenarios.rs`: the tests of particular faults.
 //! - `log.rs`: the nodes' log, for finding out why a seed fails.
 //!
 //! A seed replays as long as the code is the same. Keep a bug that it finds as a scenario.
@@ -23,6 +23,7 @@
 //! OTTLA_SIM_SEEDS=7..8 OTTLA_SIM_LOG=ottla=debug cargo test --lib many_clusters -- --ignored
 //! ```
 
+mod capacity_scenarios;
 mod client;
 mod faults;
 mod hosts;
