@@ -53,7 +53,8 @@ impl ControllerRequest for AlterPartitionParams {
 
 impl AlterPartitionParams {
     /// Unlike in Kafka, an unchanged ISR bumps the partition epoch too. That is how a leader rules
-    /// out that an earlier request of unknown fate takes effect later.
+    /// out that an earlier request of unknown fate takes effect later. Also unlike in Kafka, a leader
+    /// may leave the ISR, which elects another member.
     fn alter(
         &self,
         image: &Image,
@@ -66,7 +67,7 @@ impl AlterPartitionParams {
             topic.partition(requested.index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         self.check_epochs(partition, requested)?;
         let isr: Vec<BrokerId> = requested.isr.iter().map(|(id, _)| *id).collect();
-        let is_valid = isr.contains(&self.broker)
+        let is_valid = !isr.is_empty()
             && isr.iter().all(|id| partition.replicas.contains(id))
             && BTreeSet::from_iter(&isr).len() == isr.len()
             && (!requested.is_recovering || (partition.is_recovering && isr.len() == 1));

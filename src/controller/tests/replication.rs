@@ -96,7 +96,7 @@ fn a_change_of_the_isr_is_checked_in_kafkas_order() {
         (2, IsrChange { leader_epoch: LeaderEpoch(-1), ..with(&[]) },   ErrorCode::FencedLeaderEpoch),
         (2, IsrChange { partition_epoch: 0, ..with(&[2]) },             ErrorCode::InvalidRequest),
         (1, IsrChange { partition_epoch: 0, ..with(&[]) },              ErrorCode::InvalidUpdateVersion),
-        (1, with(&[2]),                                                 ErrorCode::InvalidRequest),
+        (1, with(&[]),                                                  ErrorCode::InvalidRequest),
         (1, with(&[1, 4]),                                              ErrorCode::InvalidRequest),
         (1, with(&[1, 1]),                                              ErrorCode::InvalidRequest),
         (1, IsrChange { is_recovering: true, ..with(&[1]) },            ErrorCode::InvalidRequest),
@@ -109,6 +109,14 @@ fn a_change_of_the_isr_is_checked_in_kafkas_order() {
     for (row, (broker, change, expected)) in table.into_iter().enumerate() {
         assert_eq!(fixture.alter_as(broker, change), expected, "row {row}");
     }
+}
+
+#[test]
+fn a_leader_that_leaves_the_isr_is_replaced_and_not_preferred() {
+    let mut fixture = fixture("2");
+    assert_eq!(fixture.set_isr(&[2, 3]), ErrorCode::NewLeaderElected);
+    assert_eq!(fixture.summary(), "isr 23 elr  leader 2 epoch 1");
+    assert_eq!(fixture.elect(0), 80);
 }
 
 #[test]
