@@ -33,6 +33,11 @@ impl Log {
         }
     }
 
+    /// Whether this log's directory has run out of space for producers, and still is.
+    pub fn is_disk_full(&self) -> bool {
+        self.dir.reserve.is_exhausted()
+    }
+
     /// Like [`Log::append_copied`], for what the leader of `leader_epoch` has sent. A batch of a
     /// later epoch ends the append: that leader has become a follower while it was sending, and its
     /// log has changed since it compared it with this one.

@@ -93,6 +93,12 @@ impl DiskReserve {
         self.files.free_bytes(&self.dir).map_or(0, |free| free.saturating_sub(self.reserve_bytes))
     }
 
+    /// Whether an append has been rejected for lack of space, and no clear margin has been freed
+    /// since. This queries the disk only after such a rejection.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed) && self.spare_bytes() <= self.reserve_bytes / 4
+    }
+
     /// Logs the first disk-full error since the last recovery.
     pub(super) fn report_if_full(&self, error: &DiskError) {
         if error.is_full() && !self.is_full.swap(true, Ordering::Relaxed) {

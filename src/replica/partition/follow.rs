@@ -41,7 +41,8 @@ pub enum FollowerStep {
         position: FetchPosition,
         offset: Offset,
     },
-    /// The replica leads, has no log, or is damaged but still in the ISR or the ELR.
+    /// The replica leads, has no log, waits for disk space, or is damaged but still in the ISR or
+    /// the ELR.
     Idle,
 }
 
@@ -84,9 +85,21 @@ impl Partition {
     pub(in crate::replica) fn next_follower_step(&self) -> FollowerStep {
         let config = self.config();
         self.with_state(|state, _| {
+            if state.has_resigned_for_space && !state.log().is_some_and(Log::is_disk_full) {
+                state.has_resigned_for_space = false;
+            }
             let (Some(position), Some(log)) = (fetch_position(state), state.log()) else {
                 return FollowerStep::Idle;
             };
+            // A fetch would bring it back into the ISR and the leadership back to a full disk. That
+            // is only worth it if the others cannot commit without it.
+            let role = state.role();
+            if state.has_resigned_for_space
+                && !role.isr().contains(&self.broker_id)
+                && role.isr().len() >= role.min_isr(&config)
+            {
+                return FollowerStep::Idle;
+            }
             let is_electable = || {
                 let partition = &state.role().partition;
                 partition.isr.contains(&self.broker_id) || partition.elr.contains(&self.broker_id)

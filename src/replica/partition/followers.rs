@@ -196,6 +196,16 @@ impl Followers {
         lagging
     }
 
+    /// Proposes an ISR without `leader`, unless another proposal is open. Returns whether it did.
+    pub fn propose_resignation(&mut self, leader: BrokerId, now: Instant) -> bool {
+        if self.proposal.is_some() {
+            return false;
+        }
+        let isr = self.members(|id| *id != leader);
+        self.proposal = Some(Proposal { isr, send_at: Some(now) });
+        true
+    }
+
     /// Counts all lags from `now`, after a time in which this broker did not run.
     pub fn forgive_lags(&mut self, now: Instant) {
         self.followers.iter_mut().for_each(|follower| follower.last_caught_up = now);

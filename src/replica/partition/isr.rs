@@ -4,6 +4,7 @@ use super::Partition;
 use super::followers::IsrStep;
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::env::Instant;
+use crate::metadata::is_internal_topic;
 
 /// An ISR for the controller, to replace that of one partition epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,6 +79,27 @@ impl Partition {
             let end_offset = state.log().map(|log| log.end_offset());
             let leader = state.followers_mut().zip(end_offset);
             leader.map_or(Vec::new(), |(followers, end)| followers.shrink_isr(end, cutoff, now))
+        })
+    }
+
+    /// Proposes to hand the partition to another member if the disk is full (decision D8), and returns
+    /// whether it did. The others must have every record, and be enough to commit on their own.
+    /// Internal topics stay, because they may use the reserve.
+    pub(in crate::replica) fn resign_if_disk_full(&self, now: Instant) -> bool {
+        let config = self.config();
+        self.with_state(|state, _| {
+            let is_due = state.followers().is_some()
+                && !is_internal_topic(&self.topic)
+                && state.role().isr().len() > state.role().min_isr(&config)
+                && state.log().is_some_and(|log| {
+                    log.end_offset() == state.high_watermark() && log.is_disk_full()
+                });
+            let has_proposed = is_due
+                && state
+                    .followers_mut()
+                    .is_some_and(|it| it.propose_resignation(self.broker_id, now));
+            state.has_resigned_for_space |= has_proposed;
+            has_proposed
         })
     }
 

@@ -111,6 +111,9 @@ impl IsrManager {
                 if !lagging.is_empty() {
                     tracing::info!(partition = %partition.name(), ?lagging, "shrinking the ISR");
                     self.watch(&partition);
+                } else if partition.resign_if_disk_full(now) {
+                    tracing::info!(partition = %partition.name(), "the disk is full, handing over the leadership");
+                    self.watch(&partition);
                 }
             }
         }
