@@ -30,6 +30,7 @@ const THINK_TIME_MS_MAX: u64 = 800;
 /// Produce response), NOT_ENOUGH_REPLICAS_AFTER_APPEND, NOT_CONTROLLER, CONCURRENT_TRANSACTIONS,
 /// OFFSET_NOT_AVAILABLE, UNSTABLE_OFFSET_COMMIT and UNKNOWN_TOPIC_ID.
 const RETRIABLE_ERRORS: [i16; 14] = [3, 5, 6, 7, 14, 15, 16, 19, 20, 41, 51, 78, 88, 100];
+const KAFKA_STORAGE_ERROR: i16 = 56;
 
 /// The node that a request is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,6 +61,8 @@ pub struct ClusterClient {
     deadline: Option<Instant>,
     /// The number of requests that were sent without a response.
     pub lost_responses: u64,
+    /// Makes KAFKA_STORAGE_ERROR retriable, which is otherwise a failure of the test.
+    pub expects_full_disks: bool,
 }
 
 impl ClusterClient {
@@ -82,6 +85,7 @@ impl ClusterClient {
             correlation_id: 0,
             deadline: None,
             lost_responses: 0,
+            expects_full_disks: false,
         }
     }
 
@@ -128,7 +132,8 @@ impl ClusterClient {
             {
                 let code = error_code(&response);
                 tracing::debug!(key = R::KEY, ?destination, broker, code, "response");
-                if !RETRIABLE_ERRORS.contains(&code) {
+                let is_disk_full = self.expects_full_disks && code == KAFKA_STORAGE_ERROR;
+                if !RETRIABLE_ERRORS.contains(&code) && !is_disk_full {
                     self.last_broker = broker;
                     return Some(response);
                 }
