@@ -141,8 +141,20 @@ impl Housekeeper {
         if due.checkpoints {
             self.log_dirs.write_checkpoints();
             self.lifecycle.create_missing_logs();
+            self.delete_restored_segments();
         }
         self.log_dirs.remove_due_files();
+    }
+
+    /// Deletes the segments that a repair has set aside, once their records are back.
+    fn delete_restored_segments(&self) {
+        for partition in self.topics.local_partitions() {
+            let segments = partition.take_restored_segments();
+            if !segments.is_empty() {
+                let files = DeletedFiles::Segments(segments);
+                self.log_dirs.schedule_removal(partition.dir_index(), 0, files);
+            }
+        }
     }
 
     /// Applies retention to all replicas. The files are removed after `file.delete.delay.ms`.

@@ -12,6 +12,8 @@ use crate::common::{Offset, TopicPartition};
 const NAME_BYTES_MAX: usize = 255;
 /// Marks the files of a deleted segment until they are removed.
 pub(super) const DELETED_SUFFIX: &str = ".deleted";
+/// Marks the files of a segment that a repair has cut, until its records are back.
+pub(super) const CUT_SUFFIX: &str = ".cut";
 /// Marks a segment that the cleaner is still writing.
 pub(super) const CLEANED_SUFFIX: &str = ".cleaned";
 /// Marks a complete cleaned segment that is about to replace its sources.

@@ -63,9 +63,15 @@ impl LogLoader {
     }
 
     fn try_load(&self) -> Result<Log, DiskError> {
-        let listing = clean_up_and_list(&self.dir.files, &self.location)?;
-        let Some(first) = listing.segments.first() else { return self.create_log() };
+        let mut listing = clean_up_and_list(&self.dir.files, &self.location)?;
+        let set_aside = std::mem::take(&mut listing.set_aside);
+        let Some(first) = listing.segments.first() else {
+            let mut log = self.create_log()?;
+            log.set_aside = set_aside;
+            return Ok(log);
+        };
         let mut log = self.empty_log(first.base_offset);
+        log.set_aside = set_aside;
         let epochs = if listing.has_epoch_checkpoint { read_epochs(&log)? } else { None };
         let has_epochs = epochs.is_some();
         log.epochs = epochs.unwrap_or_default();
@@ -150,6 +156,7 @@ impl LogLoader {
             dir_unsynced: !self.had_clean_shutdown,
             metadata_unsynced: !self.had_clean_shutdown,
             snapshots_unsynced: Vec::new(),
+            set_aside: BTreeSet::new(),
         };
         log.active.jitter_ms = log.random_jitter_ms();
         log

@@ -3,6 +3,7 @@
 //! Invariants: an appended batch starts at the log end offset and advances it by its record count.
 //! In-memory state changes only after the write has succeeded.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
@@ -20,6 +21,7 @@ use super::producer_state::{AppendOrigin, ProducerTable};
 use super::sealed_segment::SealedSegment;
 use super::segment::{ActiveSegment, BatchBounds, BatchParts, SEGMENT_BYTES_MAX};
 use super::segment_files::SegmentFiles;
+use super::set_aside::SetAsideSegment;
 use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset, VerificationGuard};
 use crate::env::{Files, OpenMode, Random};
 use crate::protocol::batch::{BatchHeader, CheckedBatch, EndTxnMarker, HEADER_BYTES, records};
@@ -112,6 +114,7 @@ pub struct Log {
     pub(super) metadata_unsynced: bool,
     /// The offsets of the producer snapshots that are not yet durable, in ascending order.
     pub(super) snapshots_unsynced: Vec<Offset>,
+    pub(super) set_aside: BTreeSet<SetAsideSegment>,
 }
 
 impl Log {

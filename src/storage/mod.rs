@@ -11,7 +11,7 @@
 //! - Startup: `load_dir` (all logs), then for each log `startup_cleanup`, `load` and, after a
 //!   crash, `recovery`. They use `reindex`, `producer_replay` and `foreign_records`.
 //! - Writing: `log` (append and roll), `producer_state`, `leader_epochs`, `flush`, `preallocation`,
-//!   `truncation` (at both ends), `clean` (compaction).
+//!   `truncation` (at both ends), `set_aside` (what a repair cuts), `clean` (compaction).
 //! - Reading: `view` (a snapshot of the segments), `read`, `aborted_txns`, `timestamp_search`,
 //!   `verification` (CRC checks on first read).
 //! - Segments: `segment` (the active one), `sealed_segment`, `segment_files`, `fd_cache`,
@@ -69,6 +69,7 @@ mod reindex;
 mod sealed_segment;
 mod segment;
 mod segment_files;
+mod set_aside;
 mod startup_cleanup;
 mod timestamp_search;
 mod truncation;

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, TryLockError};
 use super::crc_check::VerifiedRanges;
 use super::error::{DiskError, IoContext};
 use super::fd_cache::FdCache;
-use super::file_names::{DELETED_SUFFIX, FileKind, LogLocation, segment_file_name};
+use super::file_names::{CUT_SUFFIX, DELETED_SUFFIX, FileKind, LogLocation, segment_file_name};
 use super::flush::FlushPlan;
 use super::mmap::MappedIndex;
 use super::txn_index::{self, AbortedTxn};
@@ -24,8 +24,8 @@ pub struct SegmentFiles {
     location: Arc<LogLocation>,
     pub(super) base_offset: Offset,
     cache: Arc<FdCache>,
-    /// Empty while the segment is part of the log, otherwise `.cleaned`, `.swap` or `.deleted`. It
-    /// changes only under the `handles` lock, so no file is opened in the middle of a rename.
+    /// Empty while the segment is part of the log, otherwise `.cleaned`, `.swap`, `.cut` or
+    /// `.deleted`. It changes only under the `handles` lock, so no file is opened during a rename.
     suffix: RwLock<String>,
     handles: Mutex<SegmentHandles>,
     pub(super) recently_used: AtomicBool,
@@ -191,7 +191,9 @@ impl SegmentFiles {
 
     fn is_deleted(&self) -> bool {
         let suffix = self.suffix.read().unwrap_or_else(PoisonError::into_inner);
-        suffix.ends_with(DELETED_SUFFIX) || self.location.is_deleted()
+        suffix.ends_with(DELETED_SUFFIX)
+            || suffix.ends_with(CUT_SUFFIX)
+            || self.location.is_deleted()
     }
 
     /// Turns "not found" into [`DiskError::deleted`] if the segment or its log was deleted.

@@ -12,6 +12,7 @@ use super::file_names::{
     CLEANED_SUFFIX, DELETED_SUFFIX, EPOCH_CHECKPOINT, FileKind, LogLocation, SWAP_SUFFIX,
     TMP_SUFFIX, parse_segment_file,
 };
+use super::set_aside::SetAsideSegment;
 use crate::common::Offset;
 use crate::env::{Files, OpenMode};
 use crate::protocol::batch::BatchHeader;
@@ -26,6 +27,7 @@ pub(super) struct PartitionDirListing {
     /// The offsets of the producer snapshots.
     pub snapshots: BTreeSet<Offset>,
     pub has_epoch_checkpoint: bool,
+    pub set_aside: BTreeSet<SetAsideSegment>,
 }
 
 /// A segment whose data file exists.
@@ -54,8 +56,9 @@ pub(super) fn clean_up_and_list(
         kinds.entry(base_offset).or_default().push(kind);
     }
     let has_epoch_checkpoint = names.iter().any(|name| name == EPOCH_CHECKPOINT);
+    let set_aside = names.iter().filter_map(|name| SetAsideSegment::parse(name)).collect();
     let mut listing =
-        PartitionDirListing { has_epoch_checkpoint, ..PartitionDirListing::default() };
+        PartitionDirListing { has_epoch_checkpoint, set_aside, ..PartitionDirListing::default() };
     let newest_snapshot = kinds.iter().rev().find(|(_, kinds)| kinds.contains(&FileKind::Snapshot));
     let newest_snapshot = newest_snapshot.map(|(base_offset, _)| *base_offset);
     for (base_offset, kinds) in kinds {

@@ -29,7 +29,7 @@ pub struct SegmentInfo {
 
 /// Segments that have left the log. They stay readable until their files are removed.
 #[derive(Debug, Default)]
-pub struct DeletedSegments(Vec<Arc<SegmentFiles>>);
+pub struct DeletedSegments(pub(super) Vec<Arc<SegmentFiles>>);
 
 impl DeletedSegments {
     pub(super) fn new(segments: &[Arc<SealedSegment>]) -> Self {
@@ -274,7 +274,7 @@ impl Log {
     }
 
     /// Syncs the partition directory, so that a crash cannot resurrect removed files.
-    fn sync_dir(&mut self) -> Result<(), DiskError> {
+    pub(super) fn sync_dir(&mut self) -> Result<(), DiskError> {
         let dir = self.location.dir();
         let synced = self.dir.fd_cache.open_with_eviction(|| self.dir.files.sync_dir(&dir));
         synced.context("sync", &dir)?;
@@ -284,7 +284,11 @@ impl Log {
 
     /// Makes the last sealed segment the active one. It is not read if it has nothing below
     /// `cut_offset`, since it may be cut for being corrupt.
-    fn reopen_last_sealed(&mut self, cut_offset: Offset, now_ms: i64) -> Result<(), DiskError> {
+    pub(super) fn reopen_last_sealed(
+        &mut self,
+        cut_offset: Offset,
+        now_ms: i64,
+    ) -> Result<(), DiskError> {
         let Some(last) = Arc::make_mut(&mut self.sealed).pop() else {
             return Err(DiskError::corrupt(&self.location.dir(), "no segment is left to truncate"));
         };

@@ -14,7 +14,7 @@ use super::state::PartitionState;
 use super::waiters::{WaitCondition, WaiterRegistration};
 use crate::common::{LeaderEpoch, Offset};
 use crate::metadata::is_internal_topic;
-use crate::storage::{DiskError, Log};
+use crate::storage::{DeletedSegments, DiskError, Log};
 
 /// Where a follower's log ends, and whom it follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -165,7 +165,9 @@ impl Partition {
             if was_damaged {
                 state.set_damaged_from((!is_repaired).then_some(end_offset));
             }
-            result.map(|()| ReplicatedAppend { due_flush: due_flush.flatten(), is_repaired })
+            // What the repair has set aside stays until its replacement is durable.
+            let due_flush = is_repaired.then_some(FlushScope::WholeLog).or(due_flush.flatten());
+            result.map(|()| ReplicatedAppend { due_flush, is_repaired })
         })
     }
 
@@ -203,10 +205,15 @@ impl Partition {
             }
             let cut = match truncation {
                 Truncation::RestartAt(_) => log.truncate_fully(offset, now_ms),
+                Truncation::To(_) if damaged_from.is_some() => log.set_aside_from(offset, now_ms),
                 _ => log.truncate_to(offset, now_ms).map(drop),
             };
             cut.map_err(|source| TruncationError { dir_index: self.dir_index(), source })?;
             let (partition, from, to) = (self.name(), position.end_offset, log.end_offset());
+            // A full disk has put the repair off.
+            if to > offset {
+                return Ok(());
+            }
             match to < high_watermark && damaged_from.is_none() {
                 true => tracing::warn!(%partition, from, to, high_watermark, "cutting committed records that the leader lacks"),
                 false => tracing::info!(%partition, from, to, "the log now ends where the leader's continues it"),
@@ -221,6 +228,13 @@ impl Partition {
             // The move must not go on with a copy that is partly cut.
             state.take_future();
             Err(TruncationError { dir_index, source })
+        })
+    }
+
+    /// See [`Log::take_restored_segments`].
+    pub(in crate::replica) fn take_restored_segments(&self) -> DeletedSegments {
+        self.with_state(|state, _| {
+            state.log_mut().map(Log::take_restored_segments).unwrap_or_default()
         })
     }
 

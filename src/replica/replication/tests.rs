@@ -313,6 +313,26 @@ async fn a_replica_whose_log_was_removed_after_a_clean_shutdown_does_not_lead() 
     assert_eq!(summarize(&produce(&node).await.await[0]).0, "not leader");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_repair_keeps_what_it_cuts_until_the_records_are_back() {
+    let mut node = node(2, &[1, 2], &[]);
+    node.use_manual_flusher();
+    let batches = [stored(0, 0), stored(1, 0)];
+    replicate(&node, position(&node), &batches, 2);
+    let before = position(&node);
+    assert!(node.partition(0).give_up_corrupt_records(1));
+    node.apply([partition_change(1, 0, UNCHANGED, Some(&[2]))]);
+    truncate(&node, before, Truncation::To(0)).await;
+    let kept = node.env.files.read("/data/t-0/00000000000000000000.log.2_0.cut".as_ref());
+    assert_eq!(kept.unwrap(), batches.concat());
+
+    for (batch, is_kept) in batches.into_iter().zip([true, false]) {
+        replicate(&node, position(&node), &[batch], 2);
+        node.run_flusher();
+        assert_eq!(node.partition(0).take_restored_segments().is_empty(), is_kept);
+    }
+}
+
 /// It could count as repaired at a high watermark that lags, before the controller has heard of it.
 #[tokio::test(start_paused = true)]
 async fn a_damaged_replica_fetches_nothing_while_it_is_eligible() {
