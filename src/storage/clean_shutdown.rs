@@ -2,7 +2,12 @@
 //!
 //! The marker names the broker epoch under which it was written, and counts only if that is the
 //! last epoch the broker registered. Its removal at startup therefore needs no fsync.
+//!
+//! It also counts the logs' segments, in a field that Kafka and earlier releases ignore. Nothing else
+//! tells a segment that was removed from one that retention or compaction took, and a count that is
+//! part of the marker cannot be out of date.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -15,20 +20,24 @@ use crate::env::Files;
 pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 /// The content of `.kafka_cleanshutdown`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct CleanShutdownMarker {
     version: i32,
     #[serde(rename = "brokerEpoch")]
     pub broker_epoch: i64,
+    /// By partition name, the number of segments that are not empty, if the log has sealed ones.
+    #[serde(rename = "ottlaSegments", default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub segment_counts: BTreeMap<String, usize>,
 }
 
 impl CleanShutdownMarker {
     pub(super) fn new(broker_epoch: i64) -> Self {
-        Self { version: 0, broker_epoch }
+        Self { version: 0, broker_epoch, segment_counts: BTreeMap::new() }
     }
 
-    pub(super) fn encode(self) -> String {
-        format!(r#"{{"version":{},"brokerEpoch":{}}}"#, self.version, self.broker_epoch)
+    pub(super) fn encode(&self) -> String {
+        // Numbers and strings always serialize, and an empty marker would only cause a recovery.
+        serde_json::to_string(self).unwrap_or_default()
     }
 
     /// Returns `None` for invalid content, which counts as an unclean shutdown.
@@ -37,19 +46,20 @@ impl CleanShutdownMarker {
     }
 }
 
-pub(super) fn has_clean_shutdown_marker(
+/// Returns the marker if it was written under `last_broker_epoch`.
+pub(super) fn read_clean_shutdown_marker(
     files: &Files,
     dir: &Path,
     last_broker_epoch: Option<i64>,
-) -> Result<bool, DiskError> {
+) -> Result<Option<CleanShutdownMarker>, DiskError> {
     let path = dir.join(CLEAN_SHUTDOWN);
-    let Some(bytes) = read_if_exists(files, &path)? else { return Ok(false) };
-    let marker_epoch = CleanShutdownMarker::decode(&bytes).map(|marker| marker.broker_epoch);
+    let Some(bytes) = read_if_exists(files, &path)? else { return Ok(None) };
+    let marker = CleanShutdownMarker::decode(&bytes);
     // Older Kafka versions write an empty marker.
-    if marker_epoch.is_none() && !bytes.is_empty() {
+    if marker.is_none() && !bytes.is_empty() {
         tracing::warn!(file = %path.display(), "ignoring a corrupt clean shutdown marker");
     }
-    Ok(marker_epoch.is_some() && marker_epoch == last_broker_epoch)
+    Ok(marker.filter(|marker| Some(marker.broker_epoch) == last_broker_epoch))
 }
 
 pub(super) fn remove_clean_shutdown_marker(files: &Files, dir: &Path) -> Result<(), DiskError> {

@@ -5,12 +5,29 @@
 use std::collections::BTreeMap;
 
 use super::checkpoint::{CheckpointOffsets, decode_offsets, encode_offsets};
+use super::clean_shutdown::CleanShutdownMarker;
 use super::error::{DiskError, IoContext};
 use super::load_dir::LoadLogsResult;
 use super::log_dir::LogDir;
 use crate::common::{Offset, TopicPartition};
 
 const DAMAGE_FILE: &str = ".ottla_damaged";
+
+impl LoadLogsResult {
+    /// Marks the logs that have fewer segments than at the clean shutdown. The count does not say
+    /// which is missing, so they are damaged from their start.
+    pub(super) fn note_removed_segments(&mut self, marker: &CleanShutdownMarker) {
+        for entry in self.logs.iter_mut().filter(|entry| !entry.is_future) {
+            let partition = entry.partition.to_string();
+            let expected = marker.segment_counts.get(&partition).copied().unwrap_or(0);
+            let found = entry.log.filled_segment_count();
+            if found < expected {
+                tracing::warn!(%partition, expected, found, "segments are gone since the shutdown");
+                entry.damaged_from = Some(0);
+            }
+        }
+    }
+}
 
 impl LogDir {
     /// Replaces the list of damaged logs. An empty one needs no file.

@@ -23,6 +23,8 @@ pub struct CheckpointRow {
     /// `None` if the log starts at its first segment's base offset, which needs no row.
     pub start_offset: Option<Offset>,
     pub high_watermark: Offset,
+    /// For the clean shutdown marker. `None` for a single segment, whose loss the offsets show.
+    pub segment_count: Option<usize>,
 }
 
 impl Log {
@@ -38,7 +40,13 @@ impl Log {
             recovery_point: self.recovery_point(),
             start_offset: (start > self.first_base_offset()).then_some(start),
             high_watermark,
+            segment_count: (!self.sealed.is_empty()).then(|| self.filled_segment_count()),
         }
+    }
+
+    pub(super) fn filled_segment_count(&self) -> usize {
+        let sealed = self.sealed.iter().filter(|segment| segment.size_bytes > 0).count();
+        sealed + usize::from(self.active.size_bytes > 0)
     }
 }
 

@@ -10,7 +10,9 @@ use arc_swap::ArcSwap;
 use super::checkpoint::{
     CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
 };
-use super::clean_shutdown::{has_clean_shutdown_marker, remove_clean_shutdown_marker};
+use super::clean_shutdown::{
+    CleanShutdownMarker, read_clean_shutdown_marker, remove_clean_shutdown_marker,
+};
 use super::error::{DiskError, IoContext, StorageError};
 use super::file_names::{
     DirName, FileKind, LogLocation, PARTITION_METADATA, is_log_file, parse_dir,
@@ -97,9 +99,10 @@ impl LogDir {
     /// # Errors
     /// [`DiskError`]; a cleanly closed directory then remains clean.
     pub fn load(&self, params: &LoadLogsParams<'_>) -> Result<LoadLogsResult, StorageError> {
-        let had_clean_shutdown =
-            has_clean_shutdown_marker(&self.context.files, &self.path, params.last_broker_epoch)?;
-        let loaded = self.load_all(params, had_clean_shutdown).and_then(|mut loaded| {
+        let marker =
+            read_clean_shutdown_marker(&self.context.files, &self.path, params.last_broker_epoch)?;
+        let had_clean_shutdown = marker.is_some();
+        let loaded = self.load_all(params, marker.as_ref()).and_then(|mut loaded| {
             self.repair_after_failure(&mut loaded.logs)?;
             Ok(loaded)
         });
@@ -137,8 +140,9 @@ impl LogDir {
     fn load_all(
         &self,
         params: &LoadLogsParams<'_>,
-        had_clean_shutdown: bool,
+        marker: Option<&CleanShutdownMarker>,
     ) -> Result<LoadLogsResult, StorageError> {
+        let had_clean_shutdown = marker.is_some();
         let checkpoints = self.read_startup_checkpoints(had_clean_shutdown)?;
         let mut deleted = Vec::new();
         let mut pending = Vec::new();
@@ -190,6 +194,9 @@ impl LogDir {
         // After a crash, the checkpoints may still list logs that were deleted on purpose.
         let vanished = if had_clean_shutdown { checkpoints.vanished(&logs) } else { Vec::new() };
         let mut loaded = LoadLogsResult { logs, had_clean_shutdown, deleted, vanished };
+        if let Some(marker) = marker {
+            loaded.note_removed_segments(marker);
+        }
         self.merge_damage(&mut loaded)?;
         self.correct_recovery_points(&mut loaded, |partition| {
             checkpoints.recovery_point(partition).filter(|_| !imported.contains(partition))

@@ -151,7 +151,8 @@ impl LockedDir {
         &self,
         last_broker_epoch: Option<i64>,
     ) -> Result<bool, DiskError> {
-        clean_shutdown::has_clean_shutdown_marker(&self.files, &self.path, last_broker_epoch)
+        clean_shutdown::read_clean_shutdown_marker(&self.files, &self.path, last_broker_epoch)
+            .map(|marker| marker.is_some())
     }
 
     /// Durably makes the next startup recover the logs.

@@ -283,8 +283,10 @@ impl LogDir {
         let mut plan = FlushPlan::default();
         self.plan_checkpoints(rows, &mut plan)?;
         // The marker is renamed last, so that it never exists without the checkpoints.
-        let marker = CleanShutdownMarker::new(broker_epoch).encode();
-        self.plan_replacement(CLEAN_SHUTDOWN, marker.as_bytes(), &mut plan)?;
+        let mut marker = CleanShutdownMarker::new(broker_epoch);
+        let count = |row: &CheckpointRow| Some((row.partition.to_string(), row.segment_count?));
+        marker.segment_counts.extend(rows.iter().filter_map(count));
+        self.plan_replacement(CLEAN_SHUTDOWN, marker.encode().as_bytes(), &mut plan)?;
         plan.run(&self.context.files)
     }
 

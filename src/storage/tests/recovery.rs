@@ -287,6 +287,30 @@ fn a_compacted_log_is_damaged_if_a_segment_above_its_recovery_point_has_lost_its
     }
 }
 
+#[test]
+fn a_log_is_damaged_if_a_segment_was_removed_after_a_clean_shutdown() {
+    // The segment at 0 is deleted by retention, and the one at 15 is empty.
+    for (removed, expected) in [(0, None), (5, Some(0)), (10, Some(0)), (15, None)] {
+        let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        for _ in 0..3 {
+            fill(&mut log, 5);
+            log.roll(NOW).unwrap();
+        }
+        log.delete_segments_below(5).unwrap();
+        disk.shut_down(dir, log);
+        let log_dir = disk.path.join("orders-0");
+        for entry in disk.files.list(&log_dir).unwrap() {
+            if entry.name.starts_with(&format!("{removed:020}")) {
+                disk.files.remove_file(&log_dir.join(entry.name)).unwrap();
+            }
+        }
+        let dir = disk.open().unwrap();
+        assert_eq!(disk.load(&dir, Some(7)).logs[0].damaged_from, expected, "segment {removed}");
+    }
+}
+
 /// After a failed fsync, the kernel marks the unwritten pages as clean.
 #[test]
 fn data_that_a_failed_fsync_left_in_the_page_cache_is_durable_after_a_restart() {
