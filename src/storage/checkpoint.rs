@@ -52,7 +52,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Vec<(usize, &str)>, MalformedFileEr
     Ok(rows)
 }
 
-pub(super) type CheckpointOffsets = BTreeMap<TopicPartition, Offset>;
+/// An offset for each log of a directory.
+pub type CheckpointOffsets = BTreeMap<TopicPartition, Offset>;
 
 /// One row of an offset checkpoint.
 pub(super) struct OffsetRow<'a>(pub &'a TopicPartition, pub Offset);

@@ -2,14 +2,11 @@
 //! on. Recovery and the next checkpoint erase what showed the loss, so without this file a second
 //! restart would take such a log for whole. It has the format of an offset checkpoint.
 
-use std::collections::BTreeMap;
-
 use super::checkpoint::{CheckpointOffsets, decode_offsets, encode_offsets};
 use super::clean_shutdown::CleanShutdownMarker;
 use super::error::{DiskError, IoContext};
 use super::load_dir::LoadLogsResult;
 use super::log_dir::LogDir;
-use crate::common::{Offset, TopicPartition};
 
 const DAMAGE_FILE: &str = ".ottla_damaged";
 
@@ -34,10 +31,7 @@ impl LogDir {
     ///
     /// # Errors
     /// [`DiskError`] if a file operation fails.
-    pub fn write_damaged_logs(
-        &self,
-        damaged: &BTreeMap<TopicPartition, Offset>,
-    ) -> Result<(), DiskError> {
+    pub fn write_damaged_logs(&self, damaged: &CheckpointOffsets) -> Result<(), DiskError> {
         let (files, path) = (&self.context.files, self.path.join(DAMAGE_FILE));
         if !damaged.is_empty() {
             return files.write_atomic(&path, &encode_offsets(damaged)).context("write", &path);

@@ -81,6 +81,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
+pub use checkpoint::CheckpointOffsets;
 pub use clean::{
     CleanBounds, CleanError, CleanLimits, CleanStats, CleanView, CleanableRange, CleanedSegment,
     CleanerHooks, clean,

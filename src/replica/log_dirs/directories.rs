@@ -17,11 +17,11 @@ use uuid::Uuid;
 use super::directory::{DeletedFiles, ManagedLogDir};
 use super::flusher::{FlushFailureCallback, FlushTimer, Flusher, PendingFlush, flush_together};
 use super::load::LoadedDirectories;
-use crate::common::{Offset, Quota, TopicId, TopicPartition};
+use crate::common::{Quota, TopicId, TopicPartition};
 use crate::env::{DiskSpace, Env, Instant};
 use crate::replica::partition::{FlushScope, LogDescription, Partition, SharedLogConfig};
 use crate::replica::topics::TopicTable;
-use crate::storage::{DiskError, Log, StorageError};
+use crate::storage::{CheckpointOffsets, DiskError, Log, StorageError};
 use crate::telemetry::{Metrics, RateLimit};
 
 /// The directory index of a replica whose log may be in a directory that is missing or offline.
@@ -398,7 +398,7 @@ impl LogDirectories {
 
     /// Stores each directory's list of damaged logs. Returns whether that succeeded in all
     /// directories that are online.
-    pub(super) fn write_damaged_logs(&self, by_dir: &[BTreeMap<TopicPartition, Offset>]) -> bool {
+    pub(super) fn write_damaged_logs(&self, by_dir: &[CheckpointOffsets]) -> bool {
         let mut is_complete = true;
         for (dir_index, dir) in self.dirs.iter().enumerate().filter(|(_, dir)| !dir.is_offline()) {
             if let Err(error) = dir.storage().write_damaged_logs(&by_dir[dir_index]) {

@@ -9,7 +9,6 @@
 //!
 //! After a restart, `unclaimed.rs` resumes or completes the move from what is on disk.
 
-use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -18,19 +17,26 @@ use uuid::Uuid;
 
 use super::directories::{LogDirectories, disk_failure};
 use super::directory::{DeletedFiles, ManagedLogDir};
-use crate::common::{Offset, TokenBucket, TopicId, TopicPartition, lock};
+use crate::common::{TokenBucket, TopicId, TopicPartition, lock};
 use crate::env::Env;
 use crate::metadata::LOST_DIRECTORY_ID;
 use crate::replica::error::{ReplicaClientError, ReplicaError};
 use crate::replica::partition::{MoveError, Partition};
 use crate::replica::topics::TopicTable;
-use crate::storage::{LogDir, StorageError};
+use crate::storage::{CheckpointOffsets, LogDir, StorageError};
 
 /// A topic id, a partition index, and the id of the directory that holds the local replica.
 pub type DirAssignment = (TopicId, i32, Uuid);
 
 /// For each log directory, its damaged replicas and the offsets from which they lack records.
-type DamagedReplicas = Vec<BTreeMap<TopicPartition, Offset>>;
+type DamagedReplicas = Vec<CheckpointOffsets>;
+
+/// What has to be reported and stored about the local replicas.
+pub(super) struct Placements {
+    /// The assignments of all replicas whose directory differs from the one in the image, sorted.
+    pub pending: Vec<DirAssignment>,
+    pub damaged: DamagedReplicas,
+}
 
 /// Resolves to whether the controller has accepted a report. If not, the report is sent again.
 type ReportFuture = Pin<Box<dyn Future<Output = bool> + Send>>;
@@ -153,9 +159,9 @@ impl ReplicaMover {
         let mut reported_failures = 0;
         let mut stored_damage = None;
         loop {
-            let pending = self.pending_assignments();
+            let Placements { pending, damaged } = self.placements();
             // A repaired replica leaves the stored list before it can return to the ISR.
-            let is_stored = self.store_damage(&mut stored_damage).await;
+            let is_stored = self.store_damage(damaged, &mut stored_damage).await;
             let mut is_reported = true;
             for assignments in pending.chunks(ASSIGNMENTS_MAX) {
                 is_reported &= assign(assignments.to_vec()).await;
@@ -206,15 +212,11 @@ impl ReplicaMover {
 
     /// Writes down which replicas are damaged, unless that is `stored` already. Returns `false` if
     /// it has to be tried again.
-    pub(super) async fn store_damage(&self, stored: &mut Option<DamagedReplicas>) -> bool {
-        let mut damaged: DamagedReplicas = vec![BTreeMap::new(); self.log_dirs.opened().len()];
-        for partition in self.topics.local_partitions() {
-            if let Some(offset) = partition.damage_mark()
-                && let Some(in_dir) = damaged.get_mut(partition.dir_index())
-            {
-                in_dir.insert(partition.name(), offset);
-            }
-        }
+    pub(super) async fn store_damage(
+        &self,
+        damaged: DamagedReplicas,
+        stored: &mut Option<DamagedReplicas>,
+    ) -> bool {
         if stored.as_ref() == Some(&damaged) {
             return true;
         }
@@ -227,29 +229,39 @@ impl ReplicaMover {
     /// Tells the controller which replicas have lost records, however long that takes. Call it
     /// before the broker is unfenced, so that none of them is elected.
     pub async fn report_damaged_replicas(&self, assign: &AssignDirsCallback) {
-        let mut damaged = self.pending_assignments();
+        let mut damaged = self.placements().pending;
         damaged.retain(|(.., id)| *id == LOST_DIRECTORY_ID);
         for assignments in damaged.chunks(ASSIGNMENTS_MAX) {
-            let is_pending =
-                || self.pending_assignments().iter().any(|it| assignments.contains(it));
+            let is_pending = || {
+                let pending = self.placements().pending;
+                assignments.iter().any(|it| pending.binary_search(it).is_ok())
+            };
             while !assign(assignments.to_vec()).await && is_pending() {
                 self.env.clock.sleep(RETRY_BACKOFF).await;
             }
         }
     }
 
-    /// The assignments of all replicas whose directory differs from the one in the image.
-    pub(super) fn pending_assignments(&self) -> Vec<DirAssignment> {
-        let pending = |partition: Arc<Partition>| {
+    pub(super) fn placements(&self) -> Placements {
+        let assignment = |partition: &Partition| {
             let placement = partition.placement()?;
             let id = self.log_dirs.get(placement.dir_index)?.id();
             let id = if placement.is_damaged { LOST_DIRECTORY_ID } else { id };
             (id != placement.assigned_id).then_some((partition.topic_id, partition.index, id))
         };
-        let mut assignments: Vec<_> =
-            self.topics.local_partitions().into_iter().filter_map(pending).collect();
-        assignments.sort();
-        assignments
+        let mut pending = Vec::new();
+        let mut damaged = vec![CheckpointOffsets::new(); self.log_dirs.opened().len()];
+        for partition in self.topics.local_partitions() {
+            // In this order, a replica that is reported as repaired is never stored as damaged.
+            pending.extend(assignment(&partition));
+            if let Some(offset) = partition.damage_mark()
+                && let Some(in_dir) = damaged.get_mut(partition.dir_index())
+            {
+                in_dir.insert(partition.name(), offset);
+            }
+        }
+        pending.sort();
+        Placements { pending, damaged }
     }
 
     pub(super) fn moving_partitions(&self) -> Vec<Arc<Partition>> {

@@ -38,7 +38,7 @@ fn assignment_record(topic: u128, index: i32, directory: Uuid) -> MetadataRecord
 
 /// Acts as the controller: commits all pending assignments and returns the last one's directory.
 fn commit_assignments(node: &mut TestNode) -> Option<Uuid> {
-    let assignments = node.replicas.mover.pending_assignments();
+    let assignments = node.replicas.mover.placements().pending;
     node.apply(
         assignments
             .iter()
@@ -86,9 +86,9 @@ async fn new_partitions_go_to_the_directory_with_the_fewest_logs() {
     node.create_topic("t", 1, 5, &[]);
     let dirs: Vec<_> = (0..5).map(|index| dir_index(&node, index)).collect();
     assert_eq!(dirs, [0, 1, 0, 1, 0]);
-    assert_eq!(node.replicas.mover.pending_assignments().len(), 5);
+    assert_eq!(node.replicas.mover.placements().pending.len(), 5);
     commit_assignments(&mut node);
-    assert_eq!(node.replicas.mover.pending_assignments(), []);
+    assert_eq!(node.replicas.mover.placements().pending, []);
 }
 
 #[tokio::test(start_paused = true)]
@@ -136,7 +136,7 @@ async fn a_replica_moves_while_it_is_written_to() {
     assert_eq!((offsets.log_start, offsets.high_watermark, offsets.log_end), (2, 8, 8));
     assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "the producer state has moved");
     assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "duplicates are still detected");
-    assert_eq!(node.replicas.mover.pending_assignments(), []);
+    assert_eq!(node.replicas.mover.placements().pending, []);
     let replica = node.replicas.topics.by_name("t").unwrap().partition(0).unwrap();
     assert_eq!(replica.dir_index(), 1);
 }
@@ -216,7 +216,7 @@ async fn a_cancelled_move_deletes_the_future_log() {
     node.replicas.lifecycle.move_replica(&name(0), "/a").unwrap();
     assert_eq!(describe_logs(&node), [("/a".into(), 0, false, 0)]);
     assert_eq!(
-        node.replicas.mover.pending_assignments().len(),
+        node.replicas.mover.placements().pending.len(),
         1,
         "the original directory is reported again"
     );
@@ -323,7 +323,7 @@ async fn a_copy_that_has_outlived_its_replicated_log_counts_as_damaged() {
     let mut node = TestNode::with_dirs(node.stop().await, &["/b"]);
     node.apply([topic_record(), partition_record(1, 0, 2, &[1, 2])]);
     assert_eq!(values(&node.partition(0)), ["a"]);
-    assert_eq!(node.replicas.mover.pending_assignments()[0].2, LOST_DIRECTORY_ID);
+    assert_eq!(node.replicas.mover.placements().pending[0].2, LOST_DIRECTORY_ID);
 }
 
 #[tokio::test(start_paused = true)]
@@ -370,7 +370,8 @@ async fn a_replica_stays_damaged_across_restarts_until_it_is_repaired() {
         directories: Some(vec![Uuid::nil()]),
         ..Default::default()
     })]);
-    assert!(node.replicas.mover.store_damage(&mut None).await);
+    let damaged = node.replicas.mover.placements().damaged;
+    assert!(node.replicas.mover.store_damage(damaged, &mut None).await);
     node.replicas.lifecycle.close(7).unwrap();
     assert_eq!(start(node.stop().await).partition(0).damage_mark(), None);
 }
