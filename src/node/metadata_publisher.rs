@@ -60,7 +60,7 @@ impl BrokerMetadataPublisher {
         });
         let lifecycle = replicas.lifecycle.clone();
         dynamic_config.subscribe(Reconfigurable::TopicDefaults, move |update| {
-            lifecycle.set_topic_defaults(update.config.topic_defaults.clone(), update.image);
+            lifecycle.set_topic_defaults(update.config.topic_defaults.clone());
         });
         let log_dirs = replicas.log_dirs.clone();
         dynamic_config.subscribe(Reconfigurable::Directories, move |update| {

@@ -56,10 +56,9 @@ impl Reconfigurable {
     }
 }
 
-/// The configuration after a change, and the image that contains the change.
+/// The configuration after a change.
 pub struct ConfigUpdate<'a> {
     pub config: &'a BrokerConfig,
-    pub image: &'a Image,
 }
 
 type ReconfigureFn = Box<dyn Fn(&ConfigUpdate<'_>) + Send + Sync>;
@@ -103,7 +102,7 @@ impl DynamicConfigPublisher {
         let before = self.live_config.load_full();
         let config = Arc::new(settings::with_dynamic(&before, image));
         self.live_config.store(config.clone());
-        let update = ConfigUpdate { config: &config, image };
+        let update = ConfigUpdate { config: &config };
         for (component, configure) in &self.subscribers {
             if component.is_affected(&before, &config) {
                 configure(&update);

@@ -166,6 +166,19 @@ async fn an_isr_and_a_minimum_that_never_held_together_commit_nothing() {
     assert_eq!(high_watermark(&node), 1);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_new_default_reaches_the_topics_with_the_next_delta() {
+    let mut node = node(1, &[1, 2], &[]);
+    let topic = node.replicas.topics.by_name("t").unwrap();
+    for min_isr in [2, 1] {
+        let mut defaults = crate::config::TopicConfig::clone(&topic.config());
+        defaults.min_insync_replicas = min_isr;
+        node.replicas.lifecycle.set_topic_defaults(defaults);
+        node.apply([partition_change(1, 0, UNCHANGED, None)]);
+        assert_eq!(topic.config().min_insync_replicas, min_isr);
+    }
+}
+
 /// A batch of one record as the leader of `epoch` has stored it.
 fn stored(offset: Offset, epoch: i32) -> Bytes {
     let mut bytes = batch(&["theirs"]).to_vec();

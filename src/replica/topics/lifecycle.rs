@@ -2,6 +2,7 @@
 //! (Kafka: `ReplicaManager.applyDelta`).
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::table::TopicTable;
@@ -31,6 +32,8 @@ pub struct ReplicaLifecycle {
     pub(in crate::replica) mover: Arc<ReplicaMover>,
     /// This lock is held during every change, even one that does not use the value.
     unclaimed: Mutex<UnclaimedLogs>,
+    /// The broker's defaults have changed since the last delta.
+    has_new_defaults: AtomicBool,
 }
 
 impl ReplicaLifecycle {
@@ -50,6 +53,7 @@ impl ReplicaLifecycle {
             log_dirs: log_dirs.clone(),
             mover: Arc::new(ReplicaMover::new(env, topics, log_dirs)),
             unclaimed: Mutex::new(unclaimed),
+            has_new_defaults: AtomicBool::new(false),
         }
     }
 
@@ -66,9 +70,7 @@ impl ReplicaLifecycle {
                 self.delete_topic(&topic);
             }
         }
-        for topic in self.reconfigured_topics(delta) {
-            self.reconfigure_ahead_of_roles(&topic, &delta.after);
-        }
+        let deferred_configs = self.reconfigure_ahead_of_roles(delta);
 
         let mut new_slots: BTreeMap<TopicId, Vec<PartitionSlot>> = BTreeMap::new();
         for change in delta.changed_partitions() {
@@ -87,8 +89,8 @@ impl ReplicaLifecycle {
         }
         self.topics.replace(topics);
 
-        for topic in self.reconfigured_topics(delta) {
-            self.reconfigure_topic(&topic, &delta.after, 0);
+        for (topic, config) in deferred_configs {
+            self.reconfigure_topic(&topic, config);
         }
         let unclaimed_count = unclaimed.partition_count();
         if is_startup && unclaimed_count > 0 {
@@ -104,14 +106,12 @@ impl ReplicaLifecycle {
         self.log_dirs.drop_offline_logs();
     }
 
-    /// Applies changed broker-level defaults to every topic. A lower `min.insync.replicas` waits for
-    /// the [`Self::apply_delta`] that follows.
-    pub fn set_topic_defaults(&self, defaults: TopicConfig, image: &Image) {
+    /// Changes the broker-level defaults. The [`Self::apply_delta`] that follows applies them to
+    /// every topic.
+    pub fn set_topic_defaults(&self, defaults: TopicConfig) {
         let _guard = lock(&self.unclaimed);
         self.topics.set_defaults(defaults);
-        for topic in self.topics.snapshot().iter() {
-            self.reconfigure_ahead_of_roles(topic, image);
-        }
+        self.has_new_defaults.store(true, Ordering::Relaxed);
     }
 
     /// Serves AlterReplicaLogDirs: starts moving a replica to the directory `path`. Blocks on the
@@ -185,17 +185,16 @@ impl ReplicaLifecycle {
         self.metrics.remove_topic(&topic.name);
     }
 
-    /// The topics whose config `delta` may change.
+    /// The topics whose config may change with `delta`.
     fn reconfigured_topics(&self, delta: &MetadataDelta) -> Vec<Arc<Topic>> {
-        let mut topics = Vec::new();
-        for resource in delta.changed_configs() {
-            match resource.kind {
-                ConfigResourceType::Topic => topics.extend(self.topics.by_name(&resource.name)),
-                ConfigResourceType::Broker => {
-                    topics = self.topics.snapshot().iter().cloned().collect();
-                    break;
+        let mut topics: Vec<Arc<Topic>> = Vec::new();
+        if self.has_new_defaults.swap(false, Ordering::Relaxed) {
+            topics.extend(self.topics.snapshot().iter().cloned());
+        } else {
+            for resource in delta.changed_configs() {
+                if matches!(resource.kind, ConfigResourceType::Topic) {
+                    topics.extend(self.topics.by_name(&resource.name));
                 }
-                _ => {}
             }
         }
         topics.retain(|topic| !topic.is_deleted());
@@ -204,14 +203,22 @@ impl ReplicaLifecycle {
 
     /// One delta can change both an ISR and its minimum size. A leader that paired the old one of
     /// either with the new one of the other could commit records that an eligible replica lacks. So
-    /// the higher minimum holds until the roles have been applied.
-    fn reconfigure_ahead_of_roles(&self, topic: &Topic, image: &Image) {
-        self.reconfigure_topic(topic, image, topic.config().min_insync_replicas);
+    /// the higher minimum holds until the roles have been applied. Returns the configs that lower it.
+    fn reconfigure_ahead_of_roles(&self, delta: &MetadataDelta) -> Vec<(Arc<Topic>, TopicConfig)> {
+        let mut deferred = Vec::new();
+        for topic in self.reconfigured_topics(delta) {
+            let old = topic.config();
+            let mut config = self.resolve_config(&topic.name, &delta.after, &old.ignored_settings);
+            if config.min_insync_replicas < old.min_insync_replicas {
+                deferred.push((topic.clone(), config.clone()));
+                config.min_insync_replicas = old.min_insync_replicas;
+            }
+            self.reconfigure_topic(&topic, config);
+        }
+        deferred
     }
 
-    fn reconfigure_topic(&self, topic: &Topic, image: &Image, min_isr_floor: i32) {
-        let mut config = self.resolve_config(&topic.name, image, &topic.config().ignored_settings);
-        config.min_insync_replicas = config.min_insync_replicas.max(min_isr_floor);
+    fn reconfigure_topic(&self, topic: &Topic, config: TopicConfig) {
         let log_config = Arc::new(to_log_config(&config));
         topic.set_config(config);
         for partition in topic.local_partitions() {
