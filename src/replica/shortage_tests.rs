@@ -191,6 +191,16 @@ async fn a_recreated_topic_is_empty_even_if_deleting_the_old_log_failed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_deleted_log_is_removed_if_the_disk_is_too_full_to_rename_it() {
+    let mut node = idle_node(&[]).await;
+    node.append(batch(&["deleted"])).await;
+    sim_disk(&node).inject_fault(FileOp::DirChange, 0, 28);
+    node.delete_topic(1);
+    let entries = node.env.files.list("/data".as_ref()).unwrap();
+    assert!(!entries.iter().any(|entry| entry.name.starts_with("t-0")));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_full_directory_does_not_prevent_the_clean_shutdown_of_others() {
     for skipped_calls in 0..10 {
         let mut node = TestNode::with_dirs(Files::Sim(SimFiles::default()), &["/a", "/b"]);

@@ -214,6 +214,21 @@ impl LogDir {
         self.rename_to_deleted(partition, &log.location)
     }
 
+    /// Removes a log at once, for when a full disk has no room for the longer name that
+    /// [`LogDir::delete_log`] gives it. The segments go first, so that a crash leaves no records
+    /// without their topic id.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn remove_log(&self, log: &Log) -> Result<(), DiskError> {
+        let dir = log.location.dir();
+        self.unsynced.store(true, Ordering::Relaxed);
+        log.location.relocate(&dir, true, |_| Ok::<(), DiskError>(()))?;
+        log.active.file.remove()?;
+        log.sealed.iter().rev().try_for_each(|segment| segment.file.remove())?;
+        self.context.files.remove_dir_all(&dir).context("remove", &dir)
+    }
+
     pub(super) fn rename_to_deleted(
         &self,
         partition: &TopicPartition,

@@ -313,18 +313,23 @@ impl LogDirectories {
         name: &TopicPartition,
         log: &Log,
     ) {
-        match self.dirs[dir_index].storage().delete_log(name, log) {
+        let storage = self.dirs[dir_index].storage();
+        match storage.delete_log(name, log) {
             Ok(deleted) => {
                 self.record_log_removed(dir_index);
                 // As in Kafka, the broker's delay applies, since the topic's config is deleted too.
                 let delay_ms = self.topics.defaults().file_delete_delay_ms;
                 self.schedule_removal(dir_index, delay_ms, DeletedFiles::Log(deleted));
             }
+            Err(error) if error.is_full() => match storage.remove_log(log) {
+                Ok(()) => self.record_log_removed(dir_index),
+                Err(error) => self.handle_dir_error(dir_index, &error),
+            },
             Err(error) => self.handle_dir_error(dir_index, &error),
         }
     }
 
-    /// Accounts for a log whose directory was renamed to `-delete` or `-stray`.
+    /// Accounts for a log whose directory was removed, or renamed to `-delete` or `-stray`.
     pub(super) fn record_log_removed(&self, dir_index: usize) {
         self.dirs[dir_index].decrement_log_count();
         self.mark_entries_unsynced();
