@@ -4,12 +4,9 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use super::{FileChange, FileOpCounts, Inode, SimDisk, SimFiles, apply_dir_change};
+use super::{FileChange, FileOpCounts, Inode, SECTOR_BYTES, SimDisk, SimFiles, apply_dir_change};
 use crate::env::Random;
 use crate::env::faults::{FaultInjector, FileOp};
-
-/// The granularity at which a crash tears a write, as on a real disk.
-const SECTOR_BYTES: usize = 512;
 
 impl SimFiles {
     /// Simulates a reboot after power loss. `seed` decides which unsynced changes survive, are torn
@@ -29,8 +26,10 @@ impl SimFiles {
                     names.clone_from(durable);
                 }
                 Inode::File { content, durable, pending } => {
-                    let surviving = pending.drain(..).flat_map(|change| change.tear(&random));
-                    surviving.for_each(|change| change.apply(durable));
+                    for change in pending.drain(..) {
+                        let surviving = change.tear(durable.len(), &random);
+                        surviving.into_iter().for_each(|change| change.apply(durable));
+                    }
                     content.clone_from(durable);
                 }
             }
@@ -126,7 +125,10 @@ impl SimDisk {
 impl FileChange {
     /// Returns the parts of this change that survive a crash: all, none, a prefix, or random
     /// sectors. A lost sector keeps its previous content, or zeros past the old end of the file.
-    fn tear(self, random: &Random) -> Vec<Self> {
+    fn tear(self, durable_size: usize, random: &Random) -> Vec<Self> {
+        if self.is_header_overwrite(durable_size) {
+            return Vec::from_iter((random.below(2) == 0).then_some(self));
+        }
         let (position, bytes) = match self {
             Self::Write { position, bytes } => (position, bytes),
             Self::SetLen(_) => return Vec::from_iter((random.below(2) == 0).then_some(self)),

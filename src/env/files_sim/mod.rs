@@ -26,6 +26,8 @@ use super::trace_hash::TraceHash;
 
 const ROOT_INODE: usize = 0;
 const ENOSPC: i32 = 28;
+/// The granularity at which a crash tears a write, as on a real disk.
+const SECTOR_BYTES: usize = 512;
 
 /// An in-memory file system. Clones share the same files.
 #[derive(Clone)]
@@ -77,6 +79,13 @@ enum FileChange {
 }
 
 impl FileChange {
+    /// Whether this replaces the beginning of a file of `size_bytes`, within its first sector. A
+    /// disk does that wholly or not at all. Nothing else may rely on it, so other writes are torn.
+    fn is_header_overwrite(&self, size_bytes: usize) -> bool {
+        let limit = size_bytes.min(SECTOR_BYTES);
+        matches!(self, Self::Write { position: 0, bytes } if bytes.len() <= limit)
+    }
+
     fn apply(&self, content: &mut Vec<u8>) {
         match self {
             Self::Write { position, bytes } => {
@@ -255,6 +264,9 @@ impl SimDisk {
         let needs_space = matches!(change, FileChange::Write { .. });
         let result = self.begin_op(FileOp::Write, needs_space);
         if result.is_err() {
+            if change.is_header_overwrite(self.content(inode)?.len()) {
+                return result;
+            }
             match &mut change {
                 FileChange::Write { bytes, .. } => bytes.truncate(bytes.len() / 2),
                 FileChange::SetLen(_) => return result,

@@ -51,6 +51,22 @@ fn unsynced_writes_may_be_lost_torn_or_retained() {
 }
 
 #[test]
+fn an_overwritten_header_is_old_or_new() {
+    let outcomes = (0..64).map(|seed| {
+        let (sim, files) = sim_disk();
+        files.write_atomic(&path("a"), b"old, rest").unwrap();
+        let file = files.open(&path("a"), OpenMode::ReadWrite).unwrap();
+        file.write_all_at(&[b"new"], 0).unwrap();
+        sim.inject_fault(FileOp::Write, 0, 5);
+        assert!(file.write_all_at(&[b"bad"], 0).is_err());
+        sim.crash(seed);
+        String::from_utf8(files.read(&path("a")).unwrap()).unwrap()
+    });
+    let outcomes: std::collections::BTreeSet<String> = outcomes.collect();
+    assert_eq!(Vec::from_iter(outcomes), ["new, rest", "old, rest"]);
+}
+
+#[test]
 fn a_kill_keeps_the_page_cache_and_frees_the_lock() {
     let (sim, files) = sim_disk();
     let lock = files.lock(&path(".lock")).unwrap();
