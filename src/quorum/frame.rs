@@ -8,7 +8,8 @@
 //!
 //! A sync marker records how much of the file was durable when its write was issued. This tells a
 //! crash from corruption: an unreadable frame is a torn write, unless the file header or a later
-//! marker says that it was already durable.
+//! marker says that it was already durable. A log with other members also has its header
+//! overwritten after each fsync, so that a file that was cut short is corrupt too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -35,8 +36,8 @@ const FORMAT_VERSION: u16 = 1;
 /// One item in the WAL. Frames are replayed in order, and later ones override earlier ones.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum WalFrame {
-    /// The first frame of every file. It names the owner, and the number of bytes that were synced
-    /// before the file was renamed into place.
+    /// The first frame of every file. It names the owner, and a number of bytes that have been
+    /// synced: at least those that the file had when it was renamed into place.
     FileHeader {
         member: ReplicaKey,
         durable_bytes: u64,

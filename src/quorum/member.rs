@@ -123,8 +123,12 @@ impl Member {
         if log.origin.replace(origin) != Some(origin) {
             let mut frames = Vec::new();
             WalFrame::Origin(origin).encode(&mut frames);
-            // A failure is reported to `on_fatal` and fails the next write.
-            self.writer.submit(move |file| drop(file.append(&frames, false)));
+            let key = self.key;
+            self.writer.submit(move |file| {
+                file.header_owner = Some(key);
+                // A failure is reported to `on_fatal` and fails the next write.
+                drop(file.append(&frames, false));
+            });
         }
         drop(log);
         self.peers.set_origin(Some(origin));

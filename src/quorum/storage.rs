@@ -184,7 +184,10 @@ impl QuorumStorage {
         let lock = lock.keep_file();
         let on_fatal = config.on_fatal.clone();
         let writer = WalFile::open(files.clone(), path.clone(), lock, &recovered, stall, on_fatal)
-            .and_then(|file| WalWriter::start(file, config.write_mode, &env.tasks))
+            .and_then(|mut file| {
+                file.header_owner = recovered.log.origin.map(|_| member);
+                WalWriter::start(file, config.write_mode, &env.tasks)
+            })
             .map_err(QuorumError::io(&path))?;
         let last_hint_index = recovered.log.committed.map_or(0, |id| id.index);
         let resumes = |vote: &Vote| is_restorable && vote.leader_id.voted_for == Some(member);

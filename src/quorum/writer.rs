@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use super::config::FatalErrorHandler;
 use super::error::QuorumError;
 use super::frame::WalFrame;
+use super::types::ReplicaKey;
 use super::wal::RecoveredWal;
 use crate::env::{Clock, File, FileLock, Files, OpenMode, Tasks, is_resource_shortage};
 
@@ -42,6 +43,8 @@ pub(super) struct WalFile {
     size_bytes: u64,
     /// The length of the file prefix that is known to be on disk.
     durable_bytes: u64,
+    /// The owner of the file, once other members count on it. See [`WalFile::update_header`].
+    pub header_owner: Option<ReplicaKey>,
     state: WalFileState,
     on_fatal: FatalErrorHandler,
     stall: WriteStall,
@@ -99,6 +102,7 @@ impl WalFile {
             file,
             size_bytes: recovered.valid_bytes,
             durable_bytes: recovered.durable_bytes,
+            header_owner: None,
             state: WalFileState::Open,
             on_fatal,
             stall,
@@ -122,9 +126,22 @@ impl WalFile {
             if sync {
                 wal.file.sync_data()?;
                 wal.durable_bytes = wal.size_bytes;
+                wal.update_header()?;
             }
             Ok(())
         })
+    }
+
+    /// Records in the header how much is durable. A cut takes the sync markers with it and would
+    /// pass for a torn write, and a voter that has forgotten entries or a vote can undo commits.
+    ///
+    /// The next fsync covers this write. It lies within one sector, so a crash leaves either the
+    /// old header or the new one, and both are true.
+    fn update_header(&self) -> io::Result<()> {
+        let Some(member) = self.header_owner else { return Ok(()) };
+        let mut header = Vec::new();
+        WalFrame::FileHeader { member, durable_bytes: self.durable_bytes }.encode(&mut header);
+        self.retry_on_shortage(|wal| wal.file.write_all_at(&[&header], 0))
     }
 
     /// Replaces the file with `content`, atomically and durably.

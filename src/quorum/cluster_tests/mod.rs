@@ -1,6 +1,7 @@
 //! Tests of several members on virtual time, with simulated disks and a transport in memory. This
 //! file has the cluster that they use.
 
+mod damage;
 mod elections;
 mod founding;
 mod membership;

@@ -79,7 +79,7 @@ fn a_follower_that_was_away_gets_a_snapshot_of_several_chunks_over_a_slow_disk()
 
 #[test]
 fn a_power_loss_while_a_snapshot_is_installed_leaves_a_log_that_opens() {
-    for calls in 0..14 {
+    for calls in 0..20 {
         on_virtual_time(async {
             let mut cluster = TestCluster::of_three_static(calls).await;
             cluster.shut_down(3).await;
