@@ -16,12 +16,15 @@ use crate::metadata::{Image, Publisher};
 use crate::net::{PeerError, PeerPool};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::EnvelopeRequest;
+use crate::protocol::messages::describe_quorum_response::PartitionData;
 use crate::quorum::{Quorum, QuorumLeader};
 
 /// Heartbeats, producer ids, ISRs and the three directory reports each have one request in flight.
 const OWN_CONNECTIONS_MAX: usize = 6;
 /// Forwarded requests that arrive together share the controller's fsync.
 const FORWARDING_CONNECTIONS_MAX: usize = 8;
+/// A voter counts as caught up for this long. The leader asks it several times meanwhile.
+const VOTER_LAG_MAX_MS: i64 = 1_000;
 
 /// Why a request to the controller failed.
 #[derive(Debug, thiserror::Error)]
@@ -165,6 +168,14 @@ impl ControllerClient {
     pub async fn catch_up(&self, deadline: Instant) -> Result<(), ControllerClientError> {
         let end_offset =
             self.retry(deadline, |leader| self.high_watermark(leader, deadline)).await?;
+        self.apply_until(end_offset, deadline).await
+    }
+
+    async fn apply_until(
+        &self,
+        end_offset: Offset,
+        deadline: Instant,
+    ) -> Result<(), ControllerClientError> {
         let applied = self.0.clock.timeout_at(deadline, self.wait_for_offset(end_offset)).await;
         let reason = || format!("the metadata up to offset {end_offset} has not arrived");
         applied.ok_or_else(|| ControllerClientError::Unavailable(reason()))
@@ -181,12 +192,37 @@ impl ControllerClient {
                 _ => Ok(*quorum.committed().borrow()),
             };
         }
-        let request = requests::describe_metadata_log();
-        let response = self.0.own_requests.call(address(&leader)?, &request, 0, deadline).await?;
-        check_code(response.error_code)?;
-        let partition = response.topics.first().and_then(|topic| topic.partitions.first());
-        let partition = partition.ok_or(AttemptError::from(PeerError::ForeignProtocol))?;
-        check_code(partition.error_code).map(|()| partition.high_watermark)
+        Ok(describe_quorum(&self.0.own_requests, &leader, deadline).await?.high_watermark)
+    }
+
+    /// Like [`Self::catch_up`], and returns whether any one voter may be restarted.
+    ///
+    /// # Errors
+    /// The same as [`Self::catch_up`].
+    pub async fn can_spare_voter(&self, deadline: Instant) -> Result<bool, ControllerClientError> {
+        let progress = self.retry(deadline, |leader| self.progress(leader, deadline)).await?;
+        self.apply_until(progress.high_watermark, deadline).await?;
+        Ok(progress.can_spare_voter())
+    }
+
+    async fn progress(
+        &self,
+        leader: QuorumLeader,
+        deadline: Instant,
+    ) -> Result<QuorumProgress, AttemptError> {
+        if let Some(LocalController { quorum, .. }) = self.local_leader(&leader) {
+            let quorum = quorum.describe();
+            if !quorum.is_leader {
+                return Err(SubmitError::from(NotReadyError::NotLeader).into());
+            }
+            let caught_up_ms = quorum.voters.iter().map(|it| it.last_caught_up_ms).collect();
+            return Ok(QuorumProgress { high_watermark: quorum.high_watermark, caught_up_ms });
+        }
+        // Anybody can cause this call, so it must not take the connections of the heartbeats.
+        let log = describe_quorum(&self.0.forwarded_requests, &leader, deadline).await?;
+        let voters = log.current_voters.iter();
+        let caught_up_ms = voters.map(|it| it.last_caught_up_timestamp).collect();
+        Ok(QuorumProgress { high_watermark: log.high_watermark, caught_up_ms })
     }
 
     /// Sends one of this node's own requests. This node's image may not have the change yet when
@@ -292,6 +328,38 @@ impl ControllerClient {
         let result = clock.timeout_at(deadline, attempts).await;
         result.unwrap_or(Err(ControllerClientError::Unavailable(reason)))
     }
+}
+
+/// The quorum as its leader sees it.
+struct QuorumProgress {
+    high_watermark: Offset,
+    /// When each voter last had all that was committed, or -1. The leader's time is the present.
+    caught_up_ms: Vec<i64>,
+}
+
+impl QuorumProgress {
+    /// One or two voters can never spare one, but must be restarted too. For them it suffices that
+    /// all are caught up.
+    fn can_spare_voter(&self) -> bool {
+        let now_ms = self.caught_up_ms.iter().copied().max().unwrap_or_default();
+        let recent = self.caught_up_ms.iter().filter(|at| **at >= now_ms - VOTER_LAG_MAX_MS);
+        let voter_count = self.caught_up_ms.len();
+        let majority = voter_count / 2 + 1;
+        recent.count() >= voter_count.min(majority + 1)
+    }
+}
+
+async fn describe_quorum(
+    pool: &PeerPool,
+    leader: &QuorumLeader,
+    deadline: Instant,
+) -> Result<PartitionData, AttemptError> {
+    let request = requests::describe_metadata_log();
+    let response = pool.call(address(leader)?, &request, 1, deadline).await?;
+    check_code(response.error_code)?;
+    let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
+    let partition = partition.ok_or(AttemptError::from(PeerError::ForeignProtocol))?;
+    check_code(partition.error_code).map(|()| partition)
 }
 
 fn address(leader: &QuorumLeader) -> Result<&str, AttemptError> {

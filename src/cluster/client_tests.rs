@@ -52,3 +52,23 @@ async fn the_active_controller_is_found_behind_an_address_that_stands_for_severa
     };
     assert_eq!(result.err().map(|error| error.to_string()), None);
 }
+
+#[test]
+fn a_voter_can_be_spared_if_a_caught_up_majority_remains_or_all_are_caught_up() {
+    #[rustfmt::skip]
+    let table: [(&[i64], bool); 9] = [
+        (&[9_000],                             true),
+        (&[9_000, 8_800],                      true),
+        (&[9_000, 7_000],                      false),
+        (&[8_000, 9_000, 8_800],               true),
+        (&[7_999, 9_000, 8_800],               false),
+        (&[9_000, 9_000, -1],                  false),
+        (&[9_000, 9_000, 9_000, -1],           false),
+        (&[9_000, 9_000, 9_000, 9_000, -1],    true),
+        (&[9_000, 9_000, 9_000, 7_000, -1],    false),
+    ];
+    for (times, expected) in table {
+        let progress = QuorumProgress { high_watermark: 0, caught_up_ms: times.to_vec() };
+        assert_eq!(progress.can_spare_voter(), expected, "{times:?}");
+    }
+}

@@ -266,7 +266,7 @@ impl NodeRequest for AlterPartitionParams {
     }
 }
 
-/// Asks the leader for the metadata log's high watermark.
+/// Asks the leader for the metadata log's high watermark and the progress of the voters.
 pub(super) fn describe_metadata_log() -> DescribeQuorumRequest {
     let topic = describe_quorum_request::TopicData::default()
         .with_topic_name(TopicName(wire_str(METADATA_TOPIC)))

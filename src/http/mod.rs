@@ -14,6 +14,7 @@ mod renderer;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,6 +48,20 @@ pub type HealthProbe = Arc<dyn Fn() -> Health + Send + Sync>;
 /// Counts the cluster's partitions that have a replica out of sync.
 pub type ReplicationProbe = Arc<dyn Fn() -> usize + Send + Sync>;
 
+/// Whether the quorum allows a restart, as reported by `/health/restart`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum QuorumHealth {
+    Ready,
+    /// Too few voters are caught up to restart one.
+    Degraded,
+    /// No leader answers, or this node lacks what it has committed.
+    Unreachable,
+}
+
+/// Asks the quorum's leader, and brings the node's metadata up to date.
+pub type QuorumProbe =
+    Arc<dyn Fn() -> Pin<Box<dyn Future<Output = QuorumHealth> + Send>> + Send + Sync>;
+
 /// Renders the metrics page. It is called on the blocking pool.
 pub type MetricsSource = Arc<dyn Fn() -> String + Send + Sync>;
 
@@ -55,6 +70,7 @@ pub struct HttpRoutes {
     pub metrics: MetricsSource,
     pub probe: HealthProbe,
     pub under_replicated: ReplicationProbe,
+    pub quorum: QuorumProbe,
     /// Only a local cluster has these.
     pub nodes: Option<NodeRoutes>,
 }
@@ -64,6 +80,7 @@ struct HttpContext {
     renderer: Arc<MetricsRenderer>,
     probe: HealthProbe,
     under_replicated: ReplicationProbe,
+    quorum: QuorumProbe,
 }
 
 /// A running HTTP server.
@@ -78,10 +95,10 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Serves HTTP on the control runtime until [`HttpServer::close`] is called.
 pub fn serve(listener: Listener, env: &Env, routes: HttpRoutes) -> HttpServer {
-    let HttpRoutes { metrics, probe, under_replicated, nodes } = routes;
+    let HttpRoutes { metrics, probe, under_replicated, quorum, nodes } = routes;
     let (stop, stopped) = oneshot::channel::<Infallible>();
     let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
-    let router = router(HttpContext { renderer, probe, under_replicated })
+    let router = router(HttpContext { renderer, probe, under_replicated, quorum })
         .merge(nodes.map(NodeRoutes::into_router).unwrap_or_default())
         .into_make_service_with_connect_info::<PeerAddress>();
     let incoming =
@@ -129,12 +146,22 @@ async fn handle_health(State(context): State<HttpContext>) -> Response {
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-/// Whether any one node may be restarted without making a partition unavailable.
+/// Whether any one node may be restarted without making a partition or the quorum unavailable.
 async fn handle_restart(State(context): State<HttpContext>) -> Response {
+    // This comes first, so that the partitions are counted in current metadata.
+    let quorum = (context.quorum)().await;
     let under_replicated = (context.under_replicated)();
-    let is_safe = (context.probe)().is_ready && under_replicated == 0;
+    let is_safe =
+        (context.probe)().is_ready && under_replicated == 0 && quorum == QuorumHealth::Ready;
+    let quorum = match quorum {
+        QuorumHealth::Ready => "ready",
+        QuorumHealth::Degraded => "degraded",
+        QuorumHealth::Unreachable => "unreachable",
+    };
     let status = if is_safe { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    let body = format!("{{\"safe\":{is_safe},\"under_replicated\":{under_replicated}}}\n");
+    let body = format!(
+        "{{\"safe\":{is_safe},\"under_replicated\":{under_replicated},\"quorum\":\"{quorum}\"}}\n"
+    );
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
@@ -198,6 +225,7 @@ mod tests {
             renderer,
             probe: Arc::new(move || health),
             under_replicated: Arc::new(|| 0),
+            quorum: Arc::new(|| Box::pin(async { QuorumHealth::Ready })),
         })
     }
 
@@ -217,6 +245,25 @@ mod tests {
             let response = handle_health(context_with(state)).await;
             assert_eq!(response.status().as_u16(), status, "{state:?}");
             assert_eq!(body(response).await, text);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_restart_is_safe_only_with_all_replicas_and_a_ready_quorum() {
+        #[rustfmt::skip]
+        let table = [
+            (0, QuorumHealth::Ready,       200, r#"{"safe":true,"under_replicated":0,"quorum":"ready"}"#),
+            (2, QuorumHealth::Ready,       503, r#"{"safe":false,"under_replicated":2,"quorum":"ready"}"#),
+            (0, QuorumHealth::Degraded,    503, r#"{"safe":false,"under_replicated":0,"quorum":"degraded"}"#),
+            (0, QuorumHealth::Unreachable, 503, r#"{"safe":false,"under_replicated":0,"quorum":"unreachable"}"#),
+        ];
+        for (count, quorum, status, text) in table {
+            let State(mut context) = context_with(Health { is_ready: true, phase: "running" });
+            context.under_replicated = Arc::new(move || count);
+            context.quorum = Arc::new(move || Box::pin(async move { quorum }));
+            let response = handle_restart(State(context)).await;
+            assert_eq!(response.status().as_u16(), status, "{text}");
+            assert_eq!(body(response).await.trim_end(), text);
         }
     }
 

@@ -5,14 +5,30 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use super::error::NodeError;
 use super::listeners;
+use super::startup::Servers;
+use crate::cluster::ControllerClient;
 use crate::config::BrokerConfig;
 use crate::env::{BoundSocket, Env, Listener};
 use crate::http;
-use crate::metadata::Publisher;
 use crate::telemetry::Metrics;
+
+/// Kubernetes gives a probe one second by default.
+const QUORUM_PROBE_TIMEOUT: Duration = Duration::from_millis(800);
+
+/// Asks the quorum's leader through `client`. A local cluster has none while no node runs.
+pub async fn probe_quorum(client: Option<ControllerClient>) -> http::QuorumHealth {
+    let Some(client) = client else { return http::QuorumHealth::Unreachable };
+    let deadline = client.clock().deadline_in(QUORUM_PROBE_TIMEOUT);
+    match client.can_spare_voter(deadline).await {
+        Ok(true) => http::QuorumHealth::Ready,
+        Ok(false) => http::QuorumHealth::Degraded,
+        Err(_) => http::QuorumHealth::Unreachable,
+    }
+}
 
 /// The HTTP port, bound but not yet listening.
 pub struct HttpPort {
@@ -36,7 +52,7 @@ impl HttpPort {
         env: &Env,
         metrics: &Arc<Metrics>,
         draining: &Arc<AtomicBool>,
-        publisher: Arc<Publisher>,
+        servers: &Servers,
     ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
         let (metrics, draining) = (metrics.clone(), draining.clone());
         let probe = Arc::new(move || match draining.load(Ordering::Relaxed) {
@@ -44,9 +60,12 @@ impl HttpPort {
             true => http::Health { is_ready: false, phase: "draining" },
         });
         let metrics = Arc::new(move || metrics.render());
+        let (publisher, client) = (servers.publisher(), servers.controller_client());
         let under_replicated =
             Arc::new(move || publisher.image().topics().under_replicated_count());
-        self.serve(config, env, http::HttpRoutes { metrics, probe, under_replicated, nodes: None })
+        let quorum: http::QuorumProbe = Arc::new(move || Box::pin(probe_quorum(client.clone())));
+        let routes = http::HttpRoutes { metrics, probe, under_replicated, quorum, nodes: None };
+        self.serve(config, env, routes)
     }
 
     pub fn serve(

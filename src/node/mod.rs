@@ -136,8 +136,7 @@ impl Node {
         let mut servers = startup.run(controller_dirs).await?;
 
         gauges::register_process(metrics, env);
-        let http =
-            http_port.map(|port| port.open(config, env, metrics, draining, servers.publisher()));
+        let http = http_port.map(|port| port.open(config, env, metrics, draining, &servers));
         let (http, http_address) = http.transpose()?.unzip();
         if let Some(broker) = &mut servers.broker {
             broker.open_dynamic_listeners();

@@ -12,6 +12,7 @@ use super::listeners::{AdvertisedEndpoints, BoundListener};
 use super::metadata_dir::check_features;
 use super::{NodeContext, settings, topics};
 use crate::cli::TopicSpec;
+use crate::cluster::ControllerClient;
 use crate::common::format_uuid;
 use crate::metadata::Publisher;
 use crate::storage::MetaProperties;
@@ -28,6 +29,13 @@ impl Servers {
         let of_broker = self.broker.as_ref().map(|server| &server.broker.publisher);
         let of_controller = self.controller.as_ref().map(|server| &server.apis.publisher);
         of_broker.or(of_controller).cloned().unwrap_or_default()
+    }
+
+    /// A client of the active controller whose image is that of [`Self::publisher`].
+    pub fn controller_client(&self) -> Option<ControllerClient> {
+        let of_broker = self.broker.as_ref().map(|server| server.broker.controller.clone());
+        let apis = self.controller.as_ref().map(|server| &server.apis);
+        of_broker.or_else(|| apis.map(|apis| client_for(apis, apis.publisher.clone())))
     }
 }
 

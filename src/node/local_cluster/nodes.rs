@@ -6,6 +6,7 @@ use serde::Serialize;
 use tokio::sync::{Barrier, watch};
 
 use crate::cli::{NodeOptions, TopicSpec};
+use crate::cluster::ControllerClient;
 use crate::config::{BrokerConfig, ConfigWarnings};
 use crate::env::Env;
 use crate::node::{ControlThread, Node, NodeError, StopMode, StopSignal};
@@ -211,6 +212,11 @@ impl LocalNodes {
         let publishers =
             self.nodes.iter().filter_map(|node| Some(node.running().as_ref()?.publisher()));
         publishers.map(|it| it.image().topics().under_replicated_count()).max().unwrap_or(0)
+    }
+
+    /// The client of the first node that runs.
+    pub(super) fn controller_client(&self) -> Option<ControllerClient> {
+        self.nodes.iter().find_map(|node| node.running().as_ref()?.servers.controller_client())
     }
 
     /// The id and the metrics of each node that runs.

@@ -10,15 +10,18 @@ use crate::http::{
     ActionFuture, ActionOutcome, Health, HttpRoutes, NodeAction, NodeControl, NodeRoutes,
 };
 use crate::node::StopMode;
+use crate::node::http_port::probe_quorum;
 use crate::telemetry::merge_node_pages;
 
 pub fn new(nodes: &Arc<LocalNodes>, config: &BrokerConfig) -> HttpRoutes {
     let (measured, probed, counted) = (nodes.clone(), nodes.clone(), nodes.clone());
+    let asked = nodes.clone();
     let render = move || merge_node_pages(measured.metrics().map(|(id, it)| (id, it.render())));
     HttpRoutes {
         metrics: Arc::new(render),
         probe: Arc::new(move || health(&probed)),
         under_replicated: Arc::new(move || counted.under_replicated_count()),
+        quorum: Arc::new(move || Box::pin(probe_quorum(asked.controller_client()))),
         nodes: Some(NodeRoutes {
             control: nodes.clone(),
             allows_remote_peers: config.ottla.http_remote_control,

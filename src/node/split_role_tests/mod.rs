@@ -1,5 +1,6 @@
 //! Tests of one controller and three brokers, each on a simulated host of its own.
 
+mod health;
 mod metrics;
 mod transactions;
 
