@@ -71,7 +71,7 @@ pub async fn begin<'a>(
 }
 
 /// Updates the session and builds the response. `result` must have one entry for each partition
-/// that [`begin`] returned or the read has unparked, in the same order.
+/// that the read has left in its list, in the same order.
 pub async fn finish(
     broker: &Broker,
     call: &Call<FetchRequest>,

@@ -4,13 +4,16 @@
 //! a partition that it has all of is parked: left out of the fetches until the partition returns its
 //! ticket. Parking also ends after a while, so that the leader keeps hearing of the follower and
 //! nothing depends on a ticket but the latency.
+//!
+//! The fetch that acknowledges records parks their partition at once. The follower then learns the
+//! high watermark with the next records or when the parking ends, unless it has asked to be told.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::planner::FetchPartition;
 use super::session::{CachedPartition, FetchSession};
-use crate::common::{BrokerId, lock};
+use crate::common::{BrokerId, Offset, lock};
 use crate::env::Instant;
 use crate::replica::partition::{FetchWaiter, ParkingPosition, ReturnedTickets};
 use crate::replica::topics::TopicRef;
@@ -35,14 +38,30 @@ pub(super) struct ParkedPartition {
 pub struct ParkedPartitions {
     session: Arc<Mutex<FetchSession>>,
     epoch: i32,
+    follower: BrokerId,
     returned: Arc<ReturnedTickets>,
 }
 
 impl ParkedPartitions {
-    /// `session` is the locked content of `shared`. Returns `None` if nothing is parked.
-    pub(super) fn of(shared: &Arc<Mutex<FetchSession>>, session: &FetchSession) -> Option<Self> {
-        let returned = session.returned.clone().filter(|_| !session.parked.is_empty())?;
-        Some(Self { session: shared.clone(), epoch: session.epoch, returned })
+    /// `session` is the locked content of `shared`. Returns `None` if the fetch may not park.
+    pub(super) fn of(
+        shared: &Arc<Mutex<FetchSession>>,
+        session: &mut FetchSession,
+        params: Option<ParkingParams>,
+    ) -> Option<Self> {
+        let follower = params.filter(|params| !params.duration_max.is_zero())?.follower;
+        let returned = session.returned.get_or_insert_default().clone();
+        Some(Self { session: shared.clone(), epoch: session.epoch, follower, returned })
+    }
+
+    /// Parks those of `partitions` that the follower has all of, and removes them from the list.
+    pub(super) fn park_from(&self, partitions: &mut Vec<FetchPartition>) {
+        let mut session = lock(&self.session);
+        if session.epoch != self.epoch || session.partitions.len() != partitions.len() {
+            return;
+        }
+        let mut positions = Vec::from_iter(session.partitions.keys().copied()).into_iter();
+        partitions.retain(|_| !positions.next().is_some_and(|at| session.try_park(at, self)));
     }
 
     /// A waiter that a returned ticket wakes too.
@@ -57,6 +76,20 @@ impl ParkedPartitions {
             return;
         }
         for position in self.returned.take() {
+            partitions.extend(session.unpark(position).cloned());
+        }
+    }
+
+    /// Like [`Self::unpark_into`], for the partitions whose high watermark the follower lacks.
+    pub(super) fn unpark_uncommitted_into(&self, partitions: &mut Vec<FetchPartition>) {
+        let mut session = lock(&self.session);
+        if session.epoch != self.epoch {
+            return;
+        }
+        let uncommitted = session.parked.iter().filter(|(_, parked)| {
+            parked.cached.known_high_watermark() < parked.cached.request.fetch_offset
+        });
+        for position in Vec::from_iter(uncommitted.map(|(position, _)| *position)) {
             partitions.extend(session.unpark(position).cloned());
         }
     }
@@ -86,32 +119,42 @@ impl FetchSession {
         self.partitions.get(&position).map(|cached| &cached.request)
     }
 
-    /// Parks those of the partitions at `positions` that `follower` has all of.
-    pub(super) fn park(&mut self, positions: Vec<u64>, follower: BrokerId) {
-        let returned = self.returned.get_or_insert_default().clone();
-        for position in positions {
-            let Some(cached) = self.partitions.get(&position) else { continue };
-            if cached.try_park(follower, self.next_position, &returned)
-                && let Some(cached) = self.partitions.remove(&position)
-            {
-                let position = self.assign_position(&cached);
-                self.parked.insert(position, ParkedPartition { cached, since: self.last_used });
-            }
+    fn try_park(&mut self, position: u64, parking: &ParkedPartitions) -> bool {
+        let Some(cached) = self.partitions.get_mut(&position) else { return false };
+        let is_parked = cached.leave_ticket(self.next_position, parking);
+        if is_parked && let Some(cached) = self.partitions.remove(&position) {
+            let position = self.assign_position(&cached);
+            self.parked.insert(position, ParkedPartition { cached, since: self.last_used });
         }
+        is_parked
     }
 }
 
 impl CachedPartition {
-    fn try_park(&self, follower: BrokerId, number: u64, returned: &Arc<ReturnedTickets>) -> bool {
-        let TopicRef::Known(topic) = &self.request.topic else { return false };
+    fn known_high_watermark(&self) -> Offset {
+        match self.request.high_watermark {
+            Offset::MAX => self.high_watermark,
+            reported => reported,
+        }
+    }
+
+    /// Returns whether the partition has taken the ticket `number`.
+    fn leave_ticket(&mut self, number: u64, parking: &ParkedPartitions) -> bool {
+        let is_acknowledgement = std::mem::take(&mut self.is_changed);
+        let request = &self.request;
+        let can_wait = is_acknowledgement && request.high_watermark == Offset::MAX;
+        let TopicRef::Known(topic) = &request.topic else { return false };
+        if topic.is_deleted() || !(can_wait || self.known_high_watermark() == request.fetch_offset)
+        {
+            return false;
+        }
         let position = ParkingPosition {
-            follower,
-            leader_epoch: self.request.current_leader_epoch,
-            fetch_offset: self.request.fetch_offset,
-            high_watermark: self.high_watermark,
+            follower: parking.follower,
+            leader_epoch: request.current_leader_epoch,
+            fetch_offset: request.fetch_offset,
         };
-        let partition = topic.partition(self.request.partition);
-        partition.is_ok_and(|partition| partition.park_follower(&position, number, returned))
+        let partition = topic.partition(request.partition);
+        partition.is_ok_and(|it| it.park_follower(&position, number, &parking.returned))
     }
 }
 

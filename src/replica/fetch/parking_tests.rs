@@ -73,7 +73,7 @@ async fn parked_session() -> (TestNode, Session) {
     let mut session = Session::default();
     session.fetch(&node, &Vec::from_iter((0..PARTITIONS).map(|index| (index, 0)))).await;
     append(&node, 0).await;
-    assert_eq!(session.fetch(&node, &[]).await.read_count, PARTITIONS as usize);
+    assert_eq!(session.fetch(&node, &[]).await.read_count, 1);
     (node, session)
 }
 
@@ -81,7 +81,7 @@ async fn parked_session() -> (TestNode, Session) {
 async fn a_fetch_reads_only_the_partitions_that_were_written_before_or_during_it() {
     let (node, mut session) = parked_session().await;
     append(&node, 7).await;
-    let expected = Round { read_count: 2, with_records: vec![7], wait: Duration::ZERO };
+    let expected = Round { read_count: 1, with_records: vec![7], wait: Duration::ZERO };
     assert_eq!(session.fetch(&node, &[(0, 1)]).await, expected);
 
     let wait = Duration::from_millis(30);
@@ -90,18 +90,29 @@ async fn a_fetch_reads_only_the_partitions_that_were_written_before_or_during_it
         append(&node, 0).await;
     };
     let (round, ()) = tokio::join!(session.fetch(&node, &[(7, 1)]), later_append);
-    assert_eq!(round, Round { read_count: 2, with_records: vec![0], wait });
+    assert_eq!(round, Round { read_count: 1, with_records: vec![0], wait });
     assert_eq!(node.replicas.fetch_sessions.partition_count(), PARTITIONS as usize);
 }
 
 #[tokio::test(start_paused = true)]
-async fn parking_ends_for_a_few_at_half_time_and_for_all_when_the_time_is_up() {
+async fn the_high_watermark_of_acknowledged_records_is_sent_when_the_wait_ends() {
     let (node, mut session) = parked_session().await;
-    node.env.clock.sleep(MAX_WAIT / 2).await;
-    let expected =
-        Round { read_count: 1 + EARLY_PARTITIONS_MAX, with_records: vec![], wait: MAX_WAIT };
+    let expected = Round { read_count: 1, with_records: vec![], wait: MAX_WAIT };
     assert_eq!(session.fetch(&node, &[(0, 1)]).await, expected);
-    assert_eq!(session.fetch(&node, &[]).await.read_count, PARTITIONS as usize);
+    assert_eq!(session.fetch(&node, &[]).await, Round { read_count: 0, ..expected });
+}
+
+#[tokio::test(start_paused = true)]
+async fn under_steady_writes_elsewhere_it_is_sent_once_when_the_parking_ends() {
+    let (node, mut session) = parked_session().await;
+    append(&node, 1).await;
+    assert_eq!(session.fetch(&node, &[(0, 1)]).await.read_count, 1);
+    for (offset, read_count) in [(1, 2), (2, 1)] {
+        node.env.clock.sleep(MAX_WAIT).await;
+        append(&node, 1).await;
+        let expected = Round { read_count, with_records: vec![1], wait: Duration::ZERO };
+        assert_eq!(session.fetch(&node, &[(1, offset)]).await, expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -111,6 +122,6 @@ async fn a_change_of_the_isr_or_of_the_log_start_ends_the_parking() {
     session.fetch(&node, &[(0, 1)]).await;
     node.partition(0).delete_records(1).unwrap();
     node.apply([partition_change(1, 5, -2, Some(&[1]))]);
-    let expected = Round { read_count: 3, with_records: vec![], wait: Duration::ZERO };
+    let expected = Round { read_count: 2, with_records: vec![], wait: Duration::ZERO };
     assert_eq!(session.fetch(&node, &[(1, 1)]).await, expected);
 }

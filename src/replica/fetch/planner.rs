@@ -28,7 +28,7 @@ pub struct FetchParams {
     /// Topics are named by id (v13 and later).
     pub by_topic_id: bool,
     pub partitions: Vec<FetchPartition>,
-    /// Those that get records during the wait are added to `partitions`.
+    /// Takes the idle ones out of `partitions`, and adds those that get records during the wait.
     pub parked: Option<ParkedPartitions>,
 }
 
@@ -134,6 +134,9 @@ impl ReplicaReader {
         if let FetchReader::Follower(follower) = &params.reader {
             self.record_progress(follower, &params);
         }
+        if let Some(parked) = &params.parked {
+            parked.park_from(&mut params.partitions);
+        }
         let mut plan = self.plan_fetch(&params, None).await;
         if params.by_topic_id && plan.local_partitions < params.partitions.len() {
             self.reject_recreated_topics(&mut plan);
@@ -195,6 +198,9 @@ impl ReplicaReader {
             let watched_count = params.partitions.len();
             if let Some(parked) = &params.parked {
                 parked.unpark_into(&mut params.partitions);
+                if woken.is_none() {
+                    parked.unpark_uncommitted_into(&mut params.partitions);
+                }
             }
             plan = self.plan_fetch(params, None).await;
             // The waiter would not notice later records of a partition that was parked.

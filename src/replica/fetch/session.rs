@@ -12,7 +12,7 @@ use prometheus::IntCounter;
 
 use super::parking::{ParkedPartition, ParkedPartitions, ParkingParams};
 use super::planner::{FetchPartition, FetchResult, FetchedPartition};
-use crate::common::{BrokerId, Offset, TopicId, TopicName, lock};
+use crate::common::{Offset, TopicId, TopicName, lock};
 use crate::env::{Instant, Random};
 use crate::replica::partition::ReturnedTickets;
 use crate::replica::topics::TopicRef;
@@ -68,15 +68,8 @@ pub struct SessionTicket(FetchKind);
 
 enum FetchKind {
     Sessionless,
-    Full {
-        by_topic_id: bool,
-        privileged: bool,
-    },
-    Incremental {
-        session: Arc<Mutex<FetchSession>>,
-        epoch: i32,
-        parking_follower: Option<BrokerId>,
-    },
+    Full { by_topic_id: bool, privileged: bool },
+    Incremental { session: Arc<Mutex<FetchSession>>, epoch: i32 },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -116,6 +109,8 @@ pub(super) struct FetchSession {
 /// One partition of a session, with the offsets that were last sent to the client.
 pub(super) struct CachedPartition {
     pub request: FetchPartition,
+    /// The latest request has named it.
+    pub is_changed: bool,
     pub high_watermark: Offset,
     log_start_offset: Offset,
 }
@@ -135,7 +130,7 @@ impl FetchSession {
         if let Some(cached) =
             self.positions.get(&key).and_then(|position| self.partitions.get_mut(position))
         {
-            cached.request = request;
+            (cached.request, cached.is_changed) = (request, true);
             // A follower that has cut its log or changed its epoch did not take over the offsets of
             // the last response. Its fetches do not wait until it has them.
             if self.privileged {
@@ -143,7 +138,12 @@ impl FetchSession {
             }
             return;
         }
-        let mut cached = CachedPartition { request, high_watermark: -1, log_start_offset: -1 };
+        let mut cached = CachedPartition {
+            request,
+            is_changed: false,
+            high_watermark: -1,
+            log_start_offset: -1,
+        };
         if let Some(fetched) = fetched {
             cached.update_response_state(fetched);
         }
@@ -310,7 +310,7 @@ impl FetchSessionCache {
         session.bump_epoch();
         session.unpark_due(parking, now);
         let (epoch, has_grown) = (session.epoch, session.size() > size_before);
-        let parked = ParkedPartitions::of(&shared, &session);
+        let parked = ParkedPartitions::of(&shared, &mut session, parking);
         let partitions: Vec<_> =
             session.partitions.values().map(|cached| cached.request.clone()).collect();
         drop(session);
@@ -319,8 +319,7 @@ impl FetchSessionCache {
             self.evicted.inc();
             return Err(FetchSessionError::NotFound { id });
         }
-        let parking_follower = parking.map(|parking| parking.follower);
-        let kind = FetchKind::Incremental { session: shared, epoch, parking_follower };
+        let kind = FetchKind::Incremental { session: shared, epoch };
         Ok(FetchContext { partitions, parked, ticket: SessionTicket(kind) })
     }
 
@@ -342,14 +341,14 @@ impl FetchSessionCache {
             FetchKind::Full { by_topic_id, privileged } => {
                 Ok(self.create(by_topic_id, privileged, requested, &result.partitions, now))
             }
-            FetchKind::Incremental { session, epoch, parking_follower } => {
+            FetchKind::Incremental { session, epoch } => {
                 let mut session = lock(&session);
                 if session.epoch != epoch {
                     let id = session.id;
                     let expected = session.epoch;
                     return Err(FetchSessionError::InvalidEpoch { id, requested: epoch, expected });
                 }
-                retain_changed(&mut session, &mut result.partitions, parking_follower);
+                retain_changed(&mut session, &mut result.partitions);
                 Ok(session.id)
             }
         }
@@ -428,11 +427,7 @@ fn deduplicate(
 
 /// Retains the partitions that the response must include. `partitions` has one entry per partition
 /// of the session, in the session's order.
-fn retain_changed(
-    session: &mut FetchSession,
-    partitions: &mut Vec<FetchedPartition>,
-    parking_follower: Option<BrokerId>,
-) {
+fn retain_changed(session: &mut FetchSession, partitions: &mut Vec<FetchedPartition>) {
     let positions: Vec<u64> = session.partitions.keys().copied().collect();
     let mut index = 0;
     let mut with_records = Vec::new();
@@ -448,12 +443,7 @@ fn retain_changed(
         }
         cached.update_response_state(fetched)
     });
-    // Without records, the next fetch is far off and would unpark everything again.
-    let parking_follower = parking_follower.filter(|_| !with_records.is_empty());
     with_records.into_iter().for_each(|position| session.move_to_back(position));
-    if let Some(follower) = parking_follower {
-        session.park(positions, follower);
-    }
 }
 
 type SessionsById = HashMap<i32, Arc<Mutex<FetchSession>>, ahash::RandomState>;

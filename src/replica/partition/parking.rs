@@ -35,17 +35,16 @@ impl Drop for ParkingTicket {
     }
 }
 
-/// What a follower has fetched and been told.
+/// What a follower has fetched.
 pub struct ParkingPosition {
     pub follower: BrokerId,
     pub leader_epoch: Option<LeaderEpoch>,
     pub fetch_offset: Offset,
-    pub high_watermark: Offset,
 }
 
 impl Partition {
-    /// Takes the ticket `number` if the follower is in the ISR and has nothing to fetch or to learn.
-    /// Returns whether that is so.
+    /// Takes the ticket `number` if the follower is in the ISR and has nothing to fetch. Returns
+    /// whether that is so.
     pub(in crate::replica) fn park_follower(
         &self,
         position: &ParkingPosition,
@@ -56,7 +55,7 @@ impl Partition {
             let Ok(log) = state.leader_log_in_epoch(position.leader_epoch) else { return false };
             let offsets = log.start_offset()..log.end_offset();
             let ticket = || ParkingTicket { number, returned: returned.clone() };
-            [position.fetch_offset, position.high_watermark] == [offsets.end; 2]
+            position.fetch_offset == offsets.end
                 && state
                     .followers_mut()
                     .is_some_and(|it| it.park(position.follower, &offsets, ticket))
