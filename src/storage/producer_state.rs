@@ -7,11 +7,15 @@
 use std::collections::BTreeMap;
 
 use super::error::LogClientError;
-use crate::common::{NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, VerificationGuard};
+use crate::common::{
+    LeaderEpoch, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, VerificationGuard,
+};
 use crate::protocol::batch::{BatchHeader, EndTxnMarker};
 
 /// The number of batches per producer retained for duplicate detection (five may be in flight).
 pub(super) const BATCHES_RETAINED: usize = 5;
+/// Sequences wrap, so a batch that lies further back than this could be mistaken for a new one.
+const INHERITED_OFFSETS_MAX: Offset = 1 << 30;
 const NO_SEQUENCE: i32 = -1;
 pub(super) const NO_COORDINATOR_EPOCH: i32 = -1;
 
@@ -55,6 +59,11 @@ pub struct ProducerEntry {
     pub epoch: ProducerEpoch,
     batches: [BatchMetadata; BATCHES_RETAINED],
     batch_count: u8,
+    /// The leader epoch of the last batch, unless that came from a snapshot.
+    leader_epoch: LeaderEpoch,
+    /// The last batches that earlier leaders wrote. While these still await their responses, the
+    /// Java client sends any number of further batches to the new leader, and retries them later.
+    inherited: Box<[BatchMetadata]>,
     /// Epoch of the coordinator that wrote the last marker; -1 before the first.
     pub coordinator_epoch: i32,
     /// The timestamp of the producer's last batch or marker.
@@ -69,6 +78,8 @@ impl ProducerEntry {
             epoch,
             batches: Default::default(),
             batch_count: 0,
+            leader_epoch: LeaderEpoch::NONE,
+            inherited: Box::default(),
             coordinator_epoch: NO_COORDINATOR_EPOCH,
             last_timestamp: NO_TIMESTAMP,
             txn_first_offset: None,
@@ -94,10 +105,24 @@ impl ProducerEntry {
         self.batch_count += 1;
     }
 
+    /// Call this before the batch of `header` is added.
+    fn update_inherited(&mut self, header: &BatchHeader) {
+        if self.leader_epoch != header.leader_epoch {
+            self.inherited = self.batches().into();
+            self.leader_epoch = header.leader_epoch;
+        }
+        if let Some(oldest) = self.inherited.first()
+            && header.last_offset() - oldest.base_offset() > INHERITED_OFFSETS_MAX
+        {
+            self.inherited = Box::default();
+        }
+    }
+
     fn update_epoch(&mut self, epoch: ProducerEpoch) {
         if self.epoch != epoch {
             self.epoch = epoch;
             self.batch_count = 0;
+            self.inherited = Box::default();
         }
     }
 
@@ -168,7 +193,8 @@ impl ProducerTable {
         self.by_id.iter().map(|(id, producer)| (*id, producer))
     }
 
-    /// Returns the original if `header` repeats one of its producer's last five batches (C001).
+    /// Returns the original if `header` repeats one of its producer's last five batches (C001), or
+    /// one of the last five before the latest change of leader.
     pub(super) fn find_duplicate(&self, header: &BatchHeader) -> Option<BatchMetadata> {
         let producer = self.by_id.get(&header.producer_id)?;
         let has_same_sequences = |batch: &&BatchMetadata| {
@@ -176,9 +202,8 @@ impl ProducerTable {
                 && batch.last_sequence == header.last_sequence()
         };
         let is_current_epoch = header.producer_epoch == producer.epoch;
-        is_current_epoch
-            .then(|| producer.batches().iter().find(has_same_sequences).copied())
-            .flatten()
+        let mut known = producer.batches().iter().chain(producer.inherited.iter());
+        known.find(has_same_sequences).copied().filter(|_| is_current_epoch)
     }
 
     /// Validates a data batch before it is written, with the checks in Kafka's order.
@@ -321,6 +346,7 @@ impl ProducerTable {
             return None;
         }
         producer.update_epoch(header.producer_epoch);
+        producer.update_inherited(header);
         producer.add_batch(BatchMetadata::from_header(header));
         producer.last_timestamp = header.max_timestamp;
         if header.is_transactional() && producer.txn_first_offset.is_none() {
@@ -389,6 +415,8 @@ impl ProducerTable {
             {
                 producer.batches = replayed.batches;
                 producer.batch_count = replayed.batch_count;
+                producer.leader_epoch = replayed.leader_epoch;
+                producer.inherited.clone_from(&replayed.inherited);
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Table-driven tests of the producer state rules of KIP-98 and KIP-890.
 
-use crate::common::{Offset, ProducerEpoch, ProducerId, VerificationGuard};
+use crate::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, VerificationGuard};
 use crate::protocol::batch::{BatchBuilder, BatchHeader, BatchProducer as Writer, EndTxnMarker};
 use crate::storage::error::LogClientError;
 use crate::storage::producer_state::{AppendOrigin, ProducerTable, VerificationEntry};
@@ -111,6 +111,38 @@ fn a_retry_is_the_same_range_under_the_same_epoch() {
         let sent = header(0, 1, epoch, sequence, count, false);
         let original = producers.find_duplicate(&sent).map(|batch| batch.base_offset());
         assert_eq!(original, expected, "{epoch} {sequence} {count}");
+    }
+}
+
+/// Builds a table in which producer 1, epoch 5, has written sequences 0 to 6 through one leader,
+/// and 7 to 19 through the next.
+fn table_after_failover() -> ProducerTable {
+    let mut producers = ProducerTable::default();
+    for at in 0..20 {
+        let leader_epoch = LeaderEpoch(i32::from(at >= 7));
+        let written = BatchHeader { leader_epoch, ..header(i64::from(at), 1, 5, at, 1, false) };
+        producers.apply(&written, None);
+    }
+    producers
+}
+
+#[test]
+fn the_last_batches_of_the_previous_leader_are_recognized_behind_any_number_of_new_ones() {
+    let producers = table_after_failover();
+    let originals: Vec<Offset> = (0..21)
+        .filter_map(|sequence| producers.find_duplicate(&header(0, 1, 5, sequence, 1, false)))
+        .map(|batch| batch.base_offset())
+        .collect();
+    assert_eq!(originals, [2, 3, 4, 5, 6, 15, 16, 17, 18, 19]);
+}
+
+#[test]
+fn the_batches_of_the_previous_leader_are_forgotten_before_their_sequences_recur() {
+    for (offset, epoch, sequence) in [(20, 6, 0), (1 << 31, 5, 20)] {
+        let mut producers = table_after_failover();
+        let later = header(offset, 1, epoch, sequence, 1, false);
+        producers.apply(&BatchHeader { leader_epoch: LeaderEpoch(1), ..later }, None);
+        assert_eq!(producers.find_duplicate(&header(0, 1, epoch, 6, 1, false)), None, "{epoch}");
     }
 }
 
