@@ -126,6 +126,7 @@ impl Partition {
                     registration,
                     acks,
                     last_offset,
+                    is_marker: matches!(params.source, AppendSource::Marker { .. }),
                     resignation_count: state.resignation_count(),
                 }
             });
@@ -238,6 +239,7 @@ pub struct PendingAck {
     registration: WaiterRegistration,
     acks: RequiredAcks,
     last_offset: Offset,
+    is_marker: bool,
     /// Once this has changed, another leader's record may be at `last_offset`.
     resignation_count: u32,
 }
@@ -261,11 +263,12 @@ impl PendingAck {
             if state.resignation_count() != self.resignation_count {
                 return Some(Err(state.role().not_leader_error()));
             }
-            // Below its minimum the ISR commits nothing, so the producer is told without waiting.
+            // Below its minimum the ISR commits nothing, so a coordinator is told without waiting.
+            // A producer waits for the ISR to recover, since its retry could write a duplicate.
             let in_sync = state.role().isr().len();
             let needed = state.role().min_isr(&config);
             let is_pending = unmet_condition(state, self.acks, self.last_offset, &config).is_some();
-            if is_pending && self.acks == RequiredAcks::All && in_sync < needed {
+            if is_pending && self.is_marker && in_sync < needed {
                 let error = RetriableReplicaError::NotEnoughReplicasAfterAppend { in_sync, needed };
                 return Some(Err(error.into()));
             }

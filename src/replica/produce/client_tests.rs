@@ -131,7 +131,7 @@ async fn min_insync_replicas_is_enforced_up_to_the_replication_factor() {
     assert_eq!(summarize(&rejected[0]), ("few replicas", -1));
     assert_eq!(
         summarize(&delayed.wait().await[0]),
-        ("few replicas after", 2),
+        ("timed out", 2),
         "below min ISR nothing commits"
     );
 }

@@ -96,5 +96,11 @@ mod tests {
         let results = node.replicas.writer.write_markers(markers, Duration::from_secs(1)).await;
         let expected = [("ok", 2), ("timed out", 0), ("few replicas", -1), ("not leader", -1)];
         assert_eq!(results.iter().map(summarize).collect::<Vec<_>>(), expected);
+
+        let (replicas, markers) = (node.replicas.clone(), vec![(Ok(node.partition(2)), marker)]);
+        let write = replicas.writer.write_markers(markers, Duration::from_secs(1));
+        let shrink_isr = async { node.apply([partition_change(1, 2, -2, Some(&[1]))]) };
+        let (results, ()) = tokio::join!(write, shrink_isr);
+        assert_eq!(summarize(&results[0]), ("few replicas after", 1));
     }
 }

@@ -141,14 +141,16 @@ async fn only_a_follower_that_lacks_records_leaves_the_isr_and_not_for_a_pause_o
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiting_producer_learns_at_once_that_the_isr_is_too_small() {
+async fn a_waiting_producer_outlasts_an_isr_that_is_too_small() {
     let mut node = node(1, &[1, 2], &[("min.insync.replicas", "2")]);
     let acknowledged = node.env.tasks.spawn_control(produce(&node).await);
     tokio::task::yield_now().await;
-    let started = node.env.clock.now();
     node.apply([partition_change(1, 0, UNCHANGED, Some(&[1]))]);
-    assert_eq!(summarize(&acknowledged.await.unwrap()[0]).0, "few replicas after");
-    assert_eq!((node.env.clock.now(), high_watermark(&node)), (started, 0));
+    node.env.clock.sleep(Duration::from_millis(1)).await;
+    assert_eq!(high_watermark(&node), 0);
+    node.apply([partition_change(1, 0, UNCHANGED, Some(&[1, 2]))]);
+    fetch_as(&node, 2, 1).await;
+    assert_eq!(summarize(&acknowledged.await.unwrap()[0]), ("ok", 0));
 }
 
 #[tokio::test(start_paused = true)]
