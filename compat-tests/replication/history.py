@@ -8,6 +8,7 @@ writer, its transaction. Whatever was attempted but not acknowledged may or may 
     read GROUP PARTITION OFFSET VALUE               what the group's only member got, with read_committed
     storing GROUP PARTITION OFFSET, stored …        a commit of an offset, which only ever rises
     asking, fetched GROUP PARTITION OFFSET          OffsetFetch requests begin, and one of their answers
+    epoch PARTITION OFFSET EPOCH                    the producer epoch with which a record is in the log
     error WHO TEXT                                  a client gave up on something
 """
 
@@ -19,6 +20,8 @@ from itertools import pairwise
 Logs = list[dict[int, str]]
 # The value with which an audit marks the end of each partition.
 END_MARK = "v"
+# When it bumps its epoch, it sends records again under new sequences, so no broker can recognize them (FINDINGS.md).
+RENUMBERING_WRITER = "librdkafka-idempotent"
 
 
 def writer_of(value: str) -> str:
@@ -42,6 +45,7 @@ class History:
     def __init__(self) -> None:
         self.partitions: dict[str, int] = {}
         self.acked: dict[str, int] = {}
+        self.epochs: dict[tuple[int, int], int] = {}
         self.units: dict[str, set[str]] = {"committing": set(), "committed": set(), "aborted": set()}
         # By group and partition: each offset and value that was read.
         self.reads: defaultdict[tuple[str, int], list[tuple[int, str]]] = defaultdict(list)
@@ -69,6 +73,8 @@ class History:
                 self.stored_when_asked = {key: offsets[-1] for key, offsets in self.stored.items()}
             case ["fetched", group, partition, offset]:
                 self.add_fetched((group, int(partition)), int(offset))
+            case ["epoch", partition, offset, epoch]:
+                self.epochs[int(partition), int(offset)] = int(epoch)
             case ["error", *words]:
                 self.errors.append(" ".join(words))
             case _:
@@ -126,9 +132,23 @@ class History:
             if value in present and offset not in logs[partition]:
                 yield f"inconsistent offsets: {value} is not at {partition}@{offset}, where it was acknowledged"
 
+    def renumbered(self, logs: Logs) -> set[tuple[int, int]]:
+        """Each partition and offset at which `RENUMBERING_WRITER` has repeated a record in a higher epoch."""
+        found, last_epochs = set(), {}
+        for partition, log in enumerate(logs):
+            for offset, value in log.items():
+                if writer_of(value) == RENUMBERING_WRITER:
+                    epoch = self.epochs[partition, offset]
+                    if epoch > last_epochs.get(value, epoch):
+                        found.add((partition, offset))
+                    last_epochs[value] = epoch
+        return found
+
     def find_disorder(self, logs: Logs) -> Iterator[str]:
-        for log in logs:
-            counts, last = Counter(filter(is_exactly_once, log.values())), {}
+        renumbered = self.renumbered(logs)
+        for partition, log in enumerate(logs):
+            values = (value for offset, value in log.items() if (partition, offset) not in renumbered)
+            counts, last = Counter(filter(is_exactly_once, values)), {}
             yield from (f"duplicate: {value}" for value, count in counts.items() if count > 1)
             for value in filter(self.acked.__contains__, counts):
                 writer, *numbers = value.split("/")

@@ -3,6 +3,7 @@
 import itertools
 import os
 import re
+import struct
 import subprocess
 import sys
 import threading
@@ -17,7 +18,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 import ask
 from history import History, Logs, is_transactional, writer_of
 from nodes import JAVA
-from replicas import INTERNAL_TOPICS, ReplicatedCluster
+from replicas import INTERNAL_TOPICS, ReplicatedCluster, read_replica
 from runner import PATIENCE_SECONDS, eventually, expect, note
 from wire import call
 from workload import JAVA_CLIENT
@@ -35,6 +36,8 @@ READERS = [f"{client}-reader" for client in COMMANDS]
 # The writers' pauses in milliseconds. They hurry only around the moment of a fault, to keep the suite cheap.
 RESTING, HURRIED, STEADY = 0, 30, 1500
 HURRY_SECONDS, MARK_SECONDS = 0.15, 0.5
+# The base offset, the last offset's distance from it, and the producer epoch.
+BATCH_HEADER = struct.Struct(">q15xi24xh")
 
 
 class Load:
@@ -46,6 +49,7 @@ class Load:
         self.resting: set[str] = set()
         self.successes: Counter[str] = Counter()
         self.pause_ms, self.is_closed = RESTING, False
+        self.renumbered_count = 0
         self.processes = []
         for name, command in COMMANDS.items():
             with open(directory / f"{name}.log", "wb") as log:
@@ -161,6 +165,13 @@ class Load:
         expect([max(log, default=-1) for log in logs], ends, "the last offsets that can be read")
         return logs
 
+    def record_epochs(self, partition: int, end: int) -> None:
+        for batch in eventually(lambda: read_replica(self.cluster.leader_of(TOPIC, partition), TOPIC, partition, end)):
+            base, delta, epoch = BATCH_HEADER.unpack_from(batch)
+            for offset in range(base, base + delta + 1):
+                if (partition, offset) not in self.history.epochs:
+                    self.record(f"epoch {partition} {offset} {epoch}")
+
     def check_readers_reached(self, ends: list[int]) -> None:
         with self.lock:
             for group, (partition, end) in itertools.product(READERS, enumerate(ends)):
@@ -170,6 +181,7 @@ class Load:
     def check_history(self, logs: Logs) -> None:
         with self.lock:
             found = self.history.anomalies(logs)
+            self.renumbered_count = len(self.history.renumbered(logs))
         assert not found, "; ".join(f"{len(cases)} × {kind}, such as {cases[:3]}" for kind, cases in found.items())
 
     def audit(self) -> None:
@@ -180,6 +192,8 @@ class Load:
         eventually(lambda: expect(WRITERS - self.resting, set(), "writers that do not finish"))
         ends = [eventually(lambda: self.mark_end(partition)) for partition in range(3)]
         logs = self.read_logs(ends)
+        for partition, end in enumerate(ends):
+            self.record_epochs(partition, end)
         self.fetch_offsets(are_marks_included=True)
         # An anomaly explains more than a reader that is stuck because of it, so it is looked for first.
         self.check_history(logs)
@@ -202,6 +216,7 @@ class Load:
             }
         summary = ", ".join(f"{count} {what}" for what, count in counts.items())
         note(f"           {summary}, {len(self.history.errors)} errors reported by clients")
+        note(f"           {self.renumbered_count} records that librdkafka wrote again in a new epoch")
         for text, count in Counter(re.sub(r"\d+", "N", error)[:120] for error in self.history.errors).items():
             note(f"             {count} × {text}")
         assert all(counts.values()), f"the clients did too little: {summary}"

@@ -1,10 +1,12 @@
 """Shows the checker a sound history, and then the same with one anomaly after the other."""
 
-from history import History, Logs
+from history import RENUMBERING_WRITER, History, Logs
 from runner import expect
 
 PLAIN, FIRST, SECOND = "a-plain/1/0", "a-idempotent/1/0", "a-idempotent/2/0"
 COMMITTED, ABORTED, UNSURE = "a-transactional/1", "a-transactional/2", "a-transactional/3"
+RETRIED = f"{RENUMBERING_WRITER}/1/0"
+RETRY = f"sent {RETRIED} 0; acked {RETRIED} 6; epoch 0 5 0"
 EVENTS = f"""sent {PLAIN} 0; acked {PLAIN} 1; sent a-plain/2/0 0
     sent {FIRST} 0; acked {FIRST} 2; sent {SECOND} 0; acked {SECOND} -1
     sent {COMMITTED}/0 1; acked {COMMITTED}/0 0; committing {COMMITTED}; committed {COMMITTED}
@@ -20,6 +22,8 @@ PLANTS = [
     ("lost write", "", {(1, 0): None}),
     ("lost after it was read", "read h 0 0 a-plain/1/0", {(0, 0): None}),
     ("duplicate", "", {(0, 5): SECOND}),
+    ("duplicate", "epoch 0 4 0; epoch 0 5 1", {(0, 5): SECOND}),
+    ("duplicate", f"{RETRY}; epoch 0 6 0", {(0, 5): RETRIED, (0, 6): RETRIED}),
     ("reordered", f"acked {FIRST} 5", {(0, 2): None, (0, 5): FIRST}),
     ("inconsistent offsets", "read h 0 0 a-plain/2/0", {}),
     ("inconsistent offsets", "", {(0, 2): None, (0, 3): FIRST}),
@@ -47,5 +51,6 @@ def kinds_found(events: str, changes: dict[tuple[int, int], str | None]) -> list
 def check_plants() -> None:
     expect(kinds_found("", {}), [], "anomalies of the sound history")
     expect(kinds_found("", {(1, 4): f"{UNSURE}/0", (1, 5): f"{UNSURE}/1"}), [], "anomalies of an unanswered commit")
+    expect(kinds_found(f"{RETRY}; epoch 0 6 1", {(0, 5): RETRIED, (0, 6): RETRIED}), [], "anomalies of a new epoch")
     for kind, events, changes in PLANTS:
         expect(kinds_found(events, changes), [kind], f"anomalies with `{events}` and {changes}")

@@ -43,8 +43,7 @@ final class Load extends Thread {
         bootstrap = arguments[0];
         topic = arguments[1];
         new Load("plain", Map.of("enable.idempotence", false)).start();
-        // With more requests in flight, this client can hang after a failover (FINDINGS.md).
-        new Load("idempotent", Map.of("enable.idempotence", true, "max.in.flight.requests.per.connection", 1)).start();
+        new Load("idempotent", Map.of("enable.idempotence", true)).start();
         new Load("transactional", Map.of("transactional.id", "java", "transaction.timeout.ms", PATIENCE_MS)).start();
         new Thread(Load::read).start();
         new BufferedReader(new InputStreamReader(System.in)).lines().forEach(line -> setPause(Integer.parseInt(line)));

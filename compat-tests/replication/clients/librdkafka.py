@@ -24,15 +24,12 @@ COMMON = {
 }
 IMPATIENT = {"socket.timeout.ms": 5000}
 FEW_FETCHES = {"fetch.min.bytes": 10_000, "fetch.wait.max.ms": 1000}
-# With more, this client can write duplicates (FINDINGS.md).
-ONE_IN_FLIGHT = {"max.in.flight": 1}
 MODES = {
     "plain": IMPATIENT | {"acks": "all"},
-    "idempotent": IMPATIENT | ONE_IN_FLIGHT | {"enable.idempotence": True},
+    "idempotent": IMPATIENT | {"enable.idempotence": True},
     # This client has one epoch for all its transactions. An EndTxn that it gave up on could end the next one, on Kafka
     # too, so its socket timeout outlasts every fault.
-    "transactional": ONE_IN_FLIGHT
-    | {"transactional.id": "librdkafka", "transaction.timeout.ms": 300_000, "socket.timeout.ms": 200_000},
+    "transactional": {"transactional.id": "librdkafka", "transaction.timeout.ms": 300_000, "socket.timeout.ms": 200_000},
 }
 pause_ms, pause_changed = 0, threading.Condition()
 
