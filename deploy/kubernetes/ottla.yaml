@@ -94,6 +94,10 @@ spec:
           # because killing a node that recovers its logs, catches up or waits for another helps nobody.
           startupProbe:
             httpGet: { path: /health/restart, port: http }
+            # A new pod has a new address. The cluster's DNS and then a JVM each keep the old one for up
+            # to 30 s, and clients must have the new one before the next pod hands over its partitions.
+            # minReadySeconds would not do, because evictions ignore it.
+            initialDelaySeconds: 60
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 1000000000
