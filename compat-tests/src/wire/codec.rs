@@ -272,15 +272,26 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
+/// Every fetched byte passes through this function and [`to_hex`], in a build without optimization.
+/// There, iterators and `format!` cost many times as much as a plain loop.
 pub fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digits = text.as_bytes();
-    if !digits.len().is_multiple_of(2) {
-        return None;
+    let mut digits = text.as_bytes();
+    let mut bytes = Vec::with_capacity(digits.len() / 2);
+    while let [high, low, rest @ ..] = digits {
+        let (Some(high), Some(low)) = (hex_value(*high), hex_value(*low)) else { return None };
+        bytes.push((high << 4) | low);
+        digits = rest;
     }
-    digits
-        .chunks(2)
-        .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok())
-        .collect()
+    digits.is_empty().then_some(bytes)
+}
+
+fn hex_value(digit: u8) -> Option<u8> {
+    match digit {
+        b'0'..=b'9' => Some(digit - b'0'),
+        b'a'..=b'f' => Some(digit - b'a' + 10),
+        b'A'..=b'F' => Some(digit - b'A' + 10),
+        _ => None,
+    }
 }
 
 /// UTF-8, except that the private characters U+F780 to U+F7FF stand for the single bytes 80 to FF:
@@ -297,5 +308,30 @@ fn text_bytes(text: &str) -> Vec<u8> {
 }
 
 pub fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut text = vec![0u8; bytes.len() * 2];
+    let digits = text.as_mut_slice();
+    let mut index = 0;
+    while index < bytes.len() {
+        digits[index * 2] = DIGITS[(bytes[index] >> 4) as usize];
+        digits[index * 2 + 1] = DIGITS[(bytes[index] & 0xf) as usize];
+        index += 1;
+    }
+    String::from_utf8(text).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{from_hex, to_hex};
+
+    #[test]
+    fn hex_has_two_digits_for_every_byte() {
+        for byte in 0..=u8::MAX {
+            assert_eq!(to_hex(&[1, byte]), format!("01{byte:02x}"));
+            assert_eq!(from_hex(&format!("{byte:02X}{byte:02x}")), Some(vec![byte, byte]));
+        }
+        assert_eq!(from_hex(""), Some(Vec::new()));
+        assert_eq!(from_hex("abc"), None);
+        assert_eq!(from_hex("0g"), None);
+    }
 }
