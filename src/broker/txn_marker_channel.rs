@@ -176,7 +176,9 @@ impl MarkerChannel {
                 {
                     code if is_finished(code) => finished.push(partition),
                     // One of the two images lags. If it is this broker's, the retry will see that.
-                    ErrorCode::UnknownTopicOrPartition | ErrorCode::NotLeaderOrFollower => {}
+                    ErrorCode::UnknownTopicOrPartition | ErrorCode::NotLeaderOrFollower => {
+                        self.0.peers.disconnect(leader)
+                    }
                     code => {
                         self.0.peers.warn(leader, &format_args!("marker for {partition}: {code}"))
                     }

@@ -30,7 +30,12 @@ pub(super) async fn enroll_remotely(
         Some(id) if id == broker.id => RetriableTxnError::NotCoordinator,
         Some(id) => {
             match broker.txn_peers.call(id, &to_request(writer, &partitions), VERSION).await {
-                Some(response) => return to_results(&response, writer.enrollment, &partitions),
+                Some(response) => {
+                    if is_not_coordinator(&response) {
+                        broker.txn_peers.disconnect(id);
+                    }
+                    return to_results(&response, writer.enrollment, &partitions);
+                }
                 None => RetriableTxnError::Unreachable,
             }
         }
@@ -53,6 +58,12 @@ fn to_request(
         .with_verify_only(writer.enrollment != PartitionEnrollment::Implicit)
         .with_topics(topics.collect());
     AddPartitionsToTxnRequest::default().with_transactions(vec![transaction])
+}
+
+fn is_not_coordinator(response: &AddPartitionsToTxnResponse) -> bool {
+    let topics = response.results_by_transaction.iter().flat_map(|txn| &txn.topic_results);
+    let mut partitions = topics.flat_map(|topic| &topic.results_by_partition);
+    partitions.any(|it| it.partition_error_code == ErrorCode::NotCoordinator as i16)
 }
 
 fn to_results(

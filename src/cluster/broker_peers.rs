@@ -67,6 +67,14 @@ impl BrokerPeers {
         }
     }
 
+    /// Call this if a response says that the broker is not the right one to ask. Its name may have
+    /// led to another broker, which has taken over an IP address, and is then looked up again.
+    pub fn disconnect(&self, id: BrokerId) {
+        if let Ok((address, _)) = self.find_broker(id) {
+            self.pool.disconnect(&address);
+        }
+    }
+
     /// Returns the address and the epoch of an unfenced broker.
     fn find_broker(&self, id: BrokerId) -> Result<(String, i64), String> {
         let image = self.publisher.borrow_image();

@@ -166,6 +166,8 @@ impl MetadataObserver {
                 backoff = RetryBackoff::default();
                 warn_at = self.env.clock.deadline_in(WARNING_INTERVAL);
             };
+            // The name may lead to another node by now.
+            self.pool.disconnect(&address);
             let epoch = self.leader.borrow().epoch;
             if self.set_leader(QuorumLeader { epoch, ..QuorumLeader::default() }) {
                 // It led until now, so the others are asked first.

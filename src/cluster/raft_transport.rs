@@ -36,9 +36,16 @@ impl QuorumTransport for RaftTransport {
                 self.0.call(address, &request, 0, deadline).await.map_err(to_io_error)?;
             match response.error_code == ErrorCode::None as i16 {
                 true => Ok(response.message),
-                false => Err(io::Error::other("the peer rejected the message")),
+                false => {
+                    self.disconnect(address);
+                    Err(io::Error::other("the peer rejected the message"))
+                }
             }
         })
+    }
+
+    fn disconnect(&self, address: &str) {
+        self.0.disconnect(address);
     }
 }
 

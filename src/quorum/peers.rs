@@ -32,6 +32,9 @@ pub trait QuorumTransport: Send + Sync + 'static {
         message: Bytes,
         deadline: Instant,
     ) -> Pin<Box<dyn Future<Output = io::Result<Bytes>> + Send + 'a>>;
+
+    /// Makes the next call to `address` look its name up again, if connections are kept.
+    fn disconnect(&self, _address: &str) {}
 }
 
 /// Why a call has no usable response. The texts continue "…, because".
@@ -179,6 +182,20 @@ impl Peers {
 
     /// Sends `body` and returns the response, which is never a refusal.
     pub async fn call(
+        &self,
+        target: &CallTarget,
+        body: Request,
+        timeout: Duration,
+    ) -> Result<Message<Response>, CallError> {
+        let result = self.exchange(target, body, timeout).await;
+        if result.as_ref().is_err_and(|error| !matches!(error, CallError::Unreachable(_))) {
+            // The name may have led to another node, which has taken over an IP address.
+            self.transport.disconnect(&target.address);
+        }
+        result
+    }
+
+    async fn exchange(
         &self,
         target: &CallTarget,
         body: Request,
