@@ -5,7 +5,6 @@ timeouts."""
 import itertools
 import statistics
 import struct
-import threading
 import time
 from dataclasses import replace
 
@@ -21,6 +20,7 @@ COST_RUNS = 3
 WARM_UP = loads.Load("warm-up", 100, 1_500_000, partitions=cluster.NODES)
 WARM_UP_REQUESTS = 10_000
 FAILOVERS = 3
+REQUESTS_PER_POLL = 20
 # An hour of records at 300 KB/s.
 BACKLOG = loads.Load("backlog", 1000, 1_080_000, partitions=12, properties=loads.LARGE_BATCHES)
 ONE_RECORD = bytes.fromhex(
@@ -201,7 +201,8 @@ def measure_latency(nodes, scale):
 
 
 def measure_catch_up(nodes, scale):
-    """Broker 3 misses the backlog, and a producer's requests are timed while it fetches that."""
+    """Broker 3 misses the backlog, and a producer's requests are timed while it fetches that. The
+    ISR is polled between the requests, since a second thread would hold up the first."""
     records, absent = max(1000, int(BACKLOG.records * scale)), nodes.nodes[-1]
     nodes.create_topic("timed", cluster.NODES)
     nodes.create_topic("backlog", BACKLOG.partitions)
@@ -215,12 +216,9 @@ def measure_catch_up(nodes, scale):
         absent.spawn()
         cluster.poll(lambda: cluster.metadata(observer, [])[0] == cluster.NODES, 0.005)
         start_time = time.perf_counter()
-        watcher = threading.Thread(
-            target=cluster.poll, args=(lambda: is_in_sync(observer, "backlog"), 0.02)
-        )
-        watcher.start()
-        requests = time_requests(connection, "timed", partitions)
-        during = [next(requests), *itertools.takewhile(lambda _: watcher.is_alive(), requests)]
+        requests, during = time_requests(connection, "timed", partitions), []
+        while not during or not is_in_sync(observer, "backlog"):
+            during += itertools.islice(requests, REQUESTS_PER_POLL)
         rate = records * BACKLOG.size / 1e3 / cluster.elapsed_ms(start_time)
     yield "three replicas: a returning broker catches up", "MB/s", f"{rate:.0f}"
     text = f"{percentile(before, 99)}, {percentile(during, 99)} ({len(during)} requests)"

@@ -228,6 +228,10 @@ impl Tasks {
         builder.spawn(run).map(|_| ()).map_err(|error| thread_error(&error))
     }
 
+    pub fn data_thread_count(&self) -> usize {
+        self.data.metrics().num_workers()
+    }
+
     /// The cumulative busy time of each worker thread of the data runtime.
     pub fn busy_times(&self) -> Vec<Duration> {
         let runtime = self.data.metrics();

@@ -80,6 +80,8 @@ impl Fetcher {
         let mut backoff = RetryBackoff::default();
         // A request that may not wait is never interrupted, so that no series of changes starves it.
         let mut may_wait = false;
+        let is_catching_up = matches!(self.id.lane, FetcherLane::CatchingUp(_));
+        let mut pacer = is_catching_up.then(|| self.context.pacer.clone());
         loop {
             while let Ok(command) = commands.try_recv() {
                 self.apply(command);
@@ -87,6 +89,7 @@ impl Fetcher {
             self.update_session().await;
             let resume_at = self.paused.values().min().copied();
             if self.session.is_empty() {
+                self.peers.disconnect(self.id.leader);
                 let command = match resume_at {
                     Some(deadline) => clock.timeout_at(deadline, commands.recv()).await,
                     None => Some(commands.recv().await),
@@ -99,8 +102,15 @@ impl Fetcher {
                 continue;
             }
             let wait_max = resume_at.map_or(Duration::MAX, |at| at.0.saturating_sub(clock.now().0));
-            let request = self.next_request(if may_wait { wait_max } else { Duration::ZERO });
-            let result = self.exchange(&request, may_wait.then_some(&mut commands)).await;
+            let mut request = self.next_request(if may_wait { wait_max } else { Duration::ZERO });
+            if let Some(pacer) = &pacer {
+                request.max_bytes = request.max_bytes.min(pacer.response_bytes_max());
+            }
+            let exchange = self.exchange(&request, may_wait.then_some(&mut commands));
+            let (result, turn) = match &mut pacer {
+                Some(pacer) => Box::pin(pacer.run(exchange)).await,
+                None => (exchange.await, None),
+            };
             may_wait = matches!(result, Some(Ok(_)));
             match result {
                 Some(Ok(response)) => {
@@ -109,6 +119,8 @@ impl Fetcher {
                     self.apply_response(response).await;
                 }
                 Some(Err(error)) => {
+                    drop(turn);
+                    self.peers.disconnect(self.id.leader);
                     let delay = backoff.next_delay(self.backoff_max());
                     // A leader that has just died is replaced before the pauses have grown.
                     if delay == self.backoff_max() {

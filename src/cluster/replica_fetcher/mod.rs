@@ -2,8 +2,10 @@
 //!
 //! This file assigns each such partition to a fetcher. `fetcher.rs` is the task that fetches a set
 //! of partitions from one leader, with one request in flight, and `session.rs` builds its requests.
+//! `pacing.rs` holds back the fetchers of replicas outside the ISR.
 
 mod fetcher;
+mod pacing;
 mod session;
 
 use std::collections::BTreeMap;
@@ -15,6 +17,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use self::fetcher::Fetcher;
+use self::pacing::CatchUpPacer;
 use super::BrokerPeers;
 use crate::common::{BrokerId, TopicId, lock};
 use crate::config::{BrokerConfig, is_throttled_replica};
@@ -59,6 +62,7 @@ struct FetcherContext {
     config: Arc<ArcSwap<BrokerConfig>>,
     publisher: Arc<Publisher>,
     replicas: Arc<Replicas>,
+    pacer: CatchUpPacer,
 }
 
 struct FetcherHandle {
@@ -103,6 +107,7 @@ impl ReplicaFetchers {
             config: config.clone(),
             publisher: publisher.clone(),
             replicas: replicas.clone(),
+            pacer: CatchUpPacer::new(env.clock.clone(), env.tasks.data_thread_count()),
         };
         Self { context: Arc::new(context), assignments: Mutex::default() }
     }
