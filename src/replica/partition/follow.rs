@@ -92,11 +92,11 @@ impl Partition {
                 return FollowerStep::Idle;
             };
             // A fetch would bring it back into the ISR and the leadership back to a full disk. That
-            // is only worth it if the others cannot commit without it.
+            // is only worth it if the others are too few without it.
             let role = state.role();
             if state.has_resigned_for_space
                 && !role.isr().contains(&self.broker_id)
-                && role.isr().len() >= role.min_isr(&config)
+                && role.isr().len() >= role.min_isr_for_handover(&config)
             {
                 return FollowerStep::Idle;
             }

@@ -90,7 +90,7 @@ impl Partition {
         self.with_state(|state, _| {
             let is_due = state.followers().is_some()
                 && !is_internal_topic(&self.topic)
-                && state.role().isr().len() > state.role().min_isr(&config)
+                && state.role().isr().len() > state.role().min_isr_for_handover(&config)
                 && state.log().is_some_and(|log| {
                     log.end_offset() == state.high_watermark() && log.is_disk_full()
                 });

@@ -50,6 +50,12 @@ impl ReplicaRole {
         usize::try_from(config.min_insync_replicas).unwrap_or(1).min(self.partition.replicas.len())
     }
 
+    /// How many others must be in sync for a replica with a full disk to stay away. One would not
+    /// do: equal disks fill together, and their replicas would leave one after the other.
+    pub fn min_isr_for_handover(&self, config: &TopicConfig) -> usize {
+        self.min_isr(config).max(2)
+    }
+
     /// The error that redirects a client to the current leader (KIP-951).
     pub fn not_leader_error(&self) -> ReplicaError {
         let leader = self.partition.leader;

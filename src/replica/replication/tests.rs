@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::PendingTruncation;
 use crate::common::{BrokerId, LeaderEpoch, Offset};
-use crate::env::{Files, Instant};
+use crate::env::{Files, Instant, SimFiles};
 use crate::protocol::records::metadata::{MetadataRecord, PartitionChangeRecord, TopicRecord};
 use crate::replica::fetch::{FetchParams, FetchResult};
 use crate::replica::partition::{
@@ -19,12 +19,16 @@ use crate::replica::testing::{
     BROKER_EPOCH, TestNode, batch, config_record, idempotent_batch, partition_change,
     partition_record, summarize,
 };
+use crate::storage::LogDirOptions;
 
 const UNCHANGED: i32 = -2;
 
 /// Broker 1 with a replica of `t-0`, whose replicas are 1, 2 and 3.
 fn node_with(files: Files, leader: i32, isr: &[i32], configs: &[(&str, &str)]) -> TestNode {
-    let mut node = TestNode::with_files(files);
+    add_replica(TestNode::with_files(files), leader, isr, configs)
+}
+
+fn add_replica(mut node: TestNode, leader: i32, isr: &[i32], configs: &[(&str, &str)]) -> TestNode {
     let topic = TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1) };
     let mut records =
         vec![MetadataRecord::Topic(topic), partition_record(1, 0, leader, &[1, 2, 3])];
@@ -346,6 +350,39 @@ async fn a_repair_keeps_what_it_cuts_until_the_records_are_back() {
         node.run_flusher();
         assert_eq!(node.partition(0).take_restored_segments().is_empty(), is_kept);
     }
+}
+
+/// What is free on `disk` is below the reserve, but enough for a follower.
+fn node_on_full_disk(disk: &SimFiles, leader: i32, isr: &[i32]) -> TestNode {
+    let options = LogDirOptions { reserve_bytes: Some(32 << 20), ..LogDirOptions::default() };
+    let node = TestNode::with_options(Files::Sim(disk.clone()), &["/data"], &[], &options);
+    let node = add_replica(node, leader, isr, &[]);
+    disk.set_free_bytes(20 << 20);
+    node
+}
+
+/// A leader that has rejected a record for lack of space.
+async fn full_leader(isr: &[i32]) -> TestNode {
+    let node = node_on_full_disk(&SimFiles::default(), 1, isr);
+    drop(produce(&node).await);
+    node
+}
+
+fn is_idle(node: &TestNode) -> bool {
+    node.replicas.follower.next_step(&node.partition(0)) == FollowerStep::Idle
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_never_leaves_a_partition_to_a_single_replica() {
+    let node = full_leader(&[1, 2]).await;
+    assert!(!node.partition(0).resign_if_disk_full(node.env.clock.now()));
+
+    let mut node = full_leader(&[1, 2, 3]).await;
+    assert!(node.partition(0).resign_if_disk_full(node.env.clock.now()));
+    node.apply([partition_change(1, 0, 2, Some(&[2, 3]))]);
+    assert!(is_idle(&node));
+    node.apply([partition_change(1, 0, UNCHANGED, Some(&[2]))]);
+    assert!(!is_idle(&node));
 }
 
 /// It could count as repaired at a high watermark that lags, before the controller has heard of it.
