@@ -145,11 +145,15 @@ impl Partition {
         self.with_state(|state, wakeups| {
             let high_watermark = state.high_watermark().max(records.high_watermark);
             let Some(log) = log_at(state, position) else { return Ok(ReplicatedAppend::default()) };
-            if !is_internal_topic(&self.topic) {
-                log.reserve_for_replicated(records.batches)?;
-            }
+            // A full disk must not keep the log start from moving, which is what frees space.
+            let reserved = match is_internal_topic(&self.topic) {
+                true => Ok(()),
+                false => log.reserve_for_replicated(records.batches),
+            };
             let segment = log.active_base_offset();
-            let result = log.append_replicated(records.batches, position.leader_epoch, now_ms);
+            let result = reserved.and_then(|()| {
+                log.append_replicated(records.batches, position.leader_epoch, now_ms)
+            });
             let end_offset = log.end_offset();
             let has_rolled = log.active_base_offset() != segment;
             // The offset is within the log, so this cannot fail.
@@ -161,7 +165,7 @@ impl Partition {
             let count = i32::try_from(end_offset - position.end_offset).unwrap_or(i32::MAX);
             let due_flush = (count > 0).then(|| state.record_append(count, has_rolled, &config));
             let was_damaged = state.damaged_from().is_some_and(|from| from >= position.end_offset);
-            let is_repaired = was_damaged && end_offset >= records.high_watermark;
+            let is_repaired = was_damaged && result.is_ok() && end_offset >= records.high_watermark;
             if was_damaged {
                 state.set_damaged_from((!is_repaired).then_some(end_offset));
             }

@@ -385,6 +385,19 @@ async fn a_full_disk_never_leaves_a_partition_to_a_single_replica() {
     assert!(!is_idle(&node));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_follower_with_a_full_disk_takes_over_the_log_start_offset() {
+    let disk = SimFiles::default();
+    let node = node_on_full_disk(&disk, 2, &[1, 2]);
+    assert!(replicate(&node, position(&node), &[stored(0, 0), stored(1, 0)], 2));
+    disk.set_free_bytes(1 << 20);
+    let (before, batches) = (position(&node), stored(2, 0));
+    let records = LeaderRecords { batches: &batches, high_watermark: 3, start_offset: 1 };
+    assert!(!node.replicas.follower.append(&node.partition(0), before, &records));
+    let expected = FollowerStep::Fetch { position: before, start_offset: 1, high_watermark: 2 };
+    assert_eq!(node.replicas.follower.next_step(&node.partition(0)), expected);
+}
+
 /// It could count as repaired at a high watermark that lags, before the controller has heard of it.
 #[tokio::test(start_paused = true)]
 async fn a_damaged_replica_fetches_nothing_while_it_is_eligible() {
