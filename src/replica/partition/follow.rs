@@ -85,8 +85,9 @@ impl Partition {
     pub(in crate::replica) fn next_follower_step(&self) -> FollowerStep {
         let config = self.config();
         self.with_state(|state, _| {
-            if state.has_resigned_for_space && !state.log().is_some_and(Log::is_disk_full) {
-                state.has_resigned_for_space = false;
+            if state.resigned_for_space_at.is_some() && !state.log().is_some_and(Log::is_disk_full)
+            {
+                state.resigned_for_space_at = None;
             }
             let (Some(position), Some(log)) = (fetch_position(state), state.log()) else {
                 return FollowerStep::Idle;
@@ -94,7 +95,7 @@ impl Partition {
             // A fetch would bring it back into the ISR and the leadership back to a full disk. That
             // is only worth it if the others are too few without it.
             let role = state.role();
-            if state.has_resigned_for_space
+            if state.resigned_for_space_at.is_some()
                 && !role.isr().contains(&self.broker_id)
                 && role.isr().len() >= role.min_isr_for_handover(&config)
             {

@@ -1,10 +1,16 @@
 //! The leader's steps of changing its ISR, which `replication/isr_manager.rs` calls.
 
+use std::time::Duration;
+
 use super::Partition;
 use super::followers::IsrStep;
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::env::Instant;
 use crate::metadata::is_internal_topic;
+
+/// How long a leader that has resigned for lack of space does not fetch. It must do so in the end,
+/// because DeleteRecords reaches it in no other way.
+const RESIGNATION_PAUSE: Duration = Duration::from_secs(300);
 
 /// An ISR for the controller, to replace that of one partition epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,10 +90,12 @@ impl Partition {
 
     /// Proposes to hand the partition to another member if the disk is full (decision D8), and returns
     /// whether it did. The others must have every record, and be enough to commit on their own.
-    /// Internal topics stay, because they may use the reserve.
+    /// Internal topics stay, because they may use the reserve. This also ends the pause after an
+    /// earlier resignation.
     pub(in crate::replica) fn resign_if_disk_full(&self, now: Instant) -> bool {
         let config = self.config();
         self.with_state(|state, _| {
+            state.resigned_for_space_at.take_if(|at| *at + RESIGNATION_PAUSE <= now);
             let is_due = state.followers().is_some()
                 && !is_internal_topic(&self.topic)
                 && state.role().isr().len() > state.role().min_isr_for_handover(&config)
@@ -98,7 +106,9 @@ impl Partition {
                 && state
                     .followers_mut()
                     .is_some_and(|it| it.propose_resignation(self.broker_id, now));
-            state.has_resigned_for_space |= has_proposed;
+            if has_proposed {
+                state.resigned_for_space_at = Some(now);
+            }
             has_proposed
         })
     }

@@ -43,8 +43,8 @@ pub(super) struct PartitionState {
     needs_log: bool,
     /// The log's directory failed after startup.
     has_dir_failed: bool,
-    /// This replica has asked to give up its leadership because its disk is full.
-    pub has_resigned_for_space: bool,
+    /// When this replica asked to give up its leadership because its disk is full.
+    pub resigned_for_space_at: Option<Instant>,
 }
 
 /// Lifecycle and leadership.
@@ -73,7 +73,7 @@ impl PartitionState {
             last_flush: None,
             is_removed: false,
             has_dir_failed: false,
-            has_resigned_for_space: false,
+            resigned_for_space_at: None,
         }
     }
 

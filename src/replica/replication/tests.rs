@@ -398,6 +398,18 @@ async fn a_follower_with_a_full_disk_takes_over_the_log_start_offset() {
     assert_eq!(node.replicas.follower.next_step(&node.partition(0)), expected);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_has_resigned_follows_in_the_end_although_its_disk_stays_full() {
+    let mut node = full_leader(&[1, 2, 3]).await;
+    let start = node.env.clock.now();
+    assert!(node.partition(0).resign_if_disk_full(start));
+    node.apply([partition_change(1, 0, 2, Some(&[2, 3]))]);
+    for (seconds, expected) in [(10, true), (3_600, false)] {
+        assert!(!node.partition(0).resign_if_disk_full(start + Duration::from_secs(seconds)));
+        assert_eq!(is_idle(&node), expected, "after {seconds} s");
+    }
+}
+
 /// It could count as repaired at a high watermark that lags, before the controller has heard of it.
 #[tokio::test(start_paused = true)]
 async fn a_damaged_replica_fetches_nothing_while_it_is_eligible() {
