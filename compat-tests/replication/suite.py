@@ -6,6 +6,7 @@ from functools import partial
 
 import backlog
 import damaged
+import names
 import nemesis
 import operators
 import planted
@@ -33,6 +34,7 @@ def nemesis_tests() -> dict:
 tests = {"the checker names each planted anomaly": planted.check_plants} | operators.TESTS
 tests["a paused follower under 200 large producers leaves the leader's memory bounded"] = backlog.pause_follower
 tests |= damaged.TESTS
+tests["nodes find each other again after their names have led to the wrong ones"] = names.mislead
 tests["with flush.messages=1, a power loss on all nodes loses nothing"] = power.lose_power
 
 main(tests | nemesis_tests(), {}, operators.discard)
