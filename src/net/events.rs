@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tracing::{debug, error, warn};
 
+use super::limits::LimitKind;
 use crate::env::Instant;
 use crate::protocol::api::ApiKey;
 use crate::telemetry::{Event, Metrics, RateLimit};
@@ -44,7 +45,7 @@ impl Event for AcceptFailed<'_> {
 
 /// A connection exceeded `max.connections.per.ip` or the memory ceiling and was closed at once.
 pub struct ConnectionRejected<'a> {
-    pub limit: &'a str,
+    pub limit: LimitKind,
     pub listener: &'a str,
     pub peer: SocketAddr,
     pub limits: &'a WarningRateLimits,
@@ -55,7 +56,8 @@ impl Event for ConnectionRejected<'_> {
     fn emit(self, metrics: &Metrics) {
         metrics.connections_refused.with_label_values(&[self.listener]).inc();
         if let Some(suppressed) = self.limits.connections.try_acquire(self.now.0) {
-            warn!(peer = %self.peer, suppressed, "connection rejected, {} reached", self.limit);
+            let limit = self.limit.name();
+            warn!(peer = %self.peer, suppressed, "connection rejected, {limit} reached");
         }
     }
 }

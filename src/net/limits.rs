@@ -27,8 +27,26 @@ const BROKER_RESERVE_PER_NODE: usize = 14;
 /// The client id of every request from one node to another starts with this.
 const NODE_CLIENT_ID_PREFIX: &str = "ottla-";
 
-const MEMORY_LIMIT: &str = "the memory ceiling";
-const PER_IP_LIMIT: &str = "max.connections.per.ip";
+/// A limit that can keep a connection out.
+#[derive(Debug, Clone, Copy)]
+pub enum LimitKind {
+    Memory,
+    Descriptors,
+    Count,
+    PerIp,
+}
+
+impl LimitKind {
+    /// What sets the limit, for the log.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Memory => "the memory ceiling",
+            Self::Descriptors => "ulimit -n",
+            Self::Count => "max.connections",
+            Self::PerIp => "max.connections.per.ip",
+        }
+    }
+}
 
 /// How many nodes are registered, and how many of them are brokers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -119,7 +137,7 @@ pub struct ConnectionSlot {
     ip: IpAddr,
     is_reserved: bool,
     /// The limit that the connection exceeds, until it has turned out to be a node's.
-    exceeded_limit: Option<&'static str>,
+    exceeded_limit: Option<LimitKind>,
 }
 
 impl ConnectionQuotas {
@@ -154,25 +172,25 @@ impl ConnectionQuotas {
     /// that exceeds a limit but may be another broker's is admitted on probation.
     ///
     /// # Errors
-    /// Names a limit at which connections do not wait. The caller closes the connection.
+    /// A limit at which connections do not wait. The caller closes the connection.
     pub async fn acquire(
         self: &Arc<Self>,
         listener: &Arc<ListenerInfo>,
         ip: IpAddr,
         is_local: bool,
         clock: &Clock,
-    ) -> Result<ConnectionSlot, &'static str> {
+    ) -> Result<ConnectionSlot, LimitKind> {
         let delay = {
             let mut state = self.lock_state();
             if !state.has_memory(listener, is_local) && !state.has_broker_reserve(listener) {
-                return Err(MEMORY_LIMIT);
+                return Err(LimitKind::Memory);
             }
             state.record_creation(listener, clock.now().0)
         };
         if !delay.is_zero() {
             clock.sleep(delay).await;
         }
-        let slot = |exceeded_limit: Option<&'static str>| ConnectionSlot {
+        let slot = |exceeded_limit: Option<LimitKind>| ConnectionSlot {
             quotas: self.clone(),
             listener: listener.clone(),
             ip,
@@ -191,7 +209,7 @@ impl ConnectionQuotas {
                     state.reserved_count += 1;
                     return Ok(slot(Some(limit)));
                 }
-                if limit == MEMORY_LIMIT || limit == PER_IP_LIMIT {
+                if matches!(limit, LimitKind::Memory | LimitKind::PerIp) {
                     return Err(limit);
                 }
                 state.warn_once(limit);
@@ -276,37 +294,37 @@ impl ConnectionQuotaState {
         delays.max().unwrap_or_default().min(self.limits.delay_max)
     }
 
-    /// Names the setting that currently prevents another connection, if any.
+    /// The limit that currently prevents another connection, if any.
     fn limit_reached(
         &mut self,
         listener: &ListenerInfo,
         ip: IpAddr,
         is_local: bool,
-    ) -> Option<&'static str> {
+    ) -> Option<LimitKind> {
         if !self.has_memory(listener, is_local) {
-            return Some(MEMORY_LIMIT);
+            return Some(LimitKind::Memory);
         }
         if !self.has_descriptor(listener) {
-            return Some("ulimit -n");
+            return Some(LimitKind::Descriptors);
         }
         let is_full = self
             .usages(listener)
             .into_iter()
             .any(|(usage, limit)| limit.is_some_and(|limit| usage.count >= limit.count));
         if is_full {
-            return Some("max.connections");
+            return Some(LimitKind::Count);
         }
         let max = self.limits.per_ip_overrides.get(&ip).copied().unwrap_or(self.limits.per_ip);
         let count = self.by_ip.get(&ip).copied().unwrap_or_default();
-        (!listener.is_controller && count >= max).then_some(PER_IP_LIMIT)
+        (!listener.is_controller && count >= max).then_some(LimitKind::PerIp)
     }
 
-    fn warn_once(&mut self, set_by: &str) {
+    fn warn_once(&mut self, limit: LimitKind) {
         let connections = self.total_connections();
         if self.warned_at.replace(connections).is_none() {
             tracing::warn!(
                 connections,
-                set_by,
+                set_by = limit.name(),
                 "connection limit reached, new connections wait until others close"
             );
         }
@@ -335,7 +353,7 @@ impl ConnectionQuotaState {
 
 impl ConnectionSlot {
     /// The limit that the connection exceeds, if it is on probation.
-    pub fn exceeded_limit(&self) -> Option<&'static str> {
+    pub fn exceeded_limit(&self) -> Option<LimitKind> {
         self.exceeded_limit
     }
 

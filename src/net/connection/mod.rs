@@ -16,7 +16,7 @@ use super::events::{
     ConnectionClosed, ConnectionRejected, FrameRejected, HandlerPanicked, WarningRateLimits,
 };
 use super::frames::FrameBuffer;
-use super::limits::{ConnectionSettings, ConnectionSlot};
+use super::limits::{ConnectionSettings, ConnectionSlot, LimitKind};
 use super::memory::{MemoryCharge, MemoryPool, SMALL_BYTES};
 use super::panics::catch_panic;
 use super::response_queue::ResponseQueue;
@@ -81,8 +81,8 @@ enum DisconnectReason {
     Idle,
     #[error("the broker is shutting down")]
     Shutdown,
-    #[error("over the limit of {0}")]
-    OverLimit(&'static str),
+    #[error("over the limit of {}", .0.name())]
+    OverLimit(LimitKind),
     #[error(transparent)]
     Closed(#[from] CloseReason),
     #[error(transparent)]
