@@ -391,15 +391,13 @@ impl File {
     /// releases the blocks past the end.
     ///
     /// # Errors
-    /// Some file systems, including the simulated one, do not support preallocation.
+    /// Some file systems do not support preallocation. By default the simulated one does not.
     pub fn allocate(&self, position: u64, size_bytes: u64) -> io::Result<()> {
-        let Self::Real(file) = self else { return Err(io::ErrorKind::Unsupported.into()) };
-        Ok(rustix::fs::fallocate(
-            file,
-            rustix::fs::FallocateFlags::KEEP_SIZE,
-            position,
-            size_bytes,
-        )?)
+        let flags = rustix::fs::FallocateFlags::KEEP_SIZE;
+        match self {
+            Self::Real(file) => Ok(rustix::fs::fallocate(file, flags, position, size_bytes)?),
+            Self::Sim(file) => file.allocate(position + size_bytes),
+        }
     }
 
     /// Calls fdatasync.

@@ -75,6 +75,24 @@ fn the_writer_retries_until_a_shortage_ends() {
     assert_eq!(disk.faults_hit(), 5);
 }
 
+/// The inline writer fails at once without room. The rounds add up to several preallocations.
+#[test]
+fn a_few_appends_succeed_whenever_the_disk_fills_up() {
+    let disk = SimFiles::default();
+    disk.support_preallocation();
+    on_virtual_time(async {
+        let (quorum, _) = open(&disk, WalWriteMode::Inline).await;
+        for _ in 0..20 {
+            append_all(&quorum, &["x".repeat(5000)]).await;
+            disk.set_full(true);
+            append_all(&quorum, &numbered_values(0..10)).await;
+            disk.set_full(false);
+        }
+        quorum.shutdown().await.expect("closed");
+    });
+    assert_eq!(disk.faults_hit(), 0);
+}
+
 #[test]
 fn shutdown_gives_up_if_the_disk_stays_full() {
     let disk = SimFiles::default();

@@ -22,6 +22,8 @@ const SHUTDOWN_STALL_CHECKS_MAX: u32 = 10;
 /// An inline writer cannot sleep, so after a resource shortage it retries immediately, up to this
 /// many attempts.
 const INLINE_ATTEMPTS_MAX: u32 = 10;
+/// The space that is preallocated past the end of the WAL, again whenever half of it is used.
+const PREALLOCATION_BYTES: u64 = 32 << 10;
 
 /// Where the WAL's writes and fsyncs run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +45,8 @@ pub(super) struct WalFile {
     size_bytes: u64,
     /// The length of the file prefix that is known to be on disk.
     durable_bytes: u64,
+    /// The file position at which the preallocated space ends.
+    allocated_bytes: u64,
     /// The owner of the file, once other members count on it. See [`WalFile::update_header`].
     pub header_owner: Option<ReplicaKey>,
     state: WalFileState,
@@ -102,6 +106,7 @@ impl WalFile {
             file,
             size_bytes: recovered.valid_bytes,
             durable_bytes: recovered.durable_bytes,
+            allocated_bytes: 0,
             header_owner: None,
             state: WalFileState::Open,
             on_fatal,
@@ -123,6 +128,7 @@ impl WalFile {
                 written.or_else(|error| wal.file.set_len(wal.size_bytes).and(Err(error)))
             })?;
             wal.size_bytes += (marker.len() + frames.len()) as u64;
+            wal.preallocate();
             if sync {
                 wal.file.sync_data()?;
                 wal.durable_bytes = wal.size_bytes;
@@ -130,6 +136,16 @@ impl WalFile {
             }
             Ok(())
         })
+    }
+
+    /// Keeps room for a few more entries, because a topic's deletion must be written before it can
+    /// free a full disk. A failure costs only that room, and the next append tries again.
+    fn preallocate(&mut self) {
+        if self.allocated_bytes < self.size_bytes + PREALLOCATION_BYTES / 2
+            && self.file.allocate(self.size_bytes, PREALLOCATION_BYTES).is_ok()
+        {
+            self.allocated_bytes = self.size_bytes + PREALLOCATION_BYTES;
+        }
     }
 
     /// Records in the header how much is durable. A cut takes the sync markers with it and would
@@ -155,6 +171,8 @@ impl WalFile {
                 wal.retry_on_shortage(|wal| wal.files.open(&wal.path, OpenMode::ReadWrite))?;
             wal.size_bytes = content.len() as u64;
             wal.durable_bytes = wal.size_bytes;
+            wal.allocated_bytes = 0;
+            wal.preallocate();
             Ok(())
         })
     }

@@ -77,6 +77,12 @@ impl SimFiles {
         self.state().is_full = is_full;
     }
 
+    /// Lets files preallocate space, which they can then write to while the disk is full.
+    #[cfg(test)]
+    pub fn support_preallocation(&self) {
+        self.state().allocated_ends = Some(Default::default());
+    }
+
     /// The number of calls since the last crash or kill that hit an injected fault or a full disk.
     pub fn faults_hit(&self) -> u64 {
         self.state().faults.hit_count

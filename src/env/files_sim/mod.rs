@@ -56,6 +56,8 @@ struct SimDisk {
     /// While this is true, every call fails. `SimFiles::crash` and `SimFiles::kill` reset it.
     powered_off: watch::Sender<bool>,
     is_full: bool,
+    /// By inode, where the preallocated space ends. `None` if preallocation is not supported.
+    allocated_ends: Option<BTreeMap<usize, usize>>,
     trace: TraceHash,
     /// How long each mutating call blocks its thread.
     #[cfg(test)]
@@ -127,6 +129,7 @@ impl Default for SimFiles {
             calls_until_power_loss: None,
             powered_off: watch::Sender::new(false),
             is_full: false,
+            allocated_ends: None,
             trace: TraceHash::default(),
             #[cfg(test)]
             call_duration: std::time::Duration::ZERO,
@@ -261,7 +264,13 @@ impl SimDisk {
             }
             FileChange::SetLen(size) => self.trace.update(&size.to_be_bytes()),
         }
-        let needs_space = matches!(change, FileChange::Write { .. });
+        let allocated_end = self.allocated_ends.as_ref().and_then(|ends| ends.get(&inode).copied());
+        let needs_space = match &change {
+            FileChange::Write { position, bytes } => {
+                allocated_end.is_none_or(|end| position + bytes.len() > end)
+            }
+            FileChange::SetLen(_) => false,
+        };
         let result = self.begin_op(FileOp::Write, needs_space);
         if result.is_err() {
             if change.is_header_overwrite(self.content(inode)?.len()) {
@@ -463,7 +472,22 @@ impl SimFile {
     }
 
     pub(super) fn set_len(&self, size_bytes: u64) -> io::Result<()> {
-        self.state()?.change_file(self.inode, FileChange::SetLen(size_bytes as usize))
+        let mut state = self.state()?;
+        if let Some(ends) = &mut state.allocated_ends {
+            ends.remove(&self.inode);
+        }
+        state.change_file(self.inode, FileChange::SetLen(size_bytes as usize))
+    }
+
+    pub(super) fn allocate(&self, end_position: u64) -> io::Result<()> {
+        let mut state = self.state()?;
+        let is_full = state.is_full;
+        let ends = state.allocated_ends.as_mut().ok_or(io::ErrorKind::Unsupported)?;
+        if is_full {
+            return Err(io::Error::from_raw_os_error(ENOSPC));
+        }
+        ends.insert(self.inode, end_position as usize);
+        Ok(())
     }
 
     pub(super) fn size_bytes(&self) -> io::Result<u64> {
