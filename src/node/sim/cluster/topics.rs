@@ -222,6 +222,8 @@ pub async fn verify_all(client: &mut ClusterClient) {
     for (topic_id, index) in existing_partitions(client) {
         verify_records(client, topic_id, index).await;
     }
+    // Another broker may have deleted a topic only a moment ago.
+    client.env.clock.sleep(std::time::Duration::from_millis(500)).await;
     let metadata = client.metadata(client.last_broker).await.expect("a response");
     for topic in metadata.topics {
         assert!(!client.model().topics.deleted.contains(&topic.topic_id), "{topic:?} is back");
