@@ -23,6 +23,8 @@ use crate::protocol::wire::{DecodeError, EncodeError};
 /// No response between nodes comes near this. A larger size is the text of another protocol.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 const FIRST_READ_BYTES: usize = 1000;
+/// Replaces [`FIRST_READ_BYTES`] after a larger response, as a busy follower gets one after another.
+const LARGE_READ_BYTES: usize = 100 << 10;
 /// A full buffer doubles or grows by this much, whatever size the frame claims.
 const READ_STEP_BYTES: usize = 4 << 20;
 /// How long the connections of a burst stay open. They occupy the other node's reserve.
@@ -78,6 +80,7 @@ impl Drop for Destination {
 struct PeerConnection {
     stream: Stream,
     correlation_id: i32,
+    first_read_bytes: usize,
 }
 
 impl PeerPool {
@@ -114,7 +117,7 @@ impl PeerPool {
                 None => {
                     let stream = self.net.connect_with(&self.tasks, address).await;
                     let stream = stream.map_err(PeerError::Connect)?;
-                    PeerConnection { stream, correlation_id: 0 }
+                    PeerConnection::new(stream)
                 }
             };
             let response = connection.exchange(request, version, &self.client_id).await?;
@@ -140,8 +143,7 @@ impl PeerPool {
         version: i16,
     ) -> Result<impl Future<Output = ()> + use<R>, PeerError> {
         let stream = self.net.connect_with(&self.tasks, address).await;
-        let mut connection =
-            PeerConnection { stream: stream.map_err(PeerError::Connect)?, correlation_id: 0 };
+        let mut connection = PeerConnection::new(stream.map_err(PeerError::Connect)?);
         connection.exchange(greeting, version, &self.client_id).await?;
         // A peer sends nothing unasked, so the read returns only at the end.
         Ok(async move { _ = connection.stream.read(&mut [0]).await })
@@ -203,6 +205,10 @@ impl Destination {
 }
 
 impl PeerConnection {
+    fn new(stream: Stream) -> Self {
+        Self { stream, correlation_id: 0, first_read_bytes: FIRST_READ_BYTES }
+    }
+
     /// An idle connection has something to read only if the peer has closed it.
     fn is_open(&mut self) -> bool {
         let mut cx = Context::from_waker(Waker::noop());
@@ -232,7 +238,7 @@ impl PeerConnection {
 
     /// A peer sends nothing unasked, so one read can take the size and a small response together.
     async fn read_frame(&mut self) -> Result<Bytes, PeerError> {
-        let mut frame = Vec::with_capacity(FIRST_READ_BYTES);
+        let mut frame = Vec::with_capacity(self.first_read_bytes);
         let mut end = usize::MAX;
         while frame.len() < end {
             if frame.len() == frame.capacity() {
@@ -247,6 +253,8 @@ impl PeerConnection {
                 return Err(PeerError::ForeignProtocol);
             }
         }
+        self.first_read_bytes =
+            if end > FIRST_READ_BYTES { LARGE_READ_BYTES } else { FIRST_READ_BYTES };
         Ok(Bytes::from(frame).slice(4..))
     }
 }

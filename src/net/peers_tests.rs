@@ -36,7 +36,7 @@ impl Fixture {
     }
 
     async fn accept(&self) -> PeerConnection {
-        PeerConnection { stream: self.listener.accept().await.unwrap().0, correlation_id: 0 }
+        PeerConnection::new(self.listener.accept().await.unwrap().0)
     }
 
     async fn accept_and_respond(&self, body: &[u8]) -> PeerConnection {
