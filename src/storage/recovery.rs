@@ -52,8 +52,9 @@ impl LogLoader {
         let base_offsets: Vec<Offset> =
             segments[durable_count..].iter().map(|segment| segment.base_offset).collect();
         log.verified_from = base_offsets[0];
+        log.durable_until = recovery_point;
         self.scan_segments(log, &base_offsets, listing.snapshots)?;
-        log.durable_until = recovery_point.min(log.end_offset);
+        log.durable_until = log.durable_until.min(log.end_offset);
         Ok(())
     }
 
@@ -108,6 +109,11 @@ impl LogLoader {
                 interval_bytes,
             );
             log.epochs.assign(header.leader_epoch, header.base_offset);
+            // A recovery point can lie inside a batch, where no high watermark may stop. Batches
+            // are flushed whole.
+            if (header.base_offset + 1..header.next_offset()).contains(&log.durable_until) {
+                log.durable_until = header.next_offset();
+            }
             let marker = parse_txn_marker(&header, || Bytes::copy_from_slice(bytes));
             if let Some((completed, last_stable_offset)) = log.producers.apply(&header, marker) {
                 log.active.index_completed_txn(&completed, last_stable_offset);

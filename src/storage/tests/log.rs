@@ -540,6 +540,20 @@ fn the_recovery_point_moves_only_by_a_flush() {
 }
 
 #[test]
+fn after_a_crash_the_durable_records_end_with_a_batch() {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    append(&mut log, &batch(&[(NOW, "x"); 3])).unwrap();
+    log.flush().unwrap();
+    dir.write_checkpoints([row(&log)]).unwrap();
+    append(&mut log, &batch(&[(NOW, "y")])).unwrap();
+    drop((dir, log));
+    let (_dir, log) = disk.reopen(None);
+    assert_eq!((log.durable_until(), log.end_offset()), (3, 4));
+}
+
+#[test]
 fn a_failed_fsync_names_its_file_and_does_not_move_the_recovery_point() {
     for skipped_calls in 0..5 {
         let disk = TestDisk::new(small_config());
