@@ -272,12 +272,18 @@ impl History {
     /// Returns whether the node has begun to lead.
     fn check_leader(&mut self, node: NodeId, view: &mut QuorumView) -> bool {
         if let Some(QuorumLeader { epoch, node_id, .. }) = take_change(&mut view.leader) {
-            let previous = self.term_by_node.insert(node, epoch).unwrap_or(0);
+            // It may be a term that the node has only heard of, and is free to forget.
+            let previous = self.term_by_node.get(&node).copied().unwrap_or(0);
             assert!(epoch >= previous, "the term of node {node} fell from {previous} to {epoch}");
             node_id.into_iter().for_each(|leader| self.record_leader(epoch, leader));
         }
-        let leadership = take_change(&mut view.leadership).filter(|it| it.is_leader);
-        leadership.inspect(|leadership| self.record_leader(leadership.epoch, node)).is_some()
+        let Some(leadership) = take_change(&mut view.leadership) else { return false };
+        let own_term = self.term_by_node.entry(node).or_default();
+        *own_term = leadership.epoch.max(*own_term);
+        if leadership.is_leader {
+            self.record_leader(leadership.epoch, node);
+        }
+        leadership.is_leader
     }
 
     fn record_leader(&mut self, term: i32, leader: NodeId) {

@@ -42,6 +42,13 @@ fn as_many_seeds_as_time_allows_keep_the_invariants() {
     assert!(results.iter().any(|it| it.acknowledged_batches > 0 && it.committed_txns > 0));
 }
 
+#[test]
+fn the_seeds_that_have_failed_before_keep_the_invariants() {
+    for seed in [100_069, 100_416, 100_601, 101_569, 101_877, 126_898] {
+        seeds::run_each(seed..seed + 1, run_seed).for_each(drop);
+    }
+}
+
 /// The digests cover every byte between any two hosts with its time, and every disk operation.
 #[test]
 fn a_seed_replays_byte_for_byte() {
