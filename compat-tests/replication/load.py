@@ -35,7 +35,7 @@ WRITERS = {f"{client}-{mode}" for client in COMMANDS for mode in ("plain", "idem
 READERS = [f"{client}-reader" for client in COMMANDS]
 # The writers' pauses in milliseconds. They hurry only around the moment of a fault, to keep the suite cheap.
 RESTING, HURRIED, STEADY = 0, 30, 1500
-HURRY_SECONDS, MARK_SECONDS = 0.15, 0.5
+HURRY_SECONDS, MARK_SECONDS, PIPE_SECONDS = 0.15, 0.5, 10
 # The base offset, the last offset's distance from it, and the producer epoch.
 BATCH_HEADER = struct.Struct(">q15xi24xh")
 
@@ -139,10 +139,20 @@ class Load:
                 if not answer.error_code and not any(one.error_code for one in partitions):
                     unanswered.remove(found.key)
                     for one in partitions:
+                        self.wait_for_attempt(found.key, one.partition_index, one.committed_offset)
                         self.record(f"fetched {found.key} {one.partition_index} {one.committed_offset}")
             expect(unanswered, set(), "groups whose offsets cannot be fetched")
 
         eventually(fetch)
+
+    def wait_for_attempt(self, group: str, partition: int, offset: int) -> None:
+        """A client announces a commit before it sends it, but that line may still be in its pipe."""
+        deadline = time.monotonic() + PIPE_SECONDS
+        while offset != -1 and time.monotonic() < deadline:
+            with self.lock:
+                if offset in self.history.attempted_offsets[group, partition]:
+                    return
+            time.sleep(0.01)
 
     def mark_end(self, partition: int) -> int:
         response = ask.produce_response(self.cluster.leader_of(TOPIC, partition).external, TOPIC, partition)
