@@ -5,6 +5,7 @@
 //! - `ids`: newtypes for ids and epochs, and Kafka's UUID format.
 //! - `invariant`: the `invariant!` macro.
 //! - `lock`: a mutex without poisoning.
+//! - `secret`: values that must not be printed.
 //! - `token_bucket`: rate limiting.
 //! - `txn_end`, `verification_guard`: transaction types that coordinators and partitions share.
 //! - `varint`: Kafka's variable-length integers.
@@ -16,6 +17,7 @@ mod backoff;
 mod ids;
 mod invariant;
 mod lock;
+mod secret;
 mod token_bucket;
 mod txn_end;
 pub mod varint;
@@ -30,6 +32,7 @@ pub use ids::{
 pub use invariant::broken_invariant;
 pub(crate) use invariant::invariant;
 pub use lock::lock;
+pub use secret::{Secret, is_same_secret};
 pub use token_bucket::{Quota, TokenBucket};
 pub use txn_end::TxnEnd;
 pub use verification_guard::VerificationGuard;
