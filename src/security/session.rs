@@ -1,10 +1,13 @@
-//! The authentication state of one connection.
+//! Who the requests of a connection come from.
 
 use std::fmt;
 use std::sync::Arc;
 
+const USER_TYPE: &str = "User";
+const ANONYMOUS_NAME: &str = "ANONYMOUS";
+
 /// The identity that permissions are granted to, displayed as `User:alice`.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Principal {
     /// Always `User` for principals that Kafka's built-in mechanisms authenticate.
     pub principal_type: Arc<str>,
@@ -12,9 +15,27 @@ pub struct Principal {
 }
 
 impl Principal {
+    pub fn user(name: impl Into<Arc<str>>) -> Self {
+        Self { principal_type: USER_TYPE.into(), name: name.into() }
+    }
+
     /// The principal of an unauthenticated client.
     pub fn anonymous() -> Self {
-        Self { principal_type: "User".into(), name: "ANONYMOUS".into() }
+        Self::user(ANONYMOUS_NAME)
+    }
+
+    /// Reads `Type:name`, where the name may hold further colons. Returns `None` without a colon.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (principal_type, name) = text.split_once(':')?;
+        Some(Self { principal_type: principal_type.into(), name: name.into() })
+    }
+
+    pub fn is_user(&self) -> bool {
+        &*self.principal_type == USER_TYPE
+    }
+
+    pub fn is_anonymous(&self) -> bool {
+        self.is_user() && &*self.name == ANONYMOUS_NAME
     }
 }
 
@@ -24,40 +45,72 @@ impl fmt::Display for Principal {
     }
 }
 
-/// The authentication state of a connection. It lives as long as the connection does.
+/// The outcome of a connection's authentication. Every request gets a clone, which is one pointer.
 #[derive(Debug, Clone)]
-pub struct Session {
-    state: AuthenticationState,
+pub struct Session(Arc<SessionState>);
+
+#[derive(Debug)]
+struct SessionState {
+    principal: Principal,
+    origin: Origin,
+    is_token_authenticated: bool,
 }
 
-/// A state in which requests are served. TLS and SASL handshakes are not implemented.
-#[derive(Debug, Clone)]
-enum AuthenticationState {
-    Anonymous(Principal),
+#[derive(Debug, PartialEq, Eq)]
+enum Origin {
+    Connection,
     /// A broker vouches for the client whose request it passes on.
-    Forwarded(Principal),
+    Envelope,
+    Node,
 }
 
 impl Session {
-    /// Creates the session of a plaintext connection, which needs no handshake.
+    fn new(principal: Principal, origin: Origin, is_token_authenticated: bool) -> Self {
+        Self(Arc::new(SessionState { principal, origin, is_token_authenticated }))
+    }
+
+    /// Creates the session of a connection with neither a SASL login nor a client certificate.
     pub fn anonymous() -> Self {
-        Self { state: AuthenticationState::Anonymous(Principal::anonymous()) }
+        Self::new(Principal::anonymous(), Origin::Connection, false)
+    }
+
+    /// Creates the session of a SASL login or of a client certificate.
+    pub fn authenticated(principal: Principal, is_token_authenticated: bool) -> Self {
+        Self::new(principal, Origin::Connection, is_token_authenticated)
     }
 
     /// Creates the session of a request that arrived in an Envelope.
-    pub fn forwarded(principal: Principal) -> Self {
-        Self { state: AuthenticationState::Forwarded(principal) }
+    pub fn forwarded(principal: Principal, is_token_authenticated: bool) -> Self {
+        Self::new(principal, Origin::Envelope, is_token_authenticated)
     }
 
-    pub fn is_forwarded(&self) -> bool {
-        matches!(self.state, AuthenticationState::Forwarded(_))
+    /// Creates the session of a request that the node makes of itself, without a connection. It is
+    /// told by [`Self::is_internal`] and not by its principal, since a login can bear any name.
+    pub fn internal() -> Self {
+        Self::new(Principal::anonymous(), Origin::Node, false)
     }
 
     pub fn principal(&self) -> &Principal {
-        match &self.state {
-            AuthenticationState::Anonymous(principal)
-            | AuthenticationState::Forwarded(principal) => principal,
-        }
+        &self.0.principal
+    }
+
+    pub fn is_forwarded(&self) -> bool {
+        self.0.origin == Origin::Envelope
+    }
+
+    pub fn is_internal(&self) -> bool {
+        self.0.origin == Origin::Node
+    }
+
+    /// Whether the client logged in with a delegation token of the principal.
+    pub fn is_token_authenticated(&self) -> bool {
+        self.0.is_token_authenticated
+    }
+
+    /// Whether the client may create, renew, expire and describe delegation tokens. A token must
+    /// not beget another, and an unauthenticated client has no identity to delegate.
+    pub fn allows_token_requests(&self) -> bool {
+        !self.is_token_authenticated() && !self.principal().is_anonymous()
     }
 }
 
@@ -69,5 +122,28 @@ mod tests {
     fn a_plaintext_session_is_anonymous() {
         let session = Session::anonymous();
         assert_eq!(session.principal().to_string(), "User:ANONYMOUS");
+        assert!(!session.is_internal());
+    }
+
+    #[test]
+    fn only_a_login_without_a_token_may_ask_for_tokens() {
+        let alice = || Principal::user("alice");
+        for (session, is_allowed) in [
+            (Session::authenticated(alice(), false), true),
+            (Session::forwarded(alice(), false), true),
+            (Session::authenticated(alice(), true), false),
+            (Session::forwarded(alice(), true), false),
+            (Session::forwarded(Principal::anonymous(), false), false),
+            (Session::anonymous(), false),
+            (Session::internal(), false),
+        ] {
+            assert_eq!(session.allows_token_requests(), is_allowed, "{session:?}");
+        }
+    }
+
+    #[test]
+    fn a_principal_is_split_at_its_first_colon() {
+        assert_eq!(Principal::parse("User:urn:a"), Some(Principal::user("urn:a")));
+        assert_eq!(Principal::parse("alice"), None);
     }
 }

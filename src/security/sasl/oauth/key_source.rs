@@ -1,0 +1,125 @@
+//! Keeps the key set of an identity provider current, so that no login waits for the provider.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use tokio::sync::watch;
+use tracing::warn;
+
+use super::endpoint::Endpoint;
+use super::jwt::Jwt;
+use super::key_set::{KeySet, SignatureError};
+use crate::config::{BrokerConfig, SaslKeys};
+use crate::env::Env;
+use crate::security::sasl::SaslConfigError;
+use crate::security::sasl::jaas::LoginModule;
+
+const URL_KEY: &str = "sasl.oauthbearer.jwks.endpoint.url";
+/// The least time between two refreshes, since anybody can ask for one with a made-up key id.
+pub(super) const PROVIDER_PAUSE: Duration = Duration::from_secs(5);
+const FILE_PAUSE: Duration = Duration::from_secs(1);
+
+pub struct KeySource {
+    fetcher: Arc<KeyFetcher>,
+    /// Asks the task for a refresh. Dropping it ends the task.
+    refresh_requests: watch::Sender<()>,
+}
+
+struct KeyFetcher {
+    env: Env,
+    endpoint: Endpoint,
+    keys: ArcSwap<KeySet>,
+    refresh_interval: Duration,
+    backoff: Duration,
+    backoff_max: Duration,
+}
+
+impl KeySource {
+    /// The source has no keys, and so refuses every token, until [`Self::start`] has returned.
+    pub fn new(
+        keys: &SaslKeys,
+        module: &LoginModule,
+        config: &BrokerConfig,
+        env: &Env,
+    ) -> Result<Self, SaslConfigError> {
+        let url = keys.oauthbearer_jwks_endpoint_url.as_deref();
+        let duration = |ms: i64| Duration::from_millis(ms.max(1).unsigned_abs());
+        let fetcher = KeyFetcher {
+            env: env.clone(),
+            endpoint: Endpoint::new(URL_KEY, url, module, config, env)?,
+            keys: ArcSwap::default(),
+            refresh_interval: duration(keys.oauthbearer_jwks_endpoint_refresh_ms),
+            backoff: duration(keys.oauthbearer_jwks_endpoint_retry_backoff_ms),
+            backoff_max: duration(keys.oauthbearer_jwks_endpoint_retry_backoff_max_ms),
+        };
+        Ok(Self { fetcher: Arc::new(fetcher), refresh_requests: watch::Sender::new(()) })
+    }
+
+    /// Fetches the keys for the first time, and starts the task that refreshes them.
+    pub async fn start(&self) -> Result<(), SaslConfigError> {
+        let fetcher = self.fetcher.clone();
+        fetcher.fetch_with_retries().await.map_err(|it| SaslConfigError::new(URL_KEY, it))?;
+        if fetcher.keys.load().is_empty() {
+            let reason = "the key set has no signing key of RSA, P-256, P-384 or Ed25519";
+            return Err(SaslConfigError::new(URL_KEY, reason));
+        }
+        let (mut requests, mut end) =
+            (self.refresh_requests.subscribe(), self.refresh_requests.subscribe());
+        self.fetcher.env.tasks.spawn_data(async move {
+            tokio::select! {
+                biased;
+                _ = end.wait_for(|()| false) => {}
+                () = fetcher.keep_current(&mut requests) => {}
+            }
+        });
+        Ok(())
+    }
+
+    /// As in Kafka, a token with a new key is refused, and the client's next attempt finds it.
+    pub fn verify(&self, token: &Jwt<'_>) -> Result<(), String> {
+        let result = self.fetcher.keys.load().verify(token);
+        // Kafka looks at a file for every login, so its users expect a change to count soon.
+        if result == Err(SignatureError::UnknownKey) || self.fetcher.endpoint.is_file() {
+            self.refresh_requests.send_replace(());
+        }
+        result.map_err(|error| error.to_string())
+    }
+}
+
+impl KeyFetcher {
+    async fn fetch(&self) -> Result<(), String> {
+        let keys = KeySet::parse(&self.endpoint.get(&self.env).await?)?;
+        self.keys.store(Arc::new(keys));
+        Ok(())
+    }
+
+    async fn fetch_with_retries(&self) -> Result<(), String> {
+        let clock = &self.env.clock;
+        let (deadline, mut backoff) = (clock.deadline_in(self.backoff_max), self.backoff);
+        loop {
+            let result = self.fetch().await;
+            if result.is_ok() || self.endpoint.is_file() || clock.now() >= deadline {
+                return result;
+            }
+            clock.sleep_until(clock.deadline_in(backoff).min(deadline)).await;
+            backoff = backoff.saturating_mul(2);
+        }
+    }
+
+    async fn keep_current(&self, requests: &mut watch::Receiver<()>) {
+        let clock = &self.env.clock;
+        let pause = if self.endpoint.is_file() { FILE_PAUSE } else { PROVIDER_PAUSE };
+        let mut next_refresh = clock.deadline_in(self.refresh_interval);
+        loop {
+            clock.timeout_at(next_refresh, requests.changed()).await;
+            let result = self.fetch().await;
+            let delay = if result.is_ok() { self.refresh_interval } else { self.backoff_max };
+            next_refresh = clock.deadline_in(delay);
+            if let Err(error) = result {
+                warn!(%error, "cannot refresh the OAuth key set, keeping the old keys");
+            }
+            clock.sleep(pause.min(delay.max(FILE_PAUSE))).await;
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! The server's side of SCRAM.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use super::users::{Credential, ScramUsers};
+use super::{TOKEN_AUTH, split_gs2_header, unescape_name, xor};
+use crate::common::is_same_secret;
+use crate::security::Principal;
+use crate::security::sasl::server::{LoginFailure, LoginSuccess, quoted};
+use crate::security::sasl::{Mechanism, ScramCredential};
+
+/// The first message is kept until the second arrives, for a peer that has proved nothing yet.
+const FIRST_MESSAGE_BYTES_MAX: usize = 4096;
+
+/// An exchange that waits for the client's proof.
+pub struct ScramServer {
+    name: String,
+    credential: Credential,
+    nonce: String,
+    /// The first two messages, as the proof covers them.
+    transcript: String,
+}
+
+struct ClientFirst<'a> {
+    authorization_id: Option<String>,
+    /// The message without its GS2 header.
+    bare: &'a str,
+    name: String,
+    nonce: &'a str,
+    is_token: bool,
+}
+
+impl<'a> ClientFirst<'a> {
+    fn parse(message: &'a [u8]) -> Option<Self> {
+        if message.len() > FIRST_MESSAGE_BYTES_MAX || !message.is_ascii() {
+            return None;
+        }
+        let (authorization_id, bare) = split_gs2_header(str::from_utf8(message).ok()?)?;
+        let mut attributes = bare.split(',');
+        let name = unescape_name(attributes.next()?.strip_prefix("n=")?)?;
+        let nonce = attributes.next()?.strip_prefix("r=")?;
+        if nonce.is_empty() || !nonce.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return None;
+        }
+        let mut is_token = false;
+        for extension in attributes {
+            if let (TOKEN_AUTH, value) = extension.split_once('=')? {
+                is_token = value.eq_ignore_ascii_case("true");
+            }
+        }
+        Some(Self { authorization_id, bare, name, nonce, is_token })
+    }
+}
+
+struct ClientFinal<'a> {
+    without_proof: &'a str,
+    nonce: &'a str,
+    proof: Vec<u8>,
+}
+
+impl<'a> ClientFinal<'a> {
+    /// Like Kafka, this does not compare `c=` with the GS2 header, since no channel is bound.
+    fn parse(message: &'a [u8]) -> Option<Self> {
+        let (without_proof, proof) = str::from_utf8(message).ok()?.rsplit_once(",p=")?;
+        let nonce = without_proof.strip_prefix("c=")?.split(',').nth(1)?.strip_prefix("r=")?;
+        Some(Self { without_proof, nonce, proof: STANDARD.decode(proof).ok()? })
+    }
+}
+
+impl ScramServer {
+    /// Reads the client's first message, and returns the challenge.
+    pub fn start(
+        users: &ScramUsers,
+        message: &[u8],
+        server_nonce: &str,
+        now_ms: i64,
+    ) -> Result<(Self, Vec<u8>), LoginFailure> {
+        let failure = |reason| invalid_credentials(users, reason);
+        let first =
+            ClientFirst::parse(message).ok_or_else(|| failure("malformed first message"))?;
+        let credential = if first.is_token {
+            let token = users.token(&first.name, now_ms);
+            let credential = token.and_then(|token| users.token_credential(&token));
+            credential.ok_or_else(|| failure("unknown or expired delegation token"))?
+        } else {
+            Credential::User(users.user(&first.name).ok_or_else(|| failure("unknown user"))?)
+        };
+        if first.authorization_id.is_some_and(|id| id != first.name) {
+            return Err(LoginFailure::foreign_authorization_id());
+        }
+        let iterations = credential.iterations();
+        if iterations < *ScramCredential::ITERATIONS.start() {
+            return Err(failure("the user's credential has too few iterations"));
+        }
+        let nonce = format!("{}{server_nonce}", first.nonce);
+        let challenge =
+            format!("r={nonce},s={},i={iterations}", STANDARD.encode(credential.salt()));
+        let transcript = format!("{},{challenge}", first.bare);
+        let server = Self { name: first.name, credential, nonce, transcript };
+        Ok((server, challenge.into_bytes()))
+    }
+
+    /// Checks the client's proof.
+    pub fn finish(
+        self,
+        users: &ScramUsers,
+        message: &[u8],
+        now_ms: i64,
+    ) -> Result<LoginSuccess, LoginFailure> {
+        let is_token_authenticated = matches!(self.credential, Credential::Token(_));
+        let kind = if is_token_authenticated { "token" } else { "user" };
+        let failure = |reason: &str| {
+            invalid_credentials(users, &format!("{reason} for {kind} {}", quoted(&self.name)))
+        };
+        let last = ClientFinal::parse(message).ok_or_else(|| failure("malformed final message"))?;
+        // An ending that is equal does not suffice (CVE-2024-56128).
+        if last.nonce != self.nonce {
+            return Err(failure("wrong nonce, as librdkafka before 2.6.1 sends it,"));
+        }
+        // The peer decides how long the login takes, and its credential may be withdrawn meanwhile.
+        let (principal, expiry_ms) = if is_token_authenticated {
+            let token = users.token(&self.name, now_ms).ok_or_else(|| failure("login too late"))?;
+            (token.owner, Some(token.expiry_timestamp_ms.min(token.max_timestamp_ms)))
+        } else {
+            let is_current = |user: &ScramCredential| user == self.credential.keys();
+            users.user(&self.name).filter(is_current).ok_or_else(|| failure("login too late"))?;
+            (Principal::user(self.name.as_str()), None)
+        };
+
+        let (mechanism, keys) = (users.mechanism, self.credential.keys());
+        let transcript = format!("{},{}", self.transcript, last.without_proof);
+        let signature = mechanism.hmac(&keys.stored_key, transcript.as_bytes());
+        let stored_key = mechanism.hash(&xor(&last.proof, &signature));
+        if last.proof.len() != signature.len() || !is_same_secret(&stored_key, &keys.stored_key) {
+            return Err(failure("wrong password"));
+        }
+        let signature = mechanism.hmac(&keys.server_key, transcript.as_bytes());
+        let final_bytes = format!("v={}", STANDARD.encode(signature)).into_bytes();
+        Ok(LoginSuccess { final_bytes, principal, is_token_authenticated, expiry_ms })
+    }
+}
+
+fn invalid_credentials(users: &ScramUsers, reason: &str) -> LoginFailure {
+    LoginFailure::invalid_credentials(Mechanism::Scram(users.mechanism), reason)
+}
