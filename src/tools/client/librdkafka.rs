@@ -232,10 +232,9 @@ fn add_security(
     let security = SecuritySettings::from_properties(properties)?;
     config.set("security.protocol", properties.get("security.protocol").unwrap_or("PLAINTEXT"));
     if let Some(login) = security.login {
-        config
-            .set("sasl.mechanism", login.mechanism)
-            .set("sasl.username", login.username)
-            .set("sasl.password", login.password);
+        for (key, value) in login.librdkafka_properties()? {
+            config.set(key, value);
+        }
     }
     if let Some(tls) = security.tls {
         let algorithm = if tls.verifies_host { "https" } else { "none" };

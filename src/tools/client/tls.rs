@@ -1,19 +1,19 @@
 //! Java's `ssl.*` properties: trust and key stores in PEM, PKCS12 and JKS, and the handshake.
 
+use std::fmt::Display;
 use std::net::TcpStream;
 use std::path::Path;
 
-use openssl::pkcs12::Pkcs12;
 use openssl::pkey::{PKey, Private};
-use openssl::provider::Provider;
 use openssl::ssl::{ErrorCode, HandshakeError, SslConnector, SslMethod, SslStream, SslVersion};
 use openssl::x509::X509;
 use openssl::x509::store::X509StoreBuilder;
 use openssl::x509::verify::X509VerifyFlags;
 
+use super::ClientError;
 use super::properties::{ClientProperties, read_file};
 use super::security::reject_classes;
-use super::{ClientError, jks};
+use crate::security::tls::{KeyStore, StoreError};
 
 /// The statically linked OpenSSL does not know where a distribution stores its CA certificates.
 const SYSTEM_CA_FILES: &[&str] = &[
@@ -24,18 +24,16 @@ const SYSTEM_CA_FILES: &[&str] = &[
     "/etc/ssl/cert.pem",
 ];
 
-pub(super) type KeyStoreError = Box<dyn std::error::Error>;
-
 /// A key store or trust store. If it has a key, the certificates are the key's chain, leaf first.
 #[derive(Default)]
-pub(super) struct KeyStore {
+pub(super) struct OpenSslStore {
     pub key: Option<PKey<Private>>,
     pub certificates: Vec<X509>,
 }
 
 pub(super) struct TlsSettings {
     pub authorities: Vec<X509>,
-    pub identity: KeyStore,
+    pub identity: OpenSslStore,
     pub verifies_host: bool,
     pub allows_tls12: bool,
     pub allows_tls13: bool,
@@ -134,7 +132,7 @@ fn parse_ciphers(properties: &ClientProperties) -> Result<Vec<&'static str>, Cli
 
 fn load_authorities(properties: &ClientProperties) -> Result<Vec<X509>, ClientError> {
     if let Some(text) = properties.non_empty("ssl.truststore.certificates") {
-        let store = read_pem(text, None);
+        let store = KeyStore::read_pem(text, None);
         return Ok(check_store("ssl.truststore.certificates", store)?.certificates);
     }
     let variable = std::env::var("SSL_CERT_FILE").ok().filter(|path| !path.is_empty());
@@ -146,96 +144,42 @@ fn load_authorities(properties: &ClientProperties) -> Result<Vec<X509>, ClientEr
             ClientError::Config("This system has no CA file: set ssl.truststore.location".into())
         })?;
     let password = properties.non_empty("ssl.truststore.password");
-    Ok(check_store(path, read_store(&read_file(Path::new(path))?, password, None))?.certificates)
+    let store = KeyStore::read(&read_file(Path::new(path))?, password, None);
+    Ok(check_store(path, store)?.certificates)
 }
 
-fn load_identity(properties: &ClientProperties) -> Result<KeyStore, ClientError> {
+fn load_identity(properties: &ClientProperties) -> Result<OpenSslStore, ClientError> {
     let password = properties.non_empty("ssl.keystore.password");
     let key_password = properties.non_empty("ssl.key.password").or(password).or(Some(""));
     let texts = ["ssl.keystore.key", "ssl.keystore.certificate.chain"];
     let text: String = texts.iter().filter_map(|key| properties.get(key)).collect();
     if !text.is_empty() {
-        return check_store(&texts.join(" with "), read_pem(&text, key_password));
+        return check_store(&texts.join(" with "), KeyStore::read_pem(&text, key_password));
     }
     match properties.non_empty("ssl.keystore.location") {
         Some(path) => {
-            check_store(path, read_store(&read_file(Path::new(path))?, password, key_password))
+            check_store(path, KeyStore::read(&read_file(Path::new(path))?, password, key_password))
         }
-        None => Ok(KeyStore::default()),
+        None => Ok(OpenSslStore::default()),
     }
 }
 
+/// Hands what the broker's reader of stores has found to OpenSSL.
 fn check_store(
     name: &str,
-    store: Result<KeyStore, KeyStoreError>,
-) -> Result<KeyStore, ClientError> {
-    let reason = match store {
-        Ok(store) if !store.certificates.is_empty() => return Ok(store),
-        Ok(_) => "it has no certificate".to_owned(),
-        Err(error) => error.to_string(),
+    store: Result<KeyStore, StoreError>,
+) -> Result<OpenSslStore, ClientError> {
+    let failure = |reason: &dyn Display| {
+        ClientError::Config(format!("Failed to load SSL keystore {name}: {reason}"))
     };
-    Err(ClientError::Config(format!("Failed to load SSL keystore {name}: {reason}")))
-}
-
-/// Detects the store type from the contents: most `.jks` files are really PKCS12, and Java accepts
-/// either format under both types. `key_password` is `None` if no key is needed.
-fn read_store(
-    bytes: &[u8],
-    password: Option<&str>,
-    key_password: Option<&str>,
-) -> Result<KeyStore, KeyStoreError> {
-    if bytes.starts_with(&jks::MAGIC) {
-        return jks::read(bytes, password, key_password);
+    let store = store.map_err(|error| failure(&error))?;
+    if store.certificates.is_empty() {
+        return Err(failure(&"it has no certificate"));
     }
-    if let Ok(archive) = Pkcs12::from_der(bytes) {
-        return read_pkcs12(&archive, reject_nul(password.unwrap_or_default())?);
-    }
-    match String::from_utf8_lossy(bytes) {
-        text if text.contains("-----BEGIN") => read_pem(&text, key_password),
-        _ => Err("it is neither JKS, PKCS12 nor PEM".into()),
-    }
-}
-
-/// Rejects NUL bytes, on which the OpenSSL bindings panic.
-fn reject_nul(password: &str) -> Result<&str, KeyStoreError> {
-    if password.contains('\0') { Err("the password has a zero byte".into()) } else { Ok(password) }
-}
-
-fn read_pkcs12(archive: &Pkcs12, password: &str) -> Result<KeyStore, KeyStoreError> {
-    let contents = archive.parse2(password).or_else(|_| {
-        // Older versions of keytool encrypt certificates with RC2.
-        let _legacy = Provider::try_load(None, "legacy", true);
-        archive.parse2(password)
-    });
-    let contents = contents.map_err(|_| "keystore password was incorrect")?;
-    let certificates = contents.cert.into_iter().chain(contents.ca.into_iter().flatten()).collect();
-    Ok(KeyStore { key: contents.pkey, certificates })
-}
-
-/// Parses PEM by hand: in a properties file it is on a single line, which OpenSSL rejects.
-fn read_pem(text: &str, key_password: Option<&str>) -> Result<KeyStore, KeyStoreError> {
-    let mut store = KeyStore::default();
-    for block in text.split("-----BEGIN").skip(1) {
-        let mut parts = block.split("-----");
-        let label = parts.next().unwrap_or_default().trim();
-        let body: String = parts.next().unwrap_or_default().split_whitespace().collect();
-        let der = openssl::base64::decode_block(&body)
-            .map_err(|_| format!("its {label} is not in Base64"))?;
-        match (label, key_password) {
-            ("CERTIFICATE", _) => store.certificates.push(X509::from_der(&der)?),
-            ("ENCRYPTED PRIVATE KEY", Some(password)) => {
-                let password = reject_nul(password)?.as_bytes();
-                let key = PKey::private_key_from_pkcs8_passphrase(&der, password);
-                store.key = Some(key.map_err(|_| "Cannot recover key with ssl.key.password")?);
-            }
-            (_, Some(_)) if label.ends_with("PRIVATE KEY") => {
-                store.key = Some(PKey::private_key_from_der(&der)?);
-            }
-            _ => {}
-        }
-    }
-    if key_password.is_some() && store.key.is_none() {
-        return Err("it has no private key".into());
-    }
-    Ok(store)
+    let key = store.key.as_ref().map(|key| PKey::private_key_from_der(key.secret_der()));
+    let certificates = store.certificates.iter().map(|der| X509::from_der(der));
+    Ok(OpenSslStore {
+        key: key.transpose().map_err(|error| failure(&error))?,
+        certificates: certificates.collect::<Result<_, _>>().map_err(|error| failure(&error))?,
+    })
 }
