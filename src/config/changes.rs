@@ -29,15 +29,21 @@ pub(super) fn check(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), C
         ));
     }
     let checks = [check_each_listener, check_threads, check_advertised, check_local_retention];
-    checks.iter().try_for_each(|check| check(before, after)).map_err(|reason| {
-        ConfigError::rule(format!(
-            "Invalid value org.apache.kafka.common.config.ConfigException: {reason} for \
-             configuration Invalid dynamic configuration"
-        ))
-    })
+    checks.iter().try_for_each(|check| check(before, after)).map_err(invalid_change)
+}
+
+/// The start of the message of [`invalid_change`].
+pub(super) const INVALID_CHANGE: &str =
+    "Invalid value org.apache.kafka.common.config.ConfigException";
+
+pub(super) fn invalid_change(reason: String) -> ConfigError {
+    ConfigError::rule(format!(
+        "{INVALID_CHANGE}: {reason} for configuration Invalid dynamic configuration"
+    ))
 }
 
 fn check_each_listener(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), String> {
+    after.listeners.check_same_protocols(&before.listeners)?;
     for listener in &before.listeners.client {
         let values =
             |name| [before, after].map(|config| config.listener_int_value(&listener.name, name));

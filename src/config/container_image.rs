@@ -11,10 +11,11 @@ use super::error::ConfigError;
 use super::legacy::read_meta_properties;
 use super::load::StartupSources;
 use super::local_cluster::BROKERS_KEY;
+use super::security_rules::STANDARD_AUTHORIZER;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
 use super::variables::{BITNAMI_PREFIX, derive_listeners, strip_quotes};
-use crate::common::HostAndPort;
+use crate::common::{HostAndPort, Secret};
 use crate::env::{Files, container};
 
 /// The volume that Ottla's image declares, followed by the other images' default data directories.
@@ -23,10 +24,8 @@ const DATA_DIRS: [&str; 4] =
 
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
-const BUILTIN_AUTHORIZERS: [&str; 2] = [
-    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "kafka.security.authorizer.AclAuthorizer",
-];
+/// The authorizer of ZooKeeper mode, which decides like the standard one.
+const ZOOKEEPER_AUTHORIZER: &str = "kafka.security.authorizer.AclAuthorizer";
 
 /// Translates the vendors' variables and selects the data directory and cluster id. Returns
 /// warnings for the operator.
@@ -56,6 +55,10 @@ fn translate_variables(
     if statics.raw_value("broker.id") == Some("-1") {
         statics.remove("broker.id");
     }
+    if let Some((class, origin)) = statics.remove("authorizer.class.name") {
+        let class = if class.trim() == ZOOKEEPER_AUTHORIZER { STANDARD_AUTHORIZER } else { &class };
+        statics.set("authorizer.class.name", class, origin);
+    }
     for key in ["listeners", "advertised.listeners"] {
         if let Some((list, origin)) = statics.remove(key) {
             // Testcontainers for .NET ends its lists with a comma.
@@ -82,26 +85,23 @@ fn translate_secrets(statics: &mut StaticConfig, files: &Files) -> Result<(), Co
         let Some((name, origin)) = statics.remove(&format!("{store}.credentials")) else {
             continue;
         };
-        let path = format!("{SECRETS_DIR}/{name}");
-        let bytes =
-            files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX).map_err(|error| {
-                ConfigError::rule(format!("cannot read `{path}`: {error}")).with_origin(&origin)
-            })?;
-        let password = super::encoding::decode(&path, &bytes)?;
-        statics.set(format!("{store}.password"), password.trim_end_matches(['\r', '\n']), origin);
+        let password = read_secret(&format!("{SECRETS_DIR}/{name}"), &origin, files)?;
+        statics.set(format!("{store}.password"), password.expose(), origin);
     }
     Ok(())
 }
 
-/// Whether `name` is part of configuring Kafka's built-in authorizer to allow everything while no
-/// ACL exists. Ignoring that is safe: Ottla neither creates nor imports ACLs, so it admits no
-/// client that Kafka would deny.
-pub(super) fn is_allow_all_authorizer_key(name: &str, statics: &StaticConfig) -> bool {
-    let keys = ["authorizer.class.name", "allow.everyone.if.no.acl.found"];
-    let [class, allow_everyone] = keys.map(|key| statics.raw_value(key).unwrap_or_default().trim());
-    keys.contains(&name)
-        && BUILTIN_AUTHORIZERS.contains(&class)
-        && allow_everyone.eq_ignore_ascii_case("true")
+/// Reads a file that the variable `origin` names, without its last line end.
+pub(super) fn read_secret(
+    path: &str,
+    origin: &ConfigOrigin,
+    files: &Files,
+) -> Result<Secret, ConfigError> {
+    let bytes =
+        files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX).map_err(|error| {
+            ConfigError::rule(format!("cannot read `{path}`: {error}")).with_origin(origin)
+        })?;
+    Ok(Secret::new(super::encoding::decode(path, &bytes)?.trim_end_matches(['\r', '\n'])))
 }
 
 /// Whether to listen on 9092 regardless of the advertised port. Bitnami's image does, so its users

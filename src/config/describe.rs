@@ -180,7 +180,7 @@ impl BrokerConfig {
     }
 
     fn broker_entry(&self, name: &str) -> ConfigEntry {
-        let key = known::broker_key(name);
+        let key = known::described_key(name);
         let synonyms = self.synonyms(name);
         let text = self.layers.raw_value(name).or(key.and_then(ConfigKey::default_text));
         ConfigEntry {
@@ -206,13 +206,14 @@ impl BrokerConfig {
         let static_value = |name: &str| layers.statics.raw_value(name).map(str::to_owned);
         // A listener-prefixed key has no default of its own; the unprefixed key supplies it.
         let default = |name: &str| {
-            let key = known::broker_key(name).filter(|key| key.name == name)?;
+            let key = known::described_key(name).filter(|key| key.name == name)?;
             key.default_text().filter(|_| !known::THROTTLE_KEYS.contains(&name)).map(str::to_owned)
         };
         let mut add = |source: ConfigSource, values: &dyn Fn(&str) -> Option<String>| {
             for name in &chain {
                 if let Some(text) = values(name) {
-                    let is_visible = known::broker_key(name).is_some_and(|key| !key.is_sensitive());
+                    let key = known::described_key(name);
+                    let is_visible = key.is_some_and(|key| !key.is_sensitive());
                     // Synonyms are returned verbatim. Only the entry's value is normalized.
                     let value = is_visible.then_some(text);
                     synonyms.push(ConfigSynonym { name: (*name).to_owned(), value, source });
@@ -236,7 +237,7 @@ pub fn describe_cluster_default(cluster: &ConfigMap, names: &[&str]) -> Vec<Conf
     let source = ConfigSource::DynamicDefaultBroker;
     requested
         .map(|(name, text)| {
-            let key = known::broker_key(name);
+            let key = known::described_key(name);
             let value = visible_value(key, text);
             ConfigEntry {
                 name: name.clone(),

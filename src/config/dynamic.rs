@@ -1,9 +1,12 @@
 //! Rules for which broker keys can be changed at run time, and in which scope.
 
 use super::ConfigMap;
+use super::changes::INVALID_CHANGE;
 use super::error::ConfigError;
 use super::key::{ConfigKey, ConfigValue, KeySupport, UpdateMode};
 use super::known;
+use super::listeners::Listeners;
+use super::per_listener::{HTTP_LISTENER, is_security_key, is_store_key};
 use super::providers::PROVIDERS_KEY;
 use super::rules::NO_CLEANER_THREAD;
 
@@ -39,11 +42,7 @@ pub(super) fn check(scope: DynamicScope, values: &ConfigMap) -> Result<(), Confi
     reject_if(
         "These security configs can be dynamically updated only per-listener using the listener \
          prefix",
-        &|name, _| {
-            ["ssl.key.", "ssl.keystore.", "ssl.truststore."]
-                .iter()
-                .any(|prefix| name.starts_with(prefix))
-        },
+        &|name, _| is_store_key(name),
     )?;
     reject_if(
         "Config providers can be set only at the start, since any client could read the broker's \
@@ -92,6 +91,36 @@ pub(super) fn check_duplicates(before: &ConfigMap, after: &ConfigMap) -> Result<
     Ok(())
 }
 
+/// Rejects new values of the security settings that are read only when a listener opens. Kafka
+/// accepts and shows them, although they never take effect. A listener that is yet to be added may
+/// be given any.
+pub(super) fn check_security_changes(
+    before: &ConfigMap,
+    after: &ConfigMap,
+    listeners: &Listeners,
+) -> Result<(), ConfigError> {
+    let is_fixed = |name: &&str| {
+        let Some(key) = known::broker_key(name) else { return false };
+        if key.support != KeySupport::Honoured || !is_security_key(key.name) {
+            return false;
+        }
+        known::split_listener_prefix(name).is_none_or(|(listener, _)| {
+            listener.eq_ignore_ascii_case(HTTP_LISTENER)
+                || (listeners.protocol_of(listener).is_some() && !is_store_key(key.name))
+        })
+    };
+    let changed = after.iter().filter(|(name, text)| before.get(*name) != Some(*text));
+    let fixed: Vec<_> = changed.map(|(name, _)| name.as_str()).filter(is_fixed).collect();
+    if fixed.is_empty() {
+        return Ok(());
+    }
+    Err(ConfigError::rule(format!(
+        "Cannot update these configs dynamically: [{}]. Of an open listener's security settings \
+         only the stores can be changed; set the others in the node's configuration and restart it",
+        fixed.join(", ")
+    )))
+}
+
 impl DynamicScope {
     /// Validates a single stored value, regardless of other keys.
     pub fn check_stored_value(self, name: &str, value: &str) -> Result<(), ConfigError> {
@@ -109,7 +138,7 @@ impl DynamicScope {
 /// Rewords the violation of a cross-key rule the way Kafka reports it for a dynamic change.
 pub(super) fn to_alter_error(error: ConfigError) -> ConfigError {
     // Kafka does not add "requirement failed" to messages that start like this.
-    let verbatim = ["group.", "Error ", "max.connections.per.ip.overrides"];
+    let verbatim = ["group.", "Error ", "max.connections.per.ip.overrides", INVALID_CHANGE];
     match error {
         ConfigError::Rule { reason, hint } if reason == NO_CLEANER_THREAD => {
             ConfigError::Rule { reason: "/ by zero".to_owned(), hint }

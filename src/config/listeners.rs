@@ -29,7 +29,25 @@ impl SecurityProtocol {
         }
     }
 
-    fn from_name(protocol_name: &str) -> Option<Self> {
+    pub fn uses_tls(self) -> bool {
+        matches!(self, Self::Ssl | Self::SaslSsl)
+    }
+
+    pub fn uses_sasl(self) -> bool {
+        matches!(self, Self::SaslPlaintext | Self::SaslSsl)
+    }
+
+    pub(super) fn with(uses_tls: bool, uses_sasl: bool) -> Self {
+        match (uses_tls, uses_sasl) {
+            (false, false) => Self::Plaintext,
+            (true, false) => Self::Ssl,
+            (false, true) => Self::SaslPlaintext,
+            (true, true) => Self::SaslSsl,
+        }
+    }
+
+    /// Parses the name in any case.
+    pub fn from_name(protocol_name: &str) -> Option<Self> {
         let all = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
         all.into_iter().find(|protocol| protocol.as_str().eq_ignore_ascii_case(protocol_name))
     }
@@ -86,6 +104,14 @@ pub struct Listeners {
     pub controller_advertised: Vec<EndPoint>,
     /// The name of the advertised listener that other brokers use.
     pub inter_broker: String,
+    /// The protocol of connections to brokers.
+    pub inter_broker_protocol: SecurityProtocol,
+    /// The name of the listener at which controllers are reached. This node need not have it.
+    pub controller_name: String,
+    /// The protocol of connections to controllers.
+    pub controller_protocol: SecurityProtocol,
+    /// Whether the node lacks the controller role.
+    has_remote_controllers: bool,
 }
 
 impl Listeners {
@@ -122,9 +148,22 @@ impl Listeners {
             None => node.security_inter_broker_protocol.clone(),
         };
         check_inter_broker(node, &protocols, &inter_broker)?;
-        let listeners =
-            Self { client, controller, advertised, controller_advertised, inter_broker };
-        listeners.check_protocols()?;
+        let first_name = node.controller_listener_names.first();
+        let controller_name = first_name.map(|name| name.to_uppercase()).unwrap_or_default();
+        // The map may lack a name only if the node makes no such connection.
+        let protocol =
+            |name: &str| find_protocol(&protocols, name).unwrap_or(SecurityProtocol::Plaintext);
+        let listeners = Self {
+            inter_broker_protocol: protocol(&inter_broker),
+            controller_protocol: protocol(&controller_name),
+            client,
+            controller,
+            advertised,
+            controller_advertised,
+            inter_broker,
+            controller_name,
+            has_remote_controllers: !node.has_controller_role(),
+        };
         if node.has_broker_role() {
             listeners.check_advertised(&all)?;
         }
@@ -132,6 +171,25 @@ impl Listeners {
             check_remote_controller_protocols(node, &protocols)?;
         }
         Ok(listeners)
+    }
+
+    /// The name and protocol of each listener whose settings the node uses: its own, and the
+    /// controllers' listener if it only connects to that one.
+    pub fn in_use(&self) -> impl Iterator<Item = (&str, SecurityProtocol)> {
+        let own = self.client.iter().chain(&self.controller);
+        let remote = (self.controller_name.as_str(), self.controller_protocol);
+        own.map(|listener| (listener.name.as_str(), listener.protocol))
+            .chain(self.has_remote_controllers.then_some(remote))
+    }
+
+    /// The protocol of the first client listener, or without one of the first controller listener.
+    pub fn first_protocol(&self) -> SecurityProtocol {
+        self.in_use().next().map_or(SecurityProtocol::Plaintext, |(_, protocol)| protocol)
+    }
+
+    /// The protocol of the listener `name`, in any case, if it is [in use](Self::in_use).
+    pub fn protocol_of(&self, name: &str) -> Option<SecurityProtocol> {
+        self.in_use().find(|(other, _)| other.eq_ignore_ascii_case(name)).map(|(_, found)| found)
     }
 
     /// The advertised host and port of listener `name`, which is bound to `port`. `default_host`,
@@ -153,6 +211,19 @@ impl Listeners {
     pub fn advertises_no_host(&self, name: &str) -> bool {
         let mut all = self.advertised.iter().chain(&self.controller_advertised);
         all.any(|endpoint| endpoint.name == name && endpoint.host.is_empty())
+    }
+
+    /// Rejects dynamic settings that give a listener of `before` another protocol.
+    pub(super) fn check_same_protocols(&self, before: &Self) -> Result<(), String> {
+        let is_changed = |(name, protocol): &(&str, SecurityProtocol)| {
+            self.protocol_of(name).is_some_and(|now| now != *protocol)
+        };
+        match before.in_use().find(is_changed) {
+            Some((name, _)) => Err(format!(
+                "Security protocol cannot be updated for existing listener ListenerName({name})"
+            )),
+            None => Ok(()),
+        }
     }
 
     fn check_advertised(&self, all: &[EndPoint]) -> Result<(), ConfigError> {
@@ -191,17 +262,6 @@ impl Listeners {
             None => Ok(()),
         }
     }
-
-    fn check_protocols(&self) -> Result<(), ConfigError> {
-        let all = self.client.iter().chain(&self.controller);
-        match all.into_iter().find(|listener| listener.protocol != SecurityProtocol::Plaintext) {
-            Some(endpoint) => Err(ConfigError::rule_with_hint(
-                format!("listener {endpoint}: {} is not built yet", endpoint.protocol.as_str()),
-                "listeners of this version are PLAINTEXT",
-            )),
-            None => Ok(()),
-        }
-    }
 }
 
 pub(super) fn is_controller(name: &str, node: &NodeKeys) -> bool {
@@ -234,14 +294,13 @@ fn check_remote_controller_protocols(
     protocols: &SecurityProtocolMap,
 ) -> Result<(), ConfigError> {
     for name in node.controller_listener_names.iter().map(|name| name.to_uppercase()) {
-        let reason = match protocols.iter().find(|(known, _)| *known == name) {
-            Some((_, SecurityProtocol::Plaintext)) => continue,
-            Some((_, other)) => format!("listener {name}: {} is not built yet", other.as_str()),
-            None => format!(
-                "Controller listener with name {name} defined in controller.listener.names not \
-                 found in listener.security.protocol.map"
-            ),
-        };
+        if find_protocol(protocols, &name).is_some() {
+            continue;
+        }
+        let reason = format!(
+            "Controller listener with name {name} defined in controller.listener.names not found \
+             in listener.security.protocol.map"
+        );
         let hint = format!("write `{name}:PLAINTEXT` in `listener.security.protocol.map`");
         return Err(ConfigError::rule_with_hint(reason, hint));
     }
@@ -271,7 +330,11 @@ fn check_inter_broker(
 
 type SecurityProtocolMap = Vec<(String, SecurityProtocol)>;
 
-fn parse_protocol_map(text: &str) -> Result<SecurityProtocolMap, ConfigError> {
+fn find_protocol(protocols: &SecurityProtocolMap, name: &str) -> Option<SecurityProtocol> {
+    protocols.iter().find(|(known, _)| known == name).map(|(_, protocol)| *protocol)
+}
+
+pub(super) fn parse_protocol_map(text: &str) -> Result<SecurityProtocolMap, ConfigError> {
     let mut protocols = SecurityProtocolMap::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         let (name, protocol_name) = entry.rsplit_once(':').ok_or_else(|| {
@@ -344,8 +407,7 @@ fn parse_endpoint(
         return Err(parse_error());
     }
     let name = name.to_uppercase();
-    let protocol = protocols.iter().find(|(known, _)| *known == name).map(|(_, p)| *p);
-    let protocol = protocol.ok_or_else(|| {
+    let protocol = find_protocol(protocols, &name).ok_or_else(|| {
         ConfigError::rule_with_hint(
             listener_error_message(
                 entries,

@@ -1,6 +1,7 @@
 //! Loads the static configuration at startup. Arguments override the environment, which overrides
 //! the properties file.
 
+use super::bitnami::BitnamiVariables;
 use super::broker::{BrokerConfig, NodeKeys};
 use super::error::ConfigError;
 use super::key::KeySupport;
@@ -10,9 +11,18 @@ use super::static_config::{ConfigOrigin, StaticConfig};
 use super::warnings::ConfigWarnings;
 use super::{
     container_image, encoding, known, legacy, local_cluster, properties, providers, roles,
-    variables,
+    switches, variables,
 };
 use crate::env::{Files, SimFiles};
+
+/// The variables whose words reach Kafka's JVM as options. A later one overrides an earlier one.
+const JAVA_OPTIONS_VARIABLES: [&str; 5] = [
+    "JAVA_TOOL_OPTIONS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_OPTS",
+    "EXTRA_ARGS",
+];
 
 /// The inputs of a node's static configuration.
 #[derive(Clone)]
@@ -78,6 +88,9 @@ impl StartupSources {
         });
         variables::apply(&mut statics, all.filter(|(name, _)| applies(name)));
         self.apply_arguments(&mut statics);
+        for options in JAVA_OPTIONS_VARIABLES.iter().filter_map(|name| self.variable(name)) {
+            statics.add_java_options(variables::strip_quotes(options));
+        }
         Ok(statics)
     }
 
@@ -95,9 +108,13 @@ impl StartupSources {
 pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
     let mut statics = sources.merge()?;
     let unresolved = providers::resolve(&mut statics, sources)?;
+    let stray_lines = remove_stray_lines(&mut statics);
+    normalize_authorizer_flag(&mut statics);
+    let mut bitnami = None;
     let mut container = Vec::new();
     let mut legacy_overrides = Vec::new();
     if sources.is_image() {
+        bitnami = Some(BitnamiVariables::take(&mut statics));
         container = container_image::apply_conventions(&mut statics, sources)?;
     } else if !sources.is_kafka_script {
         // The first release had neither the image nor the scripts.
@@ -106,10 +123,11 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
     check_identity_is_resolved(&statics, &unresolved, sources)?;
     local_cluster::check_per_node_keys(&statics)?;
     let mut warnings = ConfigWarnings {
+        stray_lines,
         unresolved,
         legacy_overrides,
         container,
-        ..check_key_support(&statics, sources)?
+        ..check_key_support(&statics)?
     };
     if sources.is_image() {
         container_image::expose_listeners(&mut statics, sources.port);
@@ -120,6 +138,10 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         set_port(&mut statics, port)?;
     }
     statics.apply_ottla_defaults();
+    if let Some(bitnami) = bitnami {
+        bitnami.apply(&mut statics, &sources.files)?;
+    }
+    switches::expand(&mut statics)?;
     let config = validate(&statics).or_else(|error| {
         let single_node = legacy::without_bootstrap_servers(&statics, sources);
         let Some(Ok(config)) = single_node.map(BrokerConfig::from_statics) else {
@@ -131,6 +153,26 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
     local_cluster::check(&config, &sources.files)?;
     warnings.cluster.extend(roles::warnings(&config));
     Ok((config, warnings))
+}
+
+/// Removes the lines of the file that cannot be settings, and returns their places. If a key in PEM
+/// form lacks its continuation marks, each of its lines would otherwise be logged as a name.
+fn remove_stray_lines(statics: &mut StaticConfig) -> Vec<String> {
+    let is_word =
+        |name: &str| name.len() <= 20 && !name.contains(|c: char| !c.is_ascii_lowercase());
+    let stray = statics.iter().filter(|(name, _, origin)| {
+        matches!(origin, ConfigOrigin::File { .. }) && !name.contains('.') && !is_word(name)
+    });
+    let names: Vec<_> = stray.map(|(name, _, _)| name.to_owned()).collect();
+    names.iter().filter_map(|name| statics.remove(name)).map(|(_, at)| at.to_string()).collect()
+}
+
+/// Kafka's authorizer reads every word but `true` as false.
+fn normalize_authorizer_flag(statics: &mut StaticConfig) {
+    let name = "allow.everyone.if.no.acl.found";
+    if let Some((text, origin)) = statics.remove(name) {
+        statics.set(name, text.trim().eq_ignore_ascii_case("true").to_string(), origin);
+    }
 }
 
 fn validate(statics: &StaticConfig) -> Result<BrokerConfig, ConfigError> {
@@ -205,7 +247,13 @@ fn set_port(statics: &mut StaticConfig, port: u16) -> Result<(), ConfigError> {
 /// Finds the configured key that `error` is about.
 fn offending_key(error: &ConfigError, statics: &StaticConfig) -> Option<String> {
     let reason = match error {
-        ConfigError::InvalidValue { name, .. } => return Some(name.clone()),
+        ConfigError::InvalidValue { name, value, .. } => {
+            // The error of a listener's own setting has the name without the prefix.
+            let own = statics.iter().find(|(other, text, _)| {
+                known::strip_listener_prefix(other) == name && text.trim() == value.trim()
+            });
+            return Some(own.map_or(name.as_str(), |(other, _, _)| other).to_owned());
+        }
         ConfigError::Rule { reason, .. } => reason,
         _ => return None,
     };
@@ -230,19 +278,11 @@ fn unknown_key_error(name: &str) -> ConfigError {
 }
 
 /// Collects warnings about unknown and ineffective keys. Rejects keys that are unsafe to ignore.
-fn check_key_support(
-    statics: &StaticConfig,
-    sources: &StartupSources,
-) -> Result<ConfigWarnings, ConfigError> {
+fn check_key_support(statics: &StaticConfig) -> Result<ConfigWarnings, ConfigError> {
     let mut warnings = ConfigWarnings::default();
     for (name, value, origin) in
         statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS_KEY))
     {
-        if sources.is_image() && container_image::is_allow_all_authorizer_key(name, statics) {
-            let reason = "There are no ACLs, so everyone is allowed everything";
-            warnings.no_effect.entry(reason).or_default().push(name.to_owned());
-            continue;
-        }
         let Some(key) = known::broker_key(name) else {
             // An unknown key on the command line or under `ottla.` is a mistake, but one in a file
             // or the environment may be meant for something else. `--override` is exempt, because

@@ -7,8 +7,11 @@ use std::path::Path;
 
 use super::broker::BrokerConfig;
 use super::error::ConfigError;
+use super::known;
 use super::listeners::EndPoint;
+use super::per_listener::{is_security_key, listener_key};
 use super::static_config::{ConfigOrigin, StaticConfig};
+use super::switches::{SASL_KEY, TLS_KEY};
 use super::table::RawConfig;
 use crate::env::Files;
 
@@ -81,11 +84,14 @@ impl BrokerConfig {
             Path::new(dir).join(format!("{NODE_DIR_PREFIX}{id}")).to_string_lossy().into_owned()
         };
         let dirs: Vec<_> = self.log.directories().iter().map(node_dir).collect();
-        let protocols = format!("{}:PLAINTEXT,PEERS:PLAINTEXT,CONTROLLER:PLAINTEXT", client.name);
+        let protocol = client.protocol.as_str();
+        let protocols =
+            format!("{}:{protocol},PEERS:{protocol},CONTROLLER:{protocol}", client.name);
 
         let mut statics = StaticConfig::clone(&self.layers.statics);
         statics.remove("security.inter.broker.protocol");
         statics.remove("log.dir");
+        self.secure_peer_listeners(&mut statics);
         for (name, value) in [
             ("node.id", id.to_string()),
             ("broker.id", id.to_string()),
@@ -102,6 +108,35 @@ impl BrokerConfig {
             statics.set(name, value, ConfigOrigin::Argument("--brokers".to_owned()));
         }
         Self::from_statics(statics)
+    }
+
+    /// The nodes' own listeners are secured like the one for clients, so that they are no way
+    /// around it.
+    fn secure_peer_listeners(&self, statics: &mut StaticConfig) {
+        let origin = ConfigOrigin::Argument("--brokers".to_owned());
+        let client = &self.listeners.client[0];
+        // The switches are expanded already, and their files belong to the whole cluster.
+        statics.remove(SASL_KEY);
+        statics.remove(TLS_KEY);
+        let prefix = listener_key(&client.name, "");
+        for listener in ["PEERS", "CONTROLLER"] {
+            for (name, value, origin) in self.layers.statics.iter() {
+                if let Some(rest) = name.strip_prefix(&prefix)
+                    && is_security_key(known::strip_listener_prefix(name))
+                {
+                    statics.set(listener_key(listener, rest), value, origin.clone());
+                }
+            }
+            if client.protocol.uses_tls() {
+                // The certificate need not bear the loopback address, where these listen.
+                let key = listener_key(listener, "ssl.endpoint.identification.algorithm");
+                statics.set(key, "", origin.clone());
+            }
+        }
+        if client.protocol.uses_sasl() {
+            let mechanism = &self.sasl.mechanism_inter_broker_protocol;
+            statics.set("sasl.mechanism.controller.protocol", mechanism, origin);
+        }
     }
 }
 

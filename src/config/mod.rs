@@ -12,8 +12,10 @@
 //!
 //! At startup, [`load()`] merges the file (`encoding`, `properties`), the environment (`variables`)
 //! and the arguments into a `static_config`. It resolves `providers`, applies `container_image`
-//! conventions, validates the result (`rules`, `roles`, `listeners`) and collects `warnings`.
-//! `local_cluster` derives the settings of each node of `--brokers`.
+//! conventions (with `bitnami`), expands the security `switches` and their `accounts`, validates
+//! the result (`rules`, `roles`, `listeners`, `security_rules`) and collects `warnings`.
+//! `per_listener` resolves a listener's own TLS and SASL settings, and `local_cluster` derives the
+//! settings of each node of `--brokers`.
 //!
 //! Dynamic values come from the metadata log. `dynamic` and `changes` validate a requested change,
 //! and `stored` handles stored values that this version cannot use. Other modules see one live
@@ -23,6 +25,7 @@
 //! # Invariants
 //!
 //! - A change to how settings are parsed must never move a node away from its data; see `legacy`.
+//! - The value of a password is never shown, nor that of an unknown key, which may be one.
 //! - Every honoured key has a reader outside this module, and every dynamic one has a subscriber.
 //!   Tests enforce both.
 //!
@@ -35,6 +38,8 @@
 
 use std::collections::BTreeMap;
 
+mod accounts;
+mod bitnami;
 mod broker;
 mod changes;
 mod container_image;
@@ -50,14 +55,17 @@ mod legacy;
 mod listeners;
 mod load;
 mod local_cluster;
+mod per_listener;
 mod properties;
 mod providers;
 #[cfg(test)]
 mod reference;
 mod roles;
 mod rules;
+mod security_rules;
 mod static_config;
 mod stored;
+mod switches;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -66,7 +74,9 @@ mod value;
 mod variables;
 mod warnings;
 
-pub use broker::{BrokerConfig, CleanerKeys, GroupKeys, ReplicationKeys, TxnKeys};
+pub use broker::{
+    BrokerConfig, CleanerKeys, GroupKeys, ReplicationKeys, SaslKeys, SslKeys, TxnKeys,
+};
 #[cfg(test)]
 pub(crate) use broker::{honoured_keys, key_fields};
 pub use describe::{ConfigEntry, ConfigSource, describe_cluster_default};
@@ -78,11 +88,13 @@ pub use group::{GroupSettings, ignored_group_settings, validate_group_setting};
 #[cfg(test)]
 pub use key::Validator;
 pub use key::{ConfigKey, ConfigType, KeySupport, UpdateMode};
-pub use known::broker_key;
+pub use known::{broker_key, may_be_secret};
 pub use legacy::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
-pub use listeners::EndPoint;
+pub use listeners::{EndPoint, SecurityProtocol};
 pub use load::{StartupSources, load};
 pub use local_cluster::{LOCAL_PEER_HOST, LocalNodePorts};
+pub use per_listener::HTTP_LISTENER;
+pub use properties::format_line as format_property;
 #[cfg(test)]
 pub(crate) use reference::UNUSED_TOPIC_KEYS;
 pub use roles::Voter;
@@ -92,7 +104,7 @@ pub use static_config::ConfigOrigin;
 pub use static_config::StaticConfig;
 pub use stored::IgnoredSetting;
 pub use topic::{TopicConfig, is_throttled_replica};
-pub use value::{CompressionType, MigrationPolicy, TimestampType};
+pub use value::{ClientAuth, CompressionType, MigrationPolicy, TimestampType};
 pub use variables::{key_for_variable, strip_quotes};
 pub use warnings::ConfigWarnings;
 

@@ -27,7 +27,7 @@ pub fn parse(text: &str) -> Vec<PropertyLine> {
 }
 
 /// Formats a setting as a line that both [`parse`] and Java read back unchanged.
-pub(super) fn format_line(key: &str, value: &str) -> String {
+pub fn format_line(key: &str, value: &str) -> String {
     let escape = |text: &str, special: &[u8]| -> String {
         let unit = |(index, unit): (usize, u16)| match u8::try_from(unit) {
             Ok(byte) if special.contains(&byte) || (index, byte) == (0, b' ') => {

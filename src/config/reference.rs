@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::broker::{BrokerConfig, OttlaKeys};
 use super::key::{ConfigKey, KeySupport, UpdateMode};
+use super::per_listener::{is_security_key, is_store_key};
 use super::providers::PROVIDERS_KEY;
 use super::topic::{self, TopicConfig};
 use super::{group, known};
@@ -95,6 +96,8 @@ fn broker_keys_table() -> String {
         let update_mode = match key.update_mode {
             // Described as dynamic like in Kafka, but `dynamic::check` rejects every change.
             _ if key.name == PROVIDERS_KEY => "",
+            _ if is_store_key(key.name) => "per-listener",
+            _ if is_security_key(key.name) => "",
             UpdateMode::ReadOnly => "",
             UpdateMode::PerBroker => "per-broker",
             UpdateMode::ClusterWide => "cluster-wide",

@@ -82,13 +82,14 @@ fn check_timeouts(config: &BrokerConfig) -> Result<(), ConfigError> {
         );
     }
     let idle = config.network.connections_max_idle_ms;
-    match config.int_value("connection.failed.authentication.delay.ms") {
-        Some(delay) if (0..=delay).contains(&idle) => reject(&format!(
+    let delay = config.security.connection_failed_authentication_delay_ms;
+    if (0..=i64::from(delay)).contains(&idle) {
+        return reject(&format!(
             "connection.failed.authentication.delay.ms={delay} should always be less than \
              connections.max.idle.ms={idle} to prevent failed authentication responses from timing out"
-        )),
-        _ => Ok(()),
+        ));
     }
+    Ok(())
 }
 
 fn check_identity(config: &BrokerConfig) -> Result<(), ConfigError> {

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::broker::NodeKeys;
+use super::listeners::Listeners;
+use super::per_listener::HTTP_LISTENER;
 use super::table::RawConfig;
 
 /// Where a static value was set. Error messages show this to the operator.
@@ -43,9 +45,18 @@ const OTTLA_DEFAULTS: &[(&str, &str)] = &[
 ];
 
 /// Static values by key. Setting a key again overrides its value.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct StaticConfig {
     values: BTreeMap<String, (String, ConfigOrigin)>,
+    /// The `-Dname=value` options that Kafka's JVM would have been started with.
+    java_properties: BTreeMap<String, String>,
+}
+
+/// Shows only names, because the values include passwords.
+impl fmt::Debug for StaticConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.values.keys()).finish()
+    }
 }
 
 impl StaticConfig {
@@ -88,6 +99,22 @@ impl StaticConfig {
         NodeKeys::read(&statics).ok()
     }
 
+    /// The listeners of settings that have their defaults, or `None` if they are invalid.
+    pub(super) fn preview_listeners(&self) -> Option<Listeners> {
+        let is_map_explicit = self.is_explicit("listener.security.protocol.map");
+        Listeners::from_keys(&self.preview_node()?, is_map_explicit).ok()
+    }
+
+    /// Whether the node has or connects to `listener` from its start.
+    pub(super) fn has_listener(&self, listener: &str) -> bool {
+        let lists = ["listeners", "controller.listener.names"].map(|key| self.raw_value(key));
+        let mut entries = lists.into_iter().flatten().flat_map(|list| list.split(','));
+        listener == HTTP_LISTENER
+            || entries.any(|entry| {
+                entry.split("://").next().unwrap_or(entry).trim().eq_ignore_ascii_case(listener)
+            })
+    }
+
     /// A controller gets a listener only if other nodes must reach it, at its address as a voter.
     fn default_listeners(&self) -> String {
         const CLIENT: &str = "PLAINTEXT://localhost:9092";
@@ -123,6 +150,19 @@ impl StaticConfig {
 
     pub(super) fn remove(&mut self, name: &str) -> Option<(String, ConfigOrigin)> {
         self.values.remove(name)
+    }
+
+    /// Takes the `-Dname=value` words of `options`, which are split as by Kafka's start script.
+    pub(super) fn add_java_options(&mut self, options: &str) {
+        let properties = options.split_whitespace().filter_map(|word| word.strip_prefix("-D"));
+        for property in properties {
+            let (name, value) = property.split_once('=').unwrap_or((property, ""));
+            self.java_properties.insert(name.to_owned(), value.to_owned());
+        }
+    }
+
+    pub(super) fn java_property(&self, name: &str) -> Option<&str> {
+        self.java_properties.get(name).map(String::as_str)
     }
 
     pub fn contains(&self, name: &str) -> bool {

@@ -3,6 +3,7 @@
 
 use super::error::ConfigError;
 use super::key::{ConfigKey, ConfigValue, DefaultValue};
+use super::static_config::StaticConfig;
 use super::value::FromConfigValue;
 
 /// A source of unparsed config values.
@@ -32,6 +33,14 @@ pub(crate) fn read_typed<T: FromConfigValue>(
     let value_text = raw.raw_value(key.name).unwrap_or_default();
     T::from_parsed(parsed)
         .ok_or_else(|| ConfigError::invalid_value(key.name, value_text, "Not allowed here"))
+}
+
+/// The values of a family when none of its keys is set. `read` is the family's.
+pub(crate) fn defaults<T>(read: fn(&dyn RawConfig) -> Result<T, ConfigError>) -> T {
+    read(&StaticConfig::default()).unwrap_or_else(|error| {
+        let place = concat!(file!(), ":", line!());
+        crate::common::broken_invariant(place, "the defaults are valid", &error.to_string())
+    })
 }
 
 /// Declares a family of broker keys: a struct with a typed field per row, its `KEYS`, and `read`. A

@@ -1,6 +1,7 @@
 //! Converts validated values to the Rust types of config fields.
 
 use super::key::{ConfigType, ConfigValue};
+use crate::common::Secret;
 
 /// A Rust type that a config field may have.
 pub trait FromConfigValue: Sized {
@@ -53,6 +54,31 @@ impl FromConfigValue for String {
             ConfigValue::Text(text) => Some(text),
             _ => None,
         }
+    }
+}
+
+impl FromConfigValue for Secret {
+    const TYPE: ConfigType = ConfigType::Password;
+    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
+        String::from_parsed(parsed).map(Self::new)
+    }
+}
+
+/// The full name of a Java class. Validation admits only those whose behaviour is built in.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClassName(String);
+
+impl ClassName {
+    /// The name without its package.
+    pub fn simple_name(&self) -> &str {
+        self.0.rsplit('.').next().unwrap_or_default()
+    }
+}
+
+impl FromConfigValue for ClassName {
+    const TYPE: ConfigType = ConfigType::Class;
+    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
+        String::from_parsed(parsed).map(Self)
     }
 }
 
@@ -116,6 +142,12 @@ string_enums! {
     TimestampType {
         CreateTime = "CreateTime",
         LogAppendTime = "LogAppendTime",
+    }
+    /// `ssl.client.auth`: whether a client must, may or does not show a certificate.
+    ClientAuth {
+        Required = "required",
+        Requested = "requested",
+        None = "none",
     }
 }
 

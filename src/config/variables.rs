@@ -48,7 +48,13 @@ pub fn key_for_variable(name: &str) -> Option<String> {
     // Replace the longest runs first, as Kafka's Docker wrapper does. Control characters serve as
     // placeholders.
     let plain = rest.replace("___", "\u{1}").replace("__", "\u{2}").replace('_', ".");
-    Some(plain.replace('\u{1}', "-").replace('\u{2}', "_"))
+    let key = plain.replace('\u{1}', "-").replace('\u{2}', "_");
+    if !name.starts_with(BITNAMI_PREFIX) {
+        return Some(key);
+    }
+    // Bitnami's image knows these two listener names, whose underscore is not doubled there.
+    let key = key.replace("listener.name.sasl.ssl.", "listener.name.sasl_ssl.");
+    Some(key.replace("listener.name.sasl.plaintext.", "listener.name.sasl_plaintext."))
 }
 
 /// Removes surrounding quotes, which `--env-file` and the list form of Compose's `environment`

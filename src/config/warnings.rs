@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::key::{ConfigKey, KeySupport};
 use super::known;
+use super::per_listener::{MECHANISM_ONLY_KEYS, is_security_key};
 
 /// Configuration problems that do not prevent the node from running.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -12,6 +13,8 @@ pub struct ConfigWarnings {
     pub no_effect: BTreeMap<&'static str, Vec<String>>,
     /// Unknown keys, each with the closest known key if there is one.
     pub unknown: Vec<(String, Option<&'static str>)>,
+    /// The places of lines that are no settings. They may be parts of a key or a password.
+    pub stray_lines: Vec<String>,
     /// Environment variables whose value is not UTF-8.
     pub non_utf8_variables: Vec<String>,
     /// Keys whose value has a variable that its provider could not resolve.
@@ -25,6 +28,12 @@ pub struct ConfigWarnings {
     pub cluster: Vec<String>,
 }
 
+/// Whether `key` is read only behind the prefix of a mechanism, which `name` does not have.
+fn lacks_mechanism(name: &str, key: &ConfigKey) -> bool {
+    MECHANISM_ONLY_KEYS.contains(&key.name)
+        && known::split_listener_prefix(name).is_none_or(|(_, rest)| rest == key.name)
+}
+
 impl ConfigWarnings {
     /// Records a warning for `name` unless it is honoured. `key` is its definition, if it has one.
     pub(super) fn add_unless_honoured(&mut self, name: &str, key: Option<&'static ConfigKey>) {
@@ -32,7 +41,13 @@ impl ConfigWarnings {
             Some(key) if key.support != KeySupport::Honoured => {
                 key.doc.trim().trim_end_matches('.')
             }
+            Some(key) if lacks_mechanism(name, key) => {
+                "Needs the prefix listener.name.NAME.MECHANISM"
+            }
             Some(key) if name == key.name || known::LISTENER_KEYS.contains(&key.name) => return,
+            Some(key) if is_security_key(key.name) && !key.name.starts_with("sasl.mechanism.") => {
+                return;
+            }
             Some(_) => "Cannot be set per listener",
             None if known::is_plugin_key(name) => "Ottla loads no Java plug-ins",
             None if name.starts_with("zookeeper.")
@@ -64,6 +79,12 @@ impl ConfigWarnings {
             });
             let names = names.collect::<Vec<_>>().join(", ");
             tracing::warn!(names, "ignoring unknown settings");
+        }
+        if !self.stray_lines.is_empty() {
+            tracing::warn!(
+                lines = self.stray_lines.join("; "),
+                "ignoring lines that are no settings; a value that goes on needs `\\` at the line's end"
+            );
         }
         if !self.non_utf8_variables.is_empty() {
             let names = self.non_utf8_variables.join(", ");

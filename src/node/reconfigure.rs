@@ -16,6 +16,7 @@ use crate::metadata::{Image, MetadataDelta};
 /// A component that must be notified when its settings change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reconfigurable {
+    Certificates,
     Cleaner,
     Directories,
     Groups,
@@ -27,6 +28,7 @@ pub enum Reconfigurable {
 
 impl Reconfigurable {
     pub const ALL: &'static [Self] = &[
+        Self::Certificates,
         Self::Cleaner,
         Self::Directories,
         Self::Groups,
@@ -39,12 +41,19 @@ impl Reconfigurable {
     /// Whether the change from `before` to `after` touches this component's settings.
     fn is_affected(self, before: &BrokerConfig, after: &BrokerConfig) -> bool {
         match self {
+            // Setting the same location again is how Kafka's users have a store read anew, so even
+            // a change that leaves all values as they are counts.
+            Self::Certificates => {
+                let mut listeners = before.listeners.in_use().chain(after.listeners.in_use());
+                listeners.any(|(_, protocol)| protocol.uses_tls())
+            }
             Self::Cleaner => before.cleaner != after.cleaner,
             Self::Directories => {
                 settings::directory_settings(before) != settings::directory_settings(after)
             }
             Self::SocketServer => {
                 before.network != after.network
+                    || before.quota != after.quota
                     || before.listeners != after.listeners
                     || before.listener_limits().ne(after.listener_limits())
             }
@@ -114,7 +123,10 @@ impl DynamicConfigPublisher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{ConfigKey, ConfigMap, ConfigType, UpdateMode, Validator, honoured_keys};
+    use crate::config::{
+        ConfigKey, ConfigMap, ConfigType, StartupSources, UpdateMode, Validator, honoured_keys,
+        load,
+    };
 
     /// A valid value that differs from the default.
     fn non_default_value(key: &ConfigKey) -> String {
@@ -168,6 +180,10 @@ mod tests {
             ) {
                 continue;
             }
+            // These count only with the prefix of a listener; see the next test.
+            if key.name.starts_with("ssl.") || key.name.starts_with("sasl.") {
+                continue;
+            }
             let required =
                 prerequisites(key.name).into_iter().map(|(name, value)| (name, value.to_owned()));
             let overrides: ConfigMap = required
@@ -181,5 +197,14 @@ mod tests {
             }
         }
         assert!(problems.is_empty(), "{problems:#?}");
+    }
+
+    #[test]
+    fn setting_a_store_again_reaches_the_certificates_of_a_node_with_tls() {
+        let file = Some(("server.properties".to_owned(), "ottla.tls=auto".into()));
+        let (secured, _) = load(&StartupSources { file, ..StartupSources::default() }).unwrap();
+        assert!(Reconfigurable::Certificates.is_affected(&secured, &secured));
+        let plain = BrokerConfig::default();
+        assert!(!Reconfigurable::Certificates.is_affected(&plain, &plain));
     }
 }

@@ -9,10 +9,15 @@ mod log;
 mod network;
 mod node;
 mod ottla;
+mod quota;
 mod replication;
+mod sasl;
+mod security;
+mod ssl;
 mod topics;
 mod txn;
 
+use std::fmt;
 use std::sync::Arc;
 
 pub use cleaner::CleanerKeys;
@@ -21,7 +26,11 @@ pub use log::LogKeys;
 pub use network::NetworkKeys;
 pub use node::NodeKeys;
 pub use ottla::OttlaKeys;
+pub use quota::QuotaKeys;
 pub use replication::ReplicationKeys;
+pub use sasl::SaslKeys;
+pub use security::SecurityKeys;
+pub use ssl::SslKeys;
 pub use topics::TopicKeys;
 pub use txn::TxnKeys;
 
@@ -32,7 +41,9 @@ use super::error::ConfigError;
 use super::key::{ConfigKey, ConfigValue};
 use super::known;
 use super::listeners::Listeners;
+use super::properties::format_line;
 use super::rules;
+use super::security_rules;
 use super::static_config::StaticConfig;
 use super::stored::{self, IgnoredSetting, SettingFallback};
 use super::table::RawConfig;
@@ -51,6 +62,12 @@ pub struct BrokerConfig {
     pub replication: ReplicationKeys,
     pub group: GroupKeys,
     pub txn: TxnKeys,
+    /// The static values without a listener's prefix; see [`BrokerConfig::listener_ssl`].
+    pub ssl: SslKeys,
+    /// The static values without a listener's prefix; see [`BrokerConfig::listener_sasl`].
+    pub sasl: SaslKeys,
+    pub security: SecurityKeys,
+    pub quota: QuotaKeys,
     pub ottla: OttlaKeys,
     /// The configuration of a topic without overrides.
     pub topic_defaults: TopicConfig,
@@ -60,7 +77,7 @@ pub struct BrokerConfig {
 }
 
 /// A broker's raw values by source, in descending order of precedence.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Clone, Default, PartialEq)]
 pub(in crate::config) struct ConfigLayers {
     pub per_broker: Arc<ConfigMap>,
     pub cluster: Arc<ConfigMap>,
@@ -73,6 +90,17 @@ struct DynamicValue<'a> {
     scope: DynamicScope,
     name: &'a str,
     value: &'a str,
+}
+
+/// Shows only names, because the raw values include passwords.
+impl fmt::Debug for ConfigLayers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConfigLayers")
+            .field("per_broker", &self.per_broker.keys())
+            .field("cluster", &self.cluster.keys())
+            .field("statics", &self.statics)
+            .finish()
+    }
 }
 
 impl RawConfig for ConfigLayers {
@@ -117,6 +145,10 @@ pub fn honoured_keys() -> impl Iterator<Item = &'static ConfigKey> {
         ReplicationKeys::KEYS,
         GroupKeys::KEYS,
         TxnKeys::KEYS,
+        SslKeys::KEYS,
+        SaslKeys::KEYS,
+        SecurityKeys::KEYS,
+        QuotaKeys::KEYS,
         OttlaKeys::KEYS,
     ];
     families.into_iter().flatten().chain(topic::broker_keys())
@@ -134,6 +166,10 @@ pub(crate) fn key_fields() -> impl Iterator<Item = (&'static str, &'static str)>
         ReplicationKeys::FIELDS,
         GroupKeys::FIELDS,
         TxnKeys::FIELDS,
+        SslKeys::FIELDS,
+        SaslKeys::FIELDS,
+        SecurityKeys::FIELDS,
+        QuotaKeys::FIELDS,
         OttlaKeys::FIELDS,
         TopicConfig::FIELDS,
     ];
@@ -150,13 +186,27 @@ impl BrokerConfig {
         Self::from_layers(ConfigLayers { statics: Arc::new(statics), ..ConfigLayers::default() })
     }
 
-    /// Formats the static settings as a properties file. Defaults of Ottla's own keys are omitted:
-    /// when read back, a default port would count as explicitly requested.
+    /// Formats the static settings as a properties file, passwords included.
     pub fn static_properties(&self) -> String {
+        self.format_statics(|_| false)
+    }
+
+    /// Like [`Self::static_properties`], but each setting that may be a secret is only a comment.
+    pub fn printable_properties(&self) -> String {
+        self.format_statics(known::may_be_secret)
+    }
+
+    /// Defaults of Ottla's own keys are omitted: when read back, a default port would count as
+    /// explicitly requested.
+    fn format_statics(&self, is_hidden: fn(&str) -> bool) -> String {
         let statics = &self.layers.statics;
         let is_printed = |name: &str| statics.is_explicit(name) || !name.starts_with("ottla.");
         let printed = statics.iter().filter(|(name, _, _)| is_printed(name));
-        printed.map(|(name, value, _)| super::properties::format_line(name, value)).collect()
+        let line = |(name, value, _)| match is_hidden(name) {
+            true => format!("# {}", format_line(name, "[hidden]")),
+            false => format_line(name, value),
+        };
+        printed.map(line).collect()
     }
 
     fn from_layers(layers: ConfigLayers) -> Result<Self, ConfigError> {
@@ -175,12 +225,23 @@ impl BrokerConfig {
             replication: ReplicationKeys::read(&layers)?,
             group,
             txn: TxnKeys::read(&layers)?,
+            ssl: SslKeys::read(&*layers.statics)?,
+            sasl: SaslKeys::read(&*layers.statics)?,
+            security: SecurityKeys::read(&*layers.statics)?,
+            quota: QuotaKeys::read(&layers)?,
             ottla: OttlaKeys::read(&layers)?,
             topic_defaults: TopicConfig::from_broker(&layers, &log)?,
             log,
             layers,
         };
         rules::check(&config)?;
+        security_rules::check(&config)?;
+        // A stored map must not lay open a listener that the operator has secured since.
+        if config.layers.per_broker.contains_key("listener.security.protocol.map")
+            && let Some(statics) = config.layers.statics.preview_listeners()
+        {
+            config.listeners.check_same_protocols(&statics).map_err(changes::invalid_change)?;
+        }
         Ok(config)
     }
 
@@ -252,7 +313,7 @@ impl BrokerConfig {
     fn ignore_setting(&mut self, setting: DynamicValue<'_>, error: &ConfigError) -> IgnoredSetting {
         let DynamicValue { scope, name, value } = setting;
         let key = known::broker_key(name);
-        let is_secret = key.is_none_or(ConfigKey::is_sensitive);
+        let is_secret = known::may_be_secret(name);
         let value = if is_secret { "[hidden]" } else { value };
         let is_overridden =
             scope == DynamicScope::Cluster && self.layers.per_broker.contains_key(name);
@@ -348,6 +409,7 @@ impl BrokerConfig {
         let mut layers = self.layers.clone();
         let before = std::mem::replace(layers.dynamic_mut(scope), Arc::new(values.clone()));
         dynamic::check_duplicates(&before, values)?;
+        dynamic::check_security_changes(&before, values, &self.listeners)?;
         let after = Self::from_layers(layers).map_err(dynamic::to_alter_error)?;
         changes::check(self, &after)
     }

@@ -13,15 +13,6 @@ config_keys! {
     /// Maximum number of open connections.
     max_connections: i32 = "2147483647", AtLeast(0);
         key "max.connections", dynamic ClusterWide;
-    /// Maximum number of new connections per second. Further ones are delayed.
-    max_connection_creation_rate: i32 = "2147483647", AtLeast(0);
-        key "max.connection.creation.rate", dynamic ClusterWide;
-    /// Number of windows over which the connection creation rate is measured.
-    quota_window_num: i32 = "11", AtLeast(1);
-        key "quota.window.num", dynamic ReadOnly;
-    /// Length of each window for the connection creation rate.
-    quota_window_size_seconds: i32 = "1", AtLeast(1);
-        key "quota.window.size.seconds", dynamic ReadOnly;
     /// Maximum number of open connections from one address.
     max_connections_per_ip: i32 = "2147483647", AtLeast(0);
         key "max.connections.per.ip", dynamic ClusterWide;

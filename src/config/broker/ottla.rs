@@ -1,5 +1,6 @@
 //! Ottla's own keys. DescribeConfigs lists them only when they are set.
 
+use crate::common::Secret;
 use crate::config::table::config_keys;
 
 config_keys! {
@@ -20,6 +21,27 @@ config_keys! {
     /// than loopback.
     http_remote_control: bool = "false", Any;
         key "ottla.http.remote.control", dynamic ReadOnly;
+    /// Whether the HTTP listener speaks TLS. It uses the `ssl.*` keys, which
+    /// `listener.name.http.ssl.*` overrides.
+    http_tls: bool = "false", Any;
+        key "ottla.http.tls", dynamic ReadOnly;
+    /// Whether `/health` and `/metrics` need a login too, like the routes that change something.
+    http_login_required: bool = "false", Any;
+        key "ottla.http.login.required", dynamic ReadOnly;
+    /// The SASL listener whose users may log in over HTTP. Defaults to the first one.
+    http_login_listener: Option<String> = null, NotEmpty;
+        key "ottla.http.login.listener", dynamic ReadOnly;
+    /// `user:password` pairs, separated by commas. Turns on PLAIN and SCRAM with these users on
+    /// every listener. The first user is the node's own, and a super user.
+    sasl: Option<Secret> = null, NotEmpty;
+        key "ottla.sasl", dynamic ReadOnly;
+    /// `user:password` pairs, separated by commas, that may log in with SCRAM unless the metadata
+    /// log has a credential for the user.
+    scram_users: Option<Secret> = null, NotEmpty;
+        key "ottla.scram.users", dynamic ReadOnly;
+    /// `auto` turns on TLS on every listener, with certificates that the node makes.
+    tls: Option<String> = null, OneOf(&["auto"]);
+        key "ottla.tls", dynamic ReadOnly;
     /// Cluster id, 22 characters of base64url. By default a random id is generated at first
     /// startup.
     cluster_id: Option<String> = null, NotEmpty;

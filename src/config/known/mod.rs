@@ -17,6 +17,7 @@ pub(super) use suggest::nearest_broker_key;
 
 use super::broker::honoured_keys;
 use super::key::ConfigKey;
+use super::per_listener::{MECHANISM_ONLY_KEYS, is_per_mechanism};
 
 /// Declares a table of keys that have no typed field. The table's doc comment is the reason shown
 /// in the operator's warning and in DescribeConfigs.
@@ -67,7 +68,7 @@ untyped_keys! {
     "config.providers": List = "", Any, ClusterWide;
 }
 
-/// Honoured keys that a listener can override with the prefix `listener.name.<name>.`.
+/// The limits that a listener can override with the prefix `listener.name.<name>.`.
 pub(super) const LISTENER_KEYS: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
 
 /// The throttle keys, which Kafka defines separately and describes without a default.
@@ -78,7 +79,7 @@ pub(super) const THROTTLE_KEYS: [&str; 3] = [
 ];
 
 /// Settings of Kafka's built-in authorizer, which are not among Kafka's broker keys.
-const AUTHORIZER_KEYS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
+pub(super) const AUTHORIZER_KEYS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
 /// Every broker key of Kafka 4.4 and Ottla's own.
 pub fn broker_keys() -> impl Iterator<Item = &'static ConfigKey> {
@@ -90,7 +91,12 @@ pub fn broker_keys() -> impl Iterator<Item = &'static ConfigKey> {
         tuning::SOCKET_BUFFERS,
         tuning::SNAPSHOTS,
         PROVIDERS,
-        security::SECURITY,
+        security::KERBEROS,
+        security::CLASSES,
+        security::JAVA_TLS,
+        security::LOGIN_TIMING,
+        security::SCOPES,
+        security::ASSERTIONS,
         tuning::TUNING,
     ];
     honoured_keys().chain(others.into_iter().flatten())
@@ -99,23 +105,41 @@ pub fn broker_keys() -> impl Iterator<Item = &'static ConfigKey> {
 static BY_NAME: LazyLock<HashMap<&'static str, &'static ConfigKey>> =
     LazyLock::new(|| broker_keys().map(|key| (key.name, key)).collect());
 
-/// Looks up a broker key by name, ignoring a `listener.name.<listener>.` prefix.
+/// Looks up a broker key by name, ignoring the prefix of a listener or of one of its mechanisms.
 pub fn broker_key(name: &str) -> Option<&'static ConfigKey> {
     BY_NAME.get(strip_listener_prefix(name)).copied()
 }
 
-/// Removes the `listener.name.<listener>.` prefix, if there is one.
-pub(super) fn strip_listener_prefix(name: &str) -> &str {
-    let prefixed = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
-    prefixed.map_or(name, |(_, key)| key)
+/// Whether the value of `name` must not be shown. An unknown key may be a misspelt password.
+pub fn may_be_secret(name: &str) -> bool {
+    broker_key(name).is_none_or(ConfigKey::is_sensitive)
 }
 
-/// Whether `name` belongs to a Kafka plug-in (authorizer, tiered storage). Such a key is in no
-/// table, but is not a typo.
+/// The key as DescribeConfigs knows it. Kafka has no type for the authorizer's keys, nor for most
+/// keys behind the prefix of a mechanism, and so hides their values.
+pub(super) fn described_key(name: &str) -> Option<&'static ConfigKey> {
+    let key = broker_key(name).filter(|key| !AUTHORIZER_KEYS.contains(&key.name))?;
+    let has_mechanism = split_listener_prefix(name).is_some_and(|(_, rest)| rest != key.name);
+    let is_typed = MECHANISM_ONLY_KEYS.contains(&key.name) || key.name.starts_with("connections.");
+    (!has_mechanism || is_typed).then_some(key)
+}
+
+/// Splits `listener.name.<listener>.<rest>` into the listener and the rest.
+pub(super) fn split_listener_prefix(name: &str) -> Option<(&str, &str)> {
+    name.strip_prefix("listener.name.")?.split_once('.')
+}
+
+/// Removes the prefix `listener.name.<listener>.[<mechanism>.]`, if there is one.
+pub(super) fn strip_listener_prefix(name: &str) -> &str {
+    let Some((_, rest)) = split_listener_prefix(name) else { return name };
+    let without_mechanism = rest.split_once('.').map(|(_, key)| key);
+    without_mechanism.filter(|key| is_per_mechanism(key)).unwrap_or(rest)
+}
+
+/// Whether `name` belongs to a plug-in of Kafka's tiered storage. Such a key is in no table, but is
+/// not a typo.
 pub(super) fn is_plugin_key(name: &str) -> bool {
-    AUTHORIZER_KEYS.contains(&name)
-        || name.starts_with("rsm.config.")
-        || name.starts_with("rlmm.config.")
+    name.starts_with("rsm.config.") || name.starts_with("rlmm.config.")
 }
 
 #[cfg(test)]

@@ -1,16 +1,14 @@
 //! Keys of features that Ottla does not implement yet: two-phase commit, share and streams groups,
-//! quotas and tiered storage.
+//! client telemetry and tiered storage.
 
 use super::untyped_keys;
 
 untyped_keys! {
-    /// Share and streams groups, two-phase commit, quotas and client telemetry are not built yet.
+    /// Share and streams groups, two-phase commit and client telemetry are not built yet.
     FEATURES, NotImplemented;
 
     "client.quota.callback.class": Class =
         null, Any, ReadOnly, rejected "Ottla loads no Java classes";
-    "controller.quota.window.num": Int = "11", AtLeast(1), ReadOnly;
-    "controller.quota.window.size.seconds": Int = "1", AtLeast(1), ReadOnly;
     "errors.deadletterqueue.auto.create.topics.enable": Boolean = "false", Any, ClusterWide;
     "errors.deadletterqueue.topic.name.prefix": String = "dlq.", Any, ClusterWide;
     "group.share.assignment.interval.ms": Int = "1000", AtLeast(0), ClusterWide;
@@ -62,8 +60,6 @@ untyped_keys! {
     "group.streams.session.timeout.ms": Int = "45000", AtLeast(1), ReadOnly;
     "group.streams.task.offset.interval.ms": Int = "60000", AtLeast(1), ReadOnly, internal;
     "group.streams.topology.description.plugin.class": Class = null, Any, ReadOnly;
-    "replication.quota.window.num": Int = "11", AtLeast(1), ReadOnly;
-    "replication.quota.window.size.seconds": Int = "1", AtLeast(1), ReadOnly;
     "share.coordinator.append.linger.ms": Int = "-1", AtLeast(-1), ReadOnly;
     "share.coordinator.cached.buffer.max.bytes": Int = "1048588", AtLeast(524288), ClusterWide;
     "share.coordinator.cold.partition.snapshot.interval.ms": Int =

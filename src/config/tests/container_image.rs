@@ -4,9 +4,9 @@ use super::startup::environment;
 use crate::config::{BrokerConfig, ConfigError, ConfigWarnings, StartupSources, load};
 use crate::env::Files;
 
-type Pairs<'a> = &'a [(&'a str, &'a str)];
+pub(super) type Pairs<'a> = &'a [(&'a str, &'a str)];
 
-fn load_in_image(
+pub(super) fn load_in_image(
     variables: Pairs<'_>,
     files: Pairs<'_>,
 ) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
@@ -120,21 +120,12 @@ fn quotes_from_an_env_file_are_stripped() {
 }
 
 #[test]
-fn authorizer_fails_startup_unless_it_would_allow_everything() {
-    let load_with = |class: &str, allow_everyone: &str| {
-        let variable = ("KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND", allow_everyone);
-        load_in_image(&[("KAFKA_AUTHORIZER_CLASS_NAME", class), variable], &[])
-    };
-    let standard = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let (_, warnings) = load_with(standard, "true").unwrap();
-    let reported: Vec<_> = warnings.no_effect.into_values().flatten().collect();
-    assert_eq!(reported, ["allow.everyone.if.no.acl.found", "authorizer.class.name"]);
-    for (class, allow_everyone) in
-        [(standard, "false"), (standard, ""), ("com.example.Own", "true")]
-    {
-        let error = load_with(class, allow_everyone).unwrap_err().to_string();
-        assert!(error.contains("cannot be honoured"), "{class} {allow_everyone}: {error}");
-    }
+fn the_authorizer_of_zookeeper_mode_becomes_the_standard_one() {
+    let load_with = |class| load_in_image(&[("KAFKA_AUTHORIZER_CLASS_NAME", class)], &[]);
+    let (config, _) = load_with("kafka.security.authorizer.AclAuthorizer").unwrap();
+    assert!(config.security.has_authorizer());
+    let error = load_with("com.example.Own").unwrap_err().to_string();
+    assert!(error.contains("`authorizer.class.name` cannot be honoured"), "{error}");
 }
 
 #[test]

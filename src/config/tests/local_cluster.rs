@@ -5,7 +5,7 @@ use super::startup::{environment, file};
 use crate::config::*;
 use crate::env::Files;
 
-fn nodes_of(sources: &StartupSources) -> Vec<BrokerConfig> {
+pub(super) fn nodes_of(sources: &StartupSources) -> Vec<BrokerConfig> {
     let (config, _) = load(sources).unwrap();
     let ports = (0..config.process_node_count() as u16).map(|index| LocalNodePorts {
         client: 10 + index,

@@ -2,10 +2,13 @@
 //! Apache Kafka 4.4.
 
 mod container_image;
+mod image_security;
 mod local_cluster;
 mod roles;
+mod security;
 mod sources;
 mod startup;
+mod switches;
 mod values;
 
 use std::collections::BTreeMap;
@@ -59,8 +62,10 @@ fn broker_keys_match_kafka_in_type_default_update_mode_and_validator() {
         UpdateMode::PerBroker => "per-broker",
         UpdateMode::ClusterWide => "cluster-wide",
     };
-    let is_throttle = |key: &ConfigKey| known::THROTTLE_KEYS.contains(&key.name);
-    let ottla = broker_keys().filter(|key| !key.name.starts_with("ottla.") && !is_throttle(key));
+    let is_apart = |key: &ConfigKey| {
+        known::THROTTLE_KEYS.contains(&key.name) || known::AUTHORIZER_KEYS.contains(&key.name)
+    };
+    let ottla = broker_keys().filter(|key| !key.name.starts_with("ottla.") && !is_apart(key));
     let mut ottla: Vec<_> =
         ottla.map(|key| (key_columns(key), mode(key), format_validator(key))).collect();
     ottla.sort();

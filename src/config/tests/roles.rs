@@ -48,7 +48,6 @@ fn each_role_has_kafkas_rules() {
         ("VOTERS;BROKER;listeners=PLAINTEXT://:1,CONTROLLER://:2", "must not contain a value appearing in the 'listeners'"),
         ("VOTERS;BROKER;controller.quorum.auto.join.enable=true", "is only supported when process.roles contains the 'controller' role"),
         ("VOTERS;BROKER;listener.security.protocol.map=PLAINTEXT:PLAINTEXT", "Controller listener with name CONTROLLER defined in controller.listener.names not found"),
-        ("VOTERS;BROKER;listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL", "SSL is not built yet"),
         ("VOTERS;ALONE;node.id=4",                               "the 'controller' role, the node id 4 must be included"),
         ("VOTERS;ALONE;listeners=PLAINTEXT://:1,CONTROLLER://:2", "must only contain KRaft controller listeners"),
         ("VOTERS;ALONE;inter.broker.listener.name=CONTROLLER",   "must not contain an explicitly set inter.broker.listener.name"),

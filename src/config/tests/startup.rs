@@ -104,12 +104,12 @@ fn duplicate_log_directories_are_merged() {
 #[test]
 fn ineffective_and_unknown_keys_are_reported_once() {
     let (_, warnings) =
-        load(&file("num.io.threads=4;ssl.protocol=TLSv1.3;num.partition=3;my.own=1;super.users=a"))
+        load(&file("num.io.threads=4;ssl.protocol=TLSv1.3;num.partition=3;my.own=1;rsm.config.a=b"))
             .unwrap();
     let reasons = [
         ("Tunes a part of Kafka that Ottla does not have", "num.io.threads"),
-        ("Security is not built yet", "ssl.protocol"),
-        ("Ottla loads no Java plug-ins", "super.users"),
+        ("Chooses among the JVM's implementations of TLS", "ssl.protocol"),
+        ("Ottla loads no Java plug-ins", "rsm.config.a"),
     ];
     assert_eq!(
         warnings.no_effect,

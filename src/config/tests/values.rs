@@ -325,7 +325,7 @@ fn running_broker_rejects_the_same_changes_as_kafka() {
         (Broker, "log.local.retention.bytes", "6", Some("must not be more than")),
         (Broker, "log.local.retention.bytes", "5", None),
         (Broker, "log.remote.copy.lag.bytes", "6", Some("(effective value: 5)")),
-        (Broker, "ssl.cipher.suites", "x", None),
+        (Broker, "ssl.cipher.suites", "x", Some("Cannot update these configs dynamically")),
         (Broker, "listener.name.a.connections.max.reauth.ms", "1", None),
         (Cluster, "listener.name.a.plain.sasl.jaas.config", "x", Some("broker id must")),
     ] {
