@@ -5,6 +5,7 @@
 
 use std::fmt::{self, Display};
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
 use tracing::Span;
@@ -33,17 +34,45 @@ impl Error {
 /// - without `listeners`, the broker listens on a free port of localhost;
 /// - without `log.dirs`, its data is in a temporary directory that is removed when it stops;
 /// - without `ottla.http.port`, it serves no HTTP.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 #[must_use]
 pub struct Builder {
     settings: ConfigMap,
+    java_options: String,
     topics: Vec<TopicSpec>,
+}
+
+/// Shows only the names of the settings, because their values include passwords.
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut builder = f.debug_struct("Builder");
+        builder.field("settings", &self.settings.keys()).field("topics", &self.topics).finish()
+    }
 }
 
 impl Builder {
     /// Sets a broker setting by its name in Kafka's `server.properties`.
     pub fn set(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.settings.insert(key.into(), value.into());
+        self
+    }
+
+    /// Asks clients to log in with PLAIN or SCRAM, like `--sasl`. `users` is `user:password`, or
+    /// several of them separated by commas. The first is a super user, and the nodes' own.
+    pub fn sasl(self, users: impl Into<String>) -> Self {
+        self.set("ottla.sasl", users)
+    }
+
+    /// Speaks TLS with certificates of its own, like `--tls auto`. Clients must trust `ca.pem` in
+    /// [`EmbeddedBroker::security_dir`].
+    pub fn tls_auto(self) -> Self {
+        self.set("ottla.tls", "auto")
+    }
+
+    /// Sets what Kafka reads from its JVM's `-Dname=value` options, such as
+    /// `java.security.auth.login.config`. As in `KAFKA_OPTS`, the value cannot contain a space.
+    pub fn java_property(mut self, name: &str, value: &str) -> Self {
+        self.java_options += &format!(" -D{name}={value}");
         self
     }
 
@@ -65,12 +94,13 @@ impl Builder {
         if options.config.ottla.brokers.is_some() {
             return Err(Error::new("`ottla.brokers` describes a cluster; call `start_cluster`"));
         }
+        let security_dir = options.config.switch_dir();
         let (thread, address) = start_thread(options, async |options, env, ready, mut stop| {
             let node = Node::start(options, env).await?;
             let _ = ready.send(node.address());
             stop.wait().await.shut_down(node).await
         })?;
-        Ok(EmbeddedBroker { address, thread })
+        Ok(EmbeddedBroker { address, security_dir, thread })
     }
 
     /// Starts a cluster with the nodes 1 to `brokers`, and blocks until each of them knows all the
@@ -81,6 +111,7 @@ impl Builder {
     /// As for [`Builder::start`], or a setting is given that must differ from node to node.
     pub fn start_cluster(self, brokers: usize) -> Result<EmbeddedCluster, Error> {
         let options = self.set("ottla.brokers", brokers.to_string()).into_options()?;
+        let security_dir = options.config.switch_dir();
         let (thread, handle) = start_thread(options, async |options, env, ready, mut stop| {
             let tasks = env.tasks.clone();
             let cluster = LocalCluster::start(options, env).await?;
@@ -89,11 +120,11 @@ impl Builder {
             stop.wait().await;
             cluster.shut_down().await
         })?;
-        Ok(EmbeddedCluster { handle, thread })
+        Ok(EmbeddedCluster { handle, security_dir, thread })
     }
 
     fn into_options(self) -> Result<NodeOptions, Error> {
-        let Self { mut settings, topics } = self;
+        let Self { mut settings, java_options, topics } = self;
         if settings.contains_key("advertised.listeners") && !settings.contains_key("listeners") {
             return Err(Error::new(
                 "`advertised.listeners` cannot refer to a free port; set `listeners` too",
@@ -107,8 +138,13 @@ impl Builder {
         settings.entry("ottla.http.port".to_owned()).or_insert_with(|| "-1".to_owned());
         let arguments =
             settings.into_iter().map(|(key, value)| (key.clone(), key, value)).collect();
-        let sources =
-            StartupSources { arguments, port, files: Files::Real, ..StartupSources::default() };
+        let sources = StartupSources {
+            arguments,
+            variables: vec![("KAFKA_OPTS".to_owned(), java_options)],
+            port,
+            files: Files::Real,
+            ..StartupSources::default()
+        };
         let (config, notices) = config::load(&sources).map_err(Error::new)?;
         Ok(NodeOptions {
             config,
@@ -130,6 +166,7 @@ impl Builder {
 #[must_use = "the broker stops when this is dropped"]
 pub struct EmbeddedBroker {
     address: SocketAddr,
+    security_dir: Option<PathBuf>,
     thread: ControlThread,
 }
 
@@ -142,6 +179,12 @@ impl EmbeddedBroker {
     /// The address to which the first client listener is bound.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The directory with what clients need after [`Builder::sasl`] or [`Builder::tls_auto`]:
+    /// `client.properties` for Java and `librdkafka.properties`, and with TLS `ca.pem`.
+    pub fn security_dir(&self) -> Option<&Path> {
+        self.security_dir.as_deref()
     }
 
     /// Stops the broker and blocks until its ports and directories are free again. Requests in
@@ -181,6 +224,7 @@ impl EmbeddedBroker {
 pub struct EmbeddedCluster {
     // This is dropped first, because the thread's runtime waits until nobody can spawn tasks on it.
     handle: ClusterHandle,
+    security_dir: Option<PathBuf>,
     thread: ControlThread,
 }
 
@@ -199,6 +243,11 @@ impl EmbeddedCluster {
     /// The address to which the node's client listener is bound. A restart does not change it.
     pub fn address(&self, node_id: i32) -> Option<SocketAddr> {
         (1..).zip(&self.handle.addresses).find(|(id, _)| *id == node_id).map(|(_, it)| *it)
+    }
+
+    /// See [`EmbeddedBroker::security_dir`]. The files are the same for all nodes.
+    pub fn security_dir(&self) -> Option<&Path> {
+        self.security_dir.as_deref()
     }
 
     /// The id of the node that is the active controller. During an election there is none.
@@ -243,7 +292,7 @@ impl EmbeddedCluster {
     /// # Errors
     /// The logs of a node could not be flushed.
     pub fn stop(self) -> Result<(), Error> {
-        let Self { handle, mut thread } = self;
+        let Self { handle, mut thread, .. } = self;
         drop(handle);
         thread.join().map_err(Error::new)
     }

@@ -5,6 +5,7 @@
 use std::io::{self, IsTerminal as _, Write as _};
 use std::net::SocketAddr;
 use std::panic::PanicHookInfo;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,6 +76,13 @@ fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
                     .hint("LOG_DIR names the directory of this file")
             })?;
         }
+        Command::WriteConfig { path, text } => {
+            // A bare file name has no directory, which writing must sync.
+            let write = |path: PathBuf| Files::Real.write_private(&path, text.expose().as_bytes());
+            Files::Real.absolute(&path).and_then(write).map_err(|error| {
+                Failure::runtime(format!("cannot write the settings: {error}")).at(path.display())
+            })?;
+        }
         Command::Show(text) => streams.stdout.write(text.as_bytes()),
     }
     Ok(ExitCode::SUCCESS)
@@ -136,6 +144,11 @@ fn set_up_process(options: &NodeOptions, stderr: &BackgroundWriter) -> Result<Ru
     };
     init_logging(&options.config.ottla.log_filter, io::stderr().is_terminal(), write_line)
         .map_err(|error| Failure::usage(error).at("ottla.log.filter"))?;
+    if options.config.holds_secrets()
+        && let Err(error) = process::forbid_core_dumps()
+    {
+        tracing::warn!(%error, "cannot turn core dumps off; one would contain passwords and keys");
+    }
     descriptors::raise_limit();
     let budget = MemoryBudget::from_config(&options.config, &Files::Real);
     if let Some(ceiling_bytes) = budget.process_ceiling_bytes() {
@@ -194,6 +207,7 @@ async fn run_server(
     options.notices.log();
     let is_image = options.is_image;
     let (node_id, is_broker) = (options.config.node.node_id, options.config.node.has_broker_role());
+    let protocol = options.config.listeners.first_protocol();
     let server = tokio::select! {
         biased;
         server = Server::start(options, env.clone()) => server?,
@@ -202,7 +216,7 @@ async fn run_server(
     };
     if lifecycle.mark_running() {
         if is_image {
-            cli::image::publish_addresses(&env.files, &server.addresses());
+            cli::image::publish_addresses(&env.files, &server.addresses(), protocol);
             stdout.write(cli::image::ready_lines(node_id, is_broker).as_bytes());
         } else if is_broker {
             tracing::info!(target: "ottla::node", "{}", cli::image::unfenced_line(node_id));

@@ -1,6 +1,7 @@
 //! Declares the command-line arguments and translates clap's errors.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::Parser;
@@ -8,10 +9,11 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::failure::Failure;
 use super::topics::TopicList;
+use crate::config::may_be_secret;
 
 /// A broker that speaks the Kafka wire protocol. Without arguments it serves localhost:9092 and
 /// keeps its data in ./data.
-#[derive(Debug, Parser)]
+#[derive(Parser)]
 #[command(name = "ottla", version, subcommand_negates_reqs = true, max_term_width = 100)]
 #[command(after_help = "\
 Settings are Kafka's keys. Each source overrides the ones before it: the file of --config, the
@@ -44,9 +46,18 @@ pub(super) struct Arguments {
     /// Keep data in a new directory that a clean shutdown removes
     #[arg(long, conflicts_with = "data_dir")]
     pub ephemeral: bool,
-    /// Check the settings, print them as a file of properties, passwords included, and exit
+    /// Ask for a login with PLAIN or SCRAM as one of these users; the first may do all (OTTLA_SASL)
+    #[arg(long, value_name = "USER:PASSWORD,...")]
+    sasl: Option<String>,
+    /// Speak TLS with certificates made in the data directory; see the ready line (OTTLA_TLS)
+    #[arg(long, value_name = "auto")]
+    tls: Option<String>,
+    /// Check the settings, print them as a file of properties without the passwords, and exit
     #[arg(long)]
     pub print_config: bool,
+    /// Check the settings, write them with the passwords to a file for its owner only, and exit
+    #[arg(long, value_name = "FILE", conflicts_with = "print_config")]
+    pub write_config: Option<PathBuf>,
     #[command(subcommand)]
     command: Option<Subcommand>,
 }
@@ -55,7 +66,7 @@ pub(super) struct Arguments {
 enum Subcommand {
     /// Ask a running broker whether it serves: exit code 0 if it does, 1 if not
     Healthcheck {
-        /// Address of the broker, or several separated by commas of which one must serve [default: localhost:9092, in the image the container's own broker]
+        /// Address of the broker, or several separated by commas of which one must serve; a prefix such as SASL_SSL:// spares the broker a failed attempt [default: localhost:9092, in the image the container's own broker]
         #[arg(long, value_name = "HOST:PORT")]
         bootstrap: Option<String>,
     },
@@ -67,7 +78,7 @@ enum Subcommand {
 }
 
 /// The `key=value` of a `--set` argument.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 struct Setting {
     key: String,
     value: String,
@@ -100,7 +111,7 @@ fn parse_http_port(text: &str) -> Result<i32, String> {
 
 /// The parsed arguments, before any file or environment variable has been read.
 pub(super) enum Invocation {
-    Run(Arguments),
+    Run(Box<Arguments>),
     Healthcheck { bootstrap: Option<String> },
     Show(String),
 }
@@ -119,7 +130,7 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Inv
                 false => "this binary was built without the feature `tools`",
             }))
         }
-        Ok(arguments) => Ok(Invocation::Run(arguments)),
+        Ok(arguments) => Ok(Invocation::Run(Box::new(arguments))),
         Err(error)
             if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) =>
         {
@@ -130,12 +141,14 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Inv
 }
 
 impl Arguments {
-    /// The arguments that are settings, each as its original text, its key and its value.
+    /// The arguments that are settings, each as its original text without any secret, its key and
+    /// its value.
     pub fn settings(&self) -> Vec<(String, String, String)> {
         let mut settings = Vec::new();
         for (option, list) in [("--override", &self.overrides), ("--set", &self.set)] {
             settings.extend(list.iter().map(|Setting { key, value }| {
-                (format!("{option} {key}={value}"), key.clone(), value.clone())
+                let shown = if may_be_secret(key) { "..." } else { value };
+                (format!("{option} {key}={shown}"), key.clone(), value.clone())
             }));
         }
         if let Some(dir) = &self.data_dir {
@@ -147,6 +160,12 @@ impl Arguments {
                 "ottla.brokers".to_owned(),
                 count.clone(),
             ));
+        }
+        if let Some(users) = &self.sasl {
+            settings.push(("--sasl ...".to_owned(), "ottla.sasl".to_owned(), users.clone()));
+        }
+        if let Some(mode) = &self.tls {
+            settings.push((format!("--tls {mode}"), "ottla.tls".to_owned(), mode.clone()));
         }
         if let Some(port) = self.http_port {
             let argument = format!("--http-port {port}");
@@ -177,6 +196,11 @@ fn usage_failure(error: &clap::Error) -> Failure {
             .hint(did_you_mean(ContextKind::SuggestedArg)),
         ErrorKind::InvalidSubcommand => {
             let command = context(ContextKind::InvalidSubcommand).unwrap_or_default();
+            // A stray word may be a second user of `--sasl`, or a piece of a login module.
+            let command = match command.find([':', '=']) {
+                Some(end) => format!("{}...", &command[..=end]),
+                None => command.to_owned(),
+            };
             Failure::usage(format!("unknown command `{command}`"))
                 .hint(did_you_mean(ContextKind::SuggestedSubcommand))
         }

@@ -1,14 +1,20 @@
 //! `ottla healthcheck` sends ApiVersions and Metadata, or DescribeCluster to a controller listener.
 //! It encodes them by hand, independently of the broker's codec.
+//!
+//! It has no credentials and trusts no authority. A secured listener is healthy if it takes the
+//! first step: it answers the hello of TLS, or ApiVersions before a login.
 
 use std::io;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use rustls::ClientConnection;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, sink};
 
 use super::failure::Failure;
+use crate::config::{SecurityProtocol, SslKeys};
 use crate::env::{Env, Stream};
+use crate::security::tls;
 
 /// The limit for connecting and receiving both responses.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -16,11 +22,19 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 const METADATA: i16 = 3;
+const SASL_HANDSHAKE: i16 = 17;
 const API_VERSIONS: i16 = 18;
 const DESCRIBE_CLUSTER: i16 = 60;
 
-/// Checks that one of the nodes in `bootstrap` (`host:port`, separated by commas) responds, and
-/// returns a one-line summary.
+const CLUSTER_AUTHORIZATION_FAILED: u8 = 31;
+const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
+/// The type of a TLS record that carries a part of the handshake.
+const TLS_HANDSHAKE: u8 = 22;
+
+const LOGIN_SUMMARY: &str = "healthy: it asks for a login";
+
+/// Checks that one of the nodes in `bootstrap` (`[PROTOCOL://]host:port`, separated by commas)
+/// responds, and returns a one-line summary.
 pub async fn healthcheck(env: &Env, bootstrap: &str) -> Result<String, Failure> {
     let (first, others) = bootstrap.split_once(',').unwrap_or((bootstrap, ""));
     let mut result = check_node(env, first).await;
@@ -32,11 +46,35 @@ pub async fn healthcheck(env: &Env, bootstrap: &str) -> Result<String, Failure> 
     result
 }
 
+/// Splits off a prefix such as `SASL_SSL://`.
+pub(super) fn split_protocol(entry: &str) -> (Option<SecurityProtocol>, &str) {
+    match entry.split_once("://") {
+        Some((name, address)) => (SecurityProtocol::from_name(name), address),
+        None => (None, entry),
+    }
+}
+
 async fn check_node(env: &Env, bootstrap: &str) -> Result<String, Failure> {
     let deadline = env.clock.deadline_in(TIMEOUT);
+    let (protocol, address) = split_protocol(bootstrap);
+    let connect = || env.net.connect(address);
     let exchange = async {
-        let mut stream = env.net.connect(bootstrap).await?;
-        probe(&mut stream).await
+        let mut stream = connect().await?;
+        let error = match protocol {
+            Some(protocol) if protocol.uses_tls() => return probe_tls(env, &mut stream).await,
+            Some(protocol) if protocol.uses_sasl() => {
+                return list_apis(&mut stream).await.map(|_| LOGIN_SUMMARY.to_owned());
+            }
+            Some(_) => return probe(&mut stream).await,
+            None => match probe(&mut stream).await {
+                Ok(summary) => return Ok(summary),
+                Err(error) => error,
+            },
+        };
+        match probe_login(&mut connect().await?).await {
+            Ok(summary) => Ok(summary),
+            Err(_) => probe_tls(env, &mut connect().await?).await.or(Err(error)),
+        }
     };
     match env.clock.timeout_at(deadline, exchange).await {
         Some(Ok(line)) => Ok(line),
@@ -47,7 +85,32 @@ async fn check_node(env: &Env, bootstrap: &str) -> Result<String, Failure> {
     }
 }
 
-async fn probe(stream: &mut Stream) -> io::Result<String> {
+/// Sends the first message of TLS, and reads only the type of the answer.
+async fn probe_tls(env: &Env, stream: &mut Stream) -> io::Result<String> {
+    let config = tls::client_config(&SslKeys::default(), env).map_err(io::Error::other)?;
+    let name = tls::server_name("localhost").map_err(io::Error::other)?;
+    let client = ClientConnection::new(config, name);
+    let mut hello = Vec::new();
+    client.map_err(io::Error::other)?.write_tls(&mut hello)?;
+    stream.write_all(&hello).await?;
+    if stream.read_u8().await? != TLS_HANDSHAKE {
+        return Err(invalid_response("it refuses the TLS handshake"));
+    }
+    // Closing with unread bytes would reset the connection, which looks like a failure.
+    stream.shutdown().await?;
+    let _ = tokio::io::copy(&mut stream.take(RESPONSE_BYTES_MAX as u64), &mut sink()).await;
+    Ok("healthy: it speaks TLS".to_owned())
+}
+
+/// Asks for a mechanism without a name, to which only a SASL listener answers that it lacks it.
+async fn probe_login(stream: &mut Stream) -> io::Result<String> {
+    match (&call(stream, SASL_HANDSHAKE, 1, &[0, 0]).await?[..]).try_get_i16() {
+        Ok(UNSUPPORTED_SASL_MECHANISM) => Ok(LOGIN_SUMMARY.to_owned()),
+        _ => Err(invalid_response("it asks for no login")),
+    }
+}
+
+async fn list_apis(stream: &mut Stream) -> io::Result<Vec<i16>> {
     let versions = call(stream, API_VERSIONS, 0, &[]).await?;
     match (&versions[..]).try_get_i16() {
         Ok(0) => {}
@@ -55,8 +118,11 @@ async fn probe(stream: &mut Stream) -> io::Result<String> {
         Err(_) => return Err(invalid_response("the ApiVersions response is truncated")),
     }
     // The list follows the error code and its length, with a key and two versions in each entry.
-    let keys = versions.get(6..).unwrap_or_default().chunks_exact(6).map(|mut api| api.get_i16());
-    let keys: Vec<_> = keys.collect();
+    Ok(versions.get(6..).unwrap_or_default().chunks_exact(6).map(|mut api| api.get_i16()).collect())
+}
+
+async fn probe(stream: &mut Stream) -> io::Result<String> {
+    let keys = list_apis(stream).await?;
     if keys.contains(&DESCRIBE_CLUSTER) && !keys.contains(&METADATA) {
         // The header's tagged fields precede a body that asks for controllers, without operations.
         let cluster = call(stream, DESCRIBE_CLUSTER, 1, &[0, 0, 2, 0]).await?;
@@ -108,6 +174,9 @@ fn read_metadata(mut response: &[u8]) -> Option<String> {
 /// DescribeCluster v1: the header's tagged fields, throttle time, error code and message, endpoint
 /// type, cluster id, controller, and more. Without an error, each length fits in one byte.
 fn read_controllers(response: &[u8]) -> Option<String> {
+    if let [0, _, _, _, _, 0, CLUSTER_AUTHORIZATION_FAILED, ..] = response {
+        return Some("healthy: it tells strangers nothing".to_owned());
+    }
     let [0, _, _, _, _, 0, 0, 0 | 1, _, size, rest @ ..] = response else { return None };
     let (cluster, mut rest) = rest.split_at_checked(usize::from(*size).checked_sub(1)?)?;
     let (cluster, controller) = (String::from_utf8_lossy(cluster), rest.try_get_i32().ok()?);
@@ -167,6 +236,7 @@ mod tests {
         #[rustfmt::skip]
         let table = [
             (controller.clone(), cluster(0), "healthy: cluster Xy, active controller 7"),
+            (controller.clone(), cluster(31), "healthy: it tells strangers nothing"),
             (controller,  cluster(41), "DescribeCluster did not succeed"),
             (vec![0, 0],  metadata(1), "healthy: cluster Xy, brokers 1"),
             (vec![0, 0],  metadata(3), "healthy: cluster Xy, brokers 3"),

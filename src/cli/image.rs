@@ -4,7 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use super::failure::Failure;
-use crate::config::BrokerConfig;
+use super::healthcheck::split_protocol;
+use crate::config::{BrokerConfig, SecurityProtocol};
 use crate::env::{Files, process};
 
 /// The paths at which Apache's and Bitnami's images expect a mounted settings file. The last one is
@@ -27,11 +28,16 @@ pub(super) fn settings_file(files: &Files) -> Option<String> {
     SETTINGS_FILES.iter().find(|path| files.exists(path.as_ref())).map(|path| (*path).to_owned())
 }
 
-/// Records the address of each node's first listener for the health check.
-pub fn publish_addresses(files: &Files, addresses: &[SocketAddr]) {
+/// Records the address of each node's first listener for the health check, with its `protocol`
+/// unless that is plaintext.
+pub fn publish_addresses(files: &Files, addresses: &[SocketAddr], protocol: SecurityProtocol) {
+    let prefix = match protocol {
+        SecurityProtocol::Plaintext => String::new(),
+        secured => format!("{}://", secured.as_str()),
+    };
     let reachable = |address: &SocketAddr| match address.ip().is_unspecified() {
-        true => SocketAddr::from((Ipv4Addr::LOCALHOST, address.port())).to_string(),
-        false => address.to_string(),
+        true => format!("{prefix}{}", SocketAddr::from((Ipv4Addr::LOCALHOST, address.port()))),
+        false => format!("{prefix}{address}"),
     };
     let text = addresses.iter().map(reachable).collect::<Vec<_>>().join(",");
     if !ADDRESS_FILES.iter().any(|path| files.write(path.as_ref(), text.as_bytes()).is_ok()) {
@@ -41,7 +47,8 @@ pub fn publish_addresses(files: &Files, addresses: &[SocketAddr]) {
 
 pub(super) fn published_addresses(files: &Files) -> Option<String> {
     let read = |path: &&str| String::from_utf8(files.read(path.as_ref()).ok()?).ok();
-    let is_valid = |text: &String| text.split(',').all(|it| it.parse::<SocketAddr>().is_ok());
+    let is_address = |entry: &str| split_protocol(entry).1.parse::<SocketAddr>().is_ok();
+    let is_valid = |text: &String| text.split(',').all(is_address);
     ADDRESS_FILES.iter().filter_map(read).find(is_valid)
 }
 

@@ -17,6 +17,7 @@ pub use failure::Failure;
 pub use healthcheck::healthcheck;
 pub use topics::TopicSpec;
 
+use crate::common::Secret;
 use crate::config::{self, BrokerConfig, ConfigOrigin, ConfigWarnings, StartupSources};
 use crate::env::{Files, Random};
 use arguments::{Arguments, Invocation};
@@ -36,6 +37,11 @@ pub enum Command {
     Daemon {
         arguments: Vec<OsString>,
         log: PathBuf,
+    },
+    /// Write the settings to a file that only its owner may read.
+    WriteConfig {
+        path: PathBuf,
+        text: Secret,
     },
     /// Print the help, version or settings on stdout and exit successfully.
     Show(String),
@@ -104,7 +110,7 @@ pub fn parse(
         (words, daemon) = (script.arguments, script.daemon);
     }
     let arguments = match arguments::parse(words)? {
-        Invocation::Run(arguments) => arguments,
+        Invocation::Run(arguments) => *arguments,
         Invocation::Healthcheck { bootstrap } => {
             let published =
                 || sources.is_image().then(|| image::published_addresses(&context.files))?;
@@ -130,19 +136,26 @@ pub fn parse(
         is_image,
         is_embedded: false,
     };
+    let warnings = || format_warnings(&options.notices);
+    if let Some(path) = arguments.write_config {
+        let text = Secret::new(warnings() + &options.config.static_properties());
+        return Ok(Command::WriteConfig { path, text });
+    }
     Ok(match daemon {
-        _ if arguments.print_config => Command::Show(format_config(&options)),
+        _ if arguments.print_config => {
+            Command::Show(warnings() + &options.config.printable_properties())
+        }
         Some(arguments) => Command::Daemon { arguments, log },
         None => Command::Run(Box::new(options)),
     })
 }
 
-/// Includes the image's warnings as comments, because a startup from the printed settings could no
+/// The image's warnings as comments for printed settings, because a startup from those could no
 /// longer detect their cause.
-fn format_config(options: &NodeOptions) -> String {
-    let warnings = options.notices.container.iter().flat_map(|warning| warning.split(['\r', '\n']));
+fn format_warnings(notices: &ConfigWarnings) -> String {
+    let warnings = notices.container.iter().flat_map(|warning| warning.split(['\r', '\n']));
     let comments: Vec<_> = warnings.map(|line| format!("# warning: {line}\n")).collect();
-    comments.concat() + &options.config.static_properties()
+    comments.concat()
 }
 
 /// The variables as a source of settings, and the names of those whose values are not UTF-8.

@@ -130,14 +130,14 @@ fn invalid_settings_are_reported_with_their_origin_and_a_hint() {
         "--set listeners=PLAINTEXT://0.0.0.0:9092",
         "--set listeners=PLAINTEXT:9092",
         "--set listeners=A://:1,B://:2",
-        "--set listeners=SSL://:9093",
+        "--set listeners=SASL_SSL://:9093 --set inter.broker.listener.name=SASL_SSL",
         "--set advertised.listeners=PLAINTEXT://0.0.0.0:9092",
         "--set listeners=A://h:1 --set listener.security.protocol.map=A:PLAINTEXT",
         "--set process.roles=broker",
         "--set controller.quorum.voters=1@a:1,2@a:1",
         "--set node.id=2 --set broker.id=3",
         "--set log.dirs=a,",
-        "--set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "--set authorizer.class.name=com.example.Own",
         "--set queued.max.request.bytes=5",
         "--set offsets.topic.compression.codec=9",
         "--set ottla.http.port=99999",
@@ -146,6 +146,10 @@ fn invalid_settings_are_reported_with_their_origin_and_a_hint() {
         "--brokers 3 --set node.id=2",
         "--brokers 3 --set listeners=PLAINTEXT://:1,CONTROLLER://:2",
         "--brokers 3 --port 65534",
+        "--sasl ann:secret,bob",
+        "--sasl ann:secret bob:secret",
+        "--tls on",
+        "--tls auto --set ssl.keystore.location=/own.p12",
     ];
     let output: Vec<_> =
         lines.iter().map(|line| format!("$ ottla {line}\n{}", failure_text(line))).collect();
@@ -160,6 +164,36 @@ fn a_wrong_line_of_the_file_is_named() {
     let output = failure_text(&format!("--config {}", path.display()));
     let output = output.replace(&dir.path().display().to_string(), "DIR");
     insta::assert_snapshot!("wrong_file", output);
+}
+
+#[test]
+fn passwords_are_written_to_a_file_but_never_printed() {
+    let line =
+        "--sasl ann:hunter2 --set ssl.key.password=hunter2 --override ssl.key.pasword=hunter2";
+    let command = |option| parse_line(&format!("{line} {option}"), &context_with(&[])).unwrap();
+    let Command::Show(printed) = command("--print-config") else { panic!("it prints") };
+    assert!(printed.contains("\n# ssl.key.password=[hidden]\n"), "{printed}");
+    for shown in
+        [printed, format!("{:?}", command("")), format!("{:?}", command("--write-config f"))]
+    {
+        assert!(!shown.contains("hunter2"), "{shown}");
+    }
+    let Command::WriteConfig { text, .. } = command("--write-config f") else {
+        panic!("it writes")
+    };
+    assert!(text.expose().contains("\nssl.key.password=hunter2\n"));
+}
+
+#[test]
+fn the_images_health_check_learns_the_protocol_of_a_secured_listener() {
+    let files = Files::with_contents(&[("/tmp/other", "")]);
+    let addresses = ["0.0.0.0:9092".parse().unwrap(), "[::1]:9093".parse().unwrap()];
+    image::publish_addresses(&files, &addresses, config::SecurityProtocol::SaslSsl);
+    let context = ProcessContext { files, ..context_with(&[("OTTLA_IMAGE", "1")]) };
+    let Ok(Command::Healthcheck { bootstrap }) = parse_line("healthcheck", &context) else {
+        panic!("it checks")
+    };
+    assert_eq!(bootstrap, "SASL_SSL://127.0.0.1:9092,SASL_SSL://[::1]:9093");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The process's user and group, and restarting the program as a daemon.
+//! The process's user and group, its core dumps, and restarting the program as a daemon.
 
 use std::ffi::OsString;
 use std::io;
@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 
 use rustix::fs::{Access, access, stat};
 use rustix::io::Errno;
+use rustix::process::{Resource, Rlimit, setrlimit};
 
 pub fn user_and_group() -> (u32, u32) {
     (rustix::process::getuid().as_raw(), rustix::process::getgid().as_raw())
@@ -18,6 +19,17 @@ pub fn foreign_owner_if_unwritable(path: &Path) -> Option<u32> {
     let is_denied = access(path, Access::WRITE_OK) == Err(Errno::ACCESS);
     let owner = stat(path).ok()?.st_uid;
     (is_denied && owner != user_and_group().0).then_some(owner)
+}
+
+/// Keeps the process's memory out of core dumps. Marking it as not dumpable would also do, but then
+/// it could no longer read its own `/proc/self/io`.
+///
+/// # Errors
+/// Fails if the system refuses to lower the limit.
+pub fn forbid_core_dumps() -> io::Result<()> {
+    // Linux ignores the limit if dumps go to a program, but not this filter. Other systems lack it.
+    let _ = std::fs::write("/proc/self/coredump_filter", "0");
+    Ok(setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?)
 }
 
 /// Starts this program in the background with its output appended to `log`. It gets its own process

@@ -15,8 +15,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::http_port::HttpPort;
-use super::{HTTP_GRACE, MemoryBudget, NodeError};
+use super::{HTTP_GRACE, MemoryBudget, NodeError, switches};
 use crate::cli::NodeOptions;
+use crate::config::BrokerConfig;
 use crate::env::Env;
 use crate::http::HttpServer;
 
@@ -29,7 +30,7 @@ pub struct LocalCluster {
     ports: ReservedPorts,
     http: Option<HttpServer>,
     http_address: Option<SocketAddr>,
-    data_dir: String,
+    config: BrokerConfig,
 }
 
 impl LocalCluster {
@@ -39,12 +40,15 @@ impl LocalCluster {
         let NodeOptions { config, topics, is_embedded, .. } = options;
         MemoryBudget::from_config(&config, &env.files).check_share()?;
         let ports = ReservedPorts::reserve(&config, &env)?;
+        switches::write_files(&config, &env)?;
         let http_port = HttpPort::reserve(&config, &env)?;
         let nodes = LocalNodes::new(config.local_nodes(&ports.numbers)?, is_embedded);
-        let data_dir = config.log.directories()[0].clone();
-        let mut cluster = Self { nodes, ports, http: None, http_address: None, data_dir };
+        let mut cluster = Self { nodes, ports, http: None, http_address: None, config };
         cluster.nodes.start_all(topics).await?;
-        let open = |port: HttpPort| port.serve(&config, &env, routes::new(&cluster.nodes, &config));
+        let Self { nodes, config, .. } = &cluster;
+        let running = nodes.clone();
+        let images = Arc::new(move || running.image());
+        let open = |port: HttpPort| port.serve(config, &env, routes::new(nodes, config), images);
         (cluster.http, cluster.http_address) = http_port.map(open).transpose()?.unzip();
         Ok(cluster)
     }
@@ -60,14 +64,15 @@ impl LocalCluster {
 
     /// The `ottla ready {…}` line, with the fields of a single node's and `nodes`.
     pub fn ready_line(&self) -> String {
-        let ready = serde_json::json!({
+        let mut ready = serde_json::json!({
             "bootstrap": self.nodes.bootstrap_servers(),
             "http": self.http_address,
             "cluster_id": self.nodes.cluster_id(),
             "node_id": 1,
-            "data_dir": self.data_dir,
+            "data_dir": self.config.log.directories()[0],
             "nodes": self.nodes.describe(),
         });
+        switches::add_ready_fields(&mut ready, &self.config);
         format!("ottla ready {ready}")
     }
 

@@ -9,6 +9,7 @@ use crate::cli::{NodeOptions, TopicSpec};
 use crate::cluster::ControllerClient;
 use crate::config::{BrokerConfig, ConfigWarnings};
 use crate::env::Env;
+use crate::metadata::Image;
 use crate::node::{ControlThread, Node, NodeError, StopMode, StopSignal};
 use crate::telemetry::Metrics;
 
@@ -212,6 +213,11 @@ impl LocalNodes {
         let publishers =
             self.nodes.iter().filter_map(|node| Some(node.running().as_ref()?.publisher()));
         publishers.map(|it| it.image().topics().under_replicated_count()).max().unwrap_or(0)
+    }
+
+    /// The metadata as the first node that runs knows it.
+    pub(super) fn image(&self) -> Option<Arc<Image>> {
+        self.nodes.iter().find_map(|node| Some(node.running().as_ref()?.publisher().image()))
     }
 
     /// The client of the first node that runs.

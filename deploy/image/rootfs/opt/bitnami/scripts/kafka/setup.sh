@@ -7,6 +7,6 @@ file=/opt/bitnami/kafka/config/server.properties
 mark='# Written by setup.sh.'
 if grep -qsxF "$mark" $file; then rm $file; fi
 if [ ! -e $file ] && [ -w ${file%/*} ]; then
-  settings=$(/usr/bin/ottla --print-config)
-  printf '%s\n' "$mark" "$settings" > $file
+  /usr/bin/ottla --write-config $file
+  echo "$mark" >> $file
 fi
