@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::fs;
 use std::io::{self, IoSlice, Read};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -111,16 +111,54 @@ impl Files {
         Ok(content)
     }
 
+    /// Like [`Files::read_bounded`], for a path that a client may have named. It refuses pipes and
+    /// devices, on which a read could wait forever.
+    pub fn read_regular(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+        if matches!(self, Self::Real) && !fs::metadata(path)?.is_file() {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file"));
+        }
+        self.read_bounded(path, bytes_max)
+    }
+
     /// Replaces `path` atomically: writes a temporary file, syncs it, renames it, and syncs the
     /// directory. After a crash or an error the file has either its old or its new content.
     pub fn write_atomic(&self, path: &Path, content: &[u8]) -> io::Result<()> {
         let temporary = with_suffix(path, ".tmp");
         let file = self.open(&temporary, OpenMode::Create)?;
         file.set_len(0)?;
+        self.fill_and_rename(&file, content, &temporary, path)
+    }
+
+    /// Like [`Files::write_atomic`], but at no time can anybody but the owner open the file.
+    pub fn write_private(&self, path: &Path, content: &[u8]) -> io::Result<()> {
+        let Self::Real = self else { return self.write_atomic(path, content) };
+        let temporary = with_suffix(path, ".tmp");
+        // A file that is left over would keep its permissions, and whoever has it open.
+        let _ = fs::remove_file(&temporary);
+        let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        self.fill_and_rename(&File::Real(file), content, &temporary, path)
+    }
+
+    fn fill_and_rename(
+        &self,
+        file: &File,
+        content: &[u8],
+        temporary: &Path,
+        path: &Path,
+    ) -> io::Result<()> {
         file.write_all_at(&[content], 0)?;
         file.sync_data()?;
-        self.rename(&temporary, path)?;
+        self.rename(temporary, path)?;
         self.sync_dir(path.parent().unwrap_or(Path::new(".")))
+    }
+
+    /// Takes all permissions on a file or directory from everybody but its owner.
+    pub fn restrict_to_owner(&self, path: &Path) -> io::Result<()> {
+        let Self::Real = self else { return Ok(()) };
+        match fs::metadata(path)?.permissions().mode() {
+            mode if mode & 0o077 == 0 => Ok(()),
+            mode => fs::set_permissions(path, fs::Permissions::from_mode(mode & !0o077)),
+        }
     }
 
     /// Writes a whole file without syncing it, so a crash may lose it.
@@ -445,4 +483,31 @@ fn write_vectored(file: &fs::File, parts: &[&[u8]], mut position: u64) -> io::Re
         position += rest.len() as u64;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn private_files_and_directories_are_for_their_owner_only() {
+        let dir = tempfile::tempdir().unwrap();
+        let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+        let path = dir.path().join("key");
+        Files::Real.write(&dir.path().join("key.tmp"), b"left over").unwrap();
+        Files::Real.write_private(&path, b"secret").unwrap();
+        assert_eq!((mode(&path), fs::read(&path).unwrap()), (0o600, b"secret".to_vec()));
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o775)).unwrap();
+        Files::Real.restrict_to_owner(dir.path()).unwrap();
+        assert_eq!(mode(dir.path()), 0o700);
+    }
+
+    #[test]
+    fn a_pipe_is_refused_without_waiting_for_a_writer() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("pipe");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &path, rustix::fs::Mode::RWXU).unwrap();
+        let error = Files::Real.read_regular(&path, 10).unwrap_err();
+        assert_eq!(error.to_string(), "it is not a regular file");
+    }
 }
