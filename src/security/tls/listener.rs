@@ -1,0 +1,119 @@
+//! The TLS of one listener, for connections to it and from it to other nodes.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use rustls::pki_types::CertificateDer;
+use rustls::{ClientConfig, ServerConfig};
+
+use super::context::{TlsContext, unsupported_algorithms};
+use super::error::TlsError;
+use super::mapping::PrincipalMapper;
+use super::names::{distinguished_name, parse_certificate};
+use super::sources::StoreFiles;
+use super::trust::ChainError;
+use crate::config::{ClientAuth, SslKeys};
+use crate::env::{Clock, Env};
+use crate::security::Principal;
+
+const SECONDS_PER_DAY: f64 = 86_400.0;
+
+/// Its stores can be replaced. A connection keeps those with which it began.
+pub struct ListenerTls {
+    name: String,
+    clock: Clock,
+    mapper: PrincipalMapper,
+    context: ArcSwap<TlsContext>,
+}
+
+impl ListenerTls {
+    pub fn load(listener: &str, keys: &SslKeys, env: &Env) -> Result<Arc<Self>, TlsError> {
+        let load = || {
+            let mapper = PrincipalMapper::parse(&keys.principal_mapping_rules)?;
+            let context = TlsContext::new(&StoreFiles::read(keys, &env.files)?, &env.clock)?;
+            let context = ArcSwap::from_pointee(context);
+            Ok(Self { name: listener.to_owned(), clock: env.clock.clone(), mapper, context })
+        };
+        load().map(Arc::new).map_err(|error: TlsError| error.of_listener(listener))
+    }
+
+    /// Warns of settings that Kafka starts with too, but that are hardly meant.
+    pub fn log_warnings(&self, is_bound: bool) {
+        let (listener, context) = (&self.name, self.context.load());
+        let names = unsupported_algorithms(&context.keys);
+        if !names.is_empty() {
+            tracing::warn!(listener, ?names, "skipping unsupported TLS protocols or cipher suites");
+        }
+        if self.days_left().is_some_and(|days| days < 0.0) {
+            tracing::warn!(listener, "a certificate in the key store has expired");
+        }
+        if is_bound && context.identity.is_none() {
+            tracing::warn!(listener, "without ssl.keystore.location every TLS handshake fails");
+        }
+        if is_bound && context.trust_store.is_system && context.keys.client_auth != ClientAuth::None
+        {
+            tracing::warn!(
+                listener,
+                "without ssl.truststore.location the clients of all public authorities are trusted"
+            );
+        }
+    }
+
+    pub fn server_config(&self) -> Arc<ServerConfig> {
+        self.context.load().server.clone()
+    }
+
+    pub fn client_config(&self) -> Arc<ClientConfig> {
+        self.context.load().client.clone()
+    }
+
+    /// The principal of a client that has shown `chain` in a completed handshake.
+    ///
+    /// # Errors
+    /// No mapping rule fits its subject.
+    pub fn principal(&self, chain: Option<&[CertificateDer<'_>]>) -> Result<Principal, TlsError> {
+        let Some([leaf, ..]) = chain else { return Ok(Principal::anonymous()) };
+        let refusal = |error: ChainError| TlsError::new(error.to_string());
+        let leaf = parse_certificate(leaf).ok_or_else(|| refusal(ChainError::malformed()))?;
+        match self.mapper.map(&distinguished_name(leaf.subject())) {
+            Some(name) => Ok(Principal::user(name.as_str())),
+            None => Err(refusal(ChainError::of(&leaf, "fits none of ssl.principal.mapping.rules"))),
+        }
+    }
+
+    /// The days until the first certificate of the listener's chain expires.
+    pub fn days_left(&self) -> Option<f64> {
+        let not_after = self.context.load().identity.as_ref()?.not_after;
+        Some((not_after - self.clock.wall_ms() / 1000) as f64 / SECONDS_PER_DAY)
+    }
+
+    /// Checks that `files` may replace the stores in use. `connects_nodes` adds the rule that old
+    /// and new stores must trust each other.
+    pub fn check(&self, files: &StoreFiles<'_>, connects_nodes: bool) -> Result<(), TlsError> {
+        self.compare(&TlsContext::new(files, &self.clock)?, connects_nodes)
+    }
+
+    /// Uses `files` for new connections, and returns whether they differ from those in use.
+    ///
+    /// Other settings are not compared with the old stores. That was done when they were proposed,
+    /// and after a restart the stores of the static settings may be several renewals behind.
+    pub fn replace(&self, files: &StoreFiles<'_>, connects_nodes: bool) -> Result<bool, TlsError> {
+        let current = self.context.load_full();
+        let has_same_settings = current.keys == *files.keys;
+        if has_same_settings && current.digest == files.digest() {
+            return Ok(false);
+        }
+        let next = TlsContext::new(files, &self.clock)?;
+        if has_same_settings {
+            self.compare(&next, connects_nodes)?;
+        }
+        self.context.store(Arc::new(next));
+        Ok(true)
+    }
+
+    fn compare(&self, next: &TlsContext, connects_nodes: bool) -> Result<(), TlsError> {
+        let current = self.context.load_full();
+        current.check_successor(next, &self.clock)?;
+        if connects_nodes { current.check_mutual_trust(next, &self.clock) } else { Ok(()) }
+    }
+}

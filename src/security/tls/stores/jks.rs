@@ -1,0 +1,98 @@
+//! Java's JKS format.
+
+use bytes::Buf;
+use der::Decode;
+use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use sha1::{Digest, Sha1};
+use zeroize::Zeroizing;
+
+use super::{KeyStore, StoreError};
+use crate::common::is_same_secret;
+
+pub const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+const VERSION: u32 = 2;
+const KEY_ENTRY: u32 = 1;
+const DIGEST_BYTES: usize = 20;
+/// The checksum covers the password, this phrase and the contents, in that order.
+const CHECKSUM_PHRASE: &[u8] = b"Mighty Aphrodite";
+
+pub fn read(
+    bytes: &[u8],
+    password: Option<&str>,
+    key_password: Option<&str>,
+) -> Result<KeyStore, StoreError> {
+    let (mut contents, checksum) =
+        bytes.split_last_chunk::<DIGEST_BYTES>().ok_or(StoreError::Damaged)?;
+    if let Some(password) = password
+        && !is_same_secret(&sha1(&[&utf16(password), CHECKSUM_PHRASE, contents]), checksum)
+    {
+        return Err(StoreError::JksPassword);
+    }
+    let input = &mut contents;
+    take(input, MAGIC.len())?;
+    if input.try_get_u32()? != VERSION {
+        return Err(StoreError::Unsupported("this version of JKS".into()));
+    }
+    let mut certificates = Vec::new();
+    for _ in 0..input.try_get_u32()? {
+        let kind = input.try_get_u32()?;
+        let _alias = read_field(input, 2)?;
+        let _creation_time = input.try_get_u64()?;
+        if kind != KEY_ENTRY {
+            certificates.push(read_certificate(input)?);
+            continue;
+        }
+        let key = read_field(input, 4)?;
+        let length = input.try_get_u32()?;
+        let chain: Vec<_> =
+            (0..length).map(|_| read_certificate(input)).collect::<Result<_, _>>()?;
+        if let Some(password) = key_password {
+            return Ok(KeyStore { key: Some(decrypt_key(key, password)?), certificates: chain });
+        }
+        certificates.extend(chain.into_iter().next());
+    }
+    Ok(KeyStore { key: None, certificates })
+}
+
+fn read_certificate(input: &mut &[u8]) -> Result<CertificateDer<'static>, StoreError> {
+    let _type = read_field(input, 2)?;
+    Ok(read_field(input, 4)?.to_vec().into())
+}
+
+/// The key is XORed with a chain of SHA-1 digests, and stored between their seed and a checksum.
+fn decrypt_key(der: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, StoreError> {
+    let encrypted = EncryptedPrivateKeyInfo::from_der(der)?.encrypted_data;
+    let (seed, data) =
+        encrypted.as_bytes().split_first_chunk::<DIGEST_BYTES>().ok_or(StoreError::Damaged)?;
+    let (data, checksum) = data.split_last_chunk::<DIGEST_BYTES>().ok_or(StoreError::Damaged)?;
+    let password = utf16(password);
+    let mut mask = *seed;
+    let mut key: Vec<u8> = Vec::with_capacity(data.len());
+    for chunk in data.chunks(DIGEST_BYTES) {
+        mask = sha1(&[&password, &mask]);
+        key.extend(chunk.iter().zip(mask).map(|(byte, mask)| byte ^ mask));
+    }
+    if !is_same_secret(&sha1(&[&password, &key]), checksum) {
+        return Err(StoreError::KeyPassword);
+    }
+    Ok(PrivateKeyDer::Pkcs8(key.into()))
+}
+
+/// Reads a field with a length prefix of `width` bytes.
+fn read_field<'a>(input: &mut &'a [u8], width: usize) -> Result<&'a [u8], StoreError> {
+    let length = input.try_get_uint(width)?;
+    take(input, usize::try_from(length).map_err(|_| StoreError::Damaged)?)
+}
+
+fn take<'a>(input: &mut &'a [u8], length: usize) -> Result<&'a [u8], StoreError> {
+    input.split_off(..length).ok_or(StoreError::Damaged)
+}
+
+fn sha1(parts: &[&[u8]]) -> [u8; DIGEST_BYTES] {
+    parts.iter().fold(Sha1::new(), |digest, part| digest.chain_update(part)).finalize().into()
+}
+
+fn utf16(password: &str) -> Zeroizing<Vec<u8>> {
+    Zeroizing::new(password.encode_utf16().flat_map(u16::to_be_bytes).collect())
+}
