@@ -1,0 +1,221 @@
+//! The key and trust stores of a node's listeners, and their renewal while it runs.
+//!
+//! A store changes when its file does, or through a dynamic setting. Either way it is checked first,
+//! and a bad one leaves the old one in use.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use super::task_group::TaskGroup;
+use crate::broker::ConfigCheck;
+use crate::config::{BrokerConfig, HTTP_LISTENER, SslKeys};
+use crate::env::{Env, Instant};
+use crate::security::tls::{ListenerTls, StoreDigest, StoreFiles, TlsError};
+use crate::telemetry::{Metrics, ScrapedMetric};
+
+/// Files are used once two looks have found them alike, so that none is caught half written.
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+/// Refused files are tried again, because time may mend them: a certificate becomes valid.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The TLS listeners of a node by name.
+pub struct Certificates {
+    env: Env,
+    listeners: Mutex<BTreeMap<String, Arc<WatchedListener>>>,
+    /// Starts with the first listener, so that a node without TLS has no such task.
+    watcher: OnceLock<TaskGroup>,
+}
+
+struct WatchedListener {
+    name: String,
+    tls: Arc<ListenerTls>,
+    connects_nodes: bool,
+    state: Mutex<WatchState>,
+}
+
+struct WatchState {
+    /// The settings that apply. Older ones stay in use while the stores of these are refused.
+    keys: SslKeys,
+    /// What the last look found, unless a file could not be read.
+    digest: Option<StoreDigest>,
+    refusal: Option<Refusal>,
+}
+
+struct Refusal {
+    error: TlsError,
+    retry_time: Instant,
+}
+
+impl Certificates {
+    pub fn empty(env: &Env) -> Arc<Self> {
+        Arc::new(Self { env: env.clone(), listeners: Mutex::default(), watcher: OnceLock::new() })
+    }
+
+    /// Loads the stores of every TLS listener that the node has or connects to.
+    pub fn load(config: &BrokerConfig, env: &Env) -> Result<Arc<Self>, TlsError> {
+        let certificates = Self::empty(env);
+        tls_listeners(config).try_for_each(|name| certificates.listener(name, config).map(drop))?;
+        Ok(certificates)
+    }
+
+    /// The TLS of the listener `name`, which is loaded if it is new.
+    pub fn listener(
+        self: &Arc<Self>,
+        name: &str,
+        config: &BrokerConfig,
+    ) -> Result<Arc<ListenerTls>, TlsError> {
+        if let Some(listener) = self.find(name) {
+            return Ok(listener.tls.clone());
+        }
+        let keys = config.listener_ssl(name);
+        let tls = ListenerTls::load(name, &keys, &self.env)?;
+        let listeners = &config.listeners;
+        let mut own = listeners.client.iter().chain(&listeners.controller);
+        tls.log_warnings(name == HTTP_LISTENER || own.any(|listener| listener.name == name));
+        let listener = WatchedListener {
+            name: name.to_owned(),
+            tls,
+            connects_nodes: name == listeners.inter_broker || name == listeners.controller_name,
+            state: Mutex::new(WatchState { keys, digest: None, refusal: None }),
+        };
+        self.watcher.get_or_init(|| {
+            let mut tasks = TaskGroup::default();
+            tasks.push(self.env.tasks.spawn_control(watch(Arc::downgrade(self), self.env.clone())));
+            tasks
+        });
+        let mut listeners = lock(&self.listeners);
+        Ok(listeners.entry(name.to_owned()).or_insert(Arc::new(listener)).tls.clone())
+    }
+
+    pub fn register_metrics(self: &Arc<Self>, metrics: &Metrics) {
+        let certificates = Arc::downgrade(self);
+        metrics.on_scrape(move |page| {
+            for listener in certificates.upgrade().map(|it| it.all()).unwrap_or_default() {
+                let Some(days) = listener.tls.days_left() else { continue };
+                let days = format!("{days:.3}");
+                page.put_labelled(ScrapedMetric::CertificateDaysLeft, &[&listener.name], days);
+            }
+        });
+    }
+
+    /// Applies dynamic settings. This reads files.
+    pub fn configure(&self, config: &BrokerConfig) {
+        lock(&self.listeners).retain(|name, _| tls_listeners(config).any(|other| other == name));
+        for listener in self.all() {
+            let (keys, mut state) = (config.listener_ssl(&listener.name), lock(&listener.state));
+            if state.keys != keys {
+                *state = WatchState { keys, digest: None, refusal: None };
+                listener.reload(&mut state, &self.env);
+            }
+        }
+    }
+
+    /// What AlterConfigs asks before it accepts a change of this node's settings.
+    pub fn config_check(self: &Arc<Self>) -> ConfigCheck {
+        let certificates = self.clone();
+        Arc::new(move |proposed| {
+            let checked = tls_listeners(proposed).try_for_each(|name| {
+                certificates.check_listener(name, &proposed.listener_ssl(name))
+            });
+            checked.map_err(|error| format!("Invalid dynamic configuration: {error}"))
+        })
+    }
+
+    fn check_listener(&self, name: &str, keys: &SslKeys) -> Result<(), TlsError> {
+        let Some(listener) = self.find(name) else {
+            return ListenerTls::load(name, keys, &self.env).map(drop);
+        };
+        let mut state = lock(&listener.state);
+        if state.keys == *keys {
+            // Setting the same location again is how Kafka is told to read a file anew.
+            listener.reload(&mut state, &self.env);
+            return Ok(());
+        }
+        StoreFiles::read(keys, &self.env.files)
+            .and_then(|files| listener.tls.check(&files, listener.connects_nodes))
+            .map_err(|error| error.of_listener(name))
+    }
+
+    fn find(&self, name: &str) -> Option<Arc<WatchedListener>> {
+        lock(&self.listeners).get(name).cloned()
+    }
+
+    fn all(&self) -> Vec<Arc<WatchedListener>> {
+        lock(&self.listeners).values().cloned().collect()
+    }
+}
+
+impl WatchedListener {
+    fn look_at_files(&self, env: &Env) {
+        let mut state = lock(&self.state);
+        let keys = state.keys.clone();
+        let files = StoreFiles::read(&keys, &env.files);
+        let digest = files.as_ref().ok().map(StoreFiles::digest);
+        if state.digest != digest {
+            (state.digest, state.refusal) = (digest, None);
+        } else if state.refusal.as_ref().is_none_or(|it| it.retry_time <= env.clock.now()) {
+            self.use_files(files, &mut state, env);
+        }
+    }
+
+    fn reload(&self, state: &mut WatchState, env: &Env) {
+        let keys = state.keys.clone();
+        let files = StoreFiles::read(&keys, &env.files);
+        state.digest = files.as_ref().ok().map(StoreFiles::digest);
+        self.use_files(files, state, env);
+    }
+
+    fn use_files(
+        &self,
+        files: Result<StoreFiles<'_>, TlsError>,
+        state: &mut WatchState,
+        env: &Env,
+    ) {
+        let listener = &self.name;
+        let logged = state.refusal.take().map(|refusal| refusal.error);
+        match files.and_then(|files| self.tls.replace(&files, self.connects_nodes)) {
+            Ok(false) => {}
+            Ok(true) => {
+                let days_left = self.tls.days_left().map(f64::floor);
+                tracing::info!(listener, days_left, "new connections use the changed TLS stores");
+            }
+            Err(error) => {
+                if logged.as_ref() != Some(&error) {
+                    tracing::error!(
+                        listener,
+                        key_store = state.keys.keystore_location,
+                        trust_store = state.keys.truststore_location,
+                        %error,
+                        "changed TLS stores refused, keeping the old"
+                    );
+                }
+                let retry_time = env.clock.deadline_in(RETRY_INTERVAL);
+                state.refusal = Some(Refusal { error, retry_time });
+            }
+        }
+    }
+}
+
+async fn watch(certificates: Weak<Certificates>, env: Env) {
+    loop {
+        env.clock.sleep(WATCH_INTERVAL).await;
+        let Some(listeners) = certificates.upgrade().map(|it| it.all()) else { return };
+        let reader = env.clone();
+        let look = move || listeners.iter().for_each(|listener| listener.look_at_files(&reader));
+        // The panic hook has reported a failure, and the next look may succeed.
+        let _ = env.tasks.spawn_blocking(look).await;
+    }
+}
+
+fn tls_listeners(config: &BrokerConfig) -> impl Iterator<Item = &str> {
+    config.listeners.in_use().filter(|(_, protocol)| protocol.uses_tls()).map(|(name, _)| name)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+#[path = "certificates_tests.rs"]
+mod tests;
