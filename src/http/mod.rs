@@ -2,14 +2,17 @@
 //!
 //! This file has the routes and the server's lifecycle. `connections` limits the number of open
 //! connections, and `renderer` renders one metrics page at a time, off the control runtime.
-//! `nodes` has the routes of a local cluster.
+//! `nodes` has the routes of a local cluster. `tls` encrypts a connection, and `login` guards the
+//! routes.
 //!
 //! The Kafka protocol, the definition of health (the caller supplies a probe) and the metrics
 //! themselves do not belong here.
 
 mod connections;
+mod login;
 mod nodes;
 mod renderer;
+mod tls;
 
 use std::convert::Infallible;
 use std::io;
@@ -29,9 +32,15 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::env::{Env, Listener};
-use connections::{HttpConnection, HttpConnections};
+use connections::HttpConnections;
+pub use login::{HttpLogin, HttpUsers};
+use login::{LoginGuard, require_login};
 pub use nodes::{ActionFuture, ActionOutcome, NodeAction, NodeControl, NodeRoutes};
 use renderer::MetricsRenderer;
+use tls::HttpStream;
+
+/// This route tells nothing, so it never needs a login.
+const ALIVE_PATH: &str = "/health/alive";
 
 /// The node's health, as reported by `/health`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,6 +84,15 @@ pub struct HttpRoutes {
     pub nodes: Option<NodeRoutes>,
 }
 
+/// Returns the current configuration of TLS. It is called for every connection.
+pub type TlsSource = Box<dyn Fn() -> Arc<rustls::ServerConfig> + Send + Sync>;
+
+/// How the server is protected.
+pub struct HttpSecurity {
+    pub tls: Option<TlsSource>,
+    pub login: Option<HttpLogin>,
+}
+
 #[derive(Clone)]
 struct HttpContext {
     renderer: Arc<MetricsRenderer>,
@@ -94,15 +112,25 @@ pub struct HttpServer {
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Serves HTTP on the control runtime until [`HttpServer::close`] is called.
-pub fn serve(listener: Listener, env: &Env, routes: HttpRoutes) -> HttpServer {
+pub fn serve(
+    listener: Listener,
+    env: &Env,
+    routes: HttpRoutes,
+    security: HttpSecurity,
+) -> HttpServer {
+    let HttpSecurity { tls, login } = security;
     let HttpRoutes { metrics, probe, under_replicated, quorum, nodes } = routes;
     let (stop, stopped) = oneshot::channel::<Infallible>();
     let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
-    let router = router(HttpContext { renderer, probe, under_replicated, quorum })
-        .merge(nodes.map(NodeRoutes::into_router).unwrap_or_default())
-        .into_make_service_with_connect_info::<PeerAddress>();
+    let mut router = router(HttpContext { renderer, probe, under_replicated, quorum })
+        .merge(nodes.map(NodeRoutes::into_router).unwrap_or_default());
+    if let Some(login) = login {
+        let guard = LoginGuard::new(login, env);
+        router = router.layer(axum::middleware::from_fn_with_state(guard, require_login));
+    }
+    let router = router.into_make_service_with_connect_info::<PeerAddress>();
     let incoming =
-        HttpListener { listener, env: env.clone(), connections: HttpConnections::default() };
+        HttpListener { listener, tls, env: env.clone(), connections: HttpConnections::default() };
     let task = env.tasks.spawn_control(async move {
         let shutdown = async move {
             let _ = stopped.await;
@@ -131,7 +159,7 @@ fn router(context: HttpContext) -> Router {
     Router::new()
         .route("/health", get(handle_health))
         .route(
-            "/health/alive",
+            ALIVE_PATH,
             get(async || ([(header::CONTENT_TYPE, "application/json")], "{\"alive\":true}\n")),
         )
         .route("/health/restart", get(handle_restart))
@@ -178,18 +206,23 @@ async fn handle_metrics(State(context): State<HttpContext>) -> Response {
 /// Adapts [`Listener`] to axum.
 struct HttpListener {
     listener: Listener,
+    tls: Option<TlsSource>,
     env: Env,
     connections: HttpConnections,
 }
 
 impl axum::serve::Listener for HttpListener {
-    type Io = HttpConnection;
+    type Io = HttpStream;
     type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> (HttpConnection, SocketAddr) {
+    async fn accept(&mut self) -> (HttpStream, SocketAddr) {
         loop {
             match self.listener.accept().await {
-                Ok((stream, peer)) => return (self.connections.register(stream), peer),
+                Ok((stream, peer)) => {
+                    let connection = self.connections.register(stream);
+                    let tls = self.tls.as_ref().map(|source| source());
+                    return (HttpStream::new(connection, tls), peer);
+                }
                 Err(error) => {
                     tracing::debug!(%error, "failed to accept an HTTP connection");
                     self.env.clock.sleep(ACCEPT_BACKOFF).await;

@@ -1,7 +1,7 @@
 //! The routes that list, stop, kill and start the nodes of a local cluster.
 //!
-//! They have no authentication. They therefore answer only peers on loopback unless told otherwise,
-//! and never a web page, which a browser on this machine would let post to loopback.
+//! Without SASL or an authorizer they need no login. They therefore answer only peers on loopback
+//! unless told otherwise, and never a web page, which a browser would let post to loopback.
 
 use std::net::IpAddr;
 use std::pin::Pin;
@@ -109,7 +109,7 @@ fn json_response(status: StatusCode, body: &Value) -> Response {
     (status, [(header::CONTENT_TYPE, "application/json")], format!("{body}\n")).into_response()
 }
 
-fn error_response(status: StatusCode, reason: &str) -> Response {
+pub(super) fn error_response(status: StatusCode, reason: &str) -> Response {
     json_response(status, &json!({ "error": reason }))
 }
 

@@ -1,19 +1,32 @@
 //! The port of `/health` and `/metrics`. A configured port must be free. The default port falls
 //! back to a free one, so that several brokers can start on one host.
+//!
+//! The port has its own TLS and its own view of users and rights, because that of a local cluster
+//! belongs to none of the nodes.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
+
+use super::certificates::Certificates;
 use super::error::NodeError;
-use super::listeners;
+use super::security::ImageCredentials;
 use super::startup::Servers;
+use super::{listeners, settings, switches};
 use crate::cluster::ControllerClient;
-use crate::config::BrokerConfig;
+use crate::common::Secret;
+use crate::config::{BrokerConfig, HTTP_LISTENER};
 use crate::env::{BoundSocket, Env, Listener};
 use crate::http;
+use crate::metadata::Image;
+use crate::security::acl::StandardAuthorizer;
+use crate::security::sasl::{ListenerSasl, check_password};
+use crate::security::tls::ListenerTls;
+use crate::security::{AclOperation, Authorizer, ClientIdentity, Principal, Resource};
 use crate::telemetry::Metrics;
 
 /// Kubernetes gives a probe one second by default.
@@ -30,8 +43,17 @@ pub async fn probe_quorum(client: Option<ControllerClient>) -> http::QuorumHealt
     }
 }
 
+/// Returns the metadata of a running node, if there is one.
+pub type ImageSource = Arc<dyn Fn() -> Option<Arc<Image>> + Send + Sync>;
+
 /// The HTTP port, bound but not yet listening.
 pub struct HttpPort {
+    socket: HttpSocket,
+    certificates: Arc<Certificates>,
+    tls: Option<Arc<ListenerTls>>,
+}
+
+struct HttpSocket {
     socket: BoundSocket,
     address: SocketAddr,
 }
@@ -40,9 +62,12 @@ impl HttpPort {
     /// Returns `None` where HTTP is switched off.
     pub fn reserve(config: &BrokerConfig, env: &Env) -> Result<Option<Self>, NodeError> {
         let Ok(port) = u16::try_from(config.ottla.http_port) else { return Ok(None) };
-        let reservation = Self::bind(port, config, env)
-            .or_else(|error| Self::fall_back_to_free_port(error, config, env));
-        reservation.map(Some)
+        let certificates = Certificates::empty(env);
+        let tls = config.ottla.http_tls.then(|| certificates.listener(HTTP_LISTENER, config));
+        let tls = tls.transpose()?;
+        let socket = HttpSocket::bind(port, config, env)
+            .or_else(|error| HttpSocket::fall_back_to_free_port(error, config, env))?;
+        Ok(Some(Self { socket, certificates, tls }))
     }
 
     /// Serves the health and the metrics of one node.
@@ -54,6 +79,7 @@ impl HttpPort {
         draining: &Arc<AtomicBool>,
         servers: &Servers,
     ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
+        self.certificates.register_metrics(metrics);
         let (metrics, draining) = (metrics.clone(), draining.clone());
         let probe = Arc::new(move || match draining.load(Ordering::Relaxed) {
             false => http::Health { is_ready: true, phase: "running" },
@@ -65,7 +91,8 @@ impl HttpPort {
             Arc::new(move || publisher.image().topics().under_replicated_count());
         let quorum: http::QuorumProbe = Arc::new(move || Box::pin(probe_quorum(client.clone())));
         let routes = http::HttpRoutes { metrics, probe, under_replicated, quorum, nodes: None };
-        self.serve(config, env, routes)
+        let publisher = servers.publisher();
+        self.serve(config, env, routes, Arc::new(move || Some(publisher.image())))
     }
 
     pub fn serve(
@@ -73,14 +100,27 @@ impl HttpPort {
         config: &BrokerConfig,
         env: &Env,
         routes: http::HttpRoutes,
+        images: ImageSource,
     ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
         // Two nodes that start together can both bind a port, but only one can listen on it.
         let (listener, address) = self
+            .socket
             .listen()
-            .or_else(|error| Self::fall_back_to_free_port(error, config, env)?.listen())?;
-        Ok((http::serve(listener, env, routes), address))
+            .or_else(|error| HttpSocket::fall_back_to_free_port(error, config, env)?.listen())?;
+        let Self { certificates, tls, .. } = self;
+        let tls = tls.map(|tls| -> http::TlsSource {
+            Box::new(move || {
+                // The files are watched for as long as the server holds this closure.
+                let _watch = &certificates;
+                tls.server_config()
+            })
+        });
+        let security = http::HttpSecurity { tls, login: login(config, env, images) };
+        Ok((http::serve(listener, env, routes, security), address))
     }
+}
 
+impl HttpSocket {
     fn bind(port: u16, config: &BrokerConfig, env: &Env) -> Result<Self, NodeError> {
         let (mut sockets, address) = listeners::bind(&config.ottla.http_host, port, env)?;
         Ok(Self { socket: sockets.swap_remove(0), address })
@@ -108,6 +148,76 @@ impl HttpPort {
     }
 }
 
+/// Returns `None` if anybody may use the port.
+fn login(config: &BrokerConfig, env: &Env, images: ImageSource) -> Option<http::HttpLogin> {
+    let mut sasl_listeners = config.listeners.in_use().filter(|(_, protocol)| protocol.uses_sasl());
+    let first_listener = sasl_listeners.next().map(|(name, _)| name);
+    let guards_reads = config.ottla.http_login_required;
+    if first_listener.is_none() && !config.security.has_authorizer() && !guards_reads {
+        return None;
+    }
+    if first_listener.is_none() && guards_reads {
+        tracing::warn!("ottla.http.login.required is set, but without SASL nobody can log in");
+    }
+    let last_image = ArcSwap::<Image>::default();
+    let image = move || {
+        // A local cluster whose nodes have all been stopped must still know who may start them.
+        images().inspect(|image| last_image.store(image.clone())).unwrap_or(last_image.load_full())
+    };
+    let name = config.ottla.http_login_listener.as_deref().or(first_listener);
+    let users = NodeUsers {
+        config: config.clone(),
+        env: env.clone(),
+        image: Arc::new(image),
+        listener_name: name.map(str::to_uppercase),
+        listener: OnceLock::new(),
+    };
+    let failure_delay = settings::millis(config.security.connection_failed_authentication_delay_ms);
+    Some(http::HttpLogin { users: Arc::new(users), guards_reads, failure_delay })
+}
+
+/// The users of one SASL listener, and their rights.
+struct NodeUsers {
+    config: BrokerConfig,
+    env: Env,
+    image: Arc<dyn Fn() -> Arc<Image> + Send + Sync>,
+    listener_name: Option<String>,
+    /// It is loaded at the first login, which most nodes never see.
+    listener: OnceLock<Option<Arc<ListenerSasl>>>,
+}
+
+impl NodeUsers {
+    fn load_listener(&self) -> Option<Arc<ListenerSasl>> {
+        let image = self.image.clone();
+        let credentials = Arc::new(ImageCredentials(move || image()));
+        let credentials = switches::with_static_users(&self.config, credentials);
+        ListenerSasl::load(self.listener_name.as_ref()?, &self.config, &self.env, credentials)
+            .inspect_err(|error| tracing::error!(%error, "nobody can log in over HTTP"))
+            .ok()
+    }
+}
+
+impl http::HttpUsers for NodeUsers {
+    fn authenticate(&self, name: &str, password: &Secret) -> Option<Principal> {
+        let listener = self.listener.get_or_init(|| self.load_listener());
+        check_password(listener.as_slice(), name, password.expose())
+    }
+
+    fn allows(&self, client: &ClientIdentity, operation: AclOperation) -> bool {
+        let (keys, image) = (&self.config.security, (self.image)());
+        // Without metadata nobody knows that there is no ACL.
+        let is_open = keys.allow_everyone_if_no_acl_found && image.end_offset > 0;
+        let authorizer =
+            StandardAuthorizer::new(keys.super_users(), is_open, self.env.clock.clone());
+        authorizer.set_acls(image.acls());
+        !keys.has_authorizer() || authorizer.allows(client, operation, Resource::Cluster)
+    }
+}
+
+#[cfg(test)]
+#[path = "http_port_tests.rs"]
+mod security_tests;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -120,8 +230,8 @@ mod tests {
             let reserve =
                 |config| HttpPort::reserve(&config, &node.context.env).map(Option::unwrap);
             let [first, second] = [(); 2].map(|()| reserve(BrokerConfig::default()).unwrap());
-            assert_eq!(first.address.port(), 9664);
-            assert_ne!(second.address.port(), 9664);
+            assert_eq!(first.socket.address.port(), 9664);
+            assert_ne!(second.socket.address.port(), 9664);
             let variables = vec![("KAFKA_OTTLA_HTTP_PORT".into(), "9664".into())];
             let (explicit, _) =
                 load(&StartupSources { variables, ..StartupSources::default() }).unwrap();

@@ -1,0 +1,117 @@
+//! TLS and logins on the HTTP port.
+
+use base64::Engine;
+use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+use super::*;
+use crate::node::testing::{Settings, node_options};
+use crate::security::tls::tests::{TestCertificate, inline_keys, simulated_env};
+use crate::security::tls::{client_config, server_name};
+
+const SASL: [(&str, &str); 3] = [
+    ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
+    ("ottla.sasl", "admin:a1,bob:b:2"),
+    ("inter.broker.listener.name", "PLAINTEXT"),
+];
+const AUTHORIZER: (&str, &str) =
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+
+struct NoNodes;
+
+impl http::NodeControl for NoNodes {
+    fn list(&self) -> Value {
+        Value::Null
+    }
+
+    fn apply(self: Arc<Self>, _: i32, _: http::NodeAction) -> http::ActionFuture {
+        Box::pin(async { http::ActionOutcome::Done(Value::Null) })
+    }
+}
+
+/// Serves the routes of a local cluster whose nodes are all stopped.
+fn serve(env: &Env, settings: Settings<'_>) -> (http::HttpServer, String) {
+    let config = node_options(&[&[("ottla.http.port", "0")], settings].concat(), "t").config;
+    let routes = http::HttpRoutes {
+        metrics: Arc::new(String::new),
+        probe: Arc::new(|| http::Health { is_ready: true, phase: "running" }),
+        under_replicated: Arc::new(|| 0),
+        quorum: Arc::new(|| Box::pin(probe_quorum(None))),
+        nodes: Some(http::NodeRoutes { control: Arc::new(NoNodes), allows_remote_peers: true }),
+    };
+    let port = HttpPort::reserve(&config, env).unwrap().unwrap();
+    let (server, address) = port.serve(&config, env, routes, Arc::new(|| None)).unwrap();
+    (server, address.to_string())
+}
+
+async fn status(mut stream: impl AsyncRead + AsyncWrite + Unpin, route: &str, login: &str) -> u16 {
+    let login = match base64::engine::general_purpose::STANDARD.encode(login) {
+        none if none.is_empty() => none,
+        encoded => format!("Authorization: Basic {encoded}\r\n"),
+    };
+    let request = format!("{route} HTTP/1.1\r\nHost: localhost\r\n{login}\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut start = [0; "HTTP/1.1 200".len()];
+    let _ = stream.read_exact(&mut start).await;
+    String::from_utf8_lossy(&start[9..]).parse().unwrap_or(0)
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_need_a_login_once_sasl_or_an_authorizer_is_on() {
+    let kill = "POST /nodes/1/kill";
+    let open_to_all = ("allow.everyone.if.no.acl.found", "true");
+    let with_rights = [&SASL[..], &[AUTHORIZER, open_to_all]].concat();
+    let closed = [&SASL[..], &[("ottla.http.login.required", "true")]].concat();
+    #[rustfmt::skip]
+    let table: [(Settings<'_>, _, _, _); 14] = [
+        (&[],           kill,                "",         200),
+        (&SASL,         kill,                "",         401),
+        (&SASL,         kill,                "bob:a1",   401),
+        (&SASL,         kill,                "bob:b:2",  200),
+        (&SASL,         "DELETE /unknown",   "",         401),
+        (&SASL,         "GET /metrics",      "",         200),
+        (&[AUTHORIZER], kill,                "admin:a1", 401),
+        (&with_rights,  kill,                "bob:b:2",  403),
+        (&with_rights,  kill,                "admin:a1", 200),
+        (&with_rights,  "GET /health",       "",         200),
+        (&closed,       "GET /health",       "",         401),
+        (&closed,       "GET /metrics",      "",         401),
+        (&closed,       "GET /metrics",      "bob:b:2",  200),
+        (&closed,       "GET /health/alive", "",         200),
+    ];
+    for (settings, route, login, expected) in table {
+        let env = simulated_env();
+        let (_server, address) = serve(&env, settings);
+        let stream = env.net.connect(&address).await.unwrap();
+        assert_eq!(status(stream, route, login).await, expected, "{route} {login} {settings:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn https_is_served_beside_handshakes_that_stall() {
+    let (env, own) = (simulated_env(), TestCertificate::new("node", None, |_| ()));
+    env.files.write("/node.pem".as_ref(), own.key_store().as_bytes()).unwrap();
+    let settings =
+        [("ottla.http.tls", "true"), ("listener.name.http.ssl.keystore.location", "/node.pem")];
+    let (_server, address) = serve(&env, &settings);
+    let mut stalled = Vec::new();
+    for _ in 0..40 {
+        let mut stream = env.net.connect(&address).await.unwrap();
+        stream.write_all(&[0x16, 3, 1]).await.unwrap();
+        stalled.push(stream);
+    }
+    let https_status = async |trusted: &TestCertificate| {
+        let config = client_config(&inline_keys("", &trusted.certificate), &env).unwrap();
+        let stream = env.net.connect(&address).await.unwrap();
+        let connector = tokio_rustls::TlsConnector::from(config);
+        let stream = connector.connect(server_name("localhost").unwrap(), stream).await.unwrap();
+        status(stream, "GET /health", "").await
+    };
+    assert_eq!(https_status(&own).await, 200);
+    assert_eq!(status(env.net.connect(&address).await.unwrap(), "GET /health", "").await, 0);
+
+    let renewed = TestCertificate::new("node", None, |_| ());
+    env.files.write("/node.pem".as_ref(), renewed.key_store().as_bytes()).unwrap();
+    env.clock.sleep(Duration::from_secs(5)).await;
+    assert_eq!(https_status(&renewed).await, 200);
+}
