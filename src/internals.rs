@@ -39,7 +39,9 @@ pub mod protocol {
 }
 
 pub mod security {
-    pub use crate::security::Session;
+    pub use crate::security::{
+        AclOperation, Authorizer, ClientIdentity, Principal, Resource, Session, acl,
+    };
 }
 
 pub mod storage {

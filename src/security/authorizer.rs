@@ -2,45 +2,65 @@
 
 use std::net::IpAddr;
 
+use super::acl::{CLUSTER_NAME, ResourceType, acl_enum};
 use super::session::Principal;
+use crate::protocol::api::ApiKey;
 
-/// The object of a permission. The variants are those of Kafka's `ResourceType`.
+/// The object of a permission. The variants are those of [`ResourceType`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resource<'a> {
     Topic(&'a str),
     Group(&'a str),
     Cluster,
     TransactionalId(&'a str),
+    /// Named by the token id.
+    DelegationToken(&'a str),
+    /// Named by the whole principal, as in `User:alice`.
+    User(&'a str),
 }
 
-/// An operation on a [`Resource`]. The discriminants are Kafka's wire codes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AclOperation {
-    Read = 3,
-    Write = 4,
-    Create = 5,
-    Delete = 6,
-    Alter = 7,
-    Describe = 8,
-    ClusterAction = 9,
-    DescribeConfigs = 10,
-    AlterConfigs = 11,
-    IdempotentWrite = 12,
+impl<'a> Resource<'a> {
+    pub fn resource_type(self) -> ResourceType {
+        match self {
+            Self::Topic(_) => ResourceType::Topic,
+            Self::Group(_) => ResourceType::Group,
+            Self::Cluster => ResourceType::Cluster,
+            Self::TransactionalId(_) => ResourceType::TransactionalId,
+            Self::DelegationToken(_) => ResourceType::DelegationToken,
+            Self::User(_) => ResourceType::User,
+        }
+    }
+
+    pub fn name(self) -> &'a str {
+        match self {
+            Self::Cluster => CLUSTER_NAME,
+            Self::Topic(name)
+            | Self::Group(name)
+            | Self::TransactionalId(name)
+            | Self::DelegationToken(name)
+            | Self::User(name) => name,
+        }
+    }
 }
 
-impl AclOperation {
-    pub const ALL: [Self; 10] = [
-        Self::Read,
-        Self::Write,
-        Self::Create,
-        Self::Delete,
-        Self::Alter,
-        Self::Describe,
-        Self::ClusterAction,
-        Self::DescribeConfigs,
-        Self::AlterConfigs,
-        Self::IdempotentWrite,
-    ];
+acl_enum! {
+    /// An operation on a [`Resource`]. `All` stands only in ACLs.
+    AclOperation {
+        All = 2, "ALL";
+        Read = 3, "READ";
+        Write = 4, "WRITE";
+        Create = 5, "CREATE";
+        Delete = 6, "DELETE";
+        Alter = 7, "ALTER";
+        Describe = 8, "DESCRIBE";
+        ClusterAction = 9, "CLUSTER_ACTION";
+        DescribeConfigs = 10, "DESCRIBE_CONFIGS";
+        AlterConfigs = 11, "ALTER_CONFIGS";
+        IdempotentWrite = 12, "IDEMPOTENT_WRITE";
+        CreateTokens = 13, "CREATE_TOKENS";
+        DescribeTokens = 14, "DESCRIBE_TOKENS";
+        TwoPhaseCommit = 15, "TWO_PHASE_COMMIT";
+    }
 }
 
 /// The properties of a client that an ACL can match.
@@ -52,7 +72,8 @@ pub struct ClientIdentity {
 
 /// Decides what clients may do. It is called on the request path and must not block.
 pub trait Authorizer: Send + Sync {
-    /// Whether `client` may perform `operation` on `resource`, which need not exist.
+    /// Whether `client` may perform `operation` on `resource`, which need not exist. This leaves no
+    /// trace, so it suits the filtering of a listing.
     fn allows(
         &self,
         client: &ClientIdentity,
@@ -60,6 +81,28 @@ pub trait Authorizer: Send + Sync {
         resource: Resource<'_>,
     ) -> bool;
 
-    /// Whether `client` may perform `operation` on at least one topic name (KIP-679).
-    fn allows_any_topic(&self, client: &ClientIdentity, operation: AclOperation) -> bool;
+    /// Like [`Self::allows`], for a resource that a request of `api` names. A denial is logged.
+    fn authorize(
+        &self,
+        client: &ClientIdentity,
+        operation: AclOperation,
+        resource: Resource<'_>,
+        _api: ApiKey,
+    ) -> bool {
+        self.allows(client, operation, resource)
+    }
+
+    /// Whether `client` may write to at least one topic name (KIP-679).
+    fn allows_writing_any_topic(&self, client: &ClientIdentity) -> bool;
+
+    /// False if `client` is certain to be denied everything.
+    fn may_allow_anything(&self, _client: &ClientIdentity) -> bool {
+        true
+    }
+
+    /// Whether the decisions for `principal` are current. Until a node has caught up with the
+    /// cluster, that holds only for super users.
+    fn is_ready_for(&self, _principal: &Principal) -> bool {
+        true
+    }
 }
