@@ -3,7 +3,7 @@
 //! metadata, to start and stop shards and to delete the offsets of deleted topics.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use indexmap::IndexSet;
@@ -32,6 +32,7 @@ use crate::coordinator::shards::{JournalProvider, ShardMap, Shards};
 use crate::env::{Env, Headroom};
 use crate::machine::{Journal, NotReadyError, Request, Runtime, SubmitError};
 use crate::metadata::{ConfigResourceType, GROUP_TOPIC, Image, MetadataDelta, MetadataSubscriber};
+use crate::security::{AclOperation, Authorizer, ClientIdentity, Resource};
 
 /// Receives each [`GroupEffect`] after the decision that produced it is committed.
 pub type GroupEffectHandler = Arc<dyn Fn(GroupEffect) + Send + Sync>;
@@ -49,6 +50,7 @@ struct GroupCoordinatorInner {
     on_effect: GroupEffectHandler,
     shards: Shards<GroupMachine>,
     headroom: Headroom,
+    authorizer: OnceLock<Arc<dyn Authorizer>>,
 }
 
 impl GroupCoordinator {
@@ -64,8 +66,16 @@ impl GroupCoordinator {
     ) -> Self {
         let inputs = Arc::new(ArcSwap::from_pointee(GroupInputs::new(config.clone())));
         let shards = Shards::new(GROUP_TOPIC, broker_id, journals);
-        let inner = GroupCoordinatorInner { env, config, inputs, on_effect, shards, headroom };
+        let authorizer = OnceLock::new();
+        let inner =
+            GroupCoordinatorInner { env, config, inputs, on_effect, shards, headroom, authorizer };
         Self { inner: Arc::new(inner) }
+    }
+
+    /// Has regular expressions match only topics that `authorizer` lets the member describe. Only
+    /// the first call has an effect.
+    pub fn restrict_regexes(&self, authorizer: Arc<dyn Authorizer>) {
+        self.inner.authorizer.get_or_init(|| authorizer);
     }
 
     pub(super) fn image(&self) -> Arc<Image> {
@@ -313,8 +323,8 @@ impl MetadataSubscriber for GroupCoordinator {
     fn on_metadata_update(&self, delta: &MetadataDelta) {
         let inputs = self.inner.inputs.load();
         inputs.image.store(delta.after.clone());
-        if delta.created_topics().next().is_some() {
-            inputs.last_topic_creation_offset.store(delta.after.end_offset, Ordering::Relaxed);
+        if delta.created_topics().next().is_some() || delta.has_acl_changes() {
+            inputs.regex_refresh_offset.store(delta.after.end_offset, Ordering::Relaxed);
         }
         warn_about_ignored_configs(delta);
         self.inner.shards.apply_delta(delta, |journal| self.inner.start_shard(journal));
@@ -360,8 +370,8 @@ impl GroupCoordinatorInner {
         let report = self.on_effect.clone();
         let inner = Arc::downgrade(self);
         let on_effect = Box::new(move |effect, _epoch| match effect {
-            GroupEffect::ResolveRegexes { group_id, regexes } => {
-                spawn_regex_resolution(&inner, group_id, regexes);
+            GroupEffect::ResolveRegexes { group_id, regexes, client } => {
+                spawn_regex_resolution(&inner, group_id, regexes, client);
             }
             effect => report(effect),
         });
@@ -377,6 +387,7 @@ fn spawn_regex_resolution(
     inner: &Weak<GroupCoordinatorInner>,
     group_id: GroupId,
     regexes: Vec<Arc<str>>,
+    client: ClientIdentity,
 ) {
     let Some(inner) = inner.upgrade() else { return };
     let env = inner.env.clone();
@@ -384,7 +395,12 @@ fn spawn_regex_resolution(
         let coordinator = GroupCoordinator { inner };
         let image = coordinator.image();
         let now_ms = env.clock.wall_ms();
-        let resolve = move || resolve_regexes(&regexes, &image, now_ms);
+        let authorizer = coordinator.inner.authorizer.get().cloned();
+        let is_visible = move |name: &str| {
+            let (operation, topic) = (AclOperation::Describe, Resource::Topic(name));
+            authorizer.as_ref().is_none_or(|it| it.allows(&client, operation, topic))
+        };
+        let resolve = move || resolve_regexes(&regexes, &image, now_ms, is_visible);
         let Ok(resolved) = env.tasks.spawn_blocking(resolve).await else { return };
         let request = StoreResolvedRegexes { group_id: group_id.clone(), resolved };
         // Errors can be ignored: the next leader of the shard requests its own resolution.

@@ -56,7 +56,7 @@ pub struct GroupDecider<'a> {
     pub topic_watches: &'a mut TopicWatches,
     pub config: Arc<GroupKeys>,
     pub image: Arc<Image>,
-    pub last_topic_creation_offset: Offset,
+    pub regex_refresh_offset: Offset,
     pub cx: &'a GroupContext<'a>,
     pub decision: Decision<GroupMachine>,
     /// An upper bound on the size of the batch that holds the decision's records.
@@ -76,10 +76,7 @@ impl<'a> GroupDecider<'a> {
             topic_watches,
             config: cx.inputs.config.load_full(),
             image: cx.inputs.image.load_full(),
-            last_topic_creation_offset: cx
-                .inputs
-                .last_topic_creation_offset
-                .load(Ordering::Relaxed),
+            regex_refresh_offset: cx.inputs.regex_refresh_offset.load(Ordering::Relaxed),
             cx,
             decision: Decision::default(),
             batch_bytes: JournalBatch::HEADER_BYTES,

@@ -18,6 +18,7 @@ use crate::config::GroupKeys;
 use crate::env::Instant;
 use crate::machine::{Context, Decision, Machine, Position, ReplayEntry};
 use crate::metadata::Image;
+use crate::security::ClientIdentity;
 
 /// The maximum number of expired timers handled in one round; the next round follows immediately.
 const EXPIRED_TIMERS_MAX: usize = 256;
@@ -27,15 +28,15 @@ const EXPIRED_TIMERS_MAX: usize = 256;
 pub struct GroupInputs {
     pub config: Arc<ArcSwap<GroupKeys>>,
     pub image: ArcSwap<Image>,
-    /// The end offset of the latest image that created a topic.
-    pub last_topic_creation_offset: AtomicI64,
+    /// The end offset of the latest image that created a topic or changed the ACLs.
+    pub regex_refresh_offset: AtomicI64,
 }
 
 impl GroupInputs {
     pub fn new(config: Arc<ArcSwap<GroupKeys>>) -> Self {
         let image = ArcSwap::default();
-        let last_topic_creation_offset = AtomicI64::new(0);
-        Self { config, image, last_topic_creation_offset }
+        let regex_refresh_offset = AtomicI64::new(0);
+        Self { config, image, regex_refresh_offset }
     }
 }
 
@@ -59,6 +60,8 @@ pub enum GroupEffect {
     ResolveRegexes {
         group_id: GroupId,
         regexes: Vec<Arc<str>>,
+        /// Only topics that this member may describe match.
+        client: ClientIdentity,
     },
 }
 

@@ -84,8 +84,8 @@ impl GroupDecider<'_> {
         let rebalance_timeout_ms = params.rebalance_timeout_ms;
         let owned = resolve_topic_ids(&embedded.owned_partitions, &self.image);
         let subscription = merge_subscription(&previous.subscription, params, embedded);
-        let update =
-            self.update_subscription(&mut draft, member_id, &previous.subscription, subscription)?;
+        let before = &previous.subscription;
+        let update = self.update_subscription(&mut draft, member_id, before, subscription, None)?;
         self.update_group_epoch(&mut draft, update.topics_changed.then(|| cause.clone()));
         if downgrades {
             let is_stale = draft.group.target_epoch.epoch < draft.group.epoch.epoch;

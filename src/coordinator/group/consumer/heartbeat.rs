@@ -23,6 +23,7 @@ use crate::coordinator::group::timers::GroupTimer;
 use crate::coordinator::group::types::{ClassicGroupState, GroupId, InstanceId, MemberId};
 use crate::env::Random;
 use crate::metadata::ConfigResource;
+use crate::security::ClientIdentity;
 
 /// The consequences of updating a member's subscription.
 #[derive(Debug, Clone, Copy, Default)]
@@ -70,8 +71,9 @@ impl GroupDecider<'_> {
 
         // Apply the heartbeat to the draft. An error up to `write_draft` discards its records.
         let subscription = merge_subscription(&previous.subscription, params);
+        let (before, client) = (&previous.subscription, Some(&params.client));
         let update =
-            self.update_subscription(&mut draft, &member_id, &previous.subscription, subscription)?;
+            self.update_subscription(&mut draft, &member_id, before, subscription, client)?;
         self.update_group_epoch(&mut draft, update.needs_epoch_bump.then_some(cause));
         self.update_target_assignment(&mut draft)?;
         self.reconcile_member(
@@ -157,6 +159,7 @@ impl GroupDecider<'_> {
         id: &MemberId,
         previous: &MemberSubscription,
         subscription: MemberSubscription,
+        client: Option<&ClientIdentity>,
     ) -> Result<SubscriptionUpdate, GroupError> {
         let names_changed = previous.topics != subscription.topics;
         let old = previous.regex.clone();
@@ -167,7 +170,7 @@ impl GroupDecider<'_> {
             draft.push(ConsumerChange::Member(id.clone(), Some(Arc::new(subscription))));
             assignor_changed = assignor != self.assignor_name(&draft.group);
         }
-        let is_resolved = self.update_regexes(draft, &old, &new)?;
+        let is_resolved = self.update_regexes(draft, &old, &new, client)?;
         Ok(SubscriptionUpdate {
             topics_changed: names_changed || old != new,
             needs_epoch_bump: names_changed || is_resolved || assignor_changed,

@@ -16,6 +16,7 @@ use crate::coordinator::group::machine::GroupEffect;
 use crate::coordinator::group::types::GroupId;
 use crate::coordinator::pattern::{Alphabet, compile};
 use crate::metadata::Image;
+use crate::security::ClientIdentity;
 
 /// The minimum time between two resolutions of a group's regular expressions.
 const REGEX_REFRESH_MIN_INTERVAL_MS: i64 = 10_000;
@@ -36,14 +37,17 @@ impl GroupRequest for StoreResolvedRegexes {
 }
 
 impl GroupDecider<'_> {
-    /// Moves a member from the regular expression `old` to `new` (either may be empty), and
-    /// requests a resolution of the group's expressions if one is due. Returns whether the
-    /// expression changed and its topics are already known.
+    /// Moves a member from the regular expression `old` to `new` (either may be empty). Returns
+    /// whether the expression changed and its topics are already known.
+    ///
+    /// If the group's expressions are due, a member that has one gets them all resolved, with the
+    /// permissions of its `client`. Members of the classic protocol have neither.
     pub fn update_regexes(
         &mut self,
         draft: &mut GroupDraft,
         old: &Arc<str>,
         new: &Arc<str>,
+        client: Option<&ClientIdentity>,
     ) -> Result<bool, ConsumerGroupError> {
         let mut is_resolved = false;
         let mut is_due = false;
@@ -61,10 +65,8 @@ impl GroupDecider<'_> {
             }
         }
 
+        let Some(client) = client.filter(|_| !new.is_empty()) else { return Ok(is_resolved) };
         let regexes = draft.group.subscribed_regexes();
-        if regexes.len() == 0 {
-            return Ok(is_resolved);
-        }
         let watch = self.topic_watches.entry(draft.id.clone()).or_default();
         if watch.is_resolving {
             return Ok(is_resolved);
@@ -78,14 +80,14 @@ impl GroupDecider<'_> {
         let refresh_ms = i64::from(self.config.consumer_regex_refresh_interval_ms);
         is_due |= regexes.len() != draft.group.regexes.len();
         is_due |= last.is_none_or(|last| {
-            last.version < self.last_topic_creation_offset
+            last.version < self.regex_refresh_offset
                 || self.cx.now_ms > last.timestamp_ms + refresh_ms
         });
         if is_due {
             watch.is_resolving = true;
-            let group_id = draft.id.clone();
+            let (group_id, client) = (draft.id.clone(), client.clone());
             let regexes = regexes.cloned().collect();
-            self.decision.effects.push(GroupEffect::ResolveRegexes { group_id, regexes });
+            self.decision.effects.push(GroupEffect::ResolveRegexes { group_id, regexes, client });
         }
         Ok(is_resolved)
     }
@@ -127,17 +129,19 @@ fn validate_regex(regex: &str) -> Result<(), ConsumerGroupError> {
     compile(regex, Alphabet::Ascii).map(drop).map_err(invalid)
 }
 
-/// Matches each of `regexes` against the topics in `image`. An invalid one matches nothing.
+/// Matches each of `regexes` against the topics in `image` that are visible. An invalid one matches
+/// nothing.
 pub fn resolve_regexes(
     regexes: &[Arc<str>],
     image: &Image,
     now_ms: i64,
+    is_visible: impl Fn(&str) -> bool,
 ) -> Vec<(Arc<str>, Arc<ResolvedRegex>)> {
     let resolve = |regex: &Arc<str>| {
         let topics: BTreeSet<TopicName> = match compile(regex, Alphabet::Ascii) {
             Ok(compiled) => {
                 let names = image.topics().names();
-                names.filter(|name| compiled.is_match(name)).cloned().collect()
+                names.filter(|name| compiled.is_match(name) && is_visible(name)).cloned().collect()
             }
             Err(_) => BTreeSet::new(),
         };

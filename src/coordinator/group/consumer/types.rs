@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::state::Assignment;
 use crate::common::TopicName;
 use crate::coordinator::group::types::{GroupId, InstanceId, MemberId};
+use crate::security::ClientIdentity;
 
 /// The member epoch that a member sends to join or rejoin.
 pub const JOIN_EPOCH: i32 = 0;
@@ -33,6 +34,8 @@ pub struct ConsumerHeartbeatParams {
     pub client_id: Arc<str>,
     /// The client's address in Kafka's format, with a leading `/`.
     pub client_host: Arc<str>,
+    /// Whose permissions apply if this heartbeat has the group's regular expressions resolved.
+    pub client: ClientIdentity,
     /// From v1: the client must generate its own member id (KIP-1082).
     pub requires_member_id: bool,
 }

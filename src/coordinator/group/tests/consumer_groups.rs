@@ -11,6 +11,7 @@ use super::*;
 use crate::common::TopicId;
 use crate::machine::Position;
 use crate::metadata::Image;
+use crate::security::{ClientIdentity, Principal};
 
 const FIRST_TOPIC: u128 = 1;
 
@@ -54,6 +55,7 @@ pub fn first_heartbeat(id: &str, topics: &[&str]) -> ConsumerHeartbeatParams {
         owned: Some(Assignment::new()),
         client_id: "c".into(),
         client_host: "/127.0.0.1".into(),
+        client: ClientIdentity { principal: Principal::anonymous(), host: [127, 0, 0, 1].into() },
         requires_member_id: true,
     }
 }
@@ -283,10 +285,10 @@ fn regex_is_resolved_by_an_effect_and_dropped_when_unused() {
     assert_eq!(send(&mut fixture, with_regex("t[", first_heartbeat("a", &[]))), "regex");
     assert_eq!(send(&mut fixture, with_regex("t.*", first_heartbeat("a", &[]))), "1 []");
     let effect = fixture.effects.pop();
-    let Some(GroupEffect::ResolveRegexes { group_id, regexes }) = effect else {
+    let Some(GroupEffect::ResolveRegexes { group_id, regexes, .. }) = effect else {
         panic!("{effect:?}")
     };
-    let resolved = resolve_regexes(&regexes, &fixture.image, fixture.now_ms());
+    let resolved = resolve_regexes(&regexes, &fixture.image, fixture.now_ms(), |_| true);
     fixture.submit(StoreResolvedRegexes { group_id, resolved });
     assert_eq!(send(&mut fixture, heartbeat("a", 1)), "2 [t1:0 t2:0]");
     fixture.advance_ms(1_000);

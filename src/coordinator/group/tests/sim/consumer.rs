@@ -4,6 +4,7 @@ use super::super::*;
 use super::REBALANCE_TIMEOUT_MS;
 use super::member::SimMember;
 use crate::common::TopicId;
+use crate::security::{ClientIdentity, Principal};
 
 /// The client-side state of a member.
 struct SimConsumerState {
@@ -82,6 +83,7 @@ impl SimMember {
             owned: Some(owned),
             client_id: "c".into(),
             client_host: "/127.0.0.1".into(),
+            client: ClientIdentity { principal: Principal::anonymous(), host: [127, 0, 0, 1].into() },
             requires_member_id: true,
         }
     }
