@@ -15,6 +15,7 @@
 //! clock, files and sockets.
 #![allow(clippy::disallowed_methods)]
 
+mod acls;
 mod admin;
 mod argparse;
 mod broker_api_versions;
@@ -25,6 +26,7 @@ mod configs;
 mod console;
 mod consumer_groups;
 mod coordinator_record;
+mod delegation_tokens;
 mod delete_records;
 mod dump_log;
 mod error;

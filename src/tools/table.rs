@@ -60,6 +60,10 @@ pub const TOOLS: &[Tool] = &[
     tool("kafka-reassign-partitions", Support::Main(super::reassign::main)),
     tool("kafka-rebalance", Support::Main(super::rebalance::main)),
 
+    // Security.
+    tool("kafka-acls", Support::Main(super::acls::main)),
+    tool("kafka-delegation-tokens", Support::Main(super::delegation_tokens::main)),
+
     // The process and its files.
     tool("kafka-dump-log", Support::Main(super::dump_log::main)),
     tool("kafka-run-class", Support::Main(super::run_class::main)),
@@ -72,10 +76,8 @@ pub const TOOLS: &[Tool] = &[
     tool("ub", Support::Main(super::kafka_ready::main)),
 
     // Not included.
-    tool("kafka-acls", Support::MissingApi(ApiKey::DescribeAcls)),
     tool("kafka-client-metrics", Support::MissingApi(ApiKey::GetTelemetrySubscriptions)),
     tool("kafka-console-share-consumer", Support::MissingApi(ApiKey::ShareFetch)),
-    tool("kafka-delegation-tokens", Support::MissingApi(ApiKey::CreateDelegationToken)),
     tool("kafka-share-consumer-perf-test", Support::MissingApi(ApiKey::ShareFetch)),
     tool("kafka-share-groups", Support::MissingApi(ApiKey::ShareGroupDescribe)),
     tool("kafka-streams-groups", Support::MissingApi(ApiKey::StreamsGroupDescribe)),
