@@ -9,10 +9,11 @@ use super::{RequestCounters, Role};
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
 use crate::controller::{ControllerHandle, ControllerRequest};
-use crate::env::{Clock, Env};
+use crate::env::{Clock, Env, Headroom};
 use crate::machine::SubmitError;
 use crate::metadata::{Endpoint, Publisher};
 use crate::quorum::Quorum;
+use crate::quota::ClientQuotas;
 
 /// The controller did not respond. The requested change may still have been applied.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +38,8 @@ pub struct ControllerApis {
     pub endpoints: Vec<Endpoint>,
     /// Shared with the broker of a combined node, because their metrics have the same names.
     pub request_counters: Arc<RequestCounters>,
+    pub quotas: Arc<ClientQuotas>,
+    pub headroom: Headroom,
 }
 
 impl ControllerApis {

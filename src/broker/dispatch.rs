@@ -1,25 +1,35 @@
-//! Takes every request through the same steps: decode, authorize, handle, encode.
+//! Takes every request through the same steps: decode, authorize, handle, throttle, encode.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::BufMut;
 use tracing::error;
 
-use super::authorization::{AccessContext, AccessDecision, Authorize, authorize_fetch};
+use super::authorization::{
+    AccessContext, AccessDecision, Authorize, authorize_fetch, authorize_fetch_session,
+};
+use super::handlers::produce::ProduceQuota;
 use super::handlers::{
     self, Call, Handler, RepeatLimitedItem, ResponseOf, Serving, api_versions, fetch, produce,
 };
 use super::request_metrics::{RequestMeasurement, RequestSample};
+use super::throttling::{
+    RequestMeter, Throttled, charge_produce, excluding_waits, is_request_of_nodes, mute_after,
+    precedes_login, throttle_time_ms,
+};
 use super::{Broker, Role};
+use crate::common::lock;
+use crate::env::Instant;
 use crate::net::{CloseReason, IncomingRequest, Reply, RequestProgress, Service};
 use crate::protocol::api::ApiKey;
 use crate::protocol::header::{RequestHeader, write_response_header};
-use crate::protocol::messages::{FetchRequest, ProduceRequest};
+use crate::protocol::messages::{FetchRequest, FetchResponse, ProduceRequest};
 use crate::protocol::wire::{ResponseChunks, WireOutput as _, WireRequest, WireResponse};
-use crate::security::Authorizer;
+use crate::security::{AclOperation, Authorizer, ClientIdentity, Resource};
 
 /// How often one request may name the same item to describe (decision D10).
 const REPEATS_MAX: usize = 16;
@@ -48,8 +58,36 @@ impl<S: Role> Dispatcher<S> {
         rule(&mut call.request, access)
     }
 
+    /// The time at which a request starts, or `None` if there is no quota to measure it for.
+    #[inline]
+    fn start_measuring(&self) -> Option<Instant> {
+        self.role.quotas().has_request_quotas().then(|| self.role.env().clock.now())
+    }
+
+    /// Returns `None` for a request that is exempt from quotas: one that `is_of_nodes` from a client
+    /// that may act as a node, or one that precedes a login.
+    fn meter<R>(
+        &self,
+        call: &Call<R>,
+        start: Instant,
+        is_of_nodes: bool,
+    ) -> Option<RequestMeter<'_>> {
+        let allows = |authorizer: &Arc<dyn Authorizer>| {
+            let principal = call.session.principal().clone();
+            let client = ClientIdentity { principal, host: call.peer.ip() };
+            authorizer.allows(&client, AclOperation::ClusterAction, Resource::Cluster)
+        };
+        let is_exempt = (is_of_nodes && self.authorizer.as_ref().is_none_or(allows))
+            || precedes_login(&*self.role, call);
+        (!is_exempt).then(|| RequestMeter::new(&*self.role, call, start))
+    }
+
     /// Serves an API that has a [`Handler`].
-    pub(super) async fn serve<H: Handler<S>>(&self, incoming: IncomingRequest) -> RequestProgress {
+    pub(super) async fn serve<H: Handler<S>>(&self, incoming: IncomingRequest) -> RequestProgress
+    where
+        ResponseOf<H::Request>: Throttled,
+    {
+        let start = self.start_measuring();
         let mut call = match decode_request::<H::Request>(incoming) {
             Ok(call) => call,
             Err(reply) => return RequestProgress::Done(reply),
@@ -61,8 +99,22 @@ impl<S: Role> Dispatcher<S> {
                 "{key} v{version}: names `{name}` more than {REPEATS_MAX} times"
             ));
         }
-        let response = self.respond::<H>(&mut call).await;
-        RequestProgress::Done(encode_response(&*self.role, &call.header, &response))
+        let mut meter = start.and_then(|at| self.meter(&call, at, is_request_of_nodes(&call)));
+        let mut response = excluding_waits(&mut meter, pin!(self.respond::<H>(&mut call))).await;
+        let throttle = meter.as_mut().map_or(Duration::ZERO, RequestMeter::charge_time);
+        RequestProgress::Done(self.throttled_reply(&call.header, &mut response, throttle))
+    }
+
+    /// Encodes a response after which the client must wait for at least `throttle`.
+    #[inline]
+    fn throttled_reply(
+        &self,
+        header: &RequestHeader,
+        response: &mut (impl WireResponse + Throttled),
+        throttle: Duration,
+    ) -> Reply {
+        let throttle = response.raise_throttle(throttle);
+        mute_after(encode_response(&*self.role, header, response), throttle)
     }
 
     /// Authorizes a decoded request and runs its handler.
@@ -137,45 +189,115 @@ impl<S: Role> Dispatcher<S> {
 impl Dispatcher {
     /// Serves a Produce. Its handler encodes the response, which may be deferred or not sent.
     pub(super) async fn serve_produce(&self, incoming: IncomingRequest) -> RequestProgress {
+        let start = self.start_measuring();
+        let body_bytes = incoming.body.len();
         let mut call = match decode_request::<ProduceRequest>(incoming) {
             Ok(call) => call,
             Err(reply) => return RequestProgress::Done(reply),
         };
-        let denied = match self.authorize(&mut call, Authorize::authorize) {
-            AccessDecision::Proceed(amendment) => amendment,
+        if let Some(start) = start {
+            return Box::pin(self.serve_measured_produce(call, body_bytes, start)).await;
+        }
+        match self.authorize(&mut call, Authorize::authorize) {
+            AccessDecision::Proceed(denied) => {
+                produce::handle(&self.role, &mut call, denied, ProduceQuota::default()).await
+            }
             AccessDecision::Deny(response) => {
-                return RequestProgress::Done(produce::denial_reply(&self.role, &call, &response));
+                RequestProgress::Done(produce::denial_reply(&self.role, &call, response, 0))
+            }
+        }
+    }
+
+    /// The throttle time is settled before the append, so that the requests that start while this
+    /// one awaits its acknowledgement see its bytes.
+    async fn serve_measured_produce(
+        &self,
+        mut call: Call<ProduceRequest>,
+        body_bytes: usize,
+        start: Instant,
+    ) -> RequestProgress {
+        let throttle = charge_produce(&self.role.quotas, &call, body_bytes);
+        // As in Kafka, the time of a request without a response is free.
+        let has_response = call.request.acks != 0;
+        let mut meter = has_response.then(|| RequestMeter::new(&*self.role, &call, start));
+        let for_time = meter.as_mut().map_or(Duration::ZERO, RequestMeter::charge_time);
+        let throttle_time_ms = throttle_time_ms(throttle.max(for_time));
+        let denied = match self.authorize(&mut call, Authorize::authorize) {
+            AccessDecision::Proceed(denied) => denied,
+            AccessDecision::Deny(response) => {
+                let reply = produce::denial_reply(&self.role, &call, response, throttle_time_ms);
+                return RequestProgress::Done(reply);
             }
         };
-        produce::handle(&self.role, &mut call, denied).await
+        let check_time = Arc::new(Mutex::new(Duration::ZERO));
+        let quota = ProduceQuota { throttle_time_ms, heavy_check_time: Some(check_time.clone()) };
+        let handling = pin!(produce::handle(&self.role, &mut call, denied, quota));
+        let progress = excluding_waits(&mut meter, handling).await;
+        meter.iter_mut().for_each(|meter| meter.add_time(*lock(&check_time)));
+        progress
     }
 
     /// Serves a Fetch, which is authorized once its session has supplied all partitions.
     pub(super) async fn serve_fetch(&self, incoming: IncomingRequest) -> RequestProgress {
         let broker = &*self.role;
+        let start = self.start_measuring();
         let mut call = match decode_request::<FetchRequest>(incoming) {
             Ok(call) => call,
             Err(reply) => return RequestProgress::Done(reply),
         };
-        let (mut params, pending) = match fetch::begin(broker, &call).await {
+        let mut meter =
+            start.and_then(|at| self.meter(&call, at, fetch::is_follower(&call.request)));
+        // This rule only edits the request.
+        let _ = self.authorize(&mut call, authorize_fetch_session);
+        let begun = excluding_waits(&mut meter, pin!(fetch::begin(broker, &call))).await;
+        let (mut params, pending) = match begun {
             Ok(fetch) => fetch,
             Err(response) => {
-                return RequestProgress::Done(encode_response(broker, &call.header, &response));
+                let throttle = meter.as_mut().map_or(Duration::ZERO, RequestMeter::charge_time);
+                return self.empty_fetch_reply(&call.header, response, throttle);
             }
         };
+        if let Some(meter) = &meter {
+            params.max_bytes = params.max_bytes.min(meter.fetch_bytes_max());
+        }
         let decision = self.authorize(&mut call, |request, access| {
-            authorize_fetch(request, &mut params.partitions, &access)
+            authorize_fetch(request, &mut params.partitions, access)
         });
         let result = match decision {
             AccessDecision::Proceed(amendment) => {
-                let mut result = broker.replicas.reader.fetch(params).await;
+                let reader = &broker.replicas.reader;
+                let mut result = excluding_waits(&mut meter, pin!(reader.fetch(params))).await;
                 amendment.apply(&mut result);
                 result
             }
             AccessDecision::Deny(result) => result,
         };
-        let response = fetch::finish(broker, &call, pending, result).await;
-        RequestProgress::Done(encode_response(broker, &call.header, &response))
+        let admission = meter.as_mut().map(|it| it.admit_fetch(fetch::size_bytes_min(&result)));
+        let throttle = match admission {
+            None => None,
+            Some(Ok(throttle)) => Some(throttle),
+            Some(Err(throttle)) => {
+                return self.empty_fetch_reply(&call.header, fetch::withhold(pending), throttle);
+            }
+        };
+        let finishing = pin!(fetch::finish(broker, &call, pending, result));
+        let mut response = excluding_waits(&mut meter, finishing).await;
+        let (Some(meter), Some(throttle)) = (&meter, throttle) else {
+            return RequestProgress::Done(encode_response(broker, &call.header, &response));
+        };
+        let reply = self.throttled_reply(&call.header, &mut response, throttle);
+        meter.charge_fetch_reply(&reply);
+        RequestProgress::Done(reply)
+    }
+
+    #[cold]
+    fn empty_fetch_reply(
+        &self,
+        header: &RequestHeader,
+        mut response: FetchResponse,
+        throttle: Duration,
+    ) -> RequestProgress {
+        RequestProgress::Done(self.throttled_reply(header, &mut response, throttle))
     }
 }
 
@@ -220,7 +342,7 @@ fn find_excessive_repeat<'a>(
 #[inline]
 pub(super) fn decode_request<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Reply> {
     let IncomingRequest { header, mut body, peer, listener, session, .. } = incoming;
-    match R::decode(&mut body, header.version) {
+    match R::decode(&mut body, header.version).and_then(R::checked) {
         Ok(request) => Ok(Call { header, request, peer, listener, session }),
         Err(error) => {
             let reason = format!("{} v{}: {error}", header.key, header.version);
@@ -249,11 +371,10 @@ pub(super) fn encode_frame<R: WireResponse>(header: &RequestHeader, response: &R
         let reason = format!("the response cannot be encoded: {error}");
         return Reply::Close(CloseReason::BadRequest(reason));
     }
-    let throttle = Duration::ZERO; // Client quotas are not implemented.
     let size = chunks.size_bytes() - 4;
     let (mut head, rest) = chunks.into_head_and_rest();
     head[..4].copy_from_slice(&(size as u32).to_be_bytes());
-    Reply::Frame { head: head.freeze(), rest, throttle }
+    Reply::Frame { head: head.freeze(), rest, throttle: Duration::ZERO }
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@
 //! - `txn_enrollment.rs`, `txn_remote_enrollment.rs`: the check that precedes a transactional write
 //!   (KIP-890). `txn_marker_channel.rs` takes markers to their leaders, and `txn_markers.rs` writes
 //!   them to the local partitions.
+//! - `throttling.rs`: what a request costs of its client's quotas, and the throttle time.
 //! - `fetch_memory.rs`, `partition_memory.rs`: limits under a memory ceiling.
 //! - `loggers.rs`, `request_metrics.rs`: dynamic log levels; metrics per API key.
 //!
@@ -47,6 +48,7 @@ mod loggers;
 mod partition_memory;
 mod request_metrics;
 mod role;
+mod throttling;
 mod txn_enrollment;
 mod txn_marker_channel;
 mod txn_markers;
@@ -65,6 +67,7 @@ use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
 use crate::env::{Env, Headroom};
 use crate::metadata::{Image, Publisher};
+use crate::quota::ClientQuotas;
 use crate::replica::{Partition, ReplicaError, Replicas, RetriableReplicaError};
 use crate::telemetry::Metrics;
 
@@ -80,6 +83,9 @@ pub use request_metrics::RequestCounters;
 pub use txn_marker_channel::MarkerChannel;
 pub use txn_markers::LocalMarkerWriter;
 
+/// Tries the files that a proposed configuration names, and says what is wrong. It blocks.
+pub type ConfigCheck = Arc<dyn Fn(&BrokerConfig) -> Result<(), String> + Send + Sync>;
+
 /// The components that a broker's handlers call.
 pub struct Broker {
     pub id: BrokerId,
@@ -87,6 +93,7 @@ pub struct Broker {
     pub env: Env,
     pub metrics: Arc<Metrics>,
     pub config: Arc<ArcSwap<BrokerConfig>>,
+    pub config_check: ConfigCheck,
     pub publisher: Arc<Publisher>,
     pub replicas: Arc<Replicas>,
     pub groups: Arc<GroupCoordinator>,
@@ -99,6 +106,7 @@ pub struct Broker {
     pub local_controller: Option<Arc<ControllerApis>>,
     pub producer_ids: Arc<ProducerIdAllocator>,
     pub request_counters: Arc<RequestCounters>,
+    pub quotas: Arc<ClientQuotas>,
     pub auto_creations: AutoCreations,
     pub headroom: Headroom,
     pub partition_memory: PartitionMemoryLimit,

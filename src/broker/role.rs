@@ -9,6 +9,7 @@ use crate::config::BrokerConfig;
 use crate::env::Env;
 use crate::metadata::{Endpoint, Image};
 use crate::net::{AdvertisedHost, ListenerInfo};
+use crate::quota::ClientQuotas;
 
 /// One of a node's `process.roles`: [`Broker`](super::Broker) or
 /// [`ControllerApis`](super::ControllerApis).
@@ -21,6 +22,7 @@ pub trait Role: Send + Sync + 'static {
     /// The latest cluster metadata that this role has applied.
     fn image(&self) -> Arc<Image>;
     fn request_counters(&self) -> &RequestCounters;
+    fn quotas(&self) -> &ClientQuotas;
 
     /// `request.timeout.ms`: how long a request without a timeout of its own may take.
     fn request_timeout(&self) -> Duration {
@@ -76,6 +78,11 @@ macro_rules! impl_role {
             #[inline]
             fn request_counters(&self) -> &RequestCounters {
                 &self.request_counters
+            }
+
+            #[inline]
+            fn quotas(&self) -> &ClientQuotas {
+                &self.quotas
             }
         }
     };

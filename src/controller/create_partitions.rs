@@ -56,7 +56,11 @@ impl ControllerRequest for CreatePartitionsParams {
             } else {
                 add_partitions(image, topic, &random)
             };
-            let result = result.map(|records| plan.records.extend(records));
+            let result = result.and_then(|records| {
+                self.quota.charge(records.len())?;
+                plan.records.extend(records);
+                Ok(())
+            });
             plan.response.push(CreatePartitionsResult { name: topic.name.clone(), result });
         }
         if !plan.fits_in_batch(cx) {

@@ -55,9 +55,10 @@ impl ControllerRequest for CreateTopicsParams {
             } else {
                 create_topic(image, topic, cx, &random)
             };
-            let result = result.map(|(created, records)| {
+            let result = result.and_then(|(created, records)| {
+                self.quota.charge(created.partitions as usize)?;
                 plan.records.extend(records);
-                created
+                Ok(created)
             });
             plan.response.push(CreateTopicResult { name: topic.name.clone(), result });
         }

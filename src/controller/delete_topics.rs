@@ -24,7 +24,7 @@ impl ControllerRequest for DeleteTopicsParams {
         let mut plan = ControllerResult::without_records(Vec::new());
         for topic in &self.topics {
             let key = (topic.name.clone(), topic.id);
-            let deletion = if !cx.inputs.is_deletion_enabled {
+            let mut deletion = if !cx.inputs.is_deletion_enabled {
                 topic_result(topic, Err(ControllerError::DeletionDisabled))
             } else if topic.is_well_formed() && !reported.insert(key) {
                 continue; // A duplicate gets only one result.
@@ -33,6 +33,10 @@ impl ControllerRequest for DeleteTopicsParams {
             } else {
                 continue;
             };
+            if let (Ok(()), Some(topic)) = (&deletion.result, image.topics().by_id(deletion.id)) {
+                let charged = self.quota.charge(topic.partition_count() as usize);
+                deletion.result = charged.map_err(ControllerError::from);
+            }
             if deletion.result.is_ok() {
                 plan.records.push(RemoveTopicRecord { topic_id: deletion.id.0 }.into());
             }

@@ -201,6 +201,7 @@ impl TestNode {
             version: 9,
             internal_topics_allowed: false,
             partitions: partitions.into_iter().map(to_append).collect(),
+            heavy_check_time: None,
         }
     }
 

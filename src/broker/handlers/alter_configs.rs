@@ -53,10 +53,11 @@ impl ForwardedHandler for Api {
         let resources = &call.request.resources;
         let own =
             resources.iter().filter(|it| it.resource_type == ConfigResourceType::Broker as i8);
-        let rejected = rejections_on_broker(own.map(to_new_configs).map(|it| {
-            let result = it.check_on_broker(&broker.image(), &broker.config.load());
-            AlterConfigResult { kind: it.kind, name: it.name, result }
-        }));
+        let own: Vec<_> = own.map(to_new_configs).collect();
+        let names = own.iter().map(|it| it.name.clone()).collect();
+        let verdict =
+            |index: usize| own[index].check_on_broker(&broker.image(), &broker.config.load());
+        let rejected = rejections_on_broker(broker, names, verdict).await;
         if rejected.is_empty() {
             return forward::<Self>(broker, call).await;
         }

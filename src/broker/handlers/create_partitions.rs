@@ -6,6 +6,7 @@ use crate::broker::duplicates::any_occurs_once;
 use crate::broker::error_mapping;
 use crate::broker::forwarding::{ForwardedHandler, forward};
 use crate::broker::partition_memory::PartitionMemoryError;
+use crate::broker::throttling::throttle_time_ms;
 use crate::broker::{Broker, ControllerApis};
 use crate::common::BrokerId;
 use crate::controller::{
@@ -15,6 +16,9 @@ use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
+
+/// The first version that knows THROTTLING_QUOTA_EXCEEDED (KIP-599).
+const STRICT_QUOTA_VERSION: i16 = 3;
 
 pub struct Api;
 
@@ -26,13 +30,16 @@ impl Handler<ControllerApis> for Api {
         call: &Call<CreatePartitionsRequest>,
     ) -> CreatePartitionsResponse {
         let request = &call.request;
+        let quota = controller.mutation_quota(call, STRICT_QUOTA_VERSION);
         let params = CreatePartitionsParams {
             topics: request.topics.iter().map(to_params).collect(),
             validate_only: request.validate_only,
+            quota: quota.clone(),
         };
         let has_work = any_occurs_once(params.topics.iter().map(|topic| &topic.name));
         match controller.submit_within(params, has_work.then_some(request.timeout_ms)).await {
             Ok(results) => CreatePartitionsResponse::default()
+                .with_throttle_time_ms(throttle_time_ms(quota.throttle_time()))
                 .with_results(results.iter().map(topic_result).collect()),
             Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
         }

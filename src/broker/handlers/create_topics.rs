@@ -7,6 +7,7 @@ use crate::broker::duplicates::any_occurs_once;
 use crate::broker::error_mapping;
 use crate::broker::forwarding::{ForwardedHandler, forward};
 use crate::broker::partition_memory::PartitionMemoryError;
+use crate::broker::throttling::throttle_time_ms;
 use crate::broker::{Broker, ControllerApis};
 use crate::common;
 use crate::config::ConfigEntry;
@@ -19,6 +20,9 @@ use crate::protocol::messages::create_topics_response::{
 };
 use crate::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 
+/// The first version that knows THROTTLING_QUOTA_EXCEEDED (KIP-599).
+pub const STRICT_QUOTA_VERSION: i16 = 6;
+
 pub struct Api;
 
 impl Handler<ControllerApis> for Api {
@@ -29,14 +33,17 @@ impl Handler<ControllerApis> for Api {
         call: &Call<CreateTopicsRequest>,
     ) -> CreateTopicsResponse {
         let request = &call.request;
+        let quota = controller.mutation_quota(call, STRICT_QUOTA_VERSION);
         let params = CreateTopicsParams {
             topics: request.topics.iter().map(to_new_topic).collect(),
             validate_only: request.validate_only,
+            quota: quota.clone(),
         };
         let names = params.topics.iter().map(|topic| &*topic.name);
         let has_work = any_occurs_once(names.filter(|name| *name != METADATA_TOPIC));
         match controller.submit_within(params, has_work.then_some(request.timeout_ms)).await {
             Ok(results) => CreateTopicsResponse::default()
+                .with_throttle_time_ms(throttle_time_ms(quota.throttle_time()))
                 .with_topics(results.into_iter().map(topic_result).collect()),
             Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
         }

@@ -7,11 +7,15 @@ use crate::broker::convert::{arc_str, wire_str};
 use crate::broker::duplicates::any_occurs_once;
 use crate::broker::error_mapping;
 use crate::broker::forwarding::ForwardedHandler;
+use crate::broker::throttling::throttle_time_ms;
 use crate::common::TopicId;
 use crate::controller::{ControllerError, DeleteTopicResult, DeleteTopicsParams, TopicReference};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
 use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
+
+/// The first version that knows THROTTLING_QUOTA_EXCEEDED (KIP-599).
+const STRICT_QUOTA_VERSION: i16 = 5;
 
 pub struct Api;
 
@@ -27,11 +31,14 @@ impl Handler<ControllerApis> for Api {
         let topics = topic_references(request, version);
         let has_work = controller.config.load().topics.delete_topic_enable
             && any_occurs_once(topics.iter().filter(|topic| topic.is_well_formed()));
-        let params = DeleteTopicsParams { topics };
+        let quota = controller.mutation_quota(call, STRICT_QUOTA_VERSION);
+        let params = DeleteTopicsParams { topics, quota: quota.clone() };
         match controller.submit_within(params, has_work.then_some(request.timeout_ms)).await {
             Ok(results) => {
                 let responses = results.iter().map(|result| topic_result(result, version));
-                DeleteTopicsResponse::default().with_responses(responses.collect())
+                DeleteTopicsResponse::default()
+                    .with_throttle_time_ms(throttle_time_ms(quota.throttle_time()))
+                    .with_responses(responses.collect())
             }
             Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
         }

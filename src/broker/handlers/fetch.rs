@@ -2,7 +2,8 @@
 //! divergence detection (KIP-595), v13 topic ids (KIP-516), v16 leader hints (KIP-951).
 //!
 //! An incremental request names only the partitions that changed. The dispatcher therefore calls
-//! [`begin`] to get the full list from the session, authorizes and reads it, and calls [`finish`].
+//! [`begin`] to get the full list from the session, authorizes and reads it, and calls [`finish`],
+//! or [`withhold`] if the client has exceeded a quota.
 
 use std::time::Duration;
 
@@ -25,6 +26,9 @@ use crate::replica::{
     FollowerFetch, IsolationLevel, LogReadInfo, ParkingParams, ReplicaClientError, ReplicaError,
     SessionTicket, TopicRef,
 };
+
+/// The least that a partition with records adds to a response besides them, in any version.
+const PARTITION_BYTES_MIN: usize = 26;
 
 /// The state that a Fetch holds while its partitions are read.
 pub struct PendingFetch<'a> {
@@ -58,7 +62,7 @@ pub async fn begin<'a>(
     let context = broker
         .replicas
         .fetch_sessions
-        .begin_fetch(session_params(broker, request, version), clock.now())
+        .begin_fetch(session_params(broker, call), clock.now())
         .map_err(|error| error_response(error_mapping::fetch_session_code(&error)))?;
     let requested = context.partitions.clone();
     let reader = to_reader(broker, request, version);
@@ -83,10 +87,25 @@ pub async fn finish(
     match sessions.finish_fetch(pending.ticket, &mut result, pending.requested, now) {
         Ok(session_id) => {
             let records = broker.replicas.reader.prepare_records(&mut result).await;
+            if !is_follower(&call.request) {
+                result.count_as_sent();
+            }
             to_response(broker, call, result, records, session_id)
         }
         Err(error) => error_response(error_mapping::fetch_session_code(&error)),
     }
+}
+
+/// A lower bound on the size of the response, before the session has left out what is unchanged.
+pub fn size_bytes_min(result: &FetchResult) -> usize {
+    let reads = result.partitions.iter().filter_map(|fetched| fetched.result.as_ref().ok());
+    let sizes = reads.map(LogReadInfo::size_bytes).filter(|size_bytes| *size_bytes > 0);
+    sizes.map(|size_bytes| PARTITION_BYTES_MIN + size_bytes).sum()
+}
+
+/// The empty response to a throttled fetch.
+pub fn withhold(pending: PendingFetch<'_>) -> FetchResponse {
+    FetchResponse { session_id: pending.ticket.abandon(), ..FetchResponse::default() }
 }
 
 fn error_response(code: ErrorCode) -> FetchResponse {
@@ -147,8 +166,9 @@ fn other_brokers_in_rack(broker: &Broker, rack: &str) -> Vec<BrokerId> {
     if is_enabled && !ids.contains(&broker.id) { ids } else { Vec::new() }
 }
 
-fn session_params(broker: &Broker, request: &FetchRequest, version: i16) -> FetchSessionParams {
-    let by_topic_id = version >= 13;
+fn session_params<'a>(broker: &Broker, call: &'a Call<FetchRequest>) -> FetchSessionParams<'a> {
+    let request = &call.request;
+    let by_topic_id = call.header.version >= 13;
     let topic = |name: &str, id: uuid::Uuid| {
         if by_topic_id {
             broker.replicas.topics.resolve_id(TopicId(id))
@@ -177,6 +197,7 @@ fn session_params(broker: &Broker, request: &FetchRequest, version: i16) -> Fetc
     FetchSessionParams {
         id: request.session_id,
         epoch: request.session_epoch,
+        owner: &call.session.principal().name,
         by_topic_id,
         privileged: is_follower(request),
         parking: parking_params(request),
@@ -275,9 +296,13 @@ fn partition_response(
             let code = error_mapping::replica_code(&error);
             // Kafka sends null aborted transactions for a failed read, and an empty list for a
             // partition that it did not try to read.
-            let is_unknown =
-                matches!(code, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
-            let mut response = partition_error(fetched.partition, code, is_unknown.then(Vec::new));
+            let is_unread = matches!(
+                code,
+                ErrorCode::UnknownTopicOrPartition
+                    | ErrorCode::UnknownTopicId
+                    | ErrorCode::TopicAuthorizationFailed
+            );
+            let mut response = partition_error(fetched.partition, code, is_unread.then(Vec::new));
             // Kafka's followers ask for these in a second request.
             if let ReplicaError::Client(ReplicaClientError::OffsetOutOfRange { start, end, .. }) =
                 error

@@ -1,14 +1,16 @@
 //! IncrementalAlterConfigs (key 44): changes individual configs of resources (KIP-339).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Call, Handler};
 use crate::broker::convert::wire_str;
 use crate::broker::forwarding::{ForwardedHandler, forward};
 use crate::broker::{Broker, ControllerApis, error_mapping, loggers};
 use crate::common::BrokerId;
+use crate::config::BrokerConfig;
 use crate::controller::{
-    AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, InvalidRequestError,
+    AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, ControllerError,
+    InvalidRequestError,
 };
 use crate::metadata::ConfigResourceType;
 use crate::protocol::error::ErrorCode;
@@ -78,11 +80,10 @@ impl ForwardedHandler for Api {
             return Self::error_response(call, ErrorCode::UnknownServerError);
         }
         let own = edits_of_type(request, ConfigResourceType::Broker as i8);
-        let mut results = rejections_on_broker(own.iter().map(|it| AlterConfigResult {
-            kind: it.kind,
-            name: it.name.clone(),
-            result: it.check_on_broker(&broker.image(), &broker.config.load()),
-        }));
+        let names = own.iter().map(|it| it.name.clone()).collect();
+        let verdict =
+            |index: usize| own[index].check_on_broker(&broker.image(), &broker.config.load());
+        let mut results = rejections_on_broker(broker, names, verdict).await;
         results.extend(alter_loggers(broker.id, request));
         let mut rest = call.with_request(request.clone());
         let answered = ResourceOrder::of_results(&results);
@@ -95,18 +96,42 @@ impl ForwardedHandler for Api {
     }
 }
 
-/// Selects the resources that a broker does not forward, given its verdict on each.
-pub fn rejections_on_broker(
-    verdicts: impl Iterator<Item = AlterConfigResult>,
+/// Selects the broker resources that a broker does not forward. `verdict` checks the one at an index
+/// of `names`, and gives the resulting configuration if its files must be tried.
+pub async fn rejections_on_broker(
+    broker: &Broker,
+    names: Vec<String>,
+    verdict: impl Fn(usize) -> Result<Option<BrokerConfig>, ControllerError>,
 ) -> Vec<AlterConfigResult> {
-    let mut verdicts: Vec<_> = verdicts.collect();
-    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    verdicts.iter().for_each(|it| *counts.entry(it.name.clone()).or_default() += 1);
-    for duplicate in verdicts.iter_mut().filter(|it| counts[&it.name] > 1) {
-        duplicate.result = Err(InvalidRequestError::DuplicateResource.into());
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    names.iter().for_each(|name| *counts.entry(name).or_default() += 1);
+    // This broker's id has many spellings, but a request may have its files opened only once.
+    let mut tried = BTreeSet::new();
+    let mut rejections = Vec::new();
+    for (index, name) in names.iter().enumerate() {
+        let duplicate = Err(InvalidRequestError::DuplicateResource.into());
+        let result = match (counts[name.as_str()] == 1).then(|| verdict(index)) {
+            Some(Ok(None)) => Ok(()),
+            Some(Ok(Some(proposed))) if tried.insert(name.is_empty()) => {
+                check_files(broker, proposed).await
+            }
+            Some(Err(error)) => Err(error),
+            Some(Ok(Some(_))) | None => duplicate,
+        };
+        if result.is_err() {
+            let kind = ConfigResourceType::Broker as i8;
+            rejections.push(AlterConfigResult { kind, name: name.clone(), result });
+        }
     }
-    verdicts.retain(|it| it.result.is_err());
-    verdicts
+    rejections
+}
+
+/// A handler runs only after authorization, so a client without rights cannot make it open a file.
+async fn check_files(broker: &Broker, proposed: BrokerConfig) -> Result<(), ControllerError> {
+    let check = broker.config_check.clone();
+    let result = broker.env.tasks.spawn_blocking(move || check(&proposed)).await;
+    let result = result.unwrap_or_else(|error| Err(error.to_string()));
+    result.map_err(|reason| InvalidRequestError::BrokerConfig(reason).into())
 }
 
 /// The position at which each config resource first occurs in a list.

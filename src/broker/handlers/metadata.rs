@@ -64,7 +64,7 @@ impl Handler for Api {
         }
         let names = distinct_names(requested);
         let may_create = request.allow_auto_topic_creation;
-        let codes = auto_create::create_missing_topics(broker, &names, may_create).await;
+        let codes = auto_create::create_missing_topics(broker, call, &names, may_create).await;
         let image = broker.image();
         let mut existing = Vec::new();
         let mut missing = Vec::new();
@@ -114,6 +114,8 @@ fn topic_error(
     code: ErrorCode,
     options: &ResponseOptions<'_>,
 ) -> MetadataResponseTopic {
+    // Kafka tells what the client could do with a topic of this name, although there is none.
+    let operations = name.map_or(AUTHORIZED_OPERATIONS_OMITTED, |_| options.topic_operations);
     let is_internal = name.is_some_and(|name| metadata::is_internal_topic(name));
     let name = name.map(|name| TopicName(wire_str(name)));
     let name =
@@ -123,7 +125,7 @@ fn topic_error(
         .with_name(name)
         .with_topic_id(id)
         .with_is_internal(is_internal)
-        .with_topic_authorized_operations(AUTHORIZED_OPERATIONS_OMITTED)
+        .with_topic_authorized_operations(operations)
 }
 
 pub fn describe_topic(

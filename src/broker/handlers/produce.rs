@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 use std::fmt::Display;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::Call;
@@ -14,6 +14,7 @@ use crate::broker::convert::{arc_str, wire_str};
 use crate::broker::dispatch::encode_response;
 use crate::broker::error_mapping::{self, PartitionProduceError};
 use crate::broker::leader_hints::LeaderHints;
+use crate::broker::throttling::mute_after;
 use crate::broker::txn_enrollment::{
     EnrollmentTarget, PartitionEnrollment, TransactionalWriter, enroll_partitions,
 };
@@ -38,36 +39,45 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// The logged reason for closing the connection of a denied producer with acks=0.
 const NOT_AUTHORIZED: &str = "the client is not authorized";
 
+/// What quotas add to a Produce. The default is for a client without any.
+#[derive(Default)]
+pub struct ProduceQuota {
+    pub throttle_time_ms: i32,
+    /// See [`ProduceParams::heavy_check_time`].
+    pub heavy_check_time: Option<Arc<Mutex<Duration>>>,
+}
+
 /// Appends the request's batches. `denied` adds the errors of the topics that authorization
 /// removed, and is empty if there are none.
 pub async fn handle(
     broker: &Arc<Broker>,
     call: &mut Call<ProduceRequest>,
     denied: Amendment<ProduceResponse>,
+    quota: ProduceQuota,
 ) -> RequestProgress {
+    let ProduceQuota { throttle_time_ms, heavy_check_time } = quota;
     remove_duplicate_partitions(&mut call.request);
     let enrollments = match &call.request.transactional_id {
         None if has_transactional_records(&call.request) => {
             let code = ErrorCode::TransactionalIdAuthorizationFailed;
-            return RequestProgress::Done(fail_request(broker, call, code, None, denied));
+            let reply = fail_request(broker, call, code, None, denied, throttle_time_ms);
+            return RequestProgress::Done(reply);
         }
         None => Vec::new(),
         Some(id) => match Box::pin(enroll_transactional_partitions(broker, id, call)).await {
             Ok(enrollments) => enrollments,
             Err((code, message)) => {
-                return RequestProgress::Done(fail_request(
-                    broker,
-                    call,
-                    code,
-                    Some(message),
-                    denied,
-                ));
+                let reply =
+                    fail_request(broker, call, code, Some(message), denied, throttle_time_ms);
+                return RequestProgress::Done(reply);
             }
         },
     };
-    match broker.replicas.writer.produce(to_params(broker, call, &enrollments)).await {
+    let params = to_params(broker, call, &enrollments, heavy_check_time);
+    match broker.replicas.writer.produce(params).await {
         ProduceResult::Complete(outcomes) => {
-            RequestProgress::Done(to_reply(broker, call, &enrollments, outcomes, denied))
+            let reply = to_reply(broker, call, &enrollments, outcomes, denied, throttle_time_ms);
+            RequestProgress::Done(reply)
         }
         ProduceResult::Delayed(delayed) => {
             let broker = broker.clone();
@@ -76,7 +86,7 @@ pub async fn handle(
             release_frame(&mut call);
             let reply = Box::pin(async move {
                 let outcomes = delayed.wait().await;
-                to_reply(&broker, &call, &enrollments, outcomes, denied)
+                to_reply(&broker, &call, &enrollments, outcomes, denied, throttle_time_ms)
             });
             match is_waiting_for_flush {
                 true => RequestProgress::AwaitingAcks(reply),
@@ -175,6 +185,7 @@ fn to_params(
     broker: &Broker,
     call: &Call<ProduceRequest>,
     enrollments: &Enrollments,
+    heavy_check_time: Option<Arc<Mutex<Duration>>>,
 ) -> ProduceParams {
     let request = &call.request;
     let version = call.header.version;
@@ -202,6 +213,7 @@ fn to_params(
         version,
         internal_topics_allowed: call.header.client_id.as_deref() == Some(ADMIN_CLIENT_ID),
         partitions,
+        heavy_check_time,
     }
 }
 
@@ -257,6 +269,7 @@ fn to_reply(
     enrollments: &Enrollments,
     outcomes: Vec<PartitionAppendResult>,
     denied: Amendment<ProduceResponse>,
+    throttle_time_ms: i32,
 ) -> Reply {
     let mut failure = None;
     if call.request.acks == 0 {
@@ -266,7 +279,10 @@ fn to_reply(
         let denial = (!denied.is_empty()).then_some(&NOT_AUTHORIZED as _);
         let Some(error) = rejected.chain(failed.map(|error| error as _)).chain(denial).next()
         else {
-            return Reply::NoResponse;
+            return match throttle_time_ms {
+                0 => Reply::NoResponse,
+                _ => Reply::Throttle(Duration::from_millis(throttle_time_ms as u64)),
+            };
         };
         failure = Some(error.to_string());
     }
@@ -300,11 +316,20 @@ fn to_reply(
         rack: node.rack,
     });
     let node_endpoints = node_endpoints.collect();
-    let mut response = ProduceResponse { responses, throttle_time_ms: 0, node_endpoints };
+    let mut response = ProduceResponse { responses, throttle_time_ms, node_endpoints };
     denied.apply(&mut response);
     match failure {
-        None => encode_response(broker, &call.header, &response),
+        None => encode_reply(broker, call, &response),
         Some(failure) => close_connection(broker, call, &response, failure),
+    }
+}
+
+#[inline]
+fn encode_reply(broker: &Broker, call: &Call<ProduceRequest>, response: &ProduceResponse) -> Reply {
+    let reply = encode_response(broker, &call.header, response);
+    match response.throttle_time_ms {
+        0 => reply,
+        throttle_ms => mute_after(reply, Duration::from_millis(throttle_ms as u64)),
     }
 }
 
@@ -384,12 +409,14 @@ fn fail_request(
     code: ErrorCode,
     message: Option<&str>,
     denied: Amendment<ProduceResponse>,
+    throttle_time_ms: i32,
 ) -> Reply {
     let mut response = error_response(&call.request, code as i16, message);
+    response.throttle_time_ms = throttle_time_ms;
     denied.apply(&mut response);
     match call.request.acks {
         0 => close_connection(broker, call, &response, code.to_string()),
-        _ => encode_response(broker, &call.header, &response),
+        _ => encode_reply(broker, call, &response),
     }
 }
 
@@ -398,11 +425,12 @@ fn fail_request(
 pub fn denial_reply(
     broker: &Broker,
     call: &Call<ProduceRequest>,
-    response: &ProduceResponse,
+    response: ProduceResponse,
+    throttle_time_ms: i32,
 ) -> Reply {
     match call.request.acks {
-        0 => close_connection(broker, call, response, NOT_AUTHORIZED.to_owned()),
-        _ => encode_response(broker, &call.header, response),
+        0 => close_connection(broker, call, &response, NOT_AUTHORIZED.to_owned()),
+        _ => encode_reply(broker, call, &ProduceResponse { throttle_time_ms, ..response }),
     }
 }
 

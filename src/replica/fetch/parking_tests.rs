@@ -34,6 +34,7 @@ impl Session {
         let params = FetchSessionParams {
             id: self.id,
             epoch: self.epoch,
+            owner: &"node".into(),
             by_topic_id: false,
             privileged: true,
             parking: Some(ParkingParams { follower: BrokerId(2), duration_max: MAX_WAIT }),

@@ -79,6 +79,18 @@ pub struct FetchResult {
     pub partitions: Vec<FetchedPartition>,
 }
 
+impl FetchResult {
+    /// Counts the records as sent to a consumer. Reading does not, because a quota may still
+    /// withhold them.
+    pub fn count_as_sent(&self) {
+        for fetched in &self.partitions {
+            if let (TopicRef::Known(topic), Ok(read)) = (&fetched.topic, &fetched.result) {
+                topic.counters.bytes_out.inc_by(read.size_bytes() as u64);
+            }
+        }
+    }
+}
+
 /// The result of a Fetch request for one partition.
 pub struct FetchedPartition {
     pub topic: TopicRef,
@@ -332,12 +344,11 @@ impl ReplicaReader {
         for fetched in &result.partitions {
             let TopicRef::Known(topic) = &fetched.topic else { continue };
             match &fetched.result {
-                Ok(read) => topic.counters.bytes_out.inc_by(read.size_bytes() as u64),
                 Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition)) => continue,
                 Err(ReplicaError::Client(ReplicaClientError::NegativeFetchSize(_))) => {
                     topic.count_error(&self.metrics.failed_fetch_requests, 1);
                 }
-                Err(_) => {}
+                Ok(_) | Err(_) => {}
             }
             topic.counters.fetch_requests.inc();
         }

@@ -14,6 +14,7 @@ use super::parking::{ParkedPartition, ParkedPartitions, ParkingParams};
 use super::planner::{FetchPartition, FetchResult, FetchedPartition};
 use crate::common::{Offset, TopicId, TopicName, lock};
 use crate::env::{Instant, Random};
+use crate::replica::error::{ReplicaClientError, ReplicaError};
 use crate::replica::partition::ReturnedTickets;
 use crate::replica::topics::TopicRef;
 
@@ -41,9 +42,11 @@ pub enum FetchSessionError {
 }
 
 /// The session-related fields of a Fetch request.
-pub struct FetchSessionParams {
+pub struct FetchSessionParams<'a> {
     pub id: i32,
     pub epoch: i32,
+    /// The name of the client's principal. For others the session does not exist.
+    pub owner: &'a Arc<str>,
     /// Topics are named by id (v13 and later).
     pub by_topic_id: bool,
     /// The request comes from a follower, whose session may evict those of consumers.
@@ -66,10 +69,29 @@ pub struct FetchContext {
 /// [`FetchSessionCache::finish_fetch`].
 pub struct SessionTicket(FetchKind);
 
+impl SessionTicket {
+    /// Ends the fetch without a result, and returns the session id for its empty response. The
+    /// session remembers nothing as sent, so the next fetch tells all that this one would have. A
+    /// full fetch creates no session.
+    pub fn abandon(self) -> i32 {
+        match self.0 {
+            FetchKind::Sessionless | FetchKind::Full(_) => NO_SESSION,
+            FetchKind::Incremental { session, .. } => lock(&session).id,
+        }
+    }
+}
+
 enum FetchKind {
     Sessionless,
-    Full { by_topic_id: bool, privileged: bool },
+    Full(NewSession),
     Incremental { session: Arc<Mutex<FetchSession>>, epoch: i32 },
+}
+
+/// What a full fetch asks of the session that it creates.
+struct NewSession {
+    owner: Arc<str>,
+    by_topic_id: bool,
+    privileged: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -89,6 +111,7 @@ fn partition_key(topic: &TopicRef, partition: i32, by_topic_id: bool) -> Partiti
 
 pub(super) struct FetchSession {
     id: i32,
+    owner: Arc<str>,
     by_topic_id: bool,
     privileged: bool,
     /// The epoch that the next request must carry.
@@ -259,12 +282,13 @@ impl FetchSessionCache {
     /// outgrown the partition limit.
     pub fn begin_fetch(
         &self,
-        params: FetchSessionParams,
+        params: FetchSessionParams<'_>,
         now: Instant,
     ) -> Result<FetchContext, FetchSessionError> {
         let FetchSessionParams {
             id,
             epoch,
+            owner,
             by_topic_id,
             privileged,
             parking,
@@ -272,10 +296,10 @@ impl FetchSessionCache {
             forgotten,
         } = params;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
-            lock(&self.by_id).remove(&id);
+            self.close(id, owner);
             let kind = match epoch {
                 FINAL_EPOCH => FetchKind::Sessionless,
-                _ => FetchKind::Full { by_topic_id, privileged },
+                _ => FetchKind::Full(NewSession { owner: owner.clone(), by_topic_id, privileged }),
             };
             let partitions = deduplicate(partitions, by_topic_id, &self.hasher);
             return Ok(FetchContext { partitions, parked: None, ticket: SessionTicket(kind) });
@@ -283,12 +307,12 @@ impl FetchSessionCache {
         let mut by_id = lock(&self.by_id);
         let shared = by_id.get(&id).cloned().ok_or(FetchSessionError::NotFound { id })?;
         let mut session = lock(&shared);
+        if session.owner != *owner {
+            return Err(FetchSessionError::NotFound { id });
+        }
         if session.epoch != epoch {
-            return Err(FetchSessionError::InvalidEpoch {
-                id,
-                requested: epoch,
-                expected: session.epoch,
-            });
+            let expected = session.epoch;
+            return Err(FetchSessionError::InvalidEpoch { id, requested: epoch, expected });
         }
         if session.by_topic_id != by_topic_id {
             return Err(FetchSessionError::TopicIdMismatch { id });
@@ -338,9 +362,7 @@ impl FetchSessionCache {
     ) -> Result<i32, FetchSessionError> {
         match ticket.0 {
             FetchKind::Sessionless => Ok(NO_SESSION),
-            FetchKind::Full { by_topic_id, privileged } => {
-                Ok(self.create(by_topic_id, privileged, requested, &result.partitions, now))
-            }
+            FetchKind::Full(new) => Ok(self.create(new, requested, &result.partitions, now)),
             FetchKind::Incremental { session, epoch } => {
                 let mut session = lock(&session);
                 if session.epoch != epoch {
@@ -354,20 +376,29 @@ impl FetchSessionCache {
         }
     }
 
+    fn close(&self, id: i32, owner: &Arc<str>) {
+        let mut by_id = lock(&self.by_id);
+        if by_id.get(&id).is_some_and(|session| lock(session).owner == *owner) {
+            by_id.remove(&id);
+        }
+    }
+
     fn create(
         &self,
-        by_topic_id: bool,
-        privileged: bool,
+        new: NewSession,
         requested: Vec<FetchPartition>,
         fetched: &[FetchedPartition],
         now: Instant,
     ) -> i32 {
+        let NewSession { owner, by_topic_id, privileged } = new;
         let mut by_id = lock(&self.by_id);
         if !self.reserve_partitions(&mut by_id, requested.len(), now) {
             return NO_SESSION;
         }
         if by_id.len() >= self.slots {
-            if !evict(&mut by_id, privileged, requested.len(), now) {
+            // Anybody can name partitions, so only those that the client may read give weight.
+            let size = fetched.iter().filter(|it| !is_denied(it)).count();
+            if !evict(&mut by_id, privileged, size, now) {
                 return NO_SESSION;
             }
             self.evicted.inc();
@@ -380,6 +411,7 @@ impl FetchSessionCache {
         };
         let mut session = FetchSession {
             id,
+            owner,
             by_topic_id,
             privileged,
             epoch: next_epoch(INITIAL_EPOCH),
@@ -397,6 +429,11 @@ impl FetchSessionCache {
         by_id.insert(id, Arc::new(Mutex::new(session)));
         id
     }
+}
+
+fn is_denied(fetched: &FetchedPartition) -> bool {
+    use ReplicaClientError::{TopicAuthorizationFailed, UnknownTopicId};
+    matches!(fetched.result, Err(ReplicaError::Client(TopicAuthorizationFailed | UnknownTopicId)))
 }
 
 /// As in Kafka, a repeated partition keeps its first position and its last parameters.

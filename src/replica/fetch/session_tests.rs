@@ -26,10 +26,13 @@ fn fetch_partition(partition: i32, fetch_offset: Offset) -> FetchPartition {
     }
 }
 
-fn session_params(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionParams {
+static OWNER: std::sync::LazyLock<Arc<str>> = std::sync::LazyLock::new(|| "alice".into());
+
+fn session_params(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionParams<'static> {
     FetchSessionParams {
         id,
         epoch,
+        owner: &OWNER,
         by_topic_id: false,
         privileged: false,
         parking: None,

@@ -3,14 +3,14 @@
 //! The exception is a heavy batch, whose decompression exceeds the request's [`CheckBudget`]. It is
 //! validated on the blocking pool, so that it does not stall other connections.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::ReplicaWriter;
 use super::acks::{AckTracker, PartitionAppendResult, ProduceResult, exceeds_segment_size};
-use crate::common::{NO_OFFSET, VerificationGuard};
+use crate::common::{NO_OFFSET, VerificationGuard, lock};
 use crate::config::{CompressionType, TimestampType, TopicConfig};
 use crate::protocol::batch::{
     self, BatchError, BatchRules, CheckBudget, CheckedBatch, Codec, Compression, InvalidBatchError,
@@ -32,6 +32,8 @@ pub struct ProduceParams {
     pub version: i16,
     pub internal_topics_allowed: bool,
     pub partitions: Vec<PartitionAppend>,
+    /// Sums up the time on the blocking pool, for a caller that charges it to a quota.
+    pub heavy_check_time: Option<Arc<Mutex<Duration>>>,
 }
 
 /// The records that a Produce request carries for one partition.
@@ -177,7 +179,13 @@ impl ProduceContext<'_> {
         let bytes = batch::extract_single_batch(&append.records, self.params.version)?;
         let rules = batch_rules(&topic.config(), &self.writer.memory, self.now_ms);
         let mut budget = self.budget.with_unlimited_work();
-        let check = move || (batch::check_with_budget(&bytes, &rules, &mut budget), budget);
+        let (clock, total_time) = (env.clock.clone(), self.params.heavy_check_time.clone());
+        let check = move || {
+            let start = clock.now();
+            let checked = batch::check_with_budget(&bytes, &rules, &mut budget);
+            total_time.inspect(|total| *lock(total) += clock.now() - start);
+            (checked, budget)
+        };
         let _permit = self.writer.heavy_check_permits.acquire().await;
         let joined = env.tasks.spawn_blocking(check).await;
         let (checked, budget) =
