@@ -1,6 +1,6 @@
 //! Java library behaviour that affects what Kafka's tools accept and print.
 
-use std::fmt::Display;
+use std::fmt::{Debug, Display, LowerExp};
 
 use super::Exception;
 use crate::common::TopicPartition;
@@ -44,4 +44,27 @@ pub fn parse_number<T: std::str::FromStr>(text: &str) -> Result<T, Exception> {
     text.parse().map_err(|_| {
         Exception::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""))
     })
+}
+
+/// `Double.toString` and `Float.toString`.
+pub fn format_float(number: impl Debug + LowerExp) -> String {
+    let scientific = format!("{number:e}");
+    match scientific.split_once('e') {
+        None => scientific.replace("inf", "Infinity"),
+        Some((_, exponent)) if matches!(exponent.parse(), Ok(-3..=6)) => format!("{number:?}"),
+        Some((digits, exponent)) if digits.contains('.') => format!("{digits}E{exponent}"),
+        Some((digit, exponent)) => format!("{digit}.0E{exponent}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn floats_use_scientific_notation_at_the_same_thresholds_as_java() {
+        let numbers = [-0.0, 0.001, 0.00099, 9_999_999.0, 1e7, f64::NEG_INFINITY, f64::NAN];
+        let texts = ["-0.0", "0.001", "9.9E-4", "9999999.0", "1.0E7", "-Infinity", "NaN"];
+        assert_eq!(numbers.map(format_float), texts);
+    }
 }

@@ -23,7 +23,7 @@ pub(super) fn alter(
     out: &mut Output,
 ) -> ToolResult {
     let name = entity.name.unwrap_or_default();
-    let changes = parse_changes(options)?;
+    let changes = Changes::from_options(options)?.to_operations();
     if entity.resource == ResourceType::BrokerLogger {
         check_loggers(admin, name, &changes)?;
     }
@@ -45,11 +45,16 @@ pub(super) fn alter(
         Exception::check(result.error_code, result.error_message.as_deref())
             .map_err(explain_rejection)?;
     }
+    print_completion(entity.plural, name, out)
+}
+
+/// `plural` is the entity's type, and an empty `name` its default.
+pub(super) fn print_completion(plural: &str, name: &str, out: &mut Output) -> ToolResult {
     match name {
-        "" => {
-            writeln!(out, "Completed updating default config for {} in the cluster.", entity.plural)
+        "" => writeln!(out, "Completed updating default config for {plural} in the cluster."),
+        _ => {
+            writeln!(out, "Completed updating config for {} {name}.", plural.trim_end_matches('s'))
         }
-        _ => writeln!(out, "Completed updating config for {} {name}.", entity.singular()),
     }
 }
 
@@ -65,34 +70,51 @@ fn explain_rejection(exception: Exception) -> ToolError {
     }
 }
 
-fn parse_changes(options: &Options) -> ToolResult<Vec<AlterableConfig>> {
-    ensure(
-        options.count(&["add-config", "add-config-file", "delete-config"]) > 0,
-        "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
-    )?;
-    ensure(
-        options.count(&["add-config", "add-config-file"]) < 2,
-        "Only one of --add-config or --add-config-file must be specified",
-    )?;
-    let mut settings =
-        options.value("add-config")?.map(parse_settings).transpose()?.unwrap_or_default();
-    if let Some(path) = options.value("add-config-file")? {
-        let file = ClientProperties::from_file(path)?;
-        settings.extend(file.iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
+/// What the command line sets and deletes.
+pub(super) struct Changes {
+    pub settings: ConfigMap,
+    pub deletions: Vec<String>,
+}
+
+impl Changes {
+    pub fn from_options(options: &Options) -> ToolResult<Self> {
+        ensure(
+            options.count(&["add-config", "add-config-file", "delete-config"]) > 0,
+            "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
+        )?;
+        ensure(
+            options.count(&["add-config", "add-config-file"]) < 2,
+            "Only one of --add-config or --add-config-file must be specified",
+        )?;
+        let mut settings =
+            options.value("add-config")?.map(parse_settings).transpose()?.unwrap_or_default();
+        if let Some(path) = options.value("add-config-file")? {
+            let file = ClientProperties::from_file(path)?;
+            settings.extend(file.iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
+        }
+        for key in settings.keys() {
+            let is_valid = key.chars().all(|c| c.is_ascii_alphanumeric() || "$._-".contains(c));
+            ensure(is_valid, &format!("Invalid character found for config key: {key}"))?;
+        }
+        let keys = options.values("delete-config").into_iter().flat_map(|list| list.split(','));
+        let deletions = keys.filter(|key| !key.is_empty()).map(|key| key.trim().to_owned());
+        Ok(Self { settings, deletions: deletions.collect() })
     }
-    for key in settings.keys() {
-        let is_valid = key.chars().all(|c| c.is_ascii_alphanumeric() || "$._-".contains(c));
-        ensure(is_valid, &format!("Invalid character found for config key: {key}"))?;
+
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        self.settings.keys().chain(&self.deletions).map(String::as_str)
     }
-    let change = |operation, key: &str, value: &str| {
-        AlterableConfig::default()
-            .with_config_operation(operation)
-            .with_name(str_bytes(key))
-            .with_value(Some(str_bytes(value)))
-    };
-    let keys = options.values("delete-config").into_iter().flat_map(|list| list.split(','));
-    let deletions = keys.filter(|key| !key.is_empty()).map(|key| change(DELETE, key.trim(), ""));
-    Ok(deletions.chain(settings.iter().map(|(key, value)| change(SET, key, value))).collect())
+
+    fn to_operations(&self) -> Vec<AlterableConfig> {
+        let change = |operation, key: &str, value: &str| {
+            AlterableConfig::default()
+                .with_config_operation(operation)
+                .with_name(str_bytes(key))
+                .with_value(Some(str_bytes(value)))
+        };
+        let deletions = self.deletions.iter().map(|key| change(DELETE, key, ""));
+        deletions.chain(self.settings.iter().map(|(key, value)| change(SET, key, value))).collect()
+    }
 }
 
 fn parse_settings(list: &str) -> ToolResult<ConfigMap> {

@@ -1,17 +1,20 @@
 //! `kafka-configs`: describes and alters the configs of topics, brokers, loggers, groups and client
-//! metrics. Quotas and credentials need APIs that Ottla does not serve yet.
+//! metrics, the quotas of users, clients and addresses, and the SCRAM credentials of users.
 
 mod alter;
+mod credentials;
 mod describe;
 mod entity;
+mod quotas;
 
-use entity::ConfigEntity;
+use entity::{ConfigEntity, Selection};
 
 use super::admin::Admin;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::{Output, ToolError, ToolResult};
 
-const ABOUT: &str = "Shows and changes the settings of topics, brokers, loggers and groups.";
+const ABOUT: &str = "Shows and changes the settings of topics, brokers, loggers and groups, the \
+    quotas of users, clients and addresses, and the SCRAM credentials of users.";
 
 #[rustfmt::skip]
 const OPTIONS: &[OptionSpec] = &[
@@ -21,10 +24,10 @@ const OPTIONS: &[OptionSpec] = &[
     flag("describe", "Print the settings that were made for an entity, or for each of a type."),
     flag("all", "With --describe: print defaults and static settings too."),
     flag("alter", "Change the settings of an entity."),
-    value("add-config", "KEY=VALUE,...", "The settings to make. A value with commas goes in brackets: k=[a,b]."),
+    value("add-config", "KEY=VALUE,...", "The settings to make. A value with commas goes in brackets: k=[a,b].\n        Quotas: producer_byte_rate, consumer_byte_rate, request_percentage, controller_mutation_rate;\n        for ips, connection_creation_rate. A credential: SCRAM-SHA-512=[password=TEXT]."),
     value("add-config-file", "FILE", "The settings to make, as a properties file."),
     value("delete-config", "KEY,...", "The settings to return to their defaults."),
-    value("entity-type", "TYPE", "topics, brokers, broker-loggers, groups or client-metrics.\n        users, clients and ips need APIs that Ottla does not serve yet."),
+    value("entity-type", "TYPE", "topics, brokers, broker-loggers, groups, client-metrics, users, clients or ips.\n        users and clients may be combined."),
     value("entity-name", "NAME", "The name of the entity, or the id of the broker."),
     flag("entity-default", "The defaults of all entities of the type, instead of one entity."),
     value("topic", "NAME", "Short for --entity-type topics --entity-name NAME."),
@@ -63,12 +66,15 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         bootstraps < 2,
         "Only one of --bootstrap-server or --bootstrap-controller can be specified",
     )?;
-    let entity = ConfigEntity::from_options(&options)?;
+    let selection = Selection::from_options(&options)?;
     let mut admin = Admin::from_options(&options)?;
-    let result = if options.has("alter") {
-        alter::alter(&entity, &options, &mut admin, out)
-    } else {
-        describe::describe(&entity, options.has("all"), &mut admin, out)
+    let result = match (&selection, options.has("alter")) {
+        (Selection::Configs(entity), true) => alter::alter(entity, &options, &mut admin, out),
+        (Selection::Configs(entity), false) => {
+            describe::describe(entity, options.has("all"), &mut admin, out)
+        }
+        (Selection::Quotas(entities), true) => quotas::alter(entities, &options, &mut admin, out),
+        (Selection::Quotas(entities), false) => quotas::describe(entities, &mut admin, out),
     };
     if let Err(ToolError::Exception(_)) = result {
         // Kafka's tool echoes the arguments here. They are omitted because they may contain

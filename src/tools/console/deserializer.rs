@@ -1,7 +1,5 @@
 //! Kafka's standard deserializers, each followed by Java's `toString()`.
 
-use std::fmt::{Debug, LowerExp};
-
 use super::unknown_class;
 use crate::tools::{Exception, ToolResult, java};
 
@@ -13,8 +11,8 @@ const DESERIALIZERS: &[(&str, Deserializer)] = &[
     ("Short",      |data| Ok(i16::from_be_bytes(to_array(data, "Short")?).to_string())),
     ("Integer",    |data| Ok(i32::from_be_bytes(to_array(data, "Integer")?).to_string())),
     ("Long",       |data| Ok(i64::from_be_bytes(to_array(data, "Long")?).to_string())),
-    ("Float",      |data| Ok(format_float(f32::from_be_bytes(to_array(data, "")?)))),
-    ("Double",     |data| Ok(format_float(f64::from_be_bytes(to_array(data, "")?)))),
+    ("Float",      |data| Ok(java::format_float(f32::from_be_bytes(to_array(data, "")?)))),
+    ("Double",     |data| Ok(java::format_float(f64::from_be_bytes(to_array(data, "")?)))),
     ("Boolean",    boolean),
     ("UUID",       uuid),
     ("Bytes",      |data| Ok(data.iter().copied().map(escape_byte).collect())),
@@ -61,27 +59,5 @@ fn escape_byte(byte: u8) -> String {
     match byte {
         b' '..=b'~' if byte != b'\\' => char::from(byte).to_string(),
         _ => format!("\\x{byte:02X}"),
-    }
-}
-
-fn format_float(number: impl Debug + LowerExp) -> String {
-    let scientific = format!("{number:e}");
-    match scientific.split_once('e') {
-        None => scientific.replace("inf", "Infinity"),
-        Some((_, exponent)) if matches!(exponent.parse(), Ok(-3..=6)) => format!("{number:?}"),
-        Some((digits, exponent)) if digits.contains('.') => format!("{digits}E{exponent}"),
-        Some((digit, exponent)) => format!("{digit}.0E{exponent}"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn floats_use_scientific_notation_at_the_same_thresholds_as_java() {
-        let numbers = [-0.0, 0.001, 0.00099, 9_999_999.0, 1e7, f64::NEG_INFINITY, f64::NAN];
-        let texts = ["-0.0", "0.001", "9.9E-4", "9999999.0", "1.0E7", "-Infinity", "NaN"];
-        assert_eq!(numbers.map(format_float), texts);
     }
 }
