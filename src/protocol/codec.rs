@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::StrBytes;
 use super::schema::{Field, HasMessageSchema};
 use super::text::decode_lossy;
-use super::wire::{DecodeError, EncodeError, FieldError, ResponseRecords, WireOutput};
+use super::wire::{DecodeError, EncodeError, FieldError, ResponseRecords, SecretBytes, WireOutput};
 use crate::common::varint::{self, VarintError};
 
 /// The array length limit, as in Kafka 4.4.
@@ -327,6 +327,16 @@ impl WireValue for Bytes {
             out.put_shared(bytes);
         }
         Ok(())
+    }
+}
+
+impl WireValue for SecretBytes {
+    fn read(bytes: &mut Bytes, format: WireFormat) -> Result<Self, DecodeError> {
+        Bytes::read(bytes, format).map(Self)
+    }
+
+    fn write<O: WireOutput>(&self, out: &mut O, format: WireFormat) -> Result<(), EncodeError> {
+        self.0.write(out, format)
     }
 }
 

@@ -16,6 +16,7 @@
 //! - the name of a struct, or `[type]` for an array;
 //! - `text`, an owned string for records that outlive their batch (`string` is a slice of the
 //!   frame);
+//! - `secret`, bytes that `Debug` does not show;
 //! - `stored`, the records of a response, which may be sent directly from their file.
 //!
 //! A field with `null` is an `Option`. Without an explicit default a field has its type's default,
@@ -248,6 +249,7 @@ macro_rules! rust_type {
     (string) => { $crate::protocol::StrBytes };
     (text) => { std::sync::Arc<str> };
     (bytes) => { bytes::Bytes };
+    (secret) => { $crate::protocol::wire::SecretBytes };
     (records) => { bytes::Bytes };
     (stored) => { $crate::protocol::wire::ResponseRecords };
     ([$element:ident]) => { Vec<$crate::protocol::dsl::rust_type!($element)> };
@@ -287,6 +289,9 @@ macro_rules! kind {
         $crate::protocol::schema::FieldType::String
     };
     (bytes) => {
+        $crate::protocol::schema::FieldType::Bytes
+    };
+    (secret) => {
         $crate::protocol::schema::FieldType::Bytes
     };
     (records) => {

@@ -5,6 +5,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::api::ApiKey;
 use super::error_codes::ErrorCodes;
+use crate::common::is_same_secret;
 use crate::env::FileSlice;
 
 /// The way in which a field is malformed.
@@ -37,6 +38,8 @@ pub enum DecodeError {
     Version { message: &'static str, version: i16 },
     #[error("{kind} {id} is not known")]
     UnknownKind { kind: &'static str, id: i64 },
+    #[error("an ACL or a filter has an element with the code UNKNOWN")]
+    UnknownAclElement,
     /// An error reported by kafka-protocol.
     #[error("{message}: {reason}")]
     Library { message: &'static str, reason: String },
@@ -110,6 +113,15 @@ pub trait WireRequest: Sized {
     /// # Errors
     /// [`DecodeError`] if the body is malformed. As in Kafka, the connection is then closed.
     fn decode(body: &mut Bytes, version: i16) -> Result<Self, DecodeError>;
+
+    /// Rejects values that fit the schema but that Kafka's parser does not accept.
+    ///
+    /// # Errors
+    /// [`DecodeError`], which closes the connection like one of [`Self::decode`].
+    #[inline]
+    fn checked(self) -> Result<Self, DecodeError> {
+        Ok(self)
+    }
 }
 
 /// A response body.
@@ -126,6 +138,22 @@ pub trait WireResponse: ErrorCodes + Sized {
     /// The same as [`WireResponse::encode`].
     fn encode_chunks(&self, out: &mut ResponseChunks, version: i16) -> Result<(), EncodeError> {
         self.encode(out.buffer(), version)
+    }
+}
+
+/// A key or a hash of a password. It does not print, and compares in constant time.
+#[derive(Clone, Default)]
+pub struct SecretBytes(pub Bytes);
+
+impl PartialEq for SecretBytes {
+    fn eq(&self, other: &Self) -> bool {
+        is_same_secret(&self.0, &other.0)
+    }
+}
+
+impl std::fmt::Debug for SecretBytes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("[hidden]")
     }
 }
 

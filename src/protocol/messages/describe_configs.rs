@@ -29,6 +29,7 @@ impl WireRequest for StreamedDescribeConfigsRequest {
 
 /// A `DescribeConfigsResponse` whose results are already encoded for one version.
 pub struct StreamedDescribeConfigsResponse {
+    pub throttle_time_ms: i32,
     error_codes: Vec<i16>,
     results: Result<Bytes, String>,
 }
@@ -41,7 +42,7 @@ impl StreamedDescribeConfigsResponse {
             error_codes.push(result.error_code);
             result.encode(&mut bytes, version).map_err(|error| error.to_string())
         });
-        Self { error_codes, results: encoding.map(|()| bytes.freeze()) }
+        Self { throttle_time_ms: 0, error_codes, results: encoding.map(|()| bytes.freeze()) }
     }
 
     /// Appends the results of `other`, which must be encoded in the same version.
@@ -59,7 +60,7 @@ impl StreamedDescribeConfigsResponse {
         let to_error = |reason| EncodeError::Library { message: "DescribeConfigsResponse", reason };
         let results = self.results.clone().map_err(to_error)?;
         let count = self.error_codes.len();
-        out.buffer().put_i32(0); // throttle_time_ms
+        out.buffer().put_i32(self.throttle_time_ms);
         if version < FIRST_FLEXIBLE_VERSION {
             out.buffer().put_i32(count as i32);
             out.put_shared(&results);

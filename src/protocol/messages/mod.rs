@@ -18,6 +18,7 @@ use super::wire::{
     DecodeError, EncodeError, MessageCodec, ResponseChunks, WireRequest, WireResponse,
 };
 
+mod acls;
 pub mod allocate_producer_ids;
 pub mod alter_partition;
 pub mod api_versions;
@@ -49,30 +50,43 @@ pub use kafka_protocol::messages::{BrokerId, GroupId, ProducerId, TopicName, Tra
 
 /// kafka-protocol's modules of nested structs. Add a module here when a handler first needs it.
 pub use kafka_protocol::messages::{
-    add_partitions_to_txn_request, add_partitions_to_txn_response, alter_configs_request,
-    alter_configs_response, alter_replica_log_dirs_response, consumer_group_describe_response,
-    consumer_group_heartbeat_response, create_partitions_request, create_partitions_response,
-    create_topics_request, create_topics_response, delete_records_response, delete_topics_response,
-    describe_cluster_response, describe_configs_request, describe_configs_response,
+    add_partitions_to_txn_request, add_partitions_to_txn_response, alter_client_quotas_request,
+    alter_client_quotas_response, alter_configs_request, alter_configs_response,
+    alter_replica_log_dirs_response, alter_user_scram_credentials_response,
+    consumer_group_describe_response, consumer_group_heartbeat_response, create_acls_request,
+    create_acls_response, create_partitions_request, create_partitions_response,
+    create_topics_request, create_topics_response, delete_acls_request, delete_acls_response,
+    delete_records_response, delete_topics_response, describe_acls_response,
+    describe_client_quotas_request, describe_client_quotas_response, describe_cluster_response,
+    describe_configs_request, describe_configs_response, describe_delegation_token_response,
     describe_groups_response, describe_producers_response, describe_quorum_request,
-    describe_quorum_response, describe_topic_partitions_request,
-    describe_topic_partitions_response, describe_transactions_response, find_coordinator_response,
-    incremental_alter_configs_request, incremental_alter_configs_response, join_group_response,
-    leave_group_response, list_config_resources_response, list_groups_response,
-    list_transactions_response, metadata_request, metadata_response, offset_delete_response,
-    offset_for_leader_epoch_request, offset_for_leader_epoch_response, update_features_request,
-    update_features_response,
+    describe_quorum_response, describe_topic_partitions_request, describe_topic_partitions_response,
+    describe_transactions_response, describe_user_scram_credentials_response,
+    find_coordinator_response, incremental_alter_configs_request,
+    incremental_alter_configs_response, join_group_response, leave_group_response,
+    list_config_resources_response, list_groups_response, list_transactions_response,
+    metadata_request, metadata_response, offset_delete_response, offset_for_leader_epoch_request,
+    offset_for_leader_epoch_response, update_features_request, update_features_response,
 };
 
 /// Re-exports each request and response, and implements the wire traits with the selected codec.
 macro_rules! api_messages {
-    ($($key:ident: $codec:ident $request:ident, $response:ident $(in $module:ident)?;)*) => {
-        $(api_messages! { @$codec $key, $request, $response $(in $module)? })*
+    ($($key:ident: $codec:ident $request:ident, $response:ident
+        $(in $module:ident)? $(where $check:ident)?;)*) => {
+        $(api_messages! { @$codec $key, $request, $response $(in $module)? $(where $check)? })*
 
         /// The request schema of `key`, or `None` if the API is not supported.
         pub(crate) const fn request_schema(key: ApiKey) -> Option<&'static MessageSchema> {
             match key {
                 $(ApiKey::$key => Some(&<$request as HasMessageSchema>::MESSAGE),)*
+                _ => None,
+            }
+        }
+
+        /// The response schema of `key`, or `None` if the API is not supported.
+        pub(crate) const fn response_schema(key: ApiKey) -> Option<&'static MessageSchema> {
+            match key {
+                $(ApiKey::$key => Some(&<$response as HasMessageSchema>::MESSAGE),)*
                 _ => None,
             }
         }
@@ -138,7 +152,7 @@ macro_rules! api_messages {
             }
         }
     };
-    (@library $key:ident, $request:ident, $response:ident) => {
+    (@library $key:ident, $request:ident, $response:ident $(where $check:ident)?) => {
         pub use kafka_protocol::messages::{$request, $response};
 
         // `inline` defers code generation to the few requests that nodes really send.
@@ -174,6 +188,10 @@ macro_rules! api_messages {
                     reason: error.to_string(),
                 })
             }
+
+            $(fn checked(self) -> Result<Self, DecodeError> {
+                acls::$check(&self).map(|()| self)
+            })?
         }
 
         impl WireResponse for $response {
@@ -201,6 +219,7 @@ api_messages! {
     SyncGroup: library SyncGroupRequest, SyncGroupResponse;
     DescribeGroups: library DescribeGroupsRequest, DescribeGroupsResponse;
     ListGroups: library ListGroupsRequest, ListGroupsResponse;
+    SaslHandshake: library SaslHandshakeRequest, SaslHandshakeResponse;
     ApiVersions: own ApiVersionsRequest, ApiVersionsResponse in api_versions;
     CreateTopics: library CreateTopicsRequest, CreateTopicsResponse;
     DeleteTopics: library DeleteTopicsRequest, DeleteTopicsResponse;
@@ -212,17 +231,29 @@ api_messages! {
     EndTxn: library EndTxnRequest, EndTxnResponse;
     WriteTxnMarkers: own WriteTxnMarkersRequest, WriteTxnMarkersResponse in transactions;
     TxnOffsetCommit: own TxnOffsetCommitRequest, TxnOffsetCommitResponse in transactions;
+    DescribeAcls: library DescribeAclsRequest, DescribeAclsResponse where check_filter;
+    CreateAcls: library CreateAclsRequest, CreateAclsResponse where check_creations;
+    DeleteAcls: library DeleteAclsRequest, DeleteAclsResponse where check_deletions;
     DescribeConfigs: library DescribeConfigsRequest, DescribeConfigsResponse;
     AlterConfigs: library AlterConfigsRequest, AlterConfigsResponse;
     AlterReplicaLogDirs: library AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse;
     DescribeLogDirs: own DescribeLogDirsRequest, DescribeLogDirsResponse in describe_log_dirs;
+    SaslAuthenticate: library SaslAuthenticateRequest, SaslAuthenticateResponse;
     CreatePartitions: library CreatePartitionsRequest, CreatePartitionsResponse;
+    CreateDelegationToken: library CreateDelegationTokenRequest, CreateDelegationTokenResponse;
+    RenewDelegationToken: library RenewDelegationTokenRequest, RenewDelegationTokenResponse;
+    ExpireDelegationToken: library ExpireDelegationTokenRequest, ExpireDelegationTokenResponse;
+    DescribeDelegationToken: library DescribeDelegationTokenRequest, DescribeDelegationTokenResponse;
     DeleteGroups: own DeleteGroupsRequest, DeleteGroupsResponse in delete_groups;
     ElectLeaders: own ElectLeadersRequest, ElectLeadersResponse in elect_leaders;
     IncrementalAlterConfigs: library IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;
     AlterPartitionReassignments: own AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse in reassignments;
     ListPartitionReassignments: own ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse in reassignments;
     OffsetDelete: library OffsetDeleteRequest, OffsetDeleteResponse;
+    DescribeClientQuotas: library DescribeClientQuotasRequest, DescribeClientQuotasResponse;
+    AlterClientQuotas: library AlterClientQuotasRequest, AlterClientQuotasResponse;
+    DescribeUserScramCredentials: library DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse;
+    AlterUserScramCredentials: library AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse;
     DescribeQuorum: library DescribeQuorumRequest, DescribeQuorumResponse;
     AlterPartition: own AlterPartitionRequest, AlterPartitionResponse in alter_partition;
     UpdateFeatures: library UpdateFeaturesRequest, UpdateFeaturesResponse;

@@ -160,12 +160,12 @@ fn format_java_double(number: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::records::metadata::{ClientQuotaRecord, EntityData, KafkaOnlyRecord};
+    use crate::protocol::records::metadata::{ClientQuotaRecord, EntityData, MetadataRecord};
 
     fn quota() -> Bytes {
         let entity = vec![EntityData { entity_type: "user".into(), entity_name: None }];
         let record = ClientQuotaRecord { entity, key: "a\"b".into(), value: 2e7, remove: false };
-        KafkaOnlyRecord::from(record).encode().unwrap()
+        MetadataRecord::from(record).encode().unwrap()
     }
 
     #[test]

@@ -105,39 +105,39 @@ fn unknown_kind_error(kind: &'static str, id: u32) -> DecodeError {
 metadata_records! {
     /// One record of the metadata log.
     MetadataRecord {
-    //  id variant                  record                         version written
-        0  RegisterBroker            RegisterBrokerRecord           4;
-        1  UnregisterBroker          UnregisterBrokerRecord         0;
-        2  Topic                     TopicRecord                    0;
-        3  Partition                 PartitionRecord                2;
-        4  Config                    ConfigRecord                   0;
-        5  PartitionChange           PartitionChangeRecord          2;
-        7  FenceBroker               FenceBrokerRecord              0;
-        8  UnfenceBroker             UnfenceBrokerRecord            0;
-        9  RemoveTopic               RemoveTopicRecord              0;
-        12 FeatureLevel              FeatureLevelRecord             0;
-        15 ProducerIds               ProducerIdsRecord              0;
-        17 BrokerRegistrationChange  BrokerRegistrationChangeRecord 3;
-        20 NoOp                      NoOpRecord                     0;
-        27 RegisterController        RegisterControllerRecord       0;
-        28 ClearElr                  ClearElrRecord                 0;
-        29 UnregisterController      UnregisterControllerRecord     0;
+    //  id variant                   record                          version written
+        0  RegisterBroker            RegisterBrokerRecord            4;
+        1  UnregisterBroker          UnregisterBrokerRecord          0;
+        2  Topic                     TopicRecord                     0;
+        3  Partition                 PartitionRecord                 2;
+        4  Config                    ConfigRecord                    0;
+        5  PartitionChange           PartitionChangeRecord           2;
+        7  FenceBroker               FenceBrokerRecord               0;
+        8  UnfenceBroker             UnfenceBrokerRecord             0;
+        9  RemoveTopic               RemoveTopicRecord               0;
+        10 DelegationToken           DelegationTokenRecord           0;
+        11 UserScramCredential       UserScramCredentialRecord       0;
+        12 FeatureLevel              FeatureLevelRecord              0;
+        14 ClientQuota               ClientQuotaRecord               0;
+        15 ProducerIds               ProducerIdsRecord               0;
+        17 BrokerRegistrationChange  BrokerRegistrationChangeRecord  3;
+        18 AccessControlEntry        AccessControlEntryRecord        0;
+        19 RemoveAccessControlEntry  RemoveAccessControlEntryRecord  0;
+        20 NoOp                      NoOpRecord                      0;
+        22 RemoveUserScramCredential RemoveUserScramCredentialRecord 0;
+        26 RemoveDelegationToken     RemoveDelegationTokenRecord     0;
+        27 RegisterController        RegisterControllerRecord        0;
+        28 ClearElr                  ClearElrRecord                  0;
+        29 UnregisterController      UnregisterControllerRecord      0;
     }
 
     /// A metadata record that Kafka writes but Ottla's controller does not. Together with
     /// [`MetadataRecord`] this covers all record types of Kafka 4.4.
     KafkaOnlyRecord, encode if test {
-        10 DelegationToken           DelegationTokenRecord           0;
-        11 UserScramCredential       UserScramCredentialRecord       0;
-        14 ClientQuota               ClientQuotaRecord               0;
-        18 AccessControlEntry        AccessControlEntryRecord        0;
-        19 RemoveAccessControlEntry  RemoveAccessControlEntryRecord  0;
         21 ZkMigrationState          ZkMigrationStateRecord          0;
-        22 RemoveUserScramCredential RemoveUserScramCredentialRecord 0;
         23 BeginTransaction          BeginTransactionRecord          0;
         24 EndTransaction            EndTransactionRecord            0;
         25 AbortTransaction          AbortTransactionRecord          0;
-        26 RemoveDelegationToken     RemoveDelegationTokenRecord     0;
     }
 }
 
@@ -290,9 +290,9 @@ messages! {
     struct UserScramCredentialRecord "0" flexible "0+" {
         name: text, "0+";
         mechanism: int8, "0+";
-        salt: bytes, "0+";
-        stored_key: bytes, "0+";
-        server_key: bytes, "0+";
+        salt: secret, "0+";
+        stored_key: secret, "0+";
+        server_key: secret, "0+";
         iterations: int32, "0+";
     }
 

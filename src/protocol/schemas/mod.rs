@@ -5,12 +5,17 @@
 //! library's type. A wrong name does not compile. Messages with Ottla's own codec belong in
 //! `messages/`.
 
+mod acls;
+mod client_quotas;
 mod cluster;
 mod configs;
 mod consumer_groups;
+mod delegation_tokens;
 mod features;
 mod groups;
 mod log_dirs;
 mod producers;
+mod sasl;
+mod scram_credentials;
 mod topics;
 mod transactions;
