@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::error::NodeError;
 use crate::common::BrokerId;
-use crate::config::METADATA_DIR_NAME;
+use crate::config::{BrokerConfig, METADATA_DIR_NAME};
 use crate::controller::{BrokerRequestError, ControllerError, FEATURES};
 use crate::env::{Env, Files};
 use crate::metadata::{BrokerRegistration, Image, Publisher};
@@ -92,6 +92,15 @@ impl MetadataDir {
         self.publisher.image()
     }
 
+    /// The metadata at the end of the log, committed or not. Controllers that restart together log
+    /// in to each other with its SCRAM users, since none can learn what is committed before that.
+    pub fn logged_image(&self) -> Image {
+        let publisher = Arc::new(Publisher::new());
+        publisher.publish_image(self.image());
+        self.log.preview_whole_log(publisher.clone());
+        Image::clone(&publisher.image())
+    }
+
     /// The directory id that the quorum member has, or would like to have.
     pub fn member_directory_id(&self, env: &Env) -> Uuid {
         let stored = self.log.owner().map(|(_, id)| id);
@@ -142,6 +151,19 @@ pub fn check_features(image: &Image) -> Result<(), NodeError> {
         }
     }
     Ok(())
+}
+
+/// Warns if the cluster has ACLs that this node ignores, as when `authorizer.class.name` was lost
+/// in a move from Kafka.
+pub fn warn_about_unenforced_acls(image: &Image, config: &BrokerConfig) {
+    let acls = image.acls().len();
+    if acls > 0 && !config.security.has_authorizer() {
+        tracing::warn!(
+            acls,
+            "the cluster has ACLs, but this node allows everything: set authorizer.class.name to \
+             org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce them"
+        );
+    }
 }
 
 /// Removes Ottla's metadata directory on drop if an import from Kafka ended before this broker

@@ -15,8 +15,9 @@ use super::types::{LogId, RaftEntry, RaftStorageError, ReplicaKey, TypeConfig, V
 use super::wal::RaftLog;
 use super::writer::WalWriter;
 
-/// The number of entries between two `Committed` frames. After a crash, this hint merely saves a
-/// follower from waiting for the leader's commit index.
+/// The number of entries between two `Committed` frames in a log that no other member shares. A
+/// shared log gets one with every commit, because after a crash its member has only this hint to
+/// tell which ACLs are in force until it hears from a leader.
 const COMMIT_HINT_INTERVAL_ENTRIES: u64 = 256;
 /// The payload limit of one replication message.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -110,10 +111,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), RaftStorageError> {
-        self.log.lock().committed = committed;
-        let Some(id) =
-            committed.filter(|id| id.index >= self.last_hint_index + COMMIT_HINT_INTERVAL_ENTRIES)
-        else {
+        let interval = {
+            let mut log = self.log.lock();
+            log.committed = committed;
+            if log.origin.is_some() { 1 } else { COMMIT_HINT_INTERVAL_ENTRIES }
+        };
+        let Some(id) = committed.filter(|id| id.index >= self.last_hint_index + interval) else {
             return Ok(());
         };
         self.last_hint_index = id.index;

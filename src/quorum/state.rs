@@ -79,7 +79,19 @@ impl CommittedState {
     /// # Errors
     /// The same as [`CommittedState::apply`].
     pub fn preview(&self, entries: impl IntoIterator<Item = RaftEntry>) -> Result<(), BatchError> {
-        let scratch = Self::new(self.sink.clone());
+        self.preview_into(self.sink.clone(), entries)
+    }
+
+    /// Like [`Self::preview`], for another sink.
+    ///
+    /// # Errors
+    /// The same as [`CommittedState::apply`].
+    pub fn preview_into(
+        &self,
+        sink: Arc<dyn CommitSink>,
+        entries: impl IntoIterator<Item = RaftEntry>,
+    ) -> Result<(), BatchError> {
+        let scratch = Self::new(sink);
         scratch.lock().last_batch = self.lock().last_batch;
         scratch.apply(entries).map(drop)
     }

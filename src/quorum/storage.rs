@@ -77,6 +77,15 @@ impl QuorumStorage {
         Ok(Self { lock, wal, state })
     }
 
+    /// Passes to `sink` all entries after the snapshot, even those that may never be committed. It
+    /// stops at a corrupt batch, which is reported when the log is applied.
+    pub fn preview_whole_log(&self, sink: Arc<dyn CommitSink>) {
+        let applied = self.state.last_applied().map_or(0, |id| id.index);
+        let entries = self.wal.iter().flat_map(|wal| &wal.log.entries);
+        let later = entries.filter(|entry| entry.log_id.index > applied);
+        let _ = self.state.preview_into(sink, later.cloned());
+    }
+
     /// The node id and directory id that the log or the identity was created with.
     pub fn owner(&self) -> Option<(BrokerId, uuid::Uuid)> {
         let wal = self.wal.as_ref()?;
@@ -168,6 +177,12 @@ impl QuorumStorage {
         let is_restorable = is_founder || self.is_sole_voter();
         if let Some(wal) = &self.wal {
             wal.check_owner(dir, member)?;
+        }
+        // The log holds credentials and passwords. Some file systems have no modes, and a directory
+        // may belong to another user of the same group, so a failure does not stop the node.
+        if let Err(error) = files.restrict_to_owner(dir) {
+            let dir = dir.display();
+            tracing::warn!(%dir, %error, "cannot keep other users out of the metadata log");
         }
         let recovered = if is_founder {
             let mut voters = config.discovery.cofounders.clone();

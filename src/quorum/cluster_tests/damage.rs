@@ -2,13 +2,24 @@
 
 use super::*;
 use crate::machine::testing::on_virtual_time;
+use crate::quorum::frame::{WalFrame, scan};
 use crate::quorum::{LOG_FILE_NAME, wal};
+
+/// The size of a running member's log without the commit hints at its end, which are not synced.
+fn size_without_hints(content: Vec<u8>) -> usize {
+    let log = scan(&content.into()).expect("intact");
+    let is_hint =
+        |it: &&WalFrame| matches!(it, WalFrame::Committed(_) | WalFrame::SyncMarker { .. });
+    let mut hints = Vec::new();
+    log.frames.iter().rev().take_while(is_hint).for_each(|frame| frame.encode(&mut hints));
+    log.valid_bytes - hints.len()
+}
 
 /// Ends the node, and asserts that its log is refused if it is cut anywhere in what it had synced.
 async fn assert_cuts_are_noticed(cluster: &mut TestCluster, id: i32, is_killed: bool) {
     let files = Files::Sim(cluster.node(id).disk.clone());
     let (dir, path) = (Path::new(DIR), Path::new(DIR).join(LOG_FILE_NAME));
-    let synced_bytes = files.read(&path).expect("read").len();
+    let synced_bytes = size_without_hints(files.read(&path).expect("read"));
     if is_killed {
         cluster.kill(id).await;
     } else {
