@@ -4,6 +4,7 @@
 use super::controller_apis::ControllerCallError;
 use super::txn_enrollment::PartitionEnrollment;
 use crate::cluster::ControllerClientError;
+use crate::controller::security::{AclError, ScramError, SecurityError, TokenError};
 use crate::controller::{BrokerRequestError, ControllerError, PartitionRequestError};
 use crate::coordinator::group::consumer::ConsumerGroupError;
 use crate::coordinator::group::{GroupClientError, GroupError, RetriableGroupError};
@@ -204,6 +205,7 @@ pub fn controller_code(error: &ControllerError) -> ErrorCode {
         ControllerError::Config(_) => ErrorCode::InvalidConfig,
         ControllerError::Request(_) => ErrorCode::InvalidRequest,
         ControllerError::TooLarge(_) => ErrorCode::PolicyViolation,
+        ControllerError::Quota(_) => ErrorCode::ThrottlingQuotaExceeded,
         ControllerError::Feature(_) => ErrorCode::InvalidUpdateVersion,
         ControllerError::Registration(_) => ErrorCode::InvalidRegistration,
         ControllerError::Partition(error) => match error {
@@ -231,6 +233,47 @@ pub fn controller_code(error: &ControllerError) -> ErrorCode {
             BrokerRequestError::RegistrationInProgress => ErrorCode::RequestTimedOut,
             BrokerRequestError::ProducerIdsExhausted => ErrorCode::UnknownServerError,
         },
+    }
+}
+
+/// The code for a rejected change of ACLs, SCRAM credentials, delegation tokens or client quotas.
+pub fn security_code(error: &SecurityError) -> ErrorCode {
+    match error {
+        SecurityError::Acl(error) => match error {
+            AclError::NetworksUnsupported => ErrorCode::UnsupportedVersion,
+            AclError::ClusterName
+            | AclError::EmptyName
+            | AclError::UnknownCode(_)
+            | AclError::Principal(_)
+            | AclError::EmptyHost
+            | AclError::Network(_)
+            | AclError::UnknownFilter(_)
+            | AclError::TooManyDeletions => ErrorCode::InvalidRequest,
+        },
+        SecurityError::Scram(error) => match error {
+            ScramError::DuplicateUser => ErrorCode::DuplicateResource,
+            ScramError::Unsupported => ErrorCode::UnsupportedVersion,
+            ScramError::UnknownMechanism => ErrorCode::UnsupportedSaslMechanism,
+            ScramError::EmptyName
+            | ScramError::TooFewIterations
+            | ScramError::TooManyIterations
+            | ScramError::SaltTooLong(_) => ErrorCode::UnacceptableCredential,
+            ScramError::EmptyPassword => ErrorCode::UnknownServerError,
+            ScramError::NotFound => ErrorCode::ResourceNotFound,
+        },
+        SecurityError::Token(error) => match error {
+            TokenError::Disabled => ErrorCode::DelegationTokenAuthDisabled,
+            TokenError::Unsupported => ErrorCode::UnsupportedVersion,
+            TokenError::RenewerType => ErrorCode::InvalidPrincipalType,
+            TokenError::LimitExceeded => ErrorCode::PolicyViolation,
+            TokenError::NotFound => ErrorCode::DelegationTokenNotFound,
+            TokenError::Expired => ErrorCode::DelegationTokenExpired,
+            TokenError::OwnerMismatch => ErrorCode::DelegationTokenOwnerMismatch,
+        },
+        SecurityError::Quota(_) => ErrorCode::InvalidRequest,
+        SecurityError::TooLarge | SecurityError::NoMemory => ErrorCode::PolicyViolation,
+        SecurityError::OldNode { .. } => ErrorCode::UnsupportedVersion,
+        SecurityError::InProgress => ErrorCode::RequestTimedOut,
     }
 }
 

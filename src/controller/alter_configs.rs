@@ -192,7 +192,7 @@ impl NewConfigs {
         &self,
         image: &Image,
         config: &BrokerConfig,
-    ) -> Result<(), ControllerError> {
+    ) -> Result<Option<BrokerConfig>, ControllerError> {
         check_on_broker(&self.to_edits(), image, config, replacement_records)
     }
 
@@ -206,22 +206,39 @@ impl NewConfigs {
     }
 }
 
-fn check_on_broker<T>(
+type RecordPlanner = fn(
+    &Image,
+    &ConfigEdits,
+    Recipient,
+    &dyn ConfigRules,
+) -> Result<Vec<MetadataRecord>, ControllerError>;
+
+fn check_on_broker(
     request: &ConfigEdits,
     image: &Image,
     config: &BrokerConfig,
-    plan: impl Fn(&Image, &ConfigEdits, Recipient, &dyn ConfigRules) -> Result<T, ControllerError>,
-) -> Result<(), ControllerError> {
+    plan: RecordPlanner,
+) -> Result<Option<BrokerConfig>, ControllerError> {
     if request.kind != ConfigResourceType::Broker as i8 {
-        return Ok(());
+        return Ok(None);
     }
-    let recipient = Recipient::Broker(BrokerId(config.node.node_id));
-    plan(image, request, recipient, &KafkaConfigRules::new(config.clone())).map(drop)
+    let id = BrokerId(config.node.node_id);
+    let rules = KafkaConfigRules::new(config.clone());
+    let records = plan(image, request, Recipient::Broker(id), &rules)?;
+    if request.name.is_empty() {
+        return Ok(None);
+    }
+    let mut after = image.clone();
+    records.iter().for_each(|record| after.apply_record(record));
+    let values = |resource| after.configs(&resource).cloned().unwrap_or_default();
+    let (shared, own) = (values(ConfigResource::all_brokers()), values(ConfigResource::broker(id)));
+    Ok(Some(config.with_dynamic(&shared, &own).0))
 }
 
 impl ConfigEdits {
     /// Validates a change of broker settings against the `config` of the broker that is about to
-    /// forward it, which the controller does not know. Other resources always pass.
+    /// forward it, which the controller does not know. Other resources always pass. For a change of
+    /// this broker alone, it returns the configuration that the broker would then have.
     ///
     /// # Errors
     /// What the controller would respond if it ran on this broker.
@@ -229,7 +246,7 @@ impl ConfigEdits {
         &self,
         image: &Image,
         config: &BrokerConfig,
-    ) -> Result<(), ControllerError> {
+    ) -> Result<Option<BrokerConfig>, ControllerError> {
         check_on_broker(self, image, config, incremental_records)
     }
 

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::request::RegisterBrokerParams;
+use super::security::security_feature_record;
 use crate::common::Offset;
 use crate::machine::{AppendMode, JournalBatch, Record};
 use crate::metadata::{
-    BrokerRegistration, ConfigResourceType, FeatureRange, REPLICATION_FEATURE, TXN_FEATURE,
+    BrokerRegistration, ConfigResourceType, FeatureRange, REPLICATION_FEATURE, SECURITY_FEATURE,
+    TXN_FEATURE,
 };
 use crate::protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
@@ -51,7 +53,8 @@ pub(super) fn min_isr_record(name: &str, value: Option<String>) -> MetadataRecor
 /// The features that brokers register with and that a new cluster finalizes. `metadata.version`
 /// comes first because it determines how later records are read. The default levels are those of
 /// Kafka 4.4.0. Its share and streams features are absent because they need coordinators of their
-/// own. Replication is finalized when the second broker registers.
+/// own. Replication is finalized when the second broker registers, and security when it is
+/// first needed.
 pub const FEATURES: &[SupportedFeature] = &[
     SupportedFeature { name: METADATA_FEATURE, min: 7, max: 33, default_level: 33 },
     SupportedFeature { name: ELR_FEATURE, min: 0, max: 1, default_level: 1 },
@@ -59,6 +62,7 @@ pub const FEATURES: &[SupportedFeature] = &[
     SupportedFeature { name: KRAFT_FEATURE, min: 0, max: 1, default_level: 0 },
     SupportedFeature { name: TXN_FEATURE, min: 0, max: 2, default_level: 2 },
     SupportedFeature { name: REPLICATION_FEATURE, min: 0, max: 1, default_level: 0 },
+    SupportedFeature { name: SECURITY_FEATURE, min: 0, max: 1, default_level: 0 },
 ];
 
 /// Finalized levels, keyed by the names in [`FEATURES`]. A missing feature is at level 0.
@@ -74,10 +78,12 @@ pub fn default_feature_levels() -> FeatureLevels {
 ///   already unfenced.
 /// - `min_insync_replicas`: the static value. With eligible leader replicas (KIP-966) all brokers
 ///   must agree on it, so it becomes the cluster-wide dynamic default, as in Kafka.
+/// - `credentials`: the records of the SCRAM users that the storage was formatted with.
 pub fn bootstrap(
     broker: Option<&RegisterBrokerParams>,
     min_insync_replicas: i32,
     levels: &FeatureLevels,
+    credentials: &[MetadataRecord],
 ) -> Vec<MetadataRecord> {
     let level =
         |feature: &SupportedFeature| levels.get(feature.name).copied().filter(|level| *level > 0);
@@ -88,6 +94,10 @@ pub fn bootstrap(
     let mut records: Vec<MetadataRecord> = finalized.map(record).collect();
     if levels.get(ELR_FEATURE).is_some_and(|level| *level > 0) {
         records.push(min_isr_record("", Some(min_insync_replicas.to_string())));
+    }
+    if !credentials.is_empty() {
+        records.push(security_feature_record());
+        records.extend_from_slice(credentials);
     }
     if let Some(broker) = broker {
         let registration = broker.to_registration(records.len() as Offset);

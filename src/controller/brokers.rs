@@ -10,6 +10,7 @@ use super::machine::{Controller, ControllerContext, ControllerRequest, Controlle
 use super::request::{
     BrokerHeartbeatParams, BrokerHeartbeatResult, FenceBrokerParams, UnregisterBrokerParams,
 };
+use super::security::TokenSoftState;
 use super::sessions::BrokerSessions;
 use crate::common::{BrokerId, Offset};
 use crate::env::Instant;
@@ -33,6 +34,7 @@ pub struct ControllerSoftState {
     pub(super) expired_session_count: u64,
     /// When to look for partitions that their preferred replica could lead, if there may be any.
     pub(super) next_rebalance: Option<Instant>,
+    pub(super) tokens: TokenSoftState,
 }
 
 /// As many partition changes as fit in one decision.
@@ -51,7 +53,8 @@ impl ChangeBatch {
 impl ControllerSoftState {
     pub(super) fn new(image: &Image, cx: &ControllerContext<'_>) -> Self {
         let sessions = BrokerSessions::new(image, cx);
-        let mut soft = Self { sessions, is_unsettled: true, ..Self::default() };
+        let tokens = TokenSoftState::new(image, cx);
+        let mut soft = Self { sessions, tokens, is_unsettled: true, ..Self::default() };
         if image.has_replication() {
             soft.schedule_rebalance(cx);
         }

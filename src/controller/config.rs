@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::config_rules::KafkaConfigRules;
 use super::error::ControllerError;
+use super::security::TokenConfig;
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, ConfigEntry};
 use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
@@ -26,6 +27,7 @@ pub struct ControllerConfig {
     /// The broker in this process, if this node is the only voter. Its session cannot expire before
     /// its first heartbeat, so it need not send any.
     pub local_broker: Option<BrokerId>,
+    pub tokens: TokenConfig,
     pub rules: Arc<dyn ConfigRules>,
 }
 
@@ -44,6 +46,7 @@ impl ControllerConfig {
             rebalance_interval: replication.auto_leader_rebalance_enable.then_some(interval),
             session_timeout: timeout,
             local_broker,
+            tokens: TokenConfig::new(config),
             rules: Arc::new(KafkaConfigRules::new(config.clone())),
         }
     }

@@ -1,6 +1,7 @@
 //! The controller's errors. Clients display the messages, so they match Kafka's.
 
 use crate::common::{BrokerId, TopicName};
+use crate::quota::QuotaExceeded;
 
 const REPLICATION_DISABLED: &str = "Replication is not enabled. When all nodes are upgraded, run \
     `kafka-features upgrade --feature ottla.replication.version=1`.";
@@ -46,6 +47,9 @@ pub enum ControllerError {
     /// POLICY_VIOLATION.
     #[error(transparent)]
     TooLarge(#[from] SizeLimitError),
+    /// THROTTLING_QUOTA_EXCEEDED. The client may try again after the response's throttle time.
+    #[error(transparent)]
+    Quota(#[from] QuotaExceeded),
     /// INVALID_UPDATE_VERSION.
     #[error(transparent)]
     Feature(#[from] FeatureUpdateError),

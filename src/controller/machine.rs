@@ -93,6 +93,8 @@ pub enum ControllerTimer {
     Settle,
     /// Partitions may be able to return to their preferred leaders.
     Rebalance,
+    /// Delegation tokens may have expired.
+    TokenSweep,
 }
 
 impl Machine for Controller {
@@ -119,7 +121,9 @@ impl Machine for Controller {
         let settle = soft.is_unsettled.then_some(ControllerTimer::Settle);
         let rebalance = soft.next_rebalance.take_if(|due| *due <= cx.now);
         let rebalance = rebalance.map(|_| ControllerTimer::Rebalance);
-        expired.map(ControllerTimer::SessionExpired).chain(settle).chain(rebalance).collect()
+        let sweep = soft.tokens.next_sweep.take_if(|due| *due <= cx.now);
+        let others = [settle, rebalance, sweep.map(|_| ControllerTimer::TokenSweep)];
+        expired.map(ControllerTimer::SessionExpired).chain(others.into_iter().flatten()).collect()
     }
 
     fn on_timer(
@@ -132,13 +136,16 @@ impl Machine for Controller {
             ControllerTimer::SessionExpired(id) => soft.fence_stale_broker(&self.image, id, cx),
             ControllerTimer::Settle => soft.settle(&self.image, cx),
             ControllerTimer::Rebalance => soft.rebalance_leaders(&self.image, cx),
+            ControllerTimer::TokenSweep => soft.tokens.sweep(&self.image, cx),
         };
         Decision { records, ..Decision::default() }
     }
 
     fn next_deadline(&self, soft: &ControllerSoftState) -> Option<Instant> {
         let settle = soft.is_unsettled.then(Instant::default);
-        [settle, soft.sessions.next_deadline(), soft.next_rebalance].into_iter().flatten().min()
+        let deadlines =
+            [settle, soft.sessions.next_deadline(), soft.next_rebalance, soft.tokens.next_sweep];
+        deadlines.into_iter().flatten().min()
     }
 }
 

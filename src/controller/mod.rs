@@ -1,5 +1,5 @@
 //! The controller: the `Machine` over the metadata log. It decides every change to topics, configs,
-//! brokers, producer ids and feature levels, with Kafka's rules and error messages.
+//! brokers, producer ids, feature levels, rights and quotas, with Kafka's rules and error messages.
 //!
 //! A handler submits a typed request to the [`ControllerHandle`]. The request's
 //! [`ControllerRequest::plan`] turns it into metadata records and a response. The runtime appends
@@ -17,6 +17,7 @@
 //! - Leaders and replicas: `election.rs`, `partition_change.rs`, `alter_partition.rs`,
 //!   `elect_leaders.rs`, `reassign_partitions.rs`.
 //! - Log directories: `assign_directories.rs`, `fail_directories.rs`, `cordon.rs`.
+//! - ACLs, SCRAM credentials, delegation tokens and client quotas: `security/`.
 //! - Features and new clusters: `update_features.rs`, `bootstrap.rs`.
 //!
 //! To add a request, define its parameters in `request.rs` and implement [`ControllerRequest`].
@@ -56,6 +57,7 @@ mod producer_ids;
 mod reassign_partitions;
 mod registration;
 mod request;
+pub mod security;
 mod sessions;
 #[cfg(test)]
 mod tests;

@@ -15,7 +15,9 @@ use super::request::{
 };
 use super::update_features::enable_replication;
 use crate::common::{BrokerId, format_uuid};
-use crate::metadata::{BrokerRegistration, ControllerRegistration, Endpoint, FeatureRange, Image};
+use crate::metadata::{
+    BrokerRegistration, ControllerRegistration, Endpoint, FeatureRange, Image, SECURITY_FEATURE,
+};
 use crate::protocol::records::metadata::{MetadataRecord, UnregisterControllerRecord};
 
 // Every node keeps all registrations in memory, and anyone who reaches a controller listener can
@@ -194,16 +196,22 @@ impl RegisterBrokerParams {
 /// Checks that a broker supports every feature at its finalized level, which is 0 for most names.
 fn check_features(image: &Image, ranges: &[FeatureRange]) -> Result<(), BrokerRequestError> {
     let listed = ranges.iter().map(|range| &range.name).filter(|name| ***name != *METADATA_FEATURE);
-    for name in image.features().map(|(name, _)| name).chain(listed) {
-        let level = image.feature_level(name);
-        let range = ranges.iter().find(|range| range.name == *name);
-        let (min, max) = range.map_or((0, 0), |range| (range.min, range.max));
-        if !(min..=max).contains(&level) {
-            let feature = name.to_string();
-            return Err(BrokerRequestError::UnsupportedFeature { feature, level, min, max });
-        }
+    let mut names = image.features().map(|(name, _)| name).chain(listed);
+    names.try_for_each(|name| check_feature(image, ranges, name))
+}
+
+fn check_feature(
+    image: &Image,
+    ranges: &[FeatureRange],
+    name: &str,
+) -> Result<(), BrokerRequestError> {
+    let level = image.feature_level(name);
+    let range = ranges.iter().find(|range| *range.name == *name);
+    let (min, max) = range.map_or((0, 0), |range| (range.min, range.max));
+    if (min..=max).contains(&level) {
+        return Ok(());
     }
-    Ok(())
+    Err(BrokerRequestError::UnsupportedFeature { feature: name.to_owned(), level, min, max })
 }
 
 /// Checks what the registrations of brokers and controllers have in common.
@@ -261,6 +269,10 @@ impl ControllerRequest for RegisterControllerParams {
         let checked = check_node(self.id, &self.endpoints, &self.features)
             .and_then(|()| check_count("registered controllers", count, CONTROLLERS_MAX));
         if let Err(error) = checked {
+            return ControllerResult::from_error(error);
+        }
+        // Kafka checks no feature here, but without this one a controller cannot read the log.
+        if let Err(error) = check_feature(image, &self.features, SECURITY_FEATURE) {
             return ControllerResult::from_error(error);
         }
         let controller = ControllerRegistration {

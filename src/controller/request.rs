@@ -6,6 +6,7 @@ use super::error::ControllerError;
 use crate::common::{BrokerId, LeaderEpoch, ProducerId, TopicId, TopicName};
 use crate::config::ConfigEntry;
 use crate::metadata::{Endpoint, FeatureRange};
+use crate::quota::MutationQuota;
 
 /// Creates topics, each independently of the others. Source: CreateTopics (key 19).
 #[derive(Debug, Clone, Default)]
@@ -13,6 +14,7 @@ pub struct CreateTopicsParams {
     pub topics: Vec<NewTopic>,
     /// Runs all checks and returns the same results, but creates nothing.
     pub validate_only: bool,
+    pub quota: MutationQuota,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -55,6 +57,7 @@ pub struct CreatedTopic {
 #[derive(Debug, Clone, Default)]
 pub struct DeleteTopicsParams {
     pub topics: Vec<TopicReference>,
+    pub quota: MutationQuota,
 }
 
 /// Identifies a topic by either its name or its id, but not both. The nil id counts as absent.
@@ -83,6 +86,7 @@ pub struct DeleteTopicResult {
 pub struct CreatePartitionsParams {
     pub topics: Vec<NewPartitions>,
     pub validate_only: bool,
+    pub quota: MutationQuota,
 }
 
 #[derive(Debug, Clone, Default)]

@@ -9,7 +9,9 @@ use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::registration::supports_controller_registration;
 use super::request::UpdateFeaturesParams;
 use crate::common::BrokerId;
-use crate::metadata::{ConfigResourceType, FeatureRange, Image, REPLICATION_FEATURE};
+use crate::metadata::{
+    ConfigResourceType, FeatureRange, Image, REPLICATION_FEATURE, SECURITY_FEATURE,
+};
 use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
 /// Kafka 4.4's remaining features. They are at level 0, and setting them to 0 succeeds.
@@ -117,7 +119,8 @@ fn validate_update(
     if level > current && upgrade_type != UpgradeType::Upgrade {
         return fail(FeatureLevelError::DowngradeToNewer);
     }
-    if feature == KRAFT_FEATURE && level < current {
+    // The log keeps the records of an ACL or a credential even after it is deleted.
+    if [KRAFT_FEATURE, SECURITY_FEATURE].contains(&feature) && level < current {
         return fail(FeatureLevelError::Irreversible);
     }
     if feature == METADATA_FEATURE {
@@ -189,6 +192,21 @@ pub(super) fn enable_replication(
         && !image.has_replication()
         && check_support(image, &[], REPLICATION_FEATURE, 1, cx).is_ok();
     is_due.then(|| FeatureLevelRecord { name: REPLICATION_FEATURE.into(), feature_level: 1 }.into())
+}
+
+/// The role and id of a registered node that does not support level 1 of Ottla's own `feature`.
+pub(super) fn find_node_without(
+    image: &Image,
+    feature: &str,
+    cx: &ControllerContext<'_>,
+) -> Option<(&'static str, i32)> {
+    match check_support(image, &[], feature, 1, cx) {
+        Err(
+            FeatureLevelError::NotSupported { role, id }
+            | FeatureLevelError::OutOfRange { role, id, .. },
+        ) => Some((role, id)),
+        _ => None,
+    }
 }
 
 fn invalid_level(feature: &str, level: i16, reason: FeatureLevelError) -> FeatureUpdateError {

@@ -83,6 +83,16 @@ impl Image {
             }
             MetadataRecord::NoOp(_) => {}
             MetadataRecord::ClearElr(record) => self.clear_elr(&record.topic_name),
+            MetadataRecord::AccessControlEntry(_)
+            | MetadataRecord::RemoveAccessControlEntry(_)
+            | MetadataRecord::UserScramCredential(_)
+            | MetadataRecord::RemoveUserScramCredential(_)
+            | MetadataRecord::DelegationToken(_)
+            | MetadataRecord::RemoveDelegationToken(_)
+            | MetadataRecord::ClientQuota(_) => {
+                let is_applied = self.security.apply(record).is_some();
+                crate::invariant!(is_applied, "{record:?} has a value without a meaning");
+            }
         }
     }
 
@@ -178,7 +188,7 @@ impl Image {
 
     fn apply_config(&mut self, record: &records::ConfigRecord) {
         let kind = ConfigResourceType::from_number(record.resource_type);
-        crate::invariant!(kind.is_some(), "{record:?} is for an unknown kind of resource");
+        crate::invariant!(kind.is_some(), "unknown kind of resource {}", record.resource_type);
         let Some(kind) = kind else { return };
         let resource = ConfigResource { kind, name: record.resource_name.clone() };
         let mut configs = self.configs.get(&resource).cloned().unwrap_or_default();

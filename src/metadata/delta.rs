@@ -70,6 +70,10 @@ impl MetadataDelta {
         })
     }
 
+    pub fn has_acl_changes(&self) -> bool {
+        self.before.acls() != self.after.acls()
+    }
+
     fn topic_diffs(&self) -> impl Iterator<Item = TopicDiff<'_>> {
         self.before.topics.by_id.diff(&self.after.topics.by_id)
     }

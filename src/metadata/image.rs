@@ -6,6 +6,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use uuid::Uuid;
 
+use super::security::SecurityImage;
 use crate::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName, format_address};
 
 /// A resource's config overrides by key. Defaults are never stored here.
@@ -22,6 +23,7 @@ pub struct Image {
     pub(super) configs: OrdMap<ConfigResource, Arc<Configs>>,
     pub(super) features: OrdMap<Arc<str>, i16>,
     pub(super) producer_ids: Option<ProducerIdsImage>,
+    pub(super) security: SecurityImage,
 }
 
 /// The most recent allocation of a producer id block.
@@ -360,6 +362,10 @@ pub const TXN_FEATURE: &str = "transaction.version";
 /// Ottla's own feature. At level 0 every partition has one replica, so that the nodes can go back
 /// to a release that does not replicate.
 pub const REPLICATION_FEATURE: &str = "ottla.replication.version";
+
+/// Ottla's own feature, which is finalized before the first ACL, SCRAM credential, delegation token
+/// or client quota is written. It keeps out the releases that cannot read their records.
+pub const SECURITY_FEATURE: &str = "ottla.security.version";
 
 /// Kafka's `DirectoryId.LOST`. A replica with this directory lacks records that it once had.
 pub const LOST_DIRECTORY_ID: Uuid = Uuid::from_u128(2);

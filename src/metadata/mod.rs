@@ -4,6 +4,7 @@
 //! - `image.rs`: the [`Image`] of nodes, topics, configs and features, and its lookups.
 //! - `apply.rs`: how each metadata record changes an image.
 //! - `record.rs`: the reverse conversion, from an image to snapshot records, and record encoding.
+//! - `security.rs`: all of the above for ACLs, SCRAM credentials, delegation tokens and quotas.
 //! - `delta.rs`: [`MetadataDelta`], the difference between two images.
 //! - `publisher.rs`: the [`Publisher`], which applies committed records and notifies its
 //!   subscribers in a fixed order.
@@ -19,6 +20,9 @@ mod delta;
 mod image;
 mod publisher;
 mod record;
+mod security;
+#[cfg(test)]
+mod security_tests;
 #[cfg(test)]
 mod tests;
 
@@ -26,7 +30,8 @@ pub use delta::{MetadataDelta, PartitionChange};
 pub use image::{
     BrokerRegistration, ConfigResource, ConfigResourceType, Configs, ControllerRegistration,
     Endpoint, FeatureRange, GROUP_TOPIC, Image, LOST_DIRECTORY_ID, METADATA_TOPIC,
-    METADATA_TOPIC_ID, PartitionRegistration, REPLICATION_FEATURE, TXN_FEATURE, TXN_TOPIC,
-    TopicImage, TopicsImage, is_internal_topic,
+    METADATA_TOPIC_ID, PartitionRegistration, REPLICATION_FEATURE, SECURITY_FEATURE, TXN_FEATURE,
+    TXN_TOPIC, TopicImage, TopicsImage, is_internal_topic,
 };
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};
+pub use security::{acl_record, credential_record, is_understood, quota_record, token_record};

@@ -18,7 +18,7 @@ const METADATA_VERSION: &str = "metadata.version";
 impl Image {
     /// Returns records that rebuild this image, except for `end_offset`, from an empty one. The
     /// order is features (`metadata.version` first), brokers, controllers, topics with their
-    /// partitions, configs, producer ids.
+    /// partitions, configs, producer ids, [`Self::security_records`].
     pub fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
         let level = |(name, level): (&std::sync::Arc<str>, i16)| {
             MetadataRecord::FeatureLevel(records::FeatureLevelRecord {
@@ -49,7 +49,8 @@ impl Image {
                 next_producer_id: block.next_producer_id,
             })
         });
-        first.chain(others).chain(nodes).chain(topics).chain(configs).chain(producer_ids)
+        let records = first.chain(others).chain(nodes).chain(topics).chain(configs);
+        records.chain(producer_ids).chain(self.security_records())
     }
 }
 
@@ -151,7 +152,8 @@ impl Record for MetadataRecord {
             Err(error) => crate::common::broken_invariant(
                 concat!(file!(), ":", line!()),
                 "the controller limits the length of every string in a record",
-                &format!("{error}: {self:?}"),
+                // The record itself may hold a password.
+                &error.to_string(),
             ),
         }
     }

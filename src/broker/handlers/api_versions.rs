@@ -6,7 +6,7 @@ use super::{Call, Handler};
 use crate::broker::Role;
 use crate::broker::convert::wire_str;
 use crate::controller::FEATURES;
-use crate::metadata::{Image, REPLICATION_FEATURE};
+use crate::metadata::{Image, REPLICATION_FEATURE, SECURITY_FEATURE};
 use crate::protocol::api::{self, ApiKey};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::api_versions::{
@@ -90,7 +90,9 @@ fn with_features(
     version: i16,
     response: ApiVersionsResponse,
 ) -> ApiVersionsResponse {
-    let finalized = image.features().filter(|(_, level)| *level > 0);
+    // The controller finalizes the security feature by itself, so no tool needs to see it.
+    let finalized =
+        image.features().filter(|(name, level)| *level > 0 && ***name != *SECURITY_FEATURE);
     let finalized = finalized.map(|(name, level)| FinalizedFeatureKey {
         name: wire_str(name),
         max_version_level: level,
@@ -99,7 +101,9 @@ fn with_features(
     // Replication is no subject for a single broker, which thus lists only features of Kafka.
     let is_cluster = image.has_replication() || image.brokers().nth(1).is_some();
     let supported = FEATURES.iter().filter(|feature| {
-        (version >= 4 || feature.min > 0) && (is_cluster || feature.name != REPLICATION_FEATURE)
+        (version >= 4 || feature.min > 0)
+            && (is_cluster || feature.name != REPLICATION_FEATURE)
+            && feature.name != SECURITY_FEATURE
     });
     let supported = supported.map(|feature| SupportedFeatureKey {
         name: wire_str(feature.name),

@@ -9,10 +9,12 @@ mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 mod add_raft_voter;
 mod allocate_producer_ids;
+mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition;
 pub mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_user_scram_credentials;
 pub mod api_versions;
 mod assign_replicas_to_dirs;
 mod broker_heartbeat;
@@ -20,21 +22,29 @@ mod broker_registration;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod controller_registration;
+mod create_acls;
+pub mod create_delegation_token;
 mod create_partitions;
 pub mod create_topics;
+mod delete_acls;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;
+mod describe_acls;
+mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
+mod describe_delegation_token;
 mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
 pub mod describe_topic_partitions;
 mod describe_transactions;
+mod describe_user_scram_credentials;
 pub mod elect_leaders;
 mod end_txn;
+mod expire_delegation_token;
 pub mod fetch;
 pub mod fetch_metadata;
 mod fetch_snapshot;
@@ -56,6 +66,10 @@ pub mod offset_fetch;
 mod offset_for_leader_epoch;
 pub mod produce;
 mod remove_raft_voter;
+mod renew_delegation_token;
+mod sasl_authenticate;
+mod sasl_handshake;
+mod security_requests;
 mod sync_group;
 mod txn_offset_commit;
 mod unregister_broker;
@@ -106,7 +120,7 @@ impl<R> Call<R> {
         let host = AdvertisedHost::Registered;
         let listener = Arc::new(ListenerInfo { name: "".into(), is_controller: false, host });
         let peer = (Ipv4Addr::LOCALHOST, 0).into();
-        Self { header, request, peer, listener, session: Session::anonymous() }
+        Self { header, request, peer, listener, session: Session::internal() }
     }
 
     /// Moves the request into an owned call, for a response that outlives its handler.
@@ -244,13 +258,17 @@ handlers! {
         consumer_group_heartbeat
         delete_groups
         delete_records
+        describe_acls
+        describe_client_quotas
         describe_cluster
         describe_configs
+        describe_delegation_token
         describe_groups
         describe_log_dirs
         describe_producers
         describe_topic_partitions
         describe_transactions
+        describe_user_scram_credentials
         end_txn
         find_coordinator
         heartbeat
@@ -266,6 +284,8 @@ handlers! {
         offset_delete
         offset_fetch
         offset_for_leader_epoch
+        sasl_authenticate
+        sasl_handshake
         sync_group
         txn_offset_commit
         write_txn_markers
@@ -278,24 +298,36 @@ handlers! {
         broker_heartbeat
         broker_registration
         controller_registration
+        describe_acls
         describe_cluster
         describe_configs
+        describe_delegation_token
+        describe_user_scram_credentials
         fetch_metadata
         fetch_snapshot
+        sasl_authenticate
+        sasl_handshake
         update_raft_voter
     }
     forwarded {
         add_raft_voter
+        alter_client_quotas
         alter_configs
         alter_partition_reassignments
+        alter_user_scram_credentials
+        create_acls
+        create_delegation_token
         create_partitions
         create_topics
+        delete_acls
         delete_topics
         describe_quorum
         elect_leaders
+        expire_delegation_token
         incremental_alter_configs
         list_partition_reassignments
         remove_raft_voter
+        renew_delegation_token
         unregister_broker
         unregister_controller
         update_features

@@ -20,7 +20,7 @@ fn with_topics(mut fixture: ControllerFixture) -> ControllerFixture {
         ..NewTopic::with_defaults(name)
     };
     let topics = vec![topic("one", &[1]), topic("two", &[1, 2]), topic("three", &[1, 2, 3])];
-    fixture.submit(CreateTopicsParams { topics, validate_only: false });
+    fixture.submit(CreateTopicsParams { topics, ..Default::default() });
     fixture
 }
 
@@ -302,7 +302,7 @@ fn a_new_leader_restarts_all_session_timeouts() {
 
 #[test]
 fn bootstrap_records_match_those_of_a_new_kafka_cluster() {
-    let records = bootstrap(Some(&registration(1, 1)), 1, &default_feature_levels());
+    let records = bootstrap(Some(&registration(1, 1)), 1, &default_feature_levels(), &[]);
     let mut fixture = ControllerFixture::new(0);
     fixture.replay(&records);
     let image = fixture.image();
@@ -327,7 +327,7 @@ fn bootstrap_records_match_those_of_a_new_kafka_cluster() {
 fn a_formatted_cluster_begins_at_the_levels_it_was_given() {
     let levels = [("metadata.version", 30), ("eligible.leader.replicas.version", 0)].into();
     let mut fixture = ControllerFixture::new(0);
-    fixture.replay(&bootstrap(Some(&registration(1, 1)), 1, &levels));
+    fixture.replay(&bootstrap(Some(&registration(1, 1)), 1, &levels, &[]));
     let image = fixture.image();
     let features: Vec<_> = image.features().map(|(name, level)| (&**name, level)).collect();
     assert_eq!(features, [("metadata.version", 30)]);

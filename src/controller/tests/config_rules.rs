@@ -10,7 +10,7 @@ fn bootstrapped_fixture() -> ControllerFixture {
     let mut fixture = ControllerFixture::new(0);
     fixture.config = ControllerConfig::new(&BrokerConfig::default(), None);
     let broker = registration(fixture.node_id(), 1);
-    fixture.replay(&bootstrap(Some(&broker), 1, &default_feature_levels()));
+    fixture.replay(&bootstrap(Some(&broker), 1, &default_feature_levels(), &[]));
     fixture
 }
 
@@ -72,7 +72,11 @@ fn topic_and_broker_configs_are_validated_and_described() {
         configs: vec![("segment.ms".into(), Some("7".into()))],
         ..NewTopic::with_defaults("u")
     };
-    let created = fixture.submit(CreateTopicsParams { topics: vec![topic], validate_only: true });
+    let created = fixture.submit(CreateTopicsParams {
+        topics: vec![topic],
+        validate_only: true,
+        ..Default::default()
+    });
     let configs = &created[0].result.as_ref().unwrap().configs;
     let row = |name: &str| {
         let row = configs.iter().find(|row| row.name == name).unwrap();
@@ -151,7 +155,7 @@ fn the_offsets_topic_is_created_with_its_own_settings() {
         ..NewTopic::for_auto_creation(name, &config)
     });
     let created =
-        fixture.submit(CreateTopicsParams { topics: topics.to_vec(), validate_only: false });
+        fixture.submit(CreateTopicsParams { topics: topics.to_vec(), ..Default::default() });
     assert!(created.iter().all(|created| created.result.is_ok()), "{created:?}");
     let topic = fixture.image().topic(CONSUMER_OFFSETS).unwrap();
     assert_eq!((topic.partition_count(), topic.is_internal()), (50, true));

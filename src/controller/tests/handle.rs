@@ -43,7 +43,7 @@ impl HandleFixture {
     }
 
     fn create_request(&self, name: &str) -> CreateTopicsParams {
-        CreateTopicsParams { topics: vec![NewTopic::with_defaults(name)], validate_only: false }
+        CreateTopicsParams { topics: vec![NewTopic::with_defaults(name)], ..Default::default() }
     }
 }
 

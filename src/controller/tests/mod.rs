@@ -10,6 +10,8 @@ mod large_brokers;
 mod placement;
 mod registration;
 mod replication;
+mod rights;
+mod tokens;
 mod topics;
 
 use std::sync::Arc;
@@ -117,7 +119,7 @@ impl ControllerFixture {
     ) -> T {
         self.seed += 1;
         let cx = Context {
-            now_ms: 0,
+            now_ms: self.now.0.as_millis() as i64,
             now: self.now,
             epoch: 1,
             position: Position(self.end_offset()),
@@ -197,7 +199,7 @@ impl ControllerFixture {
 
     pub fn create_topic(&mut self, name: &str, partitions: i32, replication_factor: i16) {
         let topic = NewTopic { partitions, replication_factor, ..NewTopic::with_defaults(name) };
-        let results = self.submit(CreateTopicsParams { topics: vec![topic], validate_only: false });
+        let results = self.submit(CreateTopicsParams { topics: vec![topic], ..Default::default() });
         assert!(results[0].result.is_ok(), "{results:?}");
     }
 
@@ -229,6 +231,7 @@ pub(super) fn controller_config() -> ControllerConfig {
         rebalance_interval: Some(Duration::from_secs(300)),
         session_timeout: Duration::from_secs(9),
         local_broker: None,
+        tokens: security::TokenConfig::default(),
         rules: Arc::new(StubConfigRules),
     }
 }
@@ -277,6 +280,7 @@ pub(super) fn code_and_message<T>(result: &Result<T, ControllerError>) -> (i16, 
         ControllerError::Config(_) => 40,
         ControllerError::Request(_) => 42,
         ControllerError::TooLarge(_) => 44,
+        ControllerError::Quota(_) => 89,
         ControllerError::Feature(_) => 95,
         ControllerError::Registration(_) => 119,
         ControllerError::Partition(error) => match error {

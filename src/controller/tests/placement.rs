@@ -73,7 +73,7 @@ fn without_the_feature_a_second_replica_is_refused_with_the_remedy() {
         (NewTopic { replication_factor: 1, ..topic() },                 0,  ""),
     ];
     for (topic, expected_code, reason) in table {
-        let request = CreateTopicsParams { topics: vec![topic], validate_only: false };
+        let request = CreateTopicsParams { topics: vec![topic], ..Default::default() };
         let (code, message) = code_and_message(&fixture.submit(request)[0].result);
         assert!(code == expected_code && message.contains(reason), "{code} {message}");
     }
@@ -81,7 +81,7 @@ fn without_the_feature_a_second_replica_is_refused_with_the_remedy() {
         [(None, 38, by_number), (Some(vec![pair]), 39, by_assignment)]
     {
         let topics = vec![NewPartitions { name: "replicated".into(), count: 2, assignments }];
-        let request = CreatePartitionsParams { topics, validate_only: false };
+        let request = CreatePartitionsParams { topics, ..Default::default() };
         let (code, message) = code_and_message(&fixture.submit(request)[0].result);
         assert!(code == expected_code && message.contains(reason), "{code} {message}");
     }

@@ -17,7 +17,7 @@ fn fixture(min_isr: &str) -> ControllerFixture {
         configs: vec![("min.insync.replicas".into(), Some(min_isr.into()))],
         ..NewTopic::with_defaults("t")
     };
-    fixture.submit(CreateTopicsParams { topics: vec![topic], validate_only: false });
+    fixture.submit(CreateTopicsParams { topics: vec![topic], ..Default::default() });
     fixture
 }
 
@@ -269,7 +269,7 @@ fn wide_fixture() -> ControllerFixture {
             configs: vec![("min.insync.replicas".into(), Some("3".into()))],
             ..NewTopic::with_defaults(name)
         };
-        fixture.submit(CreateTopicsParams { topics: vec![topic], validate_only: false });
+        fixture.submit(CreateTopicsParams { topics: vec![topic], ..Default::default() });
     }
     fixture
 }

@@ -85,10 +85,13 @@ fn create_topics_validates_each_topic_as_kafka_does() {
     let mut fixture = ControllerFixture::new(1);
     fixture.create_topic("old_topic", 1, 1);
     let before = fixture.image().clone();
-    let validated =
-        fixture.submit(CreateTopicsParams { topics: topics.clone(), validate_only: true });
+    let validated = fixture.submit(CreateTopicsParams {
+        topics: topics.clone(),
+        validate_only: true,
+        ..Default::default()
+    });
     assert_eq!(*fixture.image(), before, "validate_only writes nothing");
-    let created = fixture.submit(CreateTopicsParams { topics, validate_only: false });
+    let created = fixture.submit(CreateTopicsParams { topics, ..Default::default() });
     for (((requested, code, message), created), validated) in
         table.iter().zip(&created).zip(&validated)
     {
@@ -118,7 +121,7 @@ fn create_topics_validates_each_topic_as_kafka_does() {
 fn a_duplicate_topic_is_rejected_once_and_not_created() {
     let mut fixture = ControllerFixture::new(1);
     let topics = ["twice", "once", "twice"].map(|name| topic(name, 1, 1)).to_vec();
-    let created = fixture.submit(CreateTopicsParams { topics, validate_only: false });
+    let created = fixture.submit(CreateTopicsParams { topics, ..Default::default() });
     let actual: Vec<_> =
         created.iter().map(|entry| (&*entry.name, code_and_message(&entry.result))).collect();
     let duplicate = (42, "Duplicate topic name.".to_owned());
@@ -134,7 +137,7 @@ fn the_result_describes_the_created_topic() {
         with_configs("own", &[("retention.ms", Some("7"))]),
     ];
     let (created, records) =
-        fixture.submit_with_records(CreateTopicsParams { topics, validate_only: false });
+        fixture.submit_with_records(CreateTopicsParams { topics, ..Default::default() });
     let first = created[0].result.as_ref().unwrap();
     assert_eq!((first.partitions, first.replication_factor), (4, 1));
     let second = created[1].result.as_ref().unwrap();
@@ -184,7 +187,7 @@ fn a_request_that_exceeds_one_batch_is_rejected_entirely() {
         let mut fixture = ControllerFixture::new(1);
         let topics = counts.iter().map(|count| topic(&format!("t{count}"), *count, 1)).collect();
         let (created, records) =
-            fixture.submit_with_records(CreateTopicsParams { topics, validate_only: false });
+            fixture.submit_with_records(CreateTopicsParams { topics, ..Default::default() });
         let code = if message.is_empty() { 0 } else { 44 };
         for created in &created {
             assert_eq!(code_and_message(&created.result), (code, message.to_owned()), "{counts:?}");
@@ -194,7 +197,7 @@ fn a_request_that_exceeds_one_batch_is_rejected_entirely() {
     let mut fixture = ControllerFixture::new(1);
     fixture.batch_bytes_max = 1_000;
     let created = fixture
-        .submit(CreateTopicsParams { topics: vec![topic("t", 100, 1)], validate_only: false });
+        .submit(CreateTopicsParams { topics: vec![topic("t", 100, 1)], ..Default::default() });
     assert_eq!(code_and_message(&created[0].result).0, 44, "by bytes");
 }
 
@@ -243,8 +246,9 @@ fn create_partitions_returns_a_result_per_topic() {
     topics.extend([grow("twice", 1, None), grow("twice", 2, None)]);
     for validate_only in [true, false] {
         let before = fixture.image().clone();
-        let results =
-            fixture.submit(CreatePartitionsParams { topics: topics.clone(), validate_only });
+        let topics = topics.clone();
+        let params = CreatePartitionsParams { topics, validate_only, ..Default::default() };
+        let results = fixture.submit(params);
         assert_eq!(results.len(), table.len() + 1, "one per distinct name");
         for ((requested, code, message, current), result) in table.iter().zip(&results) {
             assert_eq!(code_and_message(&result.result), (*code, message.clone()), "{requested:?}");
@@ -260,7 +264,8 @@ fn create_partitions_returns_a_result_per_topic() {
         assert_eq!(*fixture.image() == before, validate_only);
     }
     let topics = vec![grow("a", 9_000, None), grow("b", 9_000, None)];
-    let results = fixture.submit(CreatePartitionsParams { topics, validate_only: true });
+    let params = CreatePartitionsParams { topics, validate_only: true, ..Default::default() };
+    let results = fixture.submit(params);
     let message = "Excessively large number of additional partitions per request.";
     assert_eq!(code_and_message(&results[1].result), (44, message.into()));
 }
@@ -308,7 +313,8 @@ fn delete_topics_by_name_and_id() {
         (Some("a b"),   none,  3,   "This server does not host this topic-partition."),
         (Some("__cluster_metadata"), none, 3, "This server does not host this topic-partition."),
     ];
-    let results = fixture.submit(DeleteTopicsParams { topics: requested.to_vec() });
+    let results =
+        fixture.submit(DeleteTopicsParams { topics: requested.to_vec(), ..Default::default() });
     let actual: Vec<_> = results
         .iter()
         .map(|entry| (entry.name.as_deref(), entry.id, code_and_message(&entry.result)))
@@ -325,17 +331,17 @@ fn a_recreated_topic_has_a_new_id_and_no_old_configs() {
     let mut fixture = ControllerFixture::new(1);
     fixture.submit(CreateTopicsParams {
         topics: vec![with_configs("t", &[("retention.ms", Some("1"))])],
-        validate_only: false,
+        ..Default::default()
     });
     let old = fixture.image().topics().id("t");
     let name = TopicReference { name: Some("t".into()), id: TopicId::NONE };
-    fixture.submit(DeleteTopicsParams { topics: vec![name.clone()] });
+    fixture.submit(DeleteTopicsParams { topics: vec![name.clone()], ..Default::default() });
     fixture.create_topic("t", 5, 1);
     let topic = fixture.image().topic("t").unwrap();
     assert_ne!(Some(topic.id), old);
     assert_eq!((topic.partition_count(), fixture.image().topic_configs("t")), (5, None));
     fixture.config.is_deletion_enabled = false;
-    let results = fixture.submit(DeleteTopicsParams { topics: vec![name] });
+    let results = fixture.submit(DeleteTopicsParams { topics: vec![name], ..Default::default() });
     assert_eq!(code_and_message(&results[0].result), (73, "Topic deletion is disabled.".into()));
 }
 
@@ -359,7 +365,7 @@ fn fenced_brokers_hold_replicas_but_do_not_lead() {
     let only = with_assignments("only", &[(0, &[4])]);
     let uneven = with_assignments("uneven", &[(0, &[1]), (1, &[1, 2])]);
     let created = fixture
-        .submit(CreateTopicsParams { topics: vec![all, only, uneven], validate_only: false });
+        .submit(CreateTopicsParams { topics: vec![all, only, uneven], ..Default::default() });
     assert_eq!(fixture.partition_summary("all", 0), "isr 21 elr  leader 2 epoch 0");
     let message = "All brokers specified in the manual partition assignment for partition 0 are \
                 fenced or in controlled shutdown.";

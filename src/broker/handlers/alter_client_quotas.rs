@@ -1,0 +1,103 @@
+//! AlterClientQuotas (key 49): sets and removes the quotas of users, client ids and addresses
+//! (KIP-546, KIP-612).
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::security_requests::{Outcome, submit};
+use super::{Call, Handler};
+use crate::broker::ControllerApis;
+use crate::broker::convert::{arc_str, optional_arc_str, optional_wire_str, wire_str};
+use crate::broker::forwarding::ForwardedHandler;
+use crate::controller::security::{AlterQuotasParams, QuotaAlteration, RawQuotaEntity};
+use crate::env::Env;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::alter_client_quotas_request as request;
+use crate::protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
+use crate::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
+use crate::quota::EntityType;
+
+/// How long a request waits for the resolver in all. Names that are left then count as unknown.
+const RESOLUTION_WAIT_MAX: Duration = Duration::from_secs(10);
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = AlterClientQuotasRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &Call<AlterClientQuotasRequest>,
+    ) -> AlterClientQuotasResponse {
+        let alterations: Vec<_> = call.request.entries.iter().map(to_alteration).collect();
+        let unknown_hosts = find_unknown_hosts(&controller.env, &alterations).await;
+        let validate_only = call.request.validate_only;
+        let params = AlterQuotasParams { alterations, unknown_hosts, validate_only };
+        match submit(controller, params).await {
+            Ok(results) => {
+                response(results.iter().map(|(entity, it)| entry(entity, Outcome::of(it))))
+            }
+            Err(outcome) => failure(call, &outcome),
+        }
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(
+        call: &Call<AlterClientQuotasRequest>,
+        code: ErrorCode,
+    ) -> AlterClientQuotasResponse {
+        failure(call, &code.into())
+    }
+}
+
+/// Resolves the names of `ip` entities one at a time, on the blocking pool.
+async fn find_unknown_hosts(env: &Env, alterations: &[QuotaAlteration]) -> BTreeSet<Arc<str>> {
+    let hosts = alterations.iter().filter_map(|it| it.entity.get(EntityType::Ip.name())?.clone());
+    let names = hosts.filter(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().is_err());
+    let mut unknown: BTreeSet<Arc<str>> = names.collect();
+    let deadline = env.clock.deadline_in(RESOLUTION_WAIT_MAX);
+    for host in unknown.clone() {
+        let (net, name) = (env.net.clone(), host.clone());
+        let lookup = env.tasks.spawn_blocking(move || net.resolve(&name, 0).is_ok());
+        match env.clock.timeout_at(deadline, lookup).await {
+            Some(Ok(true)) => drop(unknown.remove(&host)),
+            Some(_) => {}
+            None => break,
+        }
+    }
+    unknown
+}
+
+/// As in Kafka, the last of several parts with the same type counts.
+fn to_entity(entry: &request::EntryData) -> RawQuotaEntity {
+    let parts = entry.entity.iter();
+    parts.map(|it| (arc_str(&it.entity_type), optional_arc_str(it.entity_name.as_ref()))).collect()
+}
+
+fn to_alteration(entry: &request::EntryData) -> QuotaAlteration {
+    let values = entry.ops.iter().map(|op| (arc_str(&op.key), (!op.remove).then_some(op.value)));
+    QuotaAlteration { entity: to_entity(entry), values: values.collect() }
+}
+
+fn failure(call: &Call<AlterClientQuotasRequest>, outcome: &Outcome) -> AlterClientQuotasResponse {
+    response(call.request.entries.iter().map(|it| entry(&to_entity(it), outcome.clone())))
+}
+
+fn response(entries: impl Iterator<Item = EntryData>) -> AlterClientQuotasResponse {
+    AlterClientQuotasResponse::default().with_entries(entries.collect())
+}
+
+fn entry(entity: &RawQuotaEntity, outcome: Outcome) -> EntryData {
+    let parts = entity.iter().map(|(entity_type, name)| {
+        EntityData::default()
+            .with_entity_type(wire_str(entity_type))
+            .with_entity_name(optional_wire_str(name.as_ref()))
+    });
+    EntryData::default()
+        .with_error_code(outcome.code)
+        .with_error_message(outcome.message)
+        .with_entity(parts.collect())
+}

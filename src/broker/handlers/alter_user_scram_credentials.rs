@@ -1,0 +1,75 @@
+//! AlterUserScramCredentials (key 51): sets and deletes the passwords of SCRAM users (KIP-554).
+
+use std::collections::BTreeSet;
+
+use super::security_requests::{Outcome, submit};
+use super::{Call, Handler};
+use crate::broker::ControllerApis;
+use crate::broker::convert::{arc_str, wire_str};
+use crate::broker::forwarding::ForwardedHandler;
+use crate::controller::security::{AlterCredentialsParams, CredentialAlteration, NewCredential};
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
+use crate::protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+};
+use crate::protocol::wire::SecretBytes;
+
+type AlterCall = Call<AlterUserScramCredentialsRequest>;
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = AlterUserScramCredentialsRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &AlterCall,
+    ) -> AlterUserScramCredentialsResponse {
+        let results = match submit(controller, to_params(&call.request)).await {
+            Ok(results) => results,
+            Err(outcome) => return failure(call, &outcome),
+        };
+        let results = results.iter().map(|(user, result)| user_result(user, Outcome::of(result)));
+        AlterUserScramCredentialsResponse::default().with_results(results.collect())
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(call: &AlterCall, code: ErrorCode) -> AlterUserScramCredentialsResponse {
+        failure(call, &code.into())
+    }
+}
+
+fn to_params(request: &AlterUserScramCredentialsRequest) -> AlterCredentialsParams {
+    let deletions = request.deletions.iter().map(|deletion| CredentialAlteration {
+        user: arc_str(&deletion.name),
+        mechanism: deletion.mechanism,
+        credential: None,
+    });
+    let upsertions = request.upsertions.iter().map(|upsertion| CredentialAlteration {
+        user: arc_str(&upsertion.name),
+        mechanism: upsertion.mechanism,
+        credential: Some(NewCredential {
+            iterations: upsertion.iterations,
+            salt: SecretBytes(upsertion.salt.clone()),
+            salted_password: SecretBytes(upsertion.salted_password.clone()),
+        }),
+    });
+    AlterCredentialsParams { alterations: deletions.chain(upsertions).collect() }
+}
+
+fn failure(call: &AlterCall, outcome: &Outcome) -> AlterUserScramCredentialsResponse {
+    let deleted = call.request.deletions.iter().map(|it| it.name.as_str());
+    let upserted = call.request.upsertions.iter().map(|it| it.name.as_str());
+    let users: BTreeSet<&str> = deleted.chain(upserted).collect();
+    let results = users.into_iter().map(|user| user_result(user, outcome.clone()));
+    AlterUserScramCredentialsResponse::default().with_results(results.collect())
+}
+
+fn user_result(user: &str, outcome: Outcome) -> AlterUserScramCredentialsResult {
+    AlterUserScramCredentialsResult::default()
+        .with_user(wire_str(user))
+        .with_error_code(outcome.code)
+        .with_error_message(outcome.message)
+}

@@ -1,0 +1,53 @@
+//! ExpireDelegationToken (key 40): sets the expiry of a token, or removes it (KIP-48).
+
+use super::create_delegation_token::ERROR_TIMESTAMP;
+use super::security_requests::submit;
+use super::{Call, Handler};
+use crate::broker::forwarding::{ForwardedHandler, forward};
+use crate::broker::{Broker, ControllerApis};
+use crate::controller::security::ExpireTokenParams;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
+use crate::protocol::wire::SecretBytes;
+
+type TokenCall = Call<ExpireDelegationTokenRequest>;
+
+pub struct Api;
+
+impl Handler<ControllerApis> for Api {
+    type Request = ExpireDelegationTokenRequest;
+
+    async fn handle(
+        controller: &ControllerApis,
+        call: &TokenCall,
+    ) -> ExpireDelegationTokenResponse {
+        if !call.session.allows_token_requests() {
+            return Self::error_response(call, ErrorCode::DelegationTokenRequestNotAllowed);
+        }
+        let params = ExpireTokenParams {
+            client: call.session.principal().clone(),
+            hmac: SecretBytes(call.request.hmac.clone()),
+            period_ms: call.request.expiry_time_period_ms,
+        };
+        let response = ExpireDelegationTokenResponse::default();
+        match submit(controller, params).await {
+            Ok(expiry_ms) => response.with_expiry_timestamp_ms(expiry_ms),
+            Err(outcome) => response.with_error_code(outcome.code),
+        }
+    }
+}
+
+impl ForwardedHandler for Api {
+    fn error_response(_: &TokenCall, code: ErrorCode) -> ExpireDelegationTokenResponse {
+        ExpireDelegationTokenResponse::default()
+            .with_error_code(code as i16)
+            .with_expiry_timestamp_ms(ERROR_TIMESTAMP)
+    }
+
+    async fn handle_on_broker(broker: &Broker, call: &TokenCall) -> ExpireDelegationTokenResponse {
+        match call.session.allows_token_requests() {
+            true => forward::<Self>(broker, call).await,
+            false => Self::error_response(call, ErrorCode::DelegationTokenRequestNotAllowed),
+        }
+    }
+}

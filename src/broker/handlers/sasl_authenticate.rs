@@ -1,0 +1,20 @@
+//! SaslAuthenticate (key 36) on a connection that has no login to make. `net` serves it during one.
+
+use super::{Call, Handler};
+use crate::broker::Role;
+use crate::protocol::StrBytes;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+
+pub struct Api;
+
+impl<S: Role> Handler<S> for Api {
+    type Request = SaslAuthenticateRequest;
+
+    async fn handle(_: &S, _: &Call<SaslAuthenticateRequest>) -> SaslAuthenticateResponse {
+        let message = "SaslAuthenticate request received after successful authentication";
+        SaslAuthenticateResponse::default()
+            .with_error_code(ErrorCode::IllegalSaslState as i16)
+            .with_error_message(Some(StrBytes::from_static_str(message)))
+    }
+}
