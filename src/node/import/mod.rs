@@ -2,14 +2,14 @@
 //!
 //! Kafka's `__cluster_metadata-0` is converted into the first records of Ottla's own metadata log.
 //! A directory that `kafka-storage format` created and no broker has used provides only the initial
-//! voters and feature levels (`--feature`, `--release-version`). That is the only way to choose the
-//! levels; otherwise a cluster starts with those of a new Kafka 4.4.
+//! voters, SCRAM users (`--add-scram`) and feature levels (`--feature`, `--release-version`). That is
+//! the only way to choose the levels; otherwise a cluster starts with those of a new Kafka 4.4.
 //!
 //! Only a Kafka that ran as a single node is imported. One node of several cannot tell how much of
 //! its copy of the log was committed, nor whether the other nodes have stopped.
 //!
-//! This file finds and reads Kafka's files, `replay.rs` replays their records, `voters.rs` follows
-//! the quorum, and `unsupported.rs` tracks the metadata that prevents an import.
+//! This file finds and reads Kafka's files, `replay.rs` replays their records, and `voters.rs`
+//! follows the quorum.
 //!
 //! This module never writes: Kafka's log stays unchanged, and a directory that cannot be imported
 //! is rejected before anything is modified.
@@ -18,7 +18,6 @@ mod lost_replicas;
 mod replay;
 #[cfg(test)]
 mod tests;
-mod unsupported;
 mod voters;
 
 use std::path::{Path, PathBuf};
@@ -30,6 +29,7 @@ use crate::common::BrokerId;
 use crate::config::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 use crate::controller::FeatureLevels;
 use crate::env::Files;
+use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
 use crate::storage::LogDirSummary;
 
@@ -53,7 +53,18 @@ pub enum ImportedMetadata {
     /// The complete metadata of a node that has been running.
     Cluster(Vec<MetadataRecord>),
     /// The choices made when a directory was formatted. No broker has used it since.
-    Formatted { levels: FeatureLevels, voters: InitialVoters },
+    Formatted { levels: FeatureLevels, voters: InitialVoters, credentials: Vec<MetadataRecord> },
+}
+
+impl ImportedMetadata {
+    /// An image with the SCRAM users that can log in before the quorum has formed.
+    pub fn initial_image(&self) -> Image {
+        let (Self::Cluster(records) | Self::Formatted { credentials: records, .. }) = self;
+        let mut image = Image::default();
+        let users = records.iter().filter(|it| matches!(it, MetadataRecord::UserScramCredential(_)));
+        users.for_each(|record| image.apply_record(record));
+        image
+    }
 }
 
 /// Reads Kafka's metadata from `parent`, for a node that has no metadata log of its own. Returns

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use super::unsupported::UnsupportedMetadata;
 use super::voters::KafkaQuorum;
 use super::{CLUSTER_ADVICE, ImportedMetadata};
 use crate::common::{BrokerId, Offset};
+use crate::controller::security::security_feature_record;
 use crate::controller::{FEATURES, FeatureLevels, METADATA_FEATURE};
-use crate::metadata::{ConfigResourceType, Image};
+use crate::metadata::{ConfigResourceType, Image, is_understood};
 use crate::protocol::batch::{self, BatchHeader, compute_crc, records};
 use crate::protocol::records::metadata::{KafkaOnlyRecord, MetadataRecord};
 use crate::protocol::wire::DecodeError;
@@ -20,16 +20,8 @@ const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 pub struct KafkaLogReplay {
     image: Image,
     pub quorum: KafkaQuorum,
-    unsupported: UnsupportedMetadata,
     /// The buffered records of a metadata transaction that has not ended yet (KIP-868).
-    open_transaction: Option<Vec<KafkaLogRecord>>,
-    /// The latest batch timestamp, in milliseconds since the Unix epoch.
-    last_timestamp_ms: i64,
-}
-
-enum KafkaLogRecord {
-    Supported(MetadataRecord),
-    KafkaOnly(KafkaOnlyRecord),
+    open_transaction: Option<Vec<MetadataRecord>>,
 }
 
 impl KafkaLogReplay {
@@ -49,7 +41,6 @@ impl KafkaLogReplay {
                 break;
             }
             valid_bytes += bytes.len();
-            self.last_timestamp_ms = self.last_timestamp_ms.max(header.max_timestamp);
             if let Some(next_offset) = &mut next_offset {
                 if header.last_offset() < **next_offset {
                     continue;
@@ -85,34 +76,35 @@ impl KafkaLogReplay {
 
     fn replay_record(&mut self, value: &[u8]) -> Result<(), String> {
         let record = match MetadataRecord::decode(value) {
-            Ok(record) => KafkaLogRecord::Supported(record),
-            // If this fails too, its error names the type that neither enum knows.
-            Err(DecodeError::UnknownKind { .. }) => KafkaLogRecord::KafkaOnly(
-                KafkaOnlyRecord::decode(value).map_err(|error| error.to_string())?,
-            ),
+            Ok(record) => record,
+            Err(DecodeError::UnknownKind { .. }) => {
+                // If this fails too, its error names the type that neither enum knows.
+                let record = KafkaOnlyRecord::decode(value).map_err(|error| error.to_string())?;
+                self.replay_kafka_only(&record);
+                return Ok(());
+            }
             Err(error) => return Err(error.to_string()),
         };
-        match (&record, &mut self.open_transaction) {
-            (KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::BeginTransaction(_)), _) => {
-                self.open_transaction = Some(Vec::new())
-            }
-            (KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::AbortTransaction(_)), _) => {
-                self.open_transaction = None
-            }
-            (KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::EndTransaction(_)), open) => {
-                let committed = open.take().unwrap_or_default();
-                committed.iter().for_each(|record| self.apply(record));
-            }
-            (_, Some(open)) => open.push(record),
-            (_, None) => self.apply(&record),
+        if !is_understood(&record) {
+            return Err(format!("this version does not understand {record:?}"));
+        }
+        match &mut self.open_transaction {
+            Some(open) => open.push(record),
+            None => self.image.apply_record(&record),
         }
         Ok(())
     }
 
-    fn apply(&mut self, record: &KafkaLogRecord) {
+    fn replay_kafka_only(&mut self, record: &KafkaOnlyRecord) {
         match record {
-            KafkaLogRecord::Supported(record) => self.image.apply_record(record),
-            KafkaLogRecord::KafkaOnly(record) => self.unsupported.apply(record),
+            KafkaOnlyRecord::BeginTransaction(_) => self.open_transaction = Some(Vec::new()),
+            KafkaOnlyRecord::AbortTransaction(_) => self.open_transaction = None,
+            KafkaOnlyRecord::EndTransaction(_) => {
+                let committed = self.open_transaction.take().unwrap_or_default();
+                committed.iter().for_each(|record| self.image.apply_record(record));
+            }
+            // Metadata that was migrated from ZooKeeper is in ordinary records.
+            KafkaOnlyRecord::ZkMigrationState(_) => {}
         }
     }
 
@@ -144,13 +136,11 @@ impl KafkaLogReplay {
         if let Some(other_nodes) = self.describe_other_nodes(node_id) {
             return Err(format!("{other_nodes}; {CLUSTER_ADVICE}"));
         }
-        if let Some(unsupported) = self.unsupported.describe_active(self.last_timestamp_ms) {
-            return Err(format!("it has {unsupported}, which this version does not support"));
-        }
         let levels = self.supported_feature_levels()?;
         if levels.contains_key(METADATA_FEATURE) && !self.has_brokers_or_topics() {
             let voters = self.quorum.into_initial_voters();
-            return Ok(ImportedMetadata::Formatted { levels, voters });
+            let credentials = self.image.security_records().collect();
+            return Ok(ImportedMetadata::Formatted { levels, voters, credentials });
         }
         if self.image.broker(node_id).is_none() {
             return Err(format!("no broker {node_id} is registered; {CLUSTER_ADVICE}"));
@@ -163,7 +153,13 @@ impl KafkaLogReplay {
             MetadataRecord::RegisterController(_) => false,
             _ => true,
         };
-        Ok(ImportedMetadata::Cluster(self.image.to_records().filter(is_supported).collect()))
+        let mut records: Vec<_> = self.image.to_records().filter(is_supported).collect();
+        if self.image.security_records().next().is_some() {
+            let features =
+                records.iter().take_while(|it| matches!(it, MetadataRecord::FeatureLevel(_)));
+            records.insert(features.count(), security_feature_record());
+        }
+        Ok(ImportedMetadata::Cluster(records))
     }
 
     /// Rejects configs that enable unsupported functionality, since ignoring them would lose data.

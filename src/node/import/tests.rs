@@ -33,23 +33,24 @@ fn kafka_only(record: impl Into<KafkaOnlyRecord>) -> Vec<u8> {
     record.into().encode().unwrap().to_vec()
 }
 
-fn acl(id: u128) -> Vec<u8> {
-    kafka_only(AccessControlEntryRecord { id: uuid::Uuid::from_u128(id), ..Default::default() })
+fn acl(id: u128, operation: i8) -> Vec<u8> {
+    let record = AccessControlEntryRecord {
+        id: uuid::Uuid::from_u128(id),
+        resource_type: 2,
+        resource_name: format!("t{id}").into(),
+        pattern_type: 3,
+        principal: "User:ann".into(),
+        host: "*".into(),
+        operation,
+        permission_type: 3,
+    };
+    encode(record.into())
 }
 
-fn password(name: &str, mechanism: i8) -> Vec<u8> {
-    kafka_only(UserScramCredentialRecord { name: name.into(), mechanism, ..Default::default() })
-}
-
-fn token(id: &str, expiration_timestamp: i64) -> Vec<u8> {
-    let token_id = id.into();
-    kafka_only(DelegationTokenRecord { token_id, expiration_timestamp, ..Default::default() })
-}
-
-/// Encodes a quota for a user and a client id, given in either order.
-fn quota(entities: [&EntityData; 2], key: &str, remove: bool) -> Vec<u8> {
-    let entity = entities.map(EntityData::clone);
-    kafka_only(ClientQuotaRecord { entity: entity.into(), key: key.into(), value: 1e3, remove })
+fn password(name: &str) -> Vec<u8> {
+    let record =
+        UserScramCredentialRecord { name: name.into(), mechanism: 2, ..Default::default() };
+    encode(record.into())
 }
 
 fn config(kind: i8, resource: &str, name: &str, value: Option<&str>) -> Vec<u8> {
@@ -130,38 +131,16 @@ fn unsupported_metadata_is_rejected_with_the_reason() {
     let begin = kafka_only(begin);
     let end = kafka_only(end);
     let abort = kafka_only(AbortTransactionRecord::default());
-    let remove_acl =
-        |id| kafka_only(RemoveAccessControlEntryRecord { id: uuid::Uuid::from_u128(id) });
-    let remove_password = |name: &str, mechanism| {
-        kafka_only(RemoveUserScramCredentialRecord { name: name.into(), mechanism })
-    };
-    let remove_token = kafka_only(RemoveDelegationTokenRecord { token_id: "k".into() });
-    let user = &EntityData { entity_type: "user".into(), entity_name: Some("ann".into()) };
-    let client = &EntityData { entity_type: "client-id".into(), entity_name: None };
     let clear_elr = encode(ClearElrRecord::default().into());
     #[rustfmt::skip] // columns
     let table: Vec<ImportCase<'_>> = vec![
         (vec![broker(1), topic("t", 1)],                                    Ok(&["t"])),
         (vec![broker(1), feature("group.version", 1), topic("t", 1)],       Ok(&["t"])),
         (vec![feature("metadata.version", 99)],                             Err("its metadata.version is 99; only 7 to 33 are supported")),
-        (vec![feature("metadata.version", 30), password("a", 1)],           Err("it has 1 SCRAM credentials, which this version does not support")),
         (vec![broker(1), feature("metadata.version", 99)],                  Err("its metadata.version is 99; only 7 to 33 are supported")),
         (vec![topic("t", 1)],                                               Err("no broker 1 is registered; advice")),
         (vec![broker(1), broker(2)],                                        Err("its cluster has other brokers, such as 2; advice")),
         (vec![broker(1), vec![1, 99, 0]],                                   Err("metadata record type 99 is not known")),
-        // Unsupported metadata, still active or since removed.
-        (vec![broker(1), acl(7)],                                           Err("it has 1 ACLs, which this version does not support")),
-        (vec![broker(1), acl(7), acl(8), remove_acl(7)],                        Err("it has 1 ACLs, which this version does not support")),
-        (vec![broker(1), acl(7), remove_acl(7)],                                Ok(&[])),
-        (vec![broker(1), password("a", 1)],                                 Err("it has 1 SCRAM credentials, which this version does not support")),
-        (vec![broker(1), password("a", 1), remove_password("a", 2)],            Err("it has 1 SCRAM credentials, which this version does not support")),
-        (vec![broker(1), password("a", 1), remove_password("a", 1)],            Ok(&[])),
-        (vec![broker(1), quota([user, client], "q", false)],                    Err("it has 1 client quotas, which this version does not support")),
-        (vec![broker(1), quota([user, client], "q", false), quota([user, client], "r", true)], Err("it has 1 client quotas, which this version does not support")),
-        (vec![broker(1), quota([user, client], "q", false), quota([client, user], "q", true)], Ok(&[])),
-        (vec![broker(1), token("k", 1)],                                    Err("it has 1 delegation tokens, which this version does not support")),
-        (vec![broker(1), token("k", 0)],                                    Ok(&[])), // expired when the log ended
-        (vec![broker(1), token("k", 1), remove_token],                          Ok(&[])),
         (vec![broker(1), config(16, "m", "metrics", Some("*"))],            Err("it has client metrics `m`, which are not supported")),
         (vec![broker(1), config(16, "m", "metrics", Some("*")), config(16, "m", "metrics", None)], Ok(&[])),
         (vec![broker(1), topic("t", 1), config(2, "t", "remote.storage.enable", Some("true"))],    Err("topic `t` has `remote.storage.enable`, but remote storage is not supported")),
@@ -171,10 +150,8 @@ fn unsupported_metadata_is_rejected_with_the_reason() {
         (vec![broker(1), encode(RegisterControllerRecord::default().into()), encode(UnregisterControllerRecord::default().into())], Ok(&[])),
         (vec![broker(1), kafka_only(ZkMigrationStateRecord::default())],         Ok(&[])),
         // Transactions of the metadata log.
-        (vec![broker(1), begin.clone(), topic("t", 1), end.clone()],        Ok(&["t"])),
-        (vec![broker(1), begin.clone(), topic("t", 1), abort.clone()],      Ok(&[])),
-        (vec![broker(1), begin.clone(), acl(7), abort],                     Ok(&[])),
-        (vec![broker(1), begin.clone(), acl(7), end],                       Err("it has 1 ACLs, which this version does not support")),
+        (vec![broker(1), begin.clone(), topic("t", 1), end],                Ok(&["t"])),
+        (vec![broker(1), begin.clone(), topic("t", 1), abort],              Ok(&[])),
         (vec![broker(1), begin, topic("t", 1)],                             Ok(&[])),
     ];
     for (records, expected) in table {
@@ -185,6 +162,33 @@ fn unsupported_metadata_is_rejected_with_the_reason() {
             "{records:?}"
         );
     }
+}
+
+#[test]
+fn acls_and_users_are_imported_behind_the_level_that_keeps_earlier_releases_out() {
+    let removal = encode(RemoveAccessControlEntryRecord { id: uuid::Uuid::from_u128(7) }.into());
+    let log = [feature("metadata.version", 30), broker(1), acl(7, 3), acl(8, 3), removal];
+    let imported = import_log(&batch(0, &[&log[..], &[password("ann")]].concat())).unwrap();
+    assert_eq!(imported.initial_image().scram_users().count(), 1);
+    let ImportedMetadata::Cluster(records) = imported else { panic!("{imported:?}") };
+    let records: Vec<_> = records.into_iter().map(encode).collect();
+    assert_eq!(records[1], feature("ottla.security.version", 1));
+    assert_eq!(records[3..], [acl(8, 3), password("ann")]);
+}
+
+#[test]
+fn an_acl_that_is_not_understood_is_not_dropped() {
+    let error = import_log(&batch(0, &[broker(1), acl(7, 99)])).unwrap_err();
+    assert!(error.starts_with("this version does not understand AccessControlEntry"), "{error}");
+}
+
+#[test]
+fn a_formatted_directory_provides_its_scram_users() {
+    let imported = import_log(&batch(0, &[feature("metadata.version", 30), password("ann")]));
+    let Ok(ImportedMetadata::Formatted { credentials, .. }) = imported else {
+        panic!("{imported:?}")
+    };
+    assert_eq!(credentials.into_iter().map(encode).collect::<Vec<_>>(), [password("ann")]);
 }
 
 #[test]
@@ -199,7 +203,11 @@ fn a_formatted_but_unused_directory_provides_the_feature_levels() {
     for (records, levels) in table {
         let actual = import_log(&batch(0, &records));
         let voters = InitialVoters::Unspecified;
-        assert_eq!(actual, Ok(ImportedMetadata::Formatted { levels, voters }), "{records:?}");
+        assert_eq!(
+            actual,
+            Ok(ImportedMetadata::Formatted { levels, voters, credentials: Vec::new() }),
+            "{records:?}"
+        );
     }
 }
 
@@ -248,7 +256,11 @@ fn the_formatting_of_any_kafka_version_tells_the_levels_and_the_voters() {
     ];
     for (contents, voters) in table {
         let levels: FeatureLevels = [("metadata.version", 30)].into();
-        let expected = voters.map(|voters| ImportedMetadata::Formatted { levels, voters });
+        let expected = voters.map(|voters| ImportedMetadata::Formatted {
+            levels,
+            voters,
+            credentials: Vec::new(),
+        });
         assert_eq!(import_files(contents).unwrap(), expected);
     }
 }

@@ -1,4 +1,4 @@
-//! The bootstrap metadata of a new cluster: its feature levels and quorum voters.
+//! The bootstrap metadata of a new cluster: its feature levels, SCRAM users and quorum voters.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,9 +7,10 @@ use bytes::{Bytes, BytesMut};
 use uuid::Uuid;
 
 use super::format::FormatOptions;
-use super::random_uuid;
+use super::{random_uuid, scram};
 use crate::common::parse_uuid;
 use crate::config::BrokerConfig;
+use crate::controller::security::SCRAM_METADATA_VERSION;
 use crate::machine::{JournalRecord, Record};
 use crate::protocol::records::control::{
     self, Endpoint, KRaftVersionFeature, KRaftVersionRecord, Voter, VotersRecord,
@@ -31,7 +32,7 @@ pub struct BootstrapMetadata {
     pub voters: Vec<Voter>,
     /// Whether one of the options for a dynamic quorum applies.
     is_dynamic_quorum: bool,
-    records: Vec<FeatureLevelRecord>,
+    records: Vec<MetadataRecord>,
 }
 
 impl BootstrapMetadata {
@@ -50,19 +51,25 @@ impl BootstrapMetadata {
         }
         check_kraft_version(levels.remove(KRAFT_VERSION), !is_static)?;
         levels.retain(|_, level| *level > 0);
-        let records = std::iter::once((METADATA_VERSION, version.level()))
+        let mut records: Vec<MetadataRecord> = std::iter::once((METADATA_VERSION, version.level()))
             .chain(levels)
             .map(|(name, feature_level)| FeatureLevelRecord { name: name.into(), feature_level })
+            .map(Into::into)
             .collect();
+        if !options.add_scram.is_empty() && version.level() < SCRAM_METADATA_VERSION {
+            let message = "SCRAM is only supported in metadata.version 3.5-IV2 or later.";
+            return Err(ToolError::message(message));
+        }
+        for argument in &options.add_scram {
+            records.push(scram::parse_credential(argument).map_err(ToolError::message)?);
+        }
         Ok(Self { version, voters, is_dynamic_quorum, records })
     }
 
     pub fn checkpoint(&self) -> Result<KafkaCheckpoint, EncodeError> {
         let control_records =
             if self.is_dynamic_quorum { dynamic_quorum_records(&self.voters)? } else { Vec::new() };
-        let encode =
-            |record: &FeatureLevelRecord| Record::encode(&MetadataRecord::from(record.clone()));
-        let records = self.records.iter().map(encode).collect();
+        let records = self.records.iter().map(Record::encode).collect();
         Ok(KafkaCheckpoint { end_offset: 0, control_records, records })
     }
 }
@@ -85,12 +92,18 @@ pub fn dynamic_quorum_records(voters: &[Voter]) -> Result<Vec<JournalRecord>, En
 
 impl fmt::Display for BootstrapMetadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let records = self.records.iter().map(|FeatureLevelRecord { name, feature_level }| {
-            format!(
-                "ApiMessageAndVersion(FeatureLevelRecord(name='{name}', \
-                 featureLevel={feature_level}) at version 0)"
-            )
+        let records = self.records.iter().filter_map(|record| match record {
+            MetadataRecord::FeatureLevel(FeatureLevelRecord { name, feature_level }) => {
+                Some(format!("FeatureLevelRecord(name='{name}', featureLevel={feature_level})"))
+            }
+            // Kafka prints the salt and the keys too, which would put them in a container's log.
+            MetadataRecord::UserScramCredential(user) => Some(format!(
+                "UserScramCredentialRecord(name='{}', mechanism={}, iterations={})",
+                user.name, user.mechanism, user.iterations
+            )),
+            _ => None,
         });
+        let records = records.map(|record| format!("ApiMessageAndVersion({record} at version 0)"));
         write!(
             f,
             "BootstrapMetadata(records=[{}], metadataVersionLevel={}, source=format command)",

@@ -70,6 +70,7 @@ impl Directory {
         &self,
         meta: &MetaProperties,
         checkpoint: Option<&KafkaCheckpoint>,
+        has_secrets: bool,
     ) -> io::Result<()> {
         let files = Files::Real;
         files.create_dir_all(&self.path)?;
@@ -81,7 +82,8 @@ impl Directory {
             let log = self.path.join(KAFKA_METADATA_DIR_NAME);
             let content = checkpoint.encode(jiff::Timestamp::now().as_millisecond());
             files.create_dir_all(&log)?;
-            files.write_atomic(&log.join(checkpoint.file_name()), &content)?;
+            let write = if has_secrets { Files::write_private } else { Files::write_atomic };
+            write(&files, &log.join(checkpoint.file_name()), &content)?;
         }
         files.write_atomic(&self.path.join(META_PROPERTIES), meta.encode().as_bytes())
     }

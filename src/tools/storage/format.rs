@@ -16,9 +16,10 @@ pub struct FormatOptions {
     /// The id of the cluster; random-uuid makes one
     #[arg(long, short = 't', value_name = "ID")]
     cluster_id: String,
-    /// Not available: Ottla has no SCRAM authentication yet
+    /// Begin with a SCRAM user, as in 'SCRAM-SHA-512=[name=admin,password=secret]'; may be given
+    /// several times
     #[arg(long, short = 'S', value_name = "CREDENTIAL")]
-    add_scram: Vec<String>,
+    pub add_scram: Vec<String>,
     /// Pass over directories that are formatted, instead of failing
     #[arg(long, short = 'g')]
     ignore_formatted: bool,
@@ -40,12 +41,6 @@ pub struct FormatOptions {
 }
 
 pub fn run(options: &FormatOptions, config: &BrokerConfig, out: &mut Output) -> ToolResult {
-    if !options.add_scram.is_empty() {
-        return Err(ToolError::message(
-            "--add-scram needs SCRAM authentication (the SaslAuthenticate and \
-             AlterUserScramCredentials APIs), which Ottla does not serve yet.",
-        ));
-    }
     let cluster_id = options.cluster_id.clone();
     if cluster_id.is_empty() || !cluster_id.chars().all(|c| c.is_ascii_graphic()) {
         return Err(ToolError::message(format!(
@@ -77,7 +72,7 @@ pub fn run(options: &FormatOptions, config: &BrokerConfig, out: &mut Output) -> 
         let meta = MetaProperties { directory_id: Some(id), ..identity.clone() };
         let checkpoint =
             (directory.has_metadata && config.node.has_controller_role()).then_some(&checkpoint);
-        directory.format(&meta, checkpoint).map_err(|error| {
+        directory.format(&meta, checkpoint, !options.add_scram.is_empty()).map_err(|error| {
             ToolError::message(format!(
                 "Error while writing meta.properties file {directory}: {error}"
             ))

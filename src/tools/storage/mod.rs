@@ -1,10 +1,11 @@
 //! `kafka-storage`. Ottla needs no format step, but startup scripts have one, and it is the way to
-//! create a cluster with non-default feature levels. `export` is Ottla's own.
+//! create a cluster with SCRAM users or non-default feature levels. `export` is Ottla's own.
 
 mod bootstrap;
 mod directory;
 mod export;
 mod format;
+mod scram;
 #[cfg(test)]
 mod tests;
 

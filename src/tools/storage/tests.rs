@@ -1,8 +1,10 @@
 //! Tests of where `format` differs from Kafka's. The compat suite `tools` compares the rest.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use super::main;
+use super::scram::parse_credential;
 use crate::tools::{Output, ToolResult};
 
 struct Node(tempfile::TempDir);
@@ -77,10 +79,50 @@ fn an_interrupted_run_can_be_repeated() {
 }
 
 #[test]
-fn nothing_is_written_for_an_empty_id_or_for_credentials() {
+fn nothing_is_written_for_an_empty_id_or_an_invalid_credential() {
     let node = Node::with_files(&[]);
     assert!(node.format("log.dirs=~/a", "-t ").is_err());
-    let error = node.format("log.dirs=~/a", "-t id -S SCRAM-SHA-256=[name=a]").unwrap_err();
-    assert!(error.to_string().contains("AlterUserScramCredentials"), "{error}");
+    #[rustfmt::skip] // columns
+    let table = [
+        ("hunter2",                                               "Failed to find equals sign"),
+        ("SCRAM-SHA-1=[name=a,password=hunter2]",                 "mechanism SCRAM-SHA-1 is not supported"),
+        ("SCRAM-SHA-256=name=a,password=hunter2",                 "to start with ["),
+        ("SCRAM-SHA-256=[password=hunter2]",                      "You must supply 'name'"),
+        ("SCRAM-SHA-256=[name=a]",                                "one of 'password' or 'saltedpassword'"),
+        ("SCRAM-SHA-256=[name=a,password=x,hunter2]",             "No equals sign found"),
+        ("SCRAM-SHA-256=[name=a,saltedpassword=hunter2]",         "'salt' with 'saltedpassword'"),
+        ("SCRAM-SHA-256=[name=a,password=hunter2,color=red]",     "Unknown SCRAM configurations: color"),
+        ("SCRAM-SHA-256=[name=a,password=hunter2,iterations=1]",  "must be >= 4096"),
+        ("SCRAM-SHA-256=[name=a,password=hunter2] -r 3.4",        "only supported in metadata.version 3.5-IV2"),
+    ];
+    for (argument, expected) in table {
+        let error = node.format("log.dirs=~/a", &format!("-t id -S {argument}")).unwrap_err();
+        let error = error.to_string();
+        assert!(error.contains(expected) && !error.contains("hunter2"), "{argument}: {error}");
+    }
     assert_eq!(node.meta_properties("a"), None);
+}
+
+#[test]
+fn a_password_and_its_salted_form_give_the_same_credential() {
+    // The example of RFC 7677.
+    let salt = "salt=\"W22ZaJ0SNY7soEsUEjb6gQ==\"";
+    let salted = "xKSVEDI6tPlSysH6mUQZOeeOp01r6B3fcJbodRPcYV0=";
+    assert_eq!(
+        parse_credential(&format!("SCRAM-SHA-256=[name=user,{salt},password=pencil]")).unwrap(),
+        parse_credential(&format!("SCRAM-SHA-256=[name=user,{salt},saltedpassword={salted}]"))
+            .unwrap()
+    );
+}
+
+#[test]
+fn only_the_owner_can_read_a_checkpoint_with_credentials() {
+    let node = Node::with_files(&[]);
+    let user = "SCRAM-SHA-512=[name=ann,salt=c2FsdA,saltedpassword=a2V5]";
+    node.format("log.dirs=~/a", &format!("-t id -S {user}")).unwrap();
+    let checkpoint = "a/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
+    let path = node.0.path().join(checkpoint);
+    assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o077, 0);
+    let record = parse_credential(user).unwrap().encode().unwrap();
+    assert!(fs::read(path).unwrap().windows(record.len()).any(|bytes| bytes == record));
 }

@@ -101,7 +101,7 @@ fn install_snapshot(files: &Files, dir: &Path, snapshot: &KafkaSnapshot) -> io::
         files.remove_dir_all(&staging)?;
     }
     files.create_dir_all(&staging)?;
-    files.write_atomic(&staging.join(&snapshot.file_name), &snapshot.content)?;
+    files.write_private(&staging.join(&snapshot.file_name), &snapshot.content)?;
     set_kafka_log_aside(files, dir)?;
     files.rename(&staging, &dir.join(KAFKA_METADATA_DIR_NAME))?;
     files.sync_dir(dir)

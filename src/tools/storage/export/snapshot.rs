@@ -7,7 +7,7 @@
 use super::inspection::StoppedCluster;
 use crate::common::BrokerId;
 use crate::machine::Record;
-use crate::metadata::REPLICATION_FEATURE;
+use crate::metadata::{REPLICATION_FEATURE, SECURITY_FEATURE};
 use crate::protocol::records::control::{Endpoint, Voter};
 use crate::protocol::records::metadata::MetadataRecord;
 use crate::quorum::{KafkaCheckpoint, ReplicaKey};
@@ -62,7 +62,9 @@ fn adapt_for_kafka(mut record: MetadataRecord, level: i16) -> Option<MetadataRec
         }
         // These describe Ottla's features. Kafka's controllers register when they start.
         MetadataRecord::RegisterController(_) => return None,
-        MetadataRecord::FeatureLevel(feature) if *feature.name == *REPLICATION_FEATURE => {
+        MetadataRecord::FeatureLevel(feature)
+            if [REPLICATION_FEATURE, SECURITY_FEATURE].contains(&&*feature.name) =>
+        {
             return None;
         }
         _ => {}

@@ -336,3 +336,16 @@ fn all_voters_get_the_newest_metadata_wherever_the_power_fails() {
         }
     }
 }
+
+#[test]
+fn kafka_gets_the_scram_users_but_not_the_level_that_announced_them() {
+    let disk = Disk::new();
+    disk.format("/1", 1, 1);
+    disk.add_partition("/1", BROKER_EPOCH);
+    let user = UserScramCredentialRecord { name: "ann".into(), mechanism: 1, ..Default::default() };
+    let security = [crate::controller::security::security_feature_record(), user.into()];
+    disk.add_log("/1", 1, &[1], &[&metadata(33, &[1], &["t"])[..], &security].concat());
+    disk.export("/1").unwrap();
+    let records = disk.snapshot("/1").records;
+    assert_eq!(security.map(|record| records.contains(&record)), [false, true]);
+}
