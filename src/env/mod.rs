@@ -6,7 +6,7 @@
 //!
 //! - Time and randomness: `clock`, `random`.
 //! - Files: `files`, `lock`, `file_cache` (the page cache), `shortage` (retriable errors).
-//! - Network: `net`.
+//! - Network: `net`, `net_tls`.
 //! - Tasks and threads: `tasks`, `standby_thread`.
 //! - Memory: `heap` (the allocator), `headroom` (the memory ceiling).
 //! - The process: `process`, `signals`, `descriptors`, `container`, and `background_writer` for
@@ -36,6 +36,7 @@ mod net;
 #[cfg(test)]
 mod net_links;
 mod net_sim;
+mod net_tls;
 pub mod process;
 mod random;
 #[cfg(test)]
@@ -62,6 +63,7 @@ pub use net::{BoundSocket, Listener, Net, Stream};
 pub use net_links::{LinkState, SimNetwork};
 #[cfg(test)]
 pub use net_sim::SimNet;
+pub use net_tls::TlsStream;
 pub use random::Random;
 #[cfg(test)]
 pub use scheduler::{Scheduler, SimProcess};

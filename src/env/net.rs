@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::net_sim::{SimBoundSocket, SimListener, SimNet};
-use super::{FileSlice, Tasks};
+use super::{FileSlice, Tasks, TlsStream};
 
 /// The real network or a simulated one.
 #[derive(Clone)]
@@ -164,6 +164,8 @@ impl Listener {
 pub enum Stream {
     Tcp(TcpStream),
     Simulated(Box<dyn SimStream>),
+    /// Either of the others, encrypted. What is written to it must be flushed.
+    Tls(Box<TlsStream>),
 }
 
 /// An in-memory byte stream.
@@ -178,10 +180,23 @@ impl Stream {
         (Self::Simulated(Box::new(a)), Self::Simulated(Box::new(b)))
     }
 
+    /// Encrypts the stream from now on. `session` has completed its handshake on it.
+    pub fn start_tls(&mut self, session: rustls::Connection) {
+        let transport = std::mem::replace(self, Self::Simulated(Box::new(tokio::io::empty())));
+        *self = Self::Tls(Box::new(TlsStream::new(transport, session)));
+    }
+
+    fn socket(&self) -> Option<&TcpStream> {
+        match self {
+            Self::Tcp(stream) => Some(stream),
+            Self::Simulated(_) => None,
+            Self::Tls(stream) => stream.transport().socket(),
+        }
+    }
+
     /// The local address that the peer connected to. A simulated stream has none.
     pub fn local_ip(&self) -> Option<std::net::IpAddr> {
-        let Self::Tcp(stream) = self else { return None };
-        Some(stream.local_addr().ok()?.ip().to_canonical())
+        Some(self.socket()?.local_addr().ok()?.ip().to_canonical())
     }
 
     /// Like `poll_write_vectored`, but sets `MSG_MORE`: more data follows, so the kernel may delay
@@ -191,10 +206,7 @@ impl Stream {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let stream = match self {
-            Self::Tcp(stream) => stream,
-            Self::Simulated(stream) => return Pin::new(stream).poll_write_vectored(cx, slices),
-        };
+        let Self::Tcp(stream) = self else { return Pin::new(self).poll_write_vectored(cx, slices) };
         poll_io(stream, cx, |fd| {
             let mut ancillary = SendAncillaryBuffer::default();
             Ok(sendmsg(fd, slices, &mut ancillary, SendFlags::MORE | SendFlags::NOSIGNAL)?)
@@ -203,10 +215,7 @@ impl Stream {
 
     /// Polls for write readiness.
     pub fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self {
-            Self::Tcp(stream) => stream.poll_write_ready(cx),
-            Self::Simulated(_) => Poll::Ready(Ok(())),
-        }
+        self.socket().map_or(Poll::Ready(Ok(())), |socket| socket.poll_write_ready(cx))
     }
 
     /// Sends up to `count` bytes from the start of `slice` with `sendfile`, and returns the number
@@ -241,14 +250,14 @@ impl Stream {
         count: usize,
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_writable(cx))?;
-        let mut bytes = vec![0; count.min(COPY_CHUNK_BYTES)];
-        slice.file.read_exact_at(&mut bytes, slice.position)?;
+        let mut bytes = Vec::new();
+        slice.file.read_append(&mut bytes, slice.position, count.min(COPY_CHUNK_BYTES))?;
         Pin::new(self).poll_write(cx, &bytes)
     }
 
     /// Fixes the size of the send buffer, which the kernel would otherwise grow to megabytes.
     pub fn limit_send_buffer(&self, bytes: usize) {
-        if let Self::Tcp(stream) = self {
+        if let Some(stream) = self.socket() {
             // If this fails, the socket still works with its default buffer.
             let _ = SockRef::from(stream).set_send_buffer_size(bytes);
         }
@@ -283,6 +292,7 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_read(cx, buf),
             Self::Simulated(stream) => Pin::new(stream).poll_read(cx, buf),
+            Self::Tls(stream) => stream.poll_read(cx, buf),
         }
     }
 }
@@ -296,6 +306,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_write(cx, buf),
             Self::Simulated(stream) => Pin::new(stream).poll_write(cx, buf),
+            Self::Tls(stream) => stream.poll_write(cx, buf),
         }
     }
 
@@ -307,6 +318,10 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_write_vectored(cx, bufs),
             Self::Simulated(stream) => Pin::new(stream).poll_write_vectored(cx, bufs),
+            Self::Tls(stream) => {
+                let first = bufs.iter().find(|buf| !buf.is_empty());
+                stream.poll_write(cx, first.map_or(&[][..], |buf| &buf[..]))
+            }
         }
     }
 
@@ -318,6 +333,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_flush(cx),
             Self::Simulated(stream) => Pin::new(stream).poll_flush(cx),
+            Self::Tls(stream) => stream.poll_flush(cx),
         }
     }
 
@@ -325,6 +341,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Simulated(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Tls(stream) => stream.poll_shutdown(cx),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tracing::{debug, error, warn};
+use tracing::{debug, error, info, warn};
 
 use super::limits::LimitKind;
 use crate::env::Instant;
@@ -13,18 +13,22 @@ use crate::telemetry::{Event, Metrics, RateLimit};
 
 /// A warning that a peer can trigger at will is logged at most once per interval.
 const WARN_INTERVAL: Duration = Duration::from_secs(5);
+/// Failed logins are what an operator searches the log for, so more of them are let through.
+const LOGIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The rate limits of this module's warnings.
 pub struct WarningRateLimits {
     pub frames: RateLimit,
     pub accepts: RateLimit,
     pub connections: RateLimit,
+    pub logins: RateLimit,
 }
 
 impl Default for WarningRateLimits {
     fn default() -> Self {
         let limit = || RateLimit::once_per(WARN_INTERVAL);
-        Self { frames: limit(), accepts: limit(), connections: limit() }
+        let logins = RateLimit::once_per(LOGIN_INTERVAL);
+        Self { frames: limit(), accepts: limit(), connections: limit(), logins }
     }
 }
 
@@ -43,7 +47,7 @@ impl Event for AcceptFailed<'_> {
     }
 }
 
-/// A connection exceeded `max.connections.per.ip` or the memory ceiling and was closed at once.
+/// A connection was closed because of a limit, such as `max.connections.per.ip`.
 pub struct ConnectionRejected<'a> {
     pub limit: LimitKind,
     pub listener: &'a str,
@@ -92,6 +96,58 @@ impl Event for ConnectionClosed<'_> {
             metrics.connections_idle_closed.inc();
         }
         debug!(self.listener, peer = %self.peer, self.reason, "connection closed");
+    }
+}
+
+/// A TLS handshake with nothing to follow, a SASL login or a re-authentication has succeeded.
+pub struct LoginSucceeded<'a> {
+    pub listener: &'a str,
+    pub is_reauthentication: bool,
+    /// Whether the client is too old to be told the lifetime of its session.
+    pub lacks_reauthentication: bool,
+}
+
+impl Event for LoginSucceeded<'_> {
+    fn emit(self, metrics: &Metrics) {
+        let counter = if self.is_reauthentication { &metrics.relogins } else { &metrics.logins };
+        counter.with_label_values(&[self.listener]).inc();
+        if self.lacks_reauthentication {
+            metrics.logins_without_reauth.with_label_values(&[self.listener]).inc();
+        }
+    }
+}
+
+/// Creates the series of a secured listener at zero, so that their first increments show in a rate.
+pub fn create_login_series(metrics: &Metrics, listener: &str) {
+    let Metrics { logins, relogins, logins_without_reauth, logins_failed, relogins_failed, .. } =
+        metrics;
+    for counter in [logins, relogins, logins_without_reauth, logins_failed, relogins_failed] {
+        counter.with_label_values(&[listener]);
+    }
+}
+
+/// A TLS handshake, a SASL login or a re-authentication has failed.
+pub struct LoginFailed<'a> {
+    pub listener: &'a str,
+    pub peer: SocketAddr,
+    pub reason: &'a str,
+    pub is_reauthentication: bool,
+    pub limits: &'a WarningRateLimits,
+    pub now: Instant,
+}
+
+impl Event for LoginFailed<'_> {
+    fn emit(self, metrics: &Metrics) {
+        let (counter, attempt) = match self.is_reauthentication {
+            true => (&metrics.relogins_failed, "re-authentication"),
+            false => (&metrics.logins_failed, "authentication"),
+        };
+        counter.with_label_values(&[self.listener]).inc();
+        if let Some(suppressed) = self.limits.logins.try_acquire(self.now.0) {
+            // A field that is a string is escaped, which a certificate's subject needs.
+            let Self { listener, peer, reason, .. } = self;
+            info!(listener, %peer, reason, suppressed, "{attempt} failed");
+        }
     }
 }
 

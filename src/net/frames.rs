@@ -156,6 +156,21 @@ impl FrameBuffer {
         self.bytes.is_empty()
     }
 
+    /// Adds bytes of a login, and returns the memory that the buffer takes now.
+    pub fn append(&mut self, received: &[u8]) -> usize {
+        self.bytes.extend_from_slice(received);
+        self.bytes.capacity()
+    }
+
+    /// Like [`Self::next_frame`], but what follows the frame does not keep its memory alive.
+    pub fn next_login_frame(&mut self, max_bytes: i32) -> Result<Option<Bytes>, FrameSizeError> {
+        let frame = self.next_frame(max_bytes)?;
+        if frame.is_some() {
+            self.bytes = BytesMut::from(&self.bytes[..]);
+        }
+        Ok(frame)
+    }
+
     /// Frees the buffer if it is empty, so that an idle connection holds no memory.
     pub fn release(&mut self) {
         if self.is_empty() {

@@ -1,8 +1,10 @@
 //! Connection limits: counts, creation rates, frame size and idle time.
 //!
 //! Other nodes have reserves beyond these limits, so that clients cannot lock them out. A broker
-//! may share its listener with clients, so there a node is known by its client id. That guards
-//! against accidents only, since nodes do not authenticate.
+//! may share its listener with clients, so there a node is known by its client id, after its
+//! login. With an authorizer it needs CLUSTER_ACTION too; without, this guards against accidents only.
+//!
+//! At a limit, a connection that has not logged in yields to a new one (`pending_logins.rs`).
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,6 +14,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::ListenerInfo;
+use super::pending_logins::{Eviction, PendingLogins};
 use crate::common::{Quota, TokenBucket};
 use crate::env::Clock;
 
@@ -24,8 +27,15 @@ const CONTROLLER_RESERVE: usize = 32;
 const CONTROLLER_RESERVE_PER_NODE: usize = 4;
 /// The inter-broker listener's reserve for each other node: markers, enrollments and fetches.
 const BROKER_RESERVE_PER_NODE: usize = 14;
+/// How long to wait for a connection that was told to close.
+const EVICTION_WAIT: Duration = Duration::from_millis(100);
 /// The client id of every request from one node to another starts with this.
 const NODE_CLIENT_ID_PREFIX: &str = "ottla-";
+
+/// Whether a request claims to come from another node.
+pub fn is_node_client_id(client_id: &str) -> bool {
+    client_id.starts_with(NODE_CLIENT_ID_PREFIX)
+}
 
 /// A limit that can keep a connection out.
 #[derive(Debug, Clone, Copy)]
@@ -34,6 +44,8 @@ pub enum LimitKind {
     Descriptors,
     Count,
     PerIp,
+    RatePerIp,
+    Logins,
 }
 
 impl LimitKind {
@@ -44,6 +56,8 @@ impl LimitKind {
             Self::Descriptors => "ulimit -n",
             Self::Count => "max.connections",
             Self::PerIp => "max.connections.per.ip",
+            Self::RatePerIp => "connection_creation_rate",
+            Self::Logins => "the limit on connections that have not logged in",
         }
     }
 }
@@ -108,6 +122,7 @@ pub struct ConnectionQuotas {
     state: Mutex<ConnectionQuotaState>,
     /// Notified when a connection closes or the limits change.
     vacancy: Notify,
+    pub(super) logins: Arc<PendingLogins>,
 }
 
 struct ConnectionQuotaState {
@@ -141,7 +156,7 @@ pub struct ConnectionSlot {
 }
 
 impl ConnectionQuotas {
-    pub fn new(limits: ConnectionLimits) -> Arc<Self> {
+    pub fn new(limits: ConnectionLimits, logins: Arc<PendingLogins>) -> Arc<Self> {
         let (roles, by_ip, listeners) = Default::default();
         let state = Mutex::new(ConnectionQuotaState {
             limits,
@@ -152,7 +167,7 @@ impl ConnectionQuotas {
             listeners,
             warned_at: None,
         });
-        Arc::new(Self { state, vacancy: Notify::new() })
+        Arc::new(Self { state, vacancy: Notify::new(), logins })
     }
 
     pub fn configure(&self, limits: ConnectionLimits) {
@@ -182,7 +197,10 @@ impl ConnectionQuotas {
     ) -> Result<ConnectionSlot, LimitKind> {
         let delay = {
             let mut state = self.lock_state();
-            if !state.has_memory(listener, is_local) && !state.has_broker_reserve(listener) {
+            if !state.has_memory(listener, is_local)
+                && !state.has_broker_reserve(listener)
+                && self.logins.is_empty()
+            {
                 return Err(LimitKind::Memory);
             }
             state.record_creation(listener, clock.now().0)
@@ -199,22 +217,40 @@ impl ConnectionQuotas {
         };
         loop {
             let vacancy = self.vacancy.notified();
-            {
+            let eviction = {
                 let mut state = self.lock_state();
                 let Some(limit) = state.limit_reached(listener, ip, is_local) else {
                     state.register(listener, ip);
                     return Ok(slot(None));
                 };
-                if state.has_broker_reserve(listener) {
+                let eviction = match limit {
+                    LimitKind::PerIp => Eviction::NoCandidate,
+                    _ => {
+                        let own = state.is_listener_full(listener).then_some(&*listener.name);
+                        self.logins.evict_oldest(own, clock.now())
+                    }
+                };
+                if eviction != Eviction::Started && state.has_broker_reserve(listener) {
                     state.reserved_count += 1;
                     return Ok(slot(Some(limit)));
                 }
-                if matches!(limit, LimitKind::Memory | LimitKind::PerIp) {
-                    return Err(limit);
+                match (&eviction, limit) {
+                    (Eviction::NoCandidate, LimitKind::Memory | LimitKind::PerIp) => {
+                        return Err(limit);
+                    }
+                    (Eviction::NoCandidate, _) => state.warn_once(limit),
+                    _ => {}
                 }
-                state.warn_once(limit);
+                eviction
+            };
+            match eviction {
+                Eviction::NoCandidate => vacancy.await,
+                Eviction::NotBefore(time) => _ = clock.timeout_at(time, vacancy).await,
+                // The connection may have logged in at the last moment, and then stays.
+                Eviction::Started => {
+                    clock.timeout_at(clock.deadline_in(EVICTION_WAIT), vacancy).await;
+                }
             }
-            vacancy.await;
         }
     }
 
@@ -287,6 +323,12 @@ impl ConnectionQuotaState {
         ]
     }
 
+    /// Whether only a connection of `listener` itself can make room on it.
+    fn is_listener_full(&mut self, listener: &ListenerInfo) -> bool {
+        let [_, (usage, limit)] = self.usages(listener);
+        limit.is_some_and(|limit| usage.count >= limit.count)
+    }
+
     fn record_creation(&mut self, listener: &ListenerInfo, now: Duration) -> Duration {
         let usages = self.usages(listener).into_iter();
         let delays =
@@ -357,12 +399,9 @@ impl ConnectionSlot {
         self.exceeded_limit
     }
 
-    /// Takes note of the client id of the first request. A node's ends the probation, and moves a
-    /// connection that was within the limits to the reserve, which leaves its place to a client.
-    pub fn identify(&mut self, client_id: &str) {
-        if !client_id.starts_with(NODE_CLIENT_ID_PREFIX) {
-            return;
-        }
+    /// Takes note that the connection is a node's. That ends the probation, and moves a connection
+    /// that was within the limits to the reserve, which leaves its place to a client.
+    pub fn mark_as_node(&mut self) {
         self.exceeded_limit = None;
         let mut state = self.quotas.lock_state();
         if !self.is_reserved && state.has_broker_reserve(&self.listener) {

@@ -4,7 +4,7 @@ use super::*;
 
 const THREE_BROKERS: ClusterSize = ClusterSize { nodes: 3, brokers: 3 };
 
-fn no_limits() -> ConnectionLimits {
+pub fn no_limits() -> ConnectionLimits {
     let rate = Quota { per_second: 1e9, burst: Duration::from_secs(10) };
     let unlimited = ConnectionLimit { count: usize::MAX, rate };
     ConnectionLimits {
@@ -20,6 +20,10 @@ fn no_limits() -> ConnectionLimits {
         per_ip_overrides: HashMap::new(),
         delay_max: Duration::ZERO,
     }
+}
+
+pub fn new_quotas(limits: ConnectionLimits) -> Arc<ConnectionQuotas> {
+    ConnectionQuotas::new(limits, PendingLogins::new(1 << 20))
 }
 
 /// Each kind of limit, set so that it allows one client.
@@ -44,7 +48,7 @@ async fn connect(quotas: &Arc<ConnectionQuotas>, name: &str) -> Option<Connectio
 }
 
 pub async fn slot_on_probation() -> ConnectionSlot {
-    let quotas = ConnectionQuotas::new(ConnectionLimits { per_ip: 0, ..no_limits() });
+    let quotas = new_quotas(ConnectionLimits { per_ip: 0, ..no_limits() });
     quotas.set_cluster_size(THREE_BROKERS);
     connect(&quotas, "PLAINTEXT").await.unwrap()
 }
@@ -52,7 +56,7 @@ pub async fn slot_on_probation() -> ConnectionSlot {
 #[tokio::test(start_paused = true)]
 async fn the_controllers_reserve_grows_with_the_cluster_at_every_limit() {
     for limits in limits_of_one() {
-        let quotas = ConnectionQuotas::new(limits);
+        let quotas = new_quotas(limits);
         quotas.set_cluster_size(ClusterSize { nodes: 21, brokers: 20 });
         let mut slots = vec![connect(&quotas, "PLAINTEXT").await.unwrap()];
         for _ in 0..CONTROLLER_RESERVE + 20 * CONTROLLER_RESERVE_PER_NODE {
@@ -65,16 +69,15 @@ async fn the_controllers_reserve_grows_with_the_cluster_at_every_limit() {
 #[tokio::test(start_paused = true)]
 async fn only_a_node_passes_the_probation_and_only_among_several_brokers() {
     for limits in limits_of_one() {
-        let quotas = ConnectionQuotas::new(limits);
+        let quotas = new_quotas(limits);
         let _client = connect(&quotas, "PLAINTEXT").await.unwrap();
         assert!(connect(&quotas, "PLAINTEXT").await.is_none());
         quotas.set_cluster_size(THREE_BROKERS);
         assert!(connect(&quotas, "EXTERNAL").await.is_none());
         let mut slots = Vec::new();
         while let Some(mut slot) = connect(&quotas, "PLAINTEXT").await {
-            slot.identify("producer-1");
             assert!(slot.exceeded_limit().is_some());
-            slot.identify("ottla-markers");
+            slot.mark_as_node();
             assert!(slot.exceeded_limit().is_none());
             slots.push(slot);
         }
@@ -85,10 +88,10 @@ async fn only_a_node_passes_the_probation_and_only_among_several_brokers() {
 #[tokio::test(start_paused = true)]
 async fn a_node_leaves_its_place_to_a_client() {
     for limits in limits_of_one() {
-        let quotas = ConnectionQuotas::new(limits);
+        let quotas = new_quotas(limits);
         quotas.set_cluster_size(THREE_BROKERS);
         let mut node = connect(&quotas, "PLAINTEXT").await.unwrap();
-        node.identify("ottla-markers");
+        node.mark_as_node();
         assert!(connect(&quotas, "PLAINTEXT").await.unwrap().exceeded_limit().is_none());
     }
 }

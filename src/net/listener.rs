@@ -1,22 +1,26 @@
 //! The accept loop of one listener, and the signal that shuts it and its connections down.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use super::advertising::{AdvertisedHost, choose_host};
 use super::connection::{Connection, NetworkContext};
-use super::events::{AcceptFailed, ConnectionAccepted, ConnectionRejected};
-use super::limits::ConnectionQuotas;
+use super::events::{AcceptFailed, ConnectionAccepted, ConnectionRejected, create_login_series};
+use super::limits::{ConnectionQuotas, ConnectionSlot, LimitKind};
+use super::pending_logins::PendingLogin;
 use super::{ListenerInfo, Service};
 use crate::env::{Env, Files, Listener, Stream};
+use crate::quota::ConnectionRates;
 use crate::telemetry::Event as _;
 
 /// The pause after a failed accept. `EMFILE` clears when a connection closes.
 const ACCEPT_RETRY_BACKOFF: Duration = Duration::from_millis(20);
+/// How many connections over their address's rate are held open. Further ones are closed at once.
+const HELD_CONNECTIONS_MAX: usize = 16;
 
 /// Signals connections to close, and tracks how many are still open.
 #[derive(Clone)]
@@ -82,24 +86,24 @@ pub async fn serve<S: Service>(
     service: Arc<S>,
     context: Arc<NetworkContext>,
     quotas: Arc<ConnectionQuotas>,
+    rates: Arc<ConnectionRates>,
 ) {
-    let shutdown = context.shutdown.clone();
-    let mut shutdown = std::pin::pin!(shutdown.triggered());
+    if context.security.is_some() {
+        create_login_series(&context.metrics, &info.name);
+    }
+    let held = Arc::new(Semaphore::new(HELD_CONNECTIONS_MAX));
+    let acceptor = Acceptor { listener, info, context, quotas, rates, held };
+    let Acceptor { info, context, .. } = &acceptor;
+    let mut shutdown = std::pin::pin!(context.shutdown.triggered());
     loop {
-        let accepted = async {
-            let (stream, peer) = listener.accept().await?;
-            let is_local = stream.local_ip() == Some(peer.ip());
-            // As in Kafka, accept before acquiring, so that an idle listener holds no slot.
-            let slot = quotas.acquire(&info, peer.ip(), is_local, &context.env.clock).await;
-            Ok((stream, peer, slot))
-        };
-        let accepted: io::Result<_> = tokio::select! {
+        let accepted = tokio::select! {
             biased;
             () = &mut shutdown => return,
-            accepted = accepted => accepted,
+            accepted = acceptor.accept() => accepted,
         };
-        let (stream, peer, slot) = match accepted {
-            Ok(accepted) => accepted,
+        let Admission { stream, peer, slot, login } = match accepted {
+            Ok(Some(admission)) => admission,
+            Ok(None) => continue,
             Err(error) => {
                 let listener = &info.name;
                 let limits = &context.warn_limits;
@@ -109,25 +113,83 @@ pub async fn serve<S: Service>(
                 continue;
             }
         };
-        let slot = match slot {
-            Ok(slot) => slot,
-            Err(limit) => {
-                let listener = &info.name;
-                let limits = &context.warn_limits;
-                let now = context.env.clock.now();
-                ConnectionRejected { limit, listener, peer, limits, now }.emit(&context.metrics);
-                continue;
-            }
-        };
         ConnectionAccepted { listener: &info.name, peer }.emit(&context.metrics);
-        let client_info = listener_info_for_client(&info, &stream, peer.ip(), &context.env.files);
+        let client_info = listener_info_for_client(info, &stream, peer.ip(), &context.env.files);
         let connection =
             Connection::new(stream, peer, client_info, service.clone(), context.clone())
-                .with_slot(slot);
+                .with_slot(slot)
+                .with_login(login);
         let open = context.shutdown.track_connection();
         spawn(&context.env, info.is_controller, async move {
             connection.run().await;
             drop(open);
+        });
+    }
+}
+
+struct Acceptor {
+    listener: Listener,
+    info: Arc<ListenerInfo>,
+    context: Arc<NetworkContext>,
+    quotas: Arc<ConnectionQuotas>,
+    rates: Arc<ConnectionRates>,
+    /// Has a permit for each connection that may be held by [`Acceptor::close_after`].
+    held: Arc<Semaphore>,
+}
+
+struct Admission {
+    stream: Stream,
+    peer: SocketAddr,
+    slot: ConnectionSlot,
+    /// Every connection of a secured listener has one.
+    login: Option<PendingLogin>,
+}
+
+impl Acceptor {
+    /// Returns the next connection, or `None` if a limit has rejected it.
+    async fn accept(&self) -> io::Result<Option<Admission>> {
+        let Self { info, context, quotas, .. } = self;
+        let clock = &context.env.clock;
+        // As in Kafka, accept before acquiring, so that an idle listener holds no slot.
+        let (stream, peer) = self.listener.accept().await?;
+        // A quota for all addresses must not slow down the quorum.
+        if !info.is_controller
+            && let Err(delay) = self.rates.admit(peer.ip(), clock.now())
+        {
+            self.report_rejection(LimitKind::RatePerIp, peer);
+            self.close_after(stream, delay);
+            return Ok(None);
+        }
+        let is_local = stream.local_ip() == Some(peer.ip());
+        let slot = match quotas.acquire(info, peer.ip(), is_local, clock).await {
+            Ok(slot) => slot,
+            Err(limit) => {
+                self.report_rejection(limit, peer);
+                return Ok(None);
+            }
+        };
+        let login = match context.security {
+            Some(_) => Some(quotas.logins.register(&info.name, clock).await),
+            None => None,
+        };
+        Ok(Some(Admission { stream, peer, slot, login }))
+    }
+
+    fn report_rejection(&self, limit: LimitKind, peer: SocketAddr) {
+        let NetworkContext { env, warn_limits: limits, metrics, .. } = &*self.context;
+        let (listener, now) = (&self.info.name, env.clock.now());
+        ConnectionRejected { limit, listener, peer, limits, now }.emit(metrics);
+    }
+
+    /// Holding a connection slows down a client that reconnects at once. It takes no slot, so that
+    /// such a client keeps nobody out.
+    fn close_after(&self, stream: Stream, delay: Duration) {
+        let Ok(permit) = self.held.clone().try_acquire_owned() else { return };
+        let context = self.context.clone();
+        self.context.env.tasks.spawn_data(async move {
+            let clock = &context.env.clock;
+            clock.timeout_at(clock.deadline_in(delay), context.shutdown.triggered()).await;
+            drop((stream, permit));
         });
     }
 }

@@ -16,8 +16,9 @@ pub const SMALL_BYTES: usize = 64 << 10;
 /// whose frames can take minutes to arrive.
 const MEDIUM_BYTES: usize = 2 << 20;
 
-/// The budget for requests between brokers is this many times smaller than the main one.
-const PEER_BUDGET_DIVISOR: usize = 16;
+/// The budgets for requests between brokers and for guests are this many times smaller than the
+/// main one.
+const SIDE_BUDGET_DIVISOR: usize = 16;
 
 /// A node-wide memory budget. Clones share it.
 #[derive(Clone)]
@@ -25,6 +26,8 @@ pub struct MemoryPool {
     state: Arc<MemoryPoolState>,
     /// The separate budget of [`MemoryPool::for_request`].
     peer_state: Arc<MemoryPoolState>,
+    /// The separate budget of [`MemoryPool::for_guests`].
+    guest_state: Arc<MemoryPoolState>,
 }
 
 struct MemoryPoolState {
@@ -48,7 +51,14 @@ impl MemoryPool {
             let used_bytes = AtomicUsize::new(0);
             Arc::new(MemoryPoolState { used_bytes, max_bytes, queues: Default::default() })
         };
-        Self { state: state(max_bytes), peer_state: state(max_bytes / PEER_BUDGET_DIVISOR) }
+        let [peer_state, guest_state] = [max_bytes / SIDE_BUDGET_DIVISOR; 2].map(state);
+        Self { state: state(max_bytes), peer_state, guest_state }
+    }
+
+    /// The budget of clients that have no right to hold up the others. The size of a frame is
+    /// reserved before it arrives, so a few bytes are enough to fill a budget.
+    pub fn for_guests(&self) -> Self {
+        Self { state: self.guest_state.clone(), ..self.clone() }
     }
 
     /// The budget to charge `bytes` of a request with the API key `key` to.
@@ -63,7 +73,7 @@ impl MemoryPool {
             true => &self.peer_state,
             false => &self.state,
         };
-        Self { state: state.clone(), peer_state: self.peer_state.clone() }
+        Self { state: state.clone(), ..self.clone() }
     }
 
     /// Waits until `bytes` fit or half of the pool is free. The pool is therefore exceeded by at
@@ -124,7 +134,8 @@ impl MemoryPool {
     }
 
     pub fn has_waiters(&self) -> bool {
-        self.state.queues.iter().chain(&self.peer_state.queues).any(MemoryWaitQueue::has_waiters)
+        let states = [&self.state, &self.peer_state, &self.guest_state];
+        states.into_iter().flat_map(|state| &state.queues).any(MemoryWaitQueue::has_waiters)
     }
 }
 

@@ -5,13 +5,18 @@
 //! - `connection/` owns one connection. It reads into `frames.rs`, checks each frame with
 //!   `validation.rs` and calls the [`Service`], whose panics `panics.rs` catches. An invalid frame
 //!   closes the connection with a rate-limited warning.
+//! - On a secured listener, `connection/login.rs` comes first: the handshake of `tls.rs` on the
+//!   `handshake_workers.rs`, then the states of `sasl.rs` (with `error_response.rs`), all within the
+//!   bounds of `pending_logins.rs`.
 //! - `response_queue.rs` writes responses, and sends records straight from their files.
 //! - `peers.rs` is the other direction: the connections that this node opens to other nodes.
+//!   `connector.rs` encrypts them and logs in.
 //! - `memory.rs` bounds the memory of all connections (decision D11); `events.rs` has the metrics
 //!   and log lines.
 //!
 //! Invariants:
 //!
+//! - Before a login is complete, no request but ApiVersions reaches the [`Service`].
 //! - A request starts when all earlier ones on its connection have a response. Only a Produce may
 //!   start while earlier Produces await their acknowledgement.
 //! - A completely received request is processed even after a half-close (the peer still gets its
@@ -23,14 +28,20 @@
 
 mod advertising;
 mod connection;
+mod connector;
+mod error_response;
 mod events;
 mod frames;
+mod handshake_workers;
 mod limits;
 mod listener;
 mod memory;
 mod panics;
 mod peers;
+mod pending_logins;
 mod response_queue;
+mod sasl;
+mod tls;
 mod validation;
 
 use std::future::Future;
@@ -46,14 +57,19 @@ use crate::protocol::wire::ResponseChunk;
 use crate::security::Session;
 
 pub use advertising::AdvertisedHost;
-pub use connection::NetworkContext;
+pub use connection::{ListenerSecurity, NetworkContext};
+pub use connector::{AddressRouter, PeerConnector};
 pub use events::WarningRateLimits;
+pub use handshake_workers::HandshakeWorkers;
 pub use limits::{
     ClusterSize, ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings,
+    is_node_client_id,
 };
 pub use listener::{ShutdownSignal, serve};
 pub use memory::MemoryPool;
 pub use peers::{PeerError, PeerPool};
+pub use pending_logins::PendingLogins;
+pub use sasl::SaslSettings;
 pub use validation::{ValidatedRequest, validate_frame};
 
 /// The listener that received a request. Its name selects the endpoints in responses.
@@ -96,6 +112,8 @@ pub enum Reply {
     Frame { head: Bytes, rest: Vec<ResponseChunk>, throttle: Duration },
     /// Sends nothing (Produce with acks=0).
     NoResponse,
+    /// Sends nothing either, and the connection starts no request for this long.
+    Throttle(Duration),
     /// Closes the connection once all earlier responses are written.
     Close(CloseReason),
 }
@@ -109,6 +127,10 @@ pub enum CloseReason {
     FailedWithoutAcks(String),
     #[error("request handling panicked")]
     Panicked,
+    #[error("the login failed")]
+    LoginFailed,
+    #[error("the SASL session has expired")]
+    SessionExpired,
 }
 
 /// Serves validated requests. `broker::Dispatcher` implements it.

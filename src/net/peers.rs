@@ -15,8 +15,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
+use super::PeerConnector;
 use crate::common::lock;
-use crate::env::{Clock, Env, Instant, Net, Stream, Tasks};
+use crate::env::{Clock, Instant, Stream};
 use crate::protocol::peer::{PeerRequest, read_response, write_request};
 use crate::protocol::wire::{DecodeError, EncodeError};
 
@@ -29,6 +30,8 @@ const LARGE_READ_BYTES: usize = 100 << 10;
 const READ_STEP_BYTES: usize = 4 << 20;
 /// How long the connections of a burst stay open. They occupy the other node's reserve.
 const SURPLUS_LIFETIME: Duration = Duration::from_secs(10);
+/// How long a login is continued by later requests, after the one that began it has given up.
+const LOGIN_LIFETIME: Duration = Duration::from_secs(5);
 
 /// Why a request to another node got no response.
 #[derive(Debug, thiserror::Error)]
@@ -36,6 +39,9 @@ pub enum PeerError {
     /// The request was not sent.
     #[error("cannot connect: {0}")]
     Connect(#[source] io::Error),
+    /// The request was not processed. The port is open, so its node may well be alive.
+    #[error("cannot log in: {0}")]
+    Login(String),
     /// The request was not sent.
     #[error("the request cannot be encoded: {0}")]
     Encode(#[from] EncodeError),
@@ -46,16 +52,15 @@ pub enum PeerError {
     TimedOut,
     #[error("the response is malformed: {0}")]
     Decode(#[from] DecodeError),
-    #[error("the response is not that of a plaintext Kafka listener")]
+    #[error("the response is not that of a Kafka listener with the expected security protocol")]
     ForeignProtocol,
 }
 
 /// The connections of one purpose, such as heartbeats or forwarded requests, to any number of
 /// nodes. Purposes have separate pools so that a busy one cannot delay another.
 pub struct PeerPool {
-    net: Net,
+    connector: PeerConnector,
     clock: Clock,
-    tasks: Tasks,
     client_id: Arc<str>,
     connections_max: usize,
     destinations: Mutex<BTreeMap<String, Arc<Destination>>>,
@@ -65,6 +70,9 @@ struct Destination {
     /// One permit for each request in flight.
     slots: Semaphore,
     idle: Mutex<Vec<PeerConnection>>,
+    /// A login takes several round trips. If it started anew with each request, those with a short
+    /// deadline, such as the quorum's, could never get a connection.
+    logins: Mutex<Vec<UnfinishedLogin>>,
     /// The task that closes all idle connections but one.
     trimmer: Mutex<Option<JoinHandle<()>>>,
 }
@@ -77,19 +85,37 @@ impl Drop for Destination {
     }
 }
 
-struct PeerConnection {
-    stream: Stream,
+struct UnfinishedLogin {
+    progress: Pin<Box<dyn Future<Output = Result<PeerConnection, PeerError>> + Send>>,
+    expires_at: Instant,
+}
+
+/// Leaves its login to the destination's next request if it is dropped early.
+struct LoginGuard<'a> {
+    login: Option<UnfinishedLogin>,
+    destination: &'a Destination,
+}
+
+impl Drop for LoginGuard<'_> {
+    fn drop(&mut self) {
+        lock(&self.destination.logins).extend(self.login.take());
+    }
+}
+
+pub(super) struct PeerConnection {
+    pub stream: Stream,
+    /// When the SASL session is too near its end for another request.
+    pub retires_at: Option<Instant>,
     correlation_id: i32,
     first_read_bytes: usize,
 }
 
 impl PeerPool {
     /// `connections_max` applies to each address. Further requests wait for their turn.
-    pub fn new(env: &Env, client_id: &str, connections_max: usize) -> Self {
+    pub fn new(connector: &PeerConnector, client_id: &str, connections_max: usize) -> Self {
         Self {
-            net: env.net.clone(),
-            clock: env.clock.clone(),
-            tasks: env.tasks.clone(),
+            connector: connector.clone(),
+            clock: connector.env().clock.clone(),
             client_id: client_id.into(),
             connections_max,
             destinations: Mutex::default(),
@@ -112,15 +138,12 @@ impl PeerPool {
         let exchange = async {
             // The semaphore is never closed.
             let _slot = destination.slots.acquire().await;
-            let mut connection = match destination.take_idle() {
+            let mut connection = match destination.take_idle(&self.clock) {
                 Some(connection) => connection,
-                None => {
-                    let stream = self.net.connect_with(&self.tasks, address).await;
-                    let stream = stream.map_err(PeerError::Connect)?;
-                    PeerConnection::new(stream)
-                }
+                None => self.connect(address, &destination).await?,
             };
-            let response = connection.exchange(request, version, &self.client_id).await?;
+            let response = connection.exchange(request, version, &self.client_id).await;
+            let response = response.map_err(|error| self.connector.explain(address, error))?;
             if destination.put_idle(connection) > 1 {
                 self.schedule_trim(&destination);
             }
@@ -131,20 +154,42 @@ impl PeerPool {
         result.unwrap_or(Err(PeerError::TimedOut)).inspect_err(|_| lock(&destination.idle).clear())
     }
 
-    /// Opens a connection outside the pool, and sends `greeting` so that the peer knows it for a
-    /// node's. The returned future holds it, and completes when it has ended.
+    async fn connect(
+        &self,
+        address: &str,
+        destination: &Destination,
+    ) -> Result<PeerConnection, PeerError> {
+        let login = match destination.take_login(self.clock.now()) {
+            Some(login) => login,
+            None => {
+                let (stream, address) = self.connector.open_socket(address).await?;
+                let login = self.connector.clone().log_in(stream, address, self.client_id.clone());
+                let expires_at = self.clock.deadline_in(LOGIN_LIFETIME);
+                UnfinishedLogin { progress: Box::pin(login), expires_at }
+            }
+        };
+        let mut guard = LoginGuard { login: None, destination };
+        let result = guard.login.insert(login).progress.as_mut().await;
+        guard.login = None;
+        result
+    }
+
+    /// Opens a connection outside the pool, and sends any `greeting` so that the peer knows it for
+    /// a node's. The returned future holds it, and completes when it has ended.
     ///
     /// # Errors
     /// [`PeerError`] if the greeting gets no response.
     pub async fn hold<R: PeerRequest>(
         &self,
         address: &str,
-        greeting: &R,
+        greeting: Option<&R>,
         version: i16,
     ) -> Result<impl Future<Output = ()> + use<R>, PeerError> {
-        let stream = self.net.connect_with(&self.tasks, address).await;
-        let mut connection = PeerConnection::new(stream.map_err(PeerError::Connect)?);
-        connection.exchange(greeting, version, &self.client_id).await?;
+        let mut connection = self.connect(address, &self.destination(address)).await?;
+        if let Some(greeting) = greeting {
+            let response = connection.exchange(greeting, version, &self.client_id).await;
+            response.map_err(|error| self.connector.explain(address, error))?;
+        }
         // A peer sends nothing unasked, so the read returns only at the end.
         Ok(async move { _ = connection.stream.read(&mut [0]).await })
     }
@@ -162,7 +207,7 @@ impl PeerPool {
             return;
         }
         let (clock, destination) = (self.clock.clone(), Arc::downgrade(destination));
-        *trimmer = Some(self.tasks.spawn_control(async move {
+        *trimmer = Some(self.connector.env().tasks.spawn_control(async move {
             clock.sleep(SURPLUS_LIFETIME).await;
             if let Some(destination) = destination.upgrade() {
                 lock(&destination.idle).truncate(1);
@@ -179,11 +224,13 @@ impl PeerPool {
         destinations.retain(|_, destination| {
             let mut idle = lock(&destination.idle);
             idle.retain_mut(PeerConnection::is_open);
-            !idle.is_empty() || Arc::strong_count(destination) > 1
+            let mut logins = lock(&destination.logins);
+            logins.retain(|login| login.expires_at > self.clock.now());
+            !idle.is_empty() || !logins.is_empty() || Arc::strong_count(destination) > 1
         });
         let slots = Semaphore::new(self.connections_max);
-        let destination =
-            Arc::new(Destination { slots, idle: Mutex::default(), trimmer: Mutex::default() });
+        let (idle, logins, trimmer) = Default::default();
+        let destination = Arc::new(Destination { slots, idle, logins, trimmer });
         destinations.insert(address.to_owned(), destination.clone());
         destination
     }
@@ -197,16 +244,22 @@ impl Destination {
         idle.len()
     }
 
-    fn take_idle(&self) -> Option<PeerConnection> {
+    fn take_login(&self, now: Instant) -> Option<UnfinishedLogin> {
+        let mut logins = lock(&self.logins);
+        std::iter::from_fn(|| logins.pop()).find(|login| login.expires_at > now)
+    }
+
+    fn take_idle(&self, clock: &Clock) -> Option<PeerConnection> {
         let mut idle = lock(&self.idle);
         std::iter::from_fn(|| idle.pop())
+            .filter(|connection| connection.retires_at.is_none_or(|time| clock.now() < time))
             .find_map(|mut connection| connection.is_open().then_some(connection))
     }
 }
 
 impl PeerConnection {
-    fn new(stream: Stream) -> Self {
-        Self { stream, correlation_id: 0, first_read_bytes: FIRST_READ_BYTES }
+    pub fn new(stream: Stream) -> Self {
+        Self { stream, retires_at: None, correlation_id: 0, first_read_bytes: FIRST_READ_BYTES }
     }
 
     /// An idle connection has something to read only if the peer has closed it.
@@ -215,7 +268,7 @@ impl PeerConnection {
         Pin::new(&mut self.stream).poll_read(&mut cx, &mut ReadBuf::new(&mut [0])).is_pending()
     }
 
-    async fn exchange<R: PeerRequest>(
+    pub async fn exchange<R: PeerRequest>(
         &mut self,
         request: &R,
         version: i16,
@@ -229,6 +282,7 @@ impl PeerConnection {
         frame[..4].copy_from_slice(&size.to_be_bytes());
         self.stream.write_all(&frame).await.map_err(PeerError::Disconnected)?;
         drop(frame);
+        self.stream.flush().await.map_err(PeerError::Disconnected)?;
 
         match read_response::<R>(self.read_frame().await?, version)? {
             (correlation_id, response) if correlation_id == self.correlation_id => Ok(response),

@@ -1,7 +1,7 @@
 //! A pool against a peer whose every byte the test writes.
 
 use super::*;
-use crate::env::{Files, Listener, Random, SimFiles, SimNet};
+use crate::env::{Env, Files, Listener, Net, Random, SimFiles, SimNet, Tasks};
 use crate::protocol::messages::{HeartbeatRequest, MetadataRequest};
 
 const ADDRESS: &str = "127.0.0.1:9093";
@@ -22,7 +22,7 @@ impl Fixture {
             tasks: Tasks::current(),
         };
         let listener = env.net.bind(ADDRESS.parse().unwrap()).unwrap().listen().unwrap();
-        Self { pool: PeerPool::new(&env, "test", 2), env, listener }
+        Self { pool: PeerPool::new(&PeerConnector::plaintext(&env), "test", 2), env, listener }
     }
 
     fn deadline(&self) -> Instant {

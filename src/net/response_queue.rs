@@ -6,7 +6,7 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use tokio::io::AsyncWrite;
 
 use crate::env::{FileSlice, Stream};
@@ -42,6 +42,8 @@ pub struct ResponseQueue {
     /// The running prefetch of `cached_bytes`.
     loading: Option<PageCacheLoad>,
     copies_files: bool,
+    /// How many of the first bytes are in the buffer of the TLS stream.
+    encrypted_bytes: usize,
 }
 
 impl ResponseQueue {
@@ -79,6 +81,7 @@ impl ResponseQueue {
     ) -> Poll<io::Result<()>> {
         let written = match self.chunks.front() {
             None => return Poll::Ready(Ok(())),
+            Some(_) if matches!(stream, Stream::Tls(_)) => ready!(self.poll_write_tls(stream, cx))?,
             Some(ResponseChunk::File(_)) => ready!(self.poll_send_file(stream, cx))?,
             Some(ResponseChunk::Bytes(_)) => ready!(self.poll_write_bytes(stream, cx))?,
         };
@@ -87,6 +90,67 @@ impl ResponseQueue {
         }
         self.advance(written);
         Poll::Ready(Ok(()))
+    }
+
+    /// Encrypts the next chunks together, and counts them as written once the socket has all of
+    /// that. So an empty queue means that nothing is left to flush, and no byte is read twice.
+    #[inline(never)]
+    fn poll_write_tls(
+        &mut self,
+        stream: &mut Stream,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
+        let mut front_bytes = 0;
+        if self.encrypted_bytes == 0 {
+            // Nothing is held in memory for a peer that is not reading.
+            if stream.poll_writable(cx)?.is_pending() {
+                (self.has_waited, self.is_stale) = (true, true);
+                return Poll::Pending;
+            }
+            front_bytes = ready!(self.poll_prefetch(stream, cx))?;
+        }
+        let Stream::Tls(tls) = stream else { return Poll::Ready(Ok(0)) };
+        if self.encrypted_bytes == 0 {
+            let parts = self.gather(front_bytes, tls.write_bytes_max())?;
+            tls.encrypt(&parts.iter().map(|part| IoSlice::new(part)).collect::<Vec<_>>())?;
+            self.encrypted_bytes = parts.iter().map(Bytes::len).sum();
+        }
+        if tls.poll_flush(cx)?.is_pending() {
+            (self.has_waited, self.is_stale) = (true, true);
+            return Poll::Pending;
+        }
+        Poll::Ready(Ok(std::mem::take(&mut self.encrypted_bytes)))
+    }
+
+    /// The next bytes, up to `room`, as far as they can be had without disk I/O. If the first chunk
+    /// is in a file, that holds for `front_bytes` of it.
+    fn gather(&mut self, front_bytes: usize, mut room: usize) -> io::Result<Vec<Bytes>> {
+        let mut parts = Vec::new();
+        for chunk in self.chunks.iter().take(SLICES_MAX) {
+            let part = match chunk {
+                ResponseChunk::Bytes(bytes) => bytes.slice(..bytes.len().min(room)),
+                ResponseChunk::File(slice) => {
+                    let may_be_cold = slice.readers.is_some() && (slice.is_cold || self.has_waited);
+                    let cached_bytes = match (parts.is_empty(), may_be_cold) {
+                        (true, _) => front_bytes,
+                        (false, true) if self.is_stale => 0,
+                        (false, true) => slice.size_bytes.min(self.cached_bytes),
+                        (false, false) => slice.size_bytes,
+                    };
+                    let mut bytes = Vec::new();
+                    slice.file.read_append(&mut bytes, slice.position, cached_bytes.min(room))?;
+                    self.cached_bytes = self.cached_bytes.saturating_sub(bytes.len());
+                    bytes.into()
+                }
+            };
+            room -= part.len();
+            let is_last = room == 0 || part.len() < chunk.size_bytes();
+            parts.push(part);
+            if is_last {
+                break;
+            }
+        }
+        Ok(parts)
     }
 
     /// Writes the in-memory chunks that precede the next file chunk.
@@ -208,7 +272,6 @@ mod tests {
     use std::path::Path;
     use std::sync::Arc;
 
-    use bytes::Bytes;
     use tokio::io::AsyncReadExt;
 
     use super::*;

@@ -74,7 +74,8 @@ impl Loggers {
     pub fn levels(&self) -> BTreeMap<String, Level> {
         let levels = self.lock_levels();
         let modules = MODULES.iter().map(|module| format!("ottla::{module}"));
-        let names = modules.chain(["ottla".to_owned()]).chain(levels.keys().cloned());
+        let fixed = ["ottla", "kafka.authorizer.logger"].map(str::to_owned);
+        let names = modules.chain(fixed).chain(levels.keys().cloned());
         names.map(|name| (name.clone(), effective_level(&levels, &name))).collect()
     }
 

@@ -122,8 +122,20 @@ counted! {
     /// Connections rejected by a connection limit, such as max.connections.per.ip.
     counter connections_refused["listener"] in IntCounterVec: "ottla_connections_refused_total";
     /// Connections closed for being idle.
-    gauge connections_idle_closed in IntCounter: "kafka_network_socketserver_expiredconnectionskilledcount",
+    counter connections_idle_closed in IntCounter: "ottla_connections_idle_closed_total";
+    /// Connections closed for a request after the end of their SASL session.
+    gauge sessions_expired in IntCounter: "kafka_network_socketserver_expiredconnectionskilledcount",
         alias counter "kafka_network_socketserver_expiredconnectionskilled_total";
+    /// Successful logins, by TLS or SASL.
+    counter logins["listener"] in IntCounterVec: "kafka_server_socket_server_metrics_listener_{listener}_networkprocessor_0_successful_authentication_total";
+    /// Successful SASL logins of clients that cannot re-authenticate.
+    counter logins_without_reauth["listener"] in IntCounterVec: "kafka_server_socket_server_metrics_listener_{listener}_networkprocessor_0_successful_authentication_no_reauth_total";
+    /// Failed TLS handshakes and SASL logins.
+    counter logins_failed["listener"] in IntCounterVec: "kafka_server_socket_server_metrics_listener_{listener}_networkprocessor_0_failed_authentication_total";
+    /// Successful re-authentications.
+    counter relogins["listener"] in IntCounterVec: "kafka_server_socket_server_metrics_listener_{listener}_networkprocessor_0_successful_reauthentication_total";
+    /// Failed re-authentications.
+    counter relogins_failed["listener"] in IntCounterVec: "kafka_server_socket_server_metrics_listener_{listener}_networkprocessor_0_failed_reauthentication_total";
 
     /// Fetch sessions evicted from the cache.
     counter fetch_sessions_evicted in IntCounter: "kafka_server_fetchsessioncache_incrementalfetchsessionevictions_total";
@@ -322,6 +334,19 @@ scraped! {
     gauge QuorumVoters: "kafka_server_raft_metrics_number_of_voters";
     /// Brokers and controllers that follow the metadata log without voting; only on the leader.
     gauge QuorumObservers: "kafka_server_raft_metrics_number_of_observers";
+
+    /// Days until the first certificate of a listener's chain expires; negative once it has.
+    gauge CertificateDaysLeft["listener"]: "ottla_tls_certificate_days_left";
+    /// Bytes per second of a user or client id that has a byte quota.
+    gauge QuotaByteRate["clientId", "resource", "user"]: "kafka_server_quota_byte_rate";
+    /// Percentage of one thread used by a user or client id that has a request quota.
+    gauge QuotaRequestTime["clientId", "resource", "user"]: "kafka_server_quota_request_time";
+    /// Partitions created or deleted per second by a user or client id that has a mutation quota.
+    gauge QuotaMutationRate["clientId", "resource", "user"]: "kafka_server_quota_mutation_rate";
+    /// Partitions that a user or client id may still create or delete at once.
+    gauge QuotaTokens["clientId", "resource", "user"]: "kafka_server_quota_tokens";
+    /// Recent average throttle time of a user or client id, in milliseconds.
+    gauge QuotaThrottleTime["clientId", "resource", "user"]: "kafka_server_quota_throttle_time";
 
     /// Groups on this broker by protocol: classic, consumer.
     gauge Groups["protocol"]: "kafka_server_group_coordinator_metrics_protocol_{protocol}_group_count",

@@ -1,6 +1,7 @@
 //! One client connection. Requests start in order and responses are written in order. Every
 //! completely received request is processed, even if the peer has disconnected since.
 
+mod login;
 mod polling;
 
 use std::collections::VecDeque;
@@ -16,10 +17,12 @@ use super::events::{
     ConnectionClosed, ConnectionRejected, FrameRejected, HandlerPanicked, WarningRateLimits,
 };
 use super::frames::FrameBuffer;
-use super::limits::{ConnectionSettings, ConnectionSlot, LimitKind};
+use super::limits::{ConnectionSettings, ConnectionSlot, LimitKind, is_node_client_id};
 use super::memory::{MemoryCharge, MemoryPool, SMALL_BYTES};
 use super::panics::catch_panic;
+use super::pending_logins::PendingLogin;
 use super::response_queue::ResponseQueue;
+use super::sasl::SaslAuthenticator;
 use super::validation::{InvalidFrameError, ValidatedRequest, validate_frame};
 use super::{
     CloseReason, IncomingRequest, ListenerInfo, Reply, RequestProgress, Service, ShutdownSignal,
@@ -27,9 +30,11 @@ use super::{
 use crate::env::{Env, Instant, Stream};
 use crate::protocol::api::ApiKey;
 use crate::protocol::wire::ResponseChunk;
-use crate::security::Session;
+use crate::security::{AclOperation, Authorizer, ClientIdentity, Resource, Session};
 use crate::telemetry::{Event as _, Metrics};
 use polling::{BoxedTimer, ConnectionEvent, FrameReservation, timer_at};
+
+pub use login::ListenerSecurity;
 
 /// A connection yields to other tasks after this many frames or bytes.
 const FRAMES_PER_TURN: usize = 64;
@@ -71,6 +76,11 @@ pub struct NetworkContext {
     pub metrics: Arc<Metrics>,
     pub warn_limits: WarningRateLimits,
     pub shutdown: ShutdownSignal,
+    /// `None` on a plaintext listener.
+    pub security: Option<ListenerSecurity>,
+    /// Decides whether a connection may have a place that is reserved for nodes, and which budget
+    /// its large requests wait for.
+    pub authorizer: Option<Arc<dyn Authorizer>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -83,6 +93,10 @@ enum DisconnectReason {
     Shutdown,
     #[error("over the limit of {}", .0.name())]
     OverLimit(LimitKind),
+    #[error("the login was not completed in time")]
+    LoginTimedOut,
+    #[error("the login was not completed, and others need the room")]
+    Evicted,
     #[error(transparent)]
     Closed(#[from] CloseReason),
     #[error(transparent)]
@@ -103,6 +117,10 @@ pub struct Connection<S> {
     peer: SocketAddr,
     listener: Arc<ListenerInfo>,
     session: Session,
+    /// Until the connection starts to run.
+    pending_login: Option<Box<PendingLogin>>,
+    /// Only for a SASL session that has a lifetime.
+    authenticator: Option<Box<SaslAuthenticator>>,
     service: Arc<S>,
     context: Arc<NetworkContext>,
     inbound: FrameBuffer,
@@ -141,6 +159,8 @@ impl<S: Service> Connection<S> {
             stream,
             peer,
             session: Session::anonymous(),
+            pending_login: None,
+            authenticator: None,
             listener,
             service,
             inbound: FrameBuffer::default(),
@@ -168,6 +188,12 @@ impl<S: Service> Connection<S> {
         self
     }
 
+    /// A connection of a secured listener needs this, and is closed without it.
+    pub fn with_login(mut self, login: Option<PendingLogin>) -> Self {
+        self.pending_login = login.map(Box::new);
+        self
+    }
+
     /// Serves requests until either side closes the connection.
     pub async fn run(mut self) {
         let Err(mut reason) = self.serve().await;
@@ -189,7 +215,11 @@ impl<S: Service> Connection<S> {
     }
 
     async fn serve(&mut self) -> Result<std::convert::Infallible, DisconnectReason> {
-        if self.slot.as_ref().is_some_and(|slot| slot.exceeded_limit().is_some()) {
+        if self.context.security.is_some() {
+            let pending = self.pending_login.take().ok_or(CloseReason::LoginFailed)?;
+            Box::pin(self.log_in(*pending)).await?;
+        }
+        if self.is_on_probation() {
             // Boxed, so that the task of every other connection does not grow by a timer.
             Box::pin(self.wait_on_probation()).await?;
         }
@@ -217,6 +247,35 @@ impl<S: Service> Connection<S> {
         }
     }
 
+    fn is_on_probation(&self) -> bool {
+        self.slot.as_ref().is_some_and(|slot| slot.exceeded_limit().is_some())
+    }
+
+    /// Whether the first request, which has `client_id`, shows the connection to be a node's.
+    fn is_from_node(&self, client_id: Option<&str>) -> bool {
+        let may_act_as_node = |authorizer: &Arc<dyn Authorizer>| {
+            let principal = self.session.principal().clone();
+            let client = ClientIdentity { principal, host: self.peer.ip() };
+            authorizer.allows(&client, AclOperation::ClusterAction, Resource::Cluster)
+        };
+        client_id.is_some_and(is_node_client_id)
+            && self.context.authorizer.as_ref().is_none_or(may_act_as_node)
+    }
+
+    /// The part of `pool` that a large request waits for. Guests cannot fill the main one: on a
+    /// controller listener all but the nodes, and elsewhere clients without any right.
+    fn budget_in(&self, pool: &MemoryPool, key: Option<i16>, bytes: usize) -> MemoryPool {
+        let is_guest = self.context.authorizer.as_ref().is_some_and(|authorizer| {
+            let principal = self.session.principal().clone();
+            let client = ClientIdentity { principal, host: self.peer.ip() };
+            match self.listener.is_controller {
+                true => !authorizer.allows(&client, AclOperation::ClusterAction, Resource::Cluster),
+                false => !authorizer.may_allow_anything(&client),
+            }
+        });
+        if is_guest { pool.for_guests() } else { pool.for_request(key, bytes) }
+    }
+
     /// Waits for the first request, which decides whether the connection may stay.
     async fn wait_on_probation(&mut self) -> Result<(), DisconnectReason> {
         let clock = self.context.env.clock.clone();
@@ -238,6 +297,11 @@ impl<S: Service> Connection<S> {
         let Some(limit) = self.slot.as_ref().and_then(ConnectionSlot::exceeded_limit) else {
             return Ok(());
         };
+        self.report_rejection(limit);
+        Err(DisconnectReason::OverLimit(limit))
+    }
+
+    fn report_rejection(&self, limit: LimitKind) {
         let event = ConnectionRejected {
             limit,
             listener: &self.listener.name,
@@ -246,7 +310,6 @@ impl<S: Service> Connection<S> {
             now: self.context.env.clock.now(),
         };
         event.emit(&self.context.metrics);
-        Err(DisconnectReason::OverLimit(limit))
     }
 
     /// Starts the complete requests in the buffer. Returns true if it stopped at a limit and may
@@ -281,6 +344,10 @@ impl<S: Service> Connection<S> {
             let reserved = self.reservation.take().and_then(FrameReservation::into_charge);
             let charge =
                 reserved.unwrap_or_else(|| self.context.frame_memory.force_charge(frame.len()));
+            if self.authenticator.is_some() && self.is_reauthentication(&frame)? {
+                Box::pin(self.reauthenticate(frame)).await?;
+                continue;
+            }
             let request = validate_frame(frame, self.context.limits.decoded_bytes_max)
                 .map_err(|invalid| self.reject_frame(&invalid))?;
             self.start_request(request, charge).await?;
@@ -319,8 +386,10 @@ impl<S: Service> Connection<S> {
         frame: MemoryCharge,
     ) -> Result<(), DisconnectReason> {
         if std::mem::take(&mut self.is_first_request) {
-            if let (Some(slot), Some(client_id)) = (&mut self.slot, &request.header.client_id) {
-                slot.identify(client_id);
+            if self.is_from_node(request.header.client_id.as_deref())
+                && let Some(slot) = &mut self.slot
+            {
+                slot.mark_as_node();
             }
             self.check_limits()?;
         }
@@ -332,14 +401,7 @@ impl<S: Service> Connection<S> {
             self.finish_acks().await?;
         }
         let decoded = self.charge_decoded(key, request.decoded_bytes).await?;
-        let incoming = IncomingRequest {
-            header: request.header,
-            body: request.body,
-            is_version_supported: request.is_version_supported,
-            peer: self.peer,
-            listener: self.listener.clone(),
-            session: self.session.clone(),
-        };
+        let incoming = self.to_incoming(request);
         let mut charges = Some(RequestCharges { frame, _decoded: decoded });
         let progress = self.call_service(incoming, &mut charges).await?;
         let frame = charges.map(|charges| charges.frame);
@@ -368,6 +430,18 @@ impl<S: Service> Connection<S> {
         }
     }
 
+    #[inline]
+    fn to_incoming(&self, request: ValidatedRequest) -> IncomingRequest {
+        IncomingRequest {
+            header: request.header,
+            body: request.body,
+            is_version_supported: request.is_version_supported,
+            peer: self.peer,
+            listener: self.listener.clone(),
+            session: self.session.clone(),
+        }
+    }
+
     /// Waits for the memory to decode a request. Earlier requests keep making progress meanwhile,
     /// because other connections may be waiting for their memory or their disk access.
     async fn charge_decoded(
@@ -378,7 +452,7 @@ impl<S: Service> Connection<S> {
         if bytes <= SMALL_BYTES {
             return Ok(self.context.decoded_memory.force_charge(bytes));
         }
-        let memory = self.context.decoded_memory.for_request(Some(key as i16), bytes);
+        let memory = self.budget_in(&self.context.decoded_memory, Some(key as i16), bytes);
         let mut charging = pin!(memory.charge(bytes));
         loop {
             let event = poll_fn(|cx| match charging.as_mut().poll(cx) {
@@ -454,13 +528,22 @@ impl<S: Service> Connection<S> {
                     }
                 }
                 if !throttle.is_zero() {
-                    self.throttled_until = Some(self.context.env.clock.now() + throttle);
+                    self.throttle(throttle);
                 }
                 Ok(())
             }
             Reply::NoResponse => Ok(()),
+            Reply::Throttle(duration) => {
+                self.throttle(duration);
+                Ok(())
+            }
             Reply::Close(reason) => Err(reason.into()),
         }
+    }
+
+    fn throttle(&mut self, duration: Duration) {
+        let until = self.context.env.clock.deadline_in(duration);
+        self.throttled_until = self.throttled_until.max(Some(until));
     }
 }
 

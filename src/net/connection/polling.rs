@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use super::{Connection, DisconnectReason, InputState, NetworkContext};
-use crate::env::Instant;
+use crate::env::{Instant, Stream};
 use crate::net::frames::FrameBuffer;
 use crate::net::memory::MemoryCharge;
 use crate::net::response_queue::ResponseQueue;
@@ -66,7 +66,11 @@ impl FrameReservation {
 impl<S: Service> Connection<S> {
     /// Waits for bytes, an acknowledgement, the end of throttling or the idle timeout.
     pub(super) async fn wait_for_event(&mut self) -> Result<(), DisconnectReason> {
-        if let Some(until) = self.throttled_until {
+        // A throttle can last for days, and a peer that has gone meanwhile is not noticed. So, as
+        // in Kafka, the idle timeout still applies.
+        if let Some(until) = self.throttled_until
+            && until < self.last_active + self.context.limits.idle_timeout
+        {
             self.arm_timer(until);
         }
         let event = poll_fn(|cx| {
@@ -201,8 +205,15 @@ impl<S: Service> Connection<S> {
         if self.input == InputState::Closed {
             return false;
         }
+        // A frame that has its memory, or its place in the queue for it, is still completed.
+        if self.throttled_until.is_some() && self.reservation.is_none() {
+            return false;
+        }
         if let Some(threshold) = self.context.limits.crowded_threshold {
             self.inbound.set_crowded(self.context.shutdown.connection_count() > threshold);
+            if let Stream::Tls(stream) = &mut self.stream {
+                stream.limit_writes(self.inbound.small_bytes());
+            }
         }
         let buffered = self.inbound.len();
         let Some(claimed) = self.inbound.claimed_bytes() else { return true };
@@ -220,14 +231,15 @@ impl<S: Service> Connection<S> {
         if claimed <= self.inbound.small_bytes() && self.reservation.is_none() {
             return true;
         }
-        let reservation = self.reservation.get_or_insert_with(|| {
-            let frames = self.context.frame_memory.for_request(self.inbound.claimed_key(), claimed);
-            FrameReservation::Pending(frames.charge_owned(claimed))
-        });
-        if let FrameReservation::Pending(charging) = reservation {
+        if self.reservation.is_none() {
+            let key = self.inbound.claimed_key();
+            let frames = self.budget_in(&self.context.frame_memory, key, claimed);
+            self.reservation = Some(FrameReservation::Pending(frames.charge_owned(claimed)));
+        }
+        if let Some(FrameReservation::Pending(charging)) = &mut self.reservation {
             let Poll::Ready(charge) = charging.as_mut().poll(cx) else { return false };
             let grace_end = self.context.env.clock.now() + ARRIVAL_GRACE;
-            *reservation = FrameReservation::Granted { charge, grace_end };
+            self.reservation = Some(FrameReservation::Granted { charge, grace_end });
             self.arm_timer(grace_end + ARRIVAL_CHECK_INTERVAL);
         }
         true
@@ -287,7 +299,7 @@ impl<S: Service> Connection<S> {
         let idle_at = self.last_active + idle;
         // A peer that does not read its responses is idle, even with acknowledgements pending.
         let is_awaiting_acks = !self.pending_acks.is_empty() && self.outbound.is_empty();
-        if now >= idle_at && !is_awaiting_acks && !self.is_throttled() {
+        if now >= idle_at && !is_awaiting_acks {
             return Err(DisconnectReason::Idle);
         }
         let mut next = if now >= idle_at { now + idle } else { idle_at };

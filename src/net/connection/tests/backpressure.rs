@@ -1,6 +1,9 @@
 //! Tests of memory bounds and fairness with peers that send slowly, stop reading or wait.
 
 use super::*;
+use crate::security::acl::{
+    AclBinding, AclSet, PatternType, Permission, ResourceType, StandardAuthorizer,
+};
 use crate::net::memory::SMALL_BYTES;
 
 const MB: usize = 1 << 20;
@@ -281,4 +284,52 @@ fn a_question_from_another_broker_does_not_wait_for_the_memory_of_clients() {
         with_timeout(&context, broker.write(&question)).await;
         assert_eq!(with_timeout(&context, broker.read_response_id()).await, 1);
     });
+}
+
+/// A context in which everybody is allowed one operation on the cluster, or nothing.
+fn context_allowing(operation: Option<AclOperation>) -> Arc<NetworkContext> {
+    let mut context = Arc::into_inner(test_context()).expect("not shared");
+    let mut acls = AclSet::default();
+    if let Some(operation) = operation {
+        let binding = AclBinding {
+            permission: Permission::Allow,
+            principal: "User:*".into(),
+            host: "*".into(),
+            operation,
+            resource_type: ResourceType::Cluster,
+            resource_name: Resource::Cluster.name().into(),
+            pattern_type: PatternType::Literal,
+        };
+        acls.insert(uuid::Uuid::max(), binding);
+    }
+    let authorizer = StandardAuthorizer::new([], false, context.env.clock.clone());
+    authorizer.set_acls(&acls);
+    context.authorizer = Some(Arc::new(authorizer));
+    Arc::new(context)
+}
+
+#[test]
+fn a_guest_is_served_without_the_memory_that_the_quorum_and_other_clients_need() {
+    #[rustfmt::skip]
+    let table = [
+        // controller  right                              guest
+        (false,        None,                              true),
+        (false,        Some(AclOperation::Describe),      false),
+        (true,         Some(AclOperation::Describe),      true),
+        (true,         Some(AclOperation::ClusterAction), false),
+    ];
+    for (is_controller, right, is_guest) in table {
+        run_in_paused_time(async {
+            let context = context_allowing(right);
+            let info = ListenerInfo { name: "ANY".into(), is_controller, host: Default::default() };
+            let (client_end, server_end) = Stream::pair(1 << 16);
+            let mut client = connect_on(info, client_end, server_end, &context);
+            let frame = produce_with_acks(1, 100 << 10);
+            client.write(&frame[..1_000]).await;
+            assert!(client.take_events().await.is_empty());
+            assert_eq!(context.frame_memory.used_bytes() == 0, is_guest, "{right:?}");
+            client.write(&frame[1_000..]).await;
+            assert_eq!(client.read_response_id().await, 1);
+        });
+    }
 }

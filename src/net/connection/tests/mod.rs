@@ -1,8 +1,13 @@
 //! Tests of request ordering on one connection, and the fake service that all connection tests use.
-//! `disconnect` covers closing and shutdown, `backpressure` memory and fairness.
+//! `disconnect` covers closing and shutdown, `backpressure` memory and fairness. `tls`, `sasl` and
+//! `admission` use the listener of `secured`.
 
+mod admission;
 mod backpressure;
 mod disconnect;
+mod sasl;
+mod secured;
+mod tls;
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -122,6 +127,8 @@ fn test_context() -> Arc<NetworkContext> {
         metrics: Arc::new(Metrics::new()),
         warn_limits: WarningRateLimits::default(),
         shutdown: ShutdownSignal::default(),
+        security: None,
+        authorizer: None,
     })
 }
 
@@ -139,13 +146,20 @@ fn connect_over(
     server_end: Stream,
     context: &Arc<NetworkContext>,
 ) -> TestClient {
+    let host = Default::default();
+    let info = ListenerInfo { name: "PLAINTEXT".into(), is_controller: false, host };
+    connect_on(info, client_end, server_end, context)
+}
+
+fn connect_on(
+    info: ListenerInfo,
+    client_end: Stream,
+    server_end: Stream,
+    context: &Arc<NetworkContext>,
+) -> TestClient {
     let events = EventLog::default();
     let held = HeldRequests::default();
-    let info = Arc::new(ListenerInfo {
-        name: "PLAINTEXT".into(),
-        is_controller: false,
-        host: Default::default(),
-    });
+    let info = Arc::new(info);
     let metadata = Bytes::from(vec![0; METADATA_BYTES]);
     let service = Arc::new(FakeService { events: events.clone(), held: held.clone(), metadata });
     let peer = SocketAddr::from(([127, 0, 0, 1], 1));

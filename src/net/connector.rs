@@ -1,0 +1,180 @@
+//! Opens connections to other nodes, with the TLS and the SASL login of the listener they go to.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::peers::{PeerConnection, PeerError};
+use super::tls;
+use crate::common::HostAndPort;
+use crate::config::SecurityProtocol;
+use crate::env::{Env, Instant, Stream};
+use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use crate::protocol::text::wire_str;
+use crate::security::sasl::{ClientLogin, ClientStep};
+use crate::security::tls::ListenerTls;
+use crate::telemetry::RateLimit;
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+/// A connection gets no new request after this share of its session's lifetime. It is replaced
+/// instead of re-authenticated, which needs no second way of logging in.
+const LIFETIME_USED_PERCENT: u64 = 80;
+
+/// Gives another address at which the same node is to be reached, if there is one.
+pub type AddressRouter = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
+
+/// The way to one listener of the other nodes. Clones share their state.
+#[derive(Clone)]
+pub struct PeerConnector {
+    env: Env,
+    security: Option<Arc<PeerSecurity>>,
+    router: Option<AddressRouter>,
+}
+
+struct PeerSecurity {
+    listener: String,
+    tls: Option<Arc<ListenerTls>>,
+    login: Option<ClientLogin>,
+    warnings: RateLimit,
+}
+
+impl PeerConnector {
+    pub fn plaintext(env: &Env) -> Self {
+        Self { env: env.clone(), security: None, router: None }
+    }
+
+    /// Connects with this node's stores and login for `listener`.
+    pub fn new(
+        env: &Env,
+        listener: &str,
+        tls: Option<Arc<ListenerTls>>,
+        login: Option<ClientLogin>,
+    ) -> Self {
+        let is_secured = tls.is_some() || login.is_some();
+        let warnings = RateLimit::once_per(WARNING_INTERVAL);
+        let security = PeerSecurity { listener: listener.to_owned(), tls, login, warnings };
+        Self { security: is_secured.then(|| Arc::new(security)), ..Self::plaintext(env) }
+    }
+
+    #[must_use]
+    pub fn with_router(self, router: AddressRouter) -> Self {
+        Self { router: Some(router), ..self }
+    }
+
+    pub fn env(&self) -> &Env {
+        &self.env
+    }
+
+    pub fn protocol(&self) -> SecurityProtocol {
+        let Some(security) = &self.security else { return SecurityProtocol::Plaintext };
+        match (&security.tls, &security.login) {
+            (Some(_), Some(_)) => SecurityProtocol::SaslSsl,
+            (Some(_), None) => SecurityProtocol::Ssl,
+            (None, _) => SecurityProtocol::SaslPlaintext,
+        }
+    }
+
+    /// Opens a socket to the node at `address`, and returns it with the address that it goes to.
+    pub(super) async fn open_socket(&self, address: &str) -> Result<(Stream, String), PeerError> {
+        let routed = self.router.as_ref().and_then(|router| router(address));
+        let address = routed.unwrap_or_else(|| address.to_owned());
+        let stream = self.env.net.connect_with(&self.env.tasks, &address).await;
+        Ok((stream.map_err(PeerError::Connect)?, address))
+    }
+
+    /// Makes a socket ready for requests.
+    pub(super) async fn log_in(
+        self,
+        stream: Stream,
+        address: String,
+        client_id: Arc<str>,
+    ) -> Result<PeerConnection, PeerError> {
+        let mut connection = PeerConnection::new(stream);
+        let Some(security) = &self.security else { return Ok(connection) };
+        if let Some(keys) = &security.tls {
+            let host = HostAndPort::parse(&address).map_or(&*address, |parsed| parsed.host);
+            let handshake = tls::connect(&mut connection.stream, keys.client_config(), host).await;
+            handshake.map_err(|error| self.fail(&address, format!("TLS handshake: {error}")))?;
+        }
+        if let Some(login) = &security.login {
+            let started = self.env.clock.now();
+            let lifetime_ms = authenticate(&mut connection, login, &client_id).await;
+            let lifetime_ms = lifetime_ms.map_err(|reason| {
+                self.fail(&address, format!("SASL {}: {reason}", login.mechanism().name()))
+            })?;
+            connection.retires_at = retirement(started, lifetime_ms);
+        }
+        Ok(connection)
+    }
+
+    /// Under TLS 1.3, a peer's objection to this node's certificate arrives as the first response.
+    pub(super) fn explain(&self, address: &str, error: PeerError) -> PeerError {
+        match error {
+            PeerError::Disconnected(error) if is_alert(&error) => {
+                self.fail(address, format!("TLS handshake: {error}"))
+            }
+            error => error,
+        }
+    }
+
+    fn fail(&self, address: &str, reason: String) -> PeerError {
+        if let Some(security) = &self.security
+            && let Some(suppressed) = security.warnings.try_acquire(self.env.clock.now().0)
+        {
+            tracing::warn!(
+                address,
+                listener = security.listener,
+                protocol = self.protocol().as_str(),
+                reason,
+                suppressed,
+                "cannot log in to another node; compare the listener's settings on both"
+            );
+        }
+        PeerError::Login(reason)
+    }
+}
+
+fn is_alert(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    matches!(cause, Some(rustls::Error::AlertReceived(_)))
+}
+
+fn retirement(started: Instant, lifetime_ms: i64) -> Option<Instant> {
+    let lifetime_ms = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0)?;
+    Some(started + Duration::from_millis(lifetime_ms.saturating_mul(LIFETIME_USED_PERCENT) / 100))
+}
+
+/// Returns the lifetime of the session in milliseconds, or 0 if it has no end. ApiVersions is not
+/// asked, because a controller answers that only once it has joined a cluster.
+async fn authenticate(
+    connection: &mut PeerConnection,
+    login: &ClientLogin,
+    client_id: &str,
+) -> Result<i64, String> {
+    let mut exchange = login.start().await.map_err(|error| error.to_string())?;
+    let request =
+        SaslHandshakeRequest::default().with_mechanism(wire_str(login.mechanism().name()));
+    let response = connection.exchange(&request, 1, client_id).await;
+    let response = response.map_err(|error| error.to_string())?;
+    if response.error_code == ErrorCode::IllegalSaslState as i16 {
+        return Err("the listener there does not use SASL".to_owned());
+    }
+    if response.error_code != ErrorCode::None as i16 {
+        let enabled: Vec<&str> = response.mechanisms.iter().map(|name| &**name).collect();
+        return Err(format!("the listener there enables only {enabled:?}"));
+    }
+    let mut token = exchange.first_message();
+    loop {
+        let request = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
+        let response = connection.exchange(&request, 1, client_id).await;
+        let response = response.map_err(|error| error.to_string())?;
+        if response.error_code != ErrorCode::None as i16 {
+            return Err(response.error_message.unwrap_or_default().escape_debug().to_string());
+        }
+        match exchange.step(&response.auth_bytes).map_err(|error| error.to_string())? {
+            ClientStep::Send(next) => token = next,
+            ClientStep::Done => return Ok(response.session_lifetime_ms),
+        }
+    }
+}
