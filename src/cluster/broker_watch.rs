@@ -2,7 +2,8 @@
 //!
 //! Every controller holds a silent connection to every other broker. A process that ends closes it,
 //! and its port then refuses a new one. A host that falls silent does neither, and is left to the
-//! session timeout. So is an address that this controller has never reached.
+//! session timeout. So is an address that this controller has never reached, and one that accepts
+//! a connection but not this node's login.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -14,11 +15,11 @@ use tokio::task::JoinHandle;
 use super::RETRY_DELAY_MAX;
 use super::client::LocalController;
 use crate::common::RetryBackoff;
+use crate::config::SecurityProtocol;
 use crate::controller::FenceBrokerParams;
-use crate::env::Env;
 use crate::machine::Journal;
 use crate::metadata::{BrokerRegistration, Publisher};
-use crate::net::{PeerError, PeerPool};
+use crate::net::{PeerConnector, PeerError, PeerPool};
 use crate::protocol::messages::ApiVersionsRequest;
 
 /// The longest pause between connections to a broker that cannot be reached, or closes them at once.
@@ -36,7 +37,7 @@ impl Drop for Watch {
 
 /// Watches the unfenced brokers of `publisher` on their `listener`, until the future is dropped.
 pub async fn watch_brokers(
-    env: Env,
+    connector: PeerConnector,
     controller: LocalController,
     publisher: Arc<Publisher>,
     listener: String,
@@ -50,16 +51,10 @@ pub async fn watch_brokers(
             image.alive_brokers().filter(|it| it.id != controller.id && image.has_replication());
         let mut previous = std::mem::take(&mut watches);
         for broker in others {
-            let Some(address) = address_of(broker, &listener) else { continue };
+            let Some(route) = route_to(broker, &listener, &connector) else { continue };
             let target = FenceBrokerParams { id: broker.id, broker_epoch: broker.epoch };
-            let start = || {
-                Watch(env.tasks.spawn_control(watch(
-                    env.clone(),
-                    controller.clone(),
-                    target,
-                    address,
-                )))
-            };
+            let tasks = &connector.env().tasks;
+            let start = || Watch(tasks.spawn_control(watch(controller.clone(), target, route)));
             let key = (broker.id, broker.epoch);
             watches.insert(key, previous.remove(&key).unwrap_or_else(start));
         }
@@ -69,23 +64,39 @@ pub async fn watch_brokers(
     }
 }
 
-/// A node that is only a controller need not know which listener the brokers use among themselves.
-fn address_of(broker: &BrokerRegistration, listener: &str) -> Option<String> {
-    let named = broker.endpoints.iter().find(|endpoint| *endpoint.name == *listener);
-    named.or(broker.endpoints.first()).map(|endpoint| endpoint.address())
+struct Route {
+    address: String,
+    connector: PeerConnector,
+    can_log_in: bool,
 }
 
-async fn watch(env: Env, controller: LocalController, target: FenceBrokerParams, address: String) {
-    let clock = &env.clock;
+/// A node that is only a controller need not know which listener the brokers use among themselves,
+/// nor have a login for it. A bare socket shows just as well whether the port is open, but the broker
+/// closes it when the time for a login is over.
+fn route_to(broker: &BrokerRegistration, listener: &str, own: &PeerConnector) -> Option<Route> {
+    let named = broker.endpoints.iter().find(|endpoint| *endpoint.name == *listener);
+    let endpoint = named.or(broker.endpoints.first())?;
+    let has_login = named.is_some() && endpoint.security_protocol == own.protocol() as i16;
+    Some(Route {
+        address: endpoint.address(),
+        connector: if has_login { own.clone() } else { PeerConnector::plaintext(own.env()) },
+        can_log_in: has_login || endpoint.security_protocol == SecurityProtocol::Plaintext as i16,
+    })
+}
+
+async fn watch(controller: LocalController, target: FenceBrokerParams, route: Route) {
+    let Route { address, connector, can_log_in } = route;
+    let clock = &connector.env().clock;
     let mut leadership = controller.quorum.leadership();
-    let pool = PeerPool::new(&env, "ottla-watch", 1);
-    let greeting = ApiVersionsRequest::default();
+    let pool = PeerPool::new(&connector, "ottla-watch", 1);
+    let greeting = can_log_in.then(ApiVersionsRequest::default);
     let mut was_reached = false;
     let mut backoff = RetryBackoff::default();
     loop {
         let started = clock.now();
         let mut delay_max = RECONNECT_DELAY_MAX;
-        match clock.timeout_at(started + CONNECT_TIMEOUT, pool.hold(&address, &greeting, 0)).await {
+        let holding = pool.hold(&address, greeting.as_ref(), 0);
+        match clock.timeout_at(started + CONNECT_TIMEOUT, holding).await {
             Some(Ok(connection_end)) => {
                 was_reached = true;
                 connection_end.await;

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use super::RETRY_DELAY_MAX;
 use super::requests::{self, NodeRequest};
+use super::{RETRY_DELAY_MAX, describe_code};
 use crate::common::{BrokerId, Offset, RetryBackoff};
 use crate::controller::{ControllerError, ControllerHandle};
-use crate::env::{Clock, Env, Instant};
+use crate::env::{Clock, Instant};
 use crate::machine::{Journal, NotReadyError, SubmitError};
 use crate::metadata::{Image, Publisher};
-use crate::net::{PeerError, PeerPool};
+use crate::net::{PeerConnector, PeerError, PeerPool};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::EnvelopeRequest;
 use crate::protocol::messages::describe_quorum_response::PartitionData;
@@ -35,7 +35,7 @@ pub enum ControllerClientError {
     #[error(transparent)]
     Rejected(#[from] ControllerError),
     /// The rejection of another node's controller.
-    #[error("the controller responded with {}", .0.name())]
+    #[error("the controller responded with {}", describe_code(*.0))]
     Code(ErrorCode),
 }
 
@@ -106,20 +106,24 @@ fn check_code(code: i16) -> Result<(), AttemptError> {
 impl ControllerClient {
     /// `leader` comes from the local quorum member or, without one, from the metadata observer.
     pub fn new(
-        env: &Env,
+        connector: &PeerConnector,
         cluster_id: Arc<str>,
         publisher: Arc<Publisher>,
         leader: watch::Receiver<QuorumLeader>,
         local: Option<LocalController>,
     ) -> Self {
         Self(Arc::new(ClientState {
-            clock: env.clock.clone(),
+            clock: connector.env().clock.clone(),
             cluster_id,
             publisher,
             leader,
             local,
-            own_requests: PeerPool::new(env, "ottla-node", OWN_CONNECTIONS_MAX),
-            forwarded_requests: PeerPool::new(env, "ottla-forwarding", FORWARDING_CONNECTIONS_MAX),
+            own_requests: PeerPool::new(connector, "ottla-node", OWN_CONNECTIONS_MAX),
+            forwarded_requests: PeerPool::new(
+                connector,
+                "ottla-forwarding",
+                FORWARDING_CONNECTIONS_MAX,
+            ),
         }))
     }
 

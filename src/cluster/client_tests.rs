@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 use crate::controller::AllocateProducerIdsParams;
-use crate::env::{Files, Net, Random, SimFiles, SimNet, Stream, Tasks};
+use crate::env::{Env, Files, Net, Random, SimFiles, SimNet, Stream, Tasks};
 
 const ADDRESS: &str = "127.0.0.1:9093";
 
@@ -43,7 +43,8 @@ async fn the_active_controller_is_found_behind_an_address_that_stands_for_severa
     };
     let leader = QuorumLeader { address: Some(ADDRESS.to_owned()), ..QuorumLeader::default() };
     let (_sender, leader) = watch::channel(leader);
-    let client = ControllerClient::new(&env, "cluster".into(), Arc::default(), leader, None);
+    let connector = PeerConnector::plaintext(&env);
+    let client = ControllerClient::new(&connector, "cluster".into(), Arc::default(), leader, None);
     let request = AllocateProducerIdsParams { broker: BrokerId(1), broker_epoch: 0 };
     let result = tokio::select! {
         biased;

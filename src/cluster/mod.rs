@@ -33,6 +33,8 @@ mod raft_transport;
 mod replica_fetcher;
 mod requests;
 
+use crate::protocol::error::ErrorCode;
+
 pub use broker_peers::BrokerPeers;
 pub use broker_watch::watch_brokers;
 pub use client::{ControllerClient, ControllerClientError, LocalController};
@@ -47,3 +49,17 @@ pub use replica_fetcher::ReplicaFetchers;
 
 /// The longest pause before a controller is asked again, which a failover takes longer at worst.
 const RETRY_DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(100);
+/// What CLUSTER_AUTHORIZATION_FAILED means in the response to a node's own request.
+const NO_CLUSTER_ACTION: &str = "this node's principal lacks CLUSTER_ACTION on the cluster; add it \
+    to `super.users` on all nodes";
+
+/// Names the error code of another node, and says what to do if that is clear.
+fn describe_code(code: ErrorCode) -> String {
+    match code {
+        // A leader denies a follower's Fetch for each topic.
+        ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed => {
+            format!("{}: {NO_CLUSTER_ACTION}", code.name())
+        }
+        _ => code.name().to_owned(),
+    }
+}

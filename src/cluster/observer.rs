@@ -9,13 +9,13 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::RETRY_DELAY_MAX;
 use super::local_feed::run_subscribers;
+use super::{RETRY_DELAY_MAX, describe_code};
 use crate::common::{BrokerId, Offset, RetryBackoff};
 use crate::env::{Env, Instant};
 use crate::machine::CommitSink;
 use crate::metadata::{Endpoint, METADATA_TOPIC, METADATA_TOPIC_ID, Publisher};
-use crate::net::{PeerError, PeerPool};
+use crate::net::{PeerConnector, PeerError, PeerPool};
 use crate::protocol::batch;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData, ReplicaState};
@@ -46,7 +46,7 @@ enum ObserverError {
     /// The address of the leader is given if the controller knows it.
     #[error("it does not lead the quorum")]
     NotLeader(Option<String>),
-    #[error("it responded with {}", .0.name())]
+    #[error("it responded with {}", describe_code(*.0))]
     Code(ErrorCode),
     #[error("its metadata is corrupt: {0}")]
     Corrupt(String),
@@ -65,8 +65,9 @@ fn check_code(code: i16) -> Result<(), ObserverError> {
 }
 
 /// Asks the controllers at `contacts` in turn for the cluster's id, until one knows it.
-pub async fn discover_cluster_id(env: &Env, contacts: &[String]) -> String {
-    let pool = PeerPool::new(env, CLIENT_ID, 1);
+pub async fn discover_cluster_id(connector: &PeerConnector, contacts: &[String]) -> String {
+    let env = connector.env();
+    let pool = PeerPool::new(connector, CLIENT_ID, 1);
     let request = DescribeClusterRequest::default().with_endpoint_type(endpoint_type::CONTROLLERS);
     let mut backoff = RetryBackoff::default();
     let mut warn_at = env.clock.deadline_in(WARNING_INTERVAL);
@@ -116,19 +117,19 @@ pub struct MetadataObserver {
 
 impl MetadataObserver {
     pub fn new(
-        env: &Env,
+        connector: &PeerConnector,
         id: BrokerId,
         cluster_id: Arc<str>,
         contacts: Vec<String>,
         publisher: Arc<Publisher>,
     ) -> Self {
         Self {
-            env: env.clone(),
+            env: connector.env().clone(),
             id,
             cluster_id,
             contacts,
             publisher,
-            pool: PeerPool::new(env, CLIENT_ID, 1),
+            pool: PeerPool::new(connector, CLIENT_ID, 1),
             leader: watch::Sender::default(),
             is_foreign: watch::Sender::new(false),
             timeout: TIMEOUT_MIN,

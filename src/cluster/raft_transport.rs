@@ -5,8 +5,9 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 
-use crate::env::{Env, Instant};
-use crate::net::{PeerError, PeerPool};
+use super::NO_CLUSTER_ACTION;
+use crate::env::Instant;
+use crate::net::{PeerConnector, PeerError, PeerPool};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::OttlaQuorumRequest;
 use crate::quorum::QuorumTransport;
@@ -18,8 +19,8 @@ const CONNECTIONS_MAX: usize = 8;
 pub struct RaftTransport(PeerPool);
 
 impl RaftTransport {
-    pub fn new(env: &Env) -> Self {
-        Self(PeerPool::new(env, "ottla-quorum", CONNECTIONS_MAX))
+    pub fn new(connector: &PeerConnector) -> Self {
+        Self(PeerPool::new(connector, "ottla-quorum", CONNECTIONS_MAX))
     }
 }
 
@@ -34,13 +35,13 @@ impl QuorumTransport for RaftTransport {
             let request = OttlaQuorumRequest { message };
             let response =
                 self.0.call(address, &request, 0, deadline).await.map_err(to_io_error)?;
-            match response.error_code == ErrorCode::None as i16 {
-                true => Ok(response.message),
-                false => {
-                    self.disconnect(address);
-                    Err(io::Error::other("the peer rejected the message"))
-                }
-            }
+            let reason = match ErrorCode::try_from(response.error_code) {
+                Ok(ErrorCode::None) => return Ok(response.message),
+                Ok(ErrorCode::ClusterAuthorizationFailed) => NO_CLUSTER_ACTION,
+                _ => "the peer rejected the message",
+            };
+            self.disconnect(address);
+            Err(io::Error::other(reason))
         })
     }
 

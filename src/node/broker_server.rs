@@ -14,12 +14,16 @@ use super::listeners::BoundListener;
 use super::metadata_publisher::BrokerMetadataPublisher;
 use super::socket_server::SocketServer;
 use super::task_group::TaskGroup;
-use super::{NodeContext, NodeError, dir_reports, gauges, membership, settings};
+use super::{
+    NodeContext, NodeError, authorizer, client_quotas, dir_reports, gauges, membership,
+    metadata_dir, settings,
+};
 use crate::broker::Broker;
 use crate::cluster::{self, BrokerLifecycle, ReplicaFetchers};
 use crate::controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
 use crate::env::{Instant, Tasks};
 use crate::metadata::{Endpoint, Image, MetadataDelta};
+use crate::quota::ClientQuotas;
 use crate::replica::{LogCleaner, Replicas, ReplicasConfig};
 use crate::storage::LogDir;
 use crate::telemetry::ScrapedMetric;
@@ -65,11 +69,19 @@ impl BrokerServer {
         log_dirs: LogDirs,
         registration: RegisterBrokerParams,
     ) -> Result<Self, NodeError> {
-        let NodeContext { id, env, config, live_config, metrics, budget, .. } = &**context;
+        let NodeContext { id, env, config, live_config, metrics, budget, security, .. } =
+            &**context;
         #[cfg(test)]
         super::sim::cluster::observe(&link.cluster_id, metrics, &link.publisher, None);
+        security.mark_caught_up();
+        let authorizer = authorizer::start(context, &link.publisher);
+        let quotas = client_quotas::for_broker(context, &link.publisher);
+        let rates = context.connection_rates.clone();
+        link.publisher.subscribe(client_quotas::track_addresses(rates, env.clone()));
         let image = link.publisher.image();
+        metadata_dir::warn_about_unenforced_acls(&image, config);
         live_config.store(Arc::new(settings::with_dynamic(config, &image)));
+        security.certificates.configure(&live_config.load());
         let mut endpoints = registration.endpoints.iter();
         if let Some(own) = endpoints.find(|it| *it.name == *config.listeners.inter_broker) {
             link.publisher.subscribe(membership::watch_reachability(config.clone(), own.clone()));
@@ -80,18 +92,17 @@ impl BrokerServer {
         super::sim::cluster::observe_replicas(&replicas);
 
         let coordinators = Coordinators::new(context, live_config, &link, &replicas);
+        if let Some(authorizer) = &authorizer {
+            coordinators.groups.restrict_regexes(authorizer.clone());
+        }
         let cleaner_config = budget.cleaner_config(&live_config.load());
         let cleaner = LogCleaner::start(env, metrics, &replicas, cleaner_config);
+        let connector = &security.to_brokers;
         let fetchers =
-            Arc::new(ReplicaFetchers::new(env, live_config, &link.publisher, &replicas, epoch));
-        let subscriber = BrokerMetadataPublisher::new(
-            live_config,
-            &replicas,
-            &fetchers,
-            cleaner,
-            &coordinators,
-            *budget,
-        );
+            ReplicaFetchers::new(connector, live_config, &link.publisher, &replicas, epoch);
+        let fetchers = Arc::new(fetchers);
+        let subscriber =
+            BrokerMetadataPublisher::new(context, &replicas, &fetchers, cleaner, &coordinators);
         let listener_changes = subscriber.listener_changes();
         let publisher = link.publisher.clone();
         publisher.subscribe(abort_if_replaced(context));
@@ -99,11 +110,11 @@ impl BrokerServer {
         let subscribing = env.tasks.spawn_blocking(move || publisher.subscribe(subscriber));
         subscribing.await.map_err(NodeError::Open)?;
 
-        let broker = assemble_broker(context, &link, replicas, coordinators);
+        let broker = assemble_broker(context, &link, replicas, coordinators, quotas);
         let interval = settings::millis(config.node.broker_heartbeat_interval_ms);
         Ok(Self {
             lifecycle: Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval)),
-            socket_server: SocketServer::new(context, &broker),
+            socket_server: SocketServer::new(context, &broker, authorizer),
             context: context.clone(),
             broker,
             link,
@@ -163,8 +174,10 @@ impl BrokerServer {
     }
 
     /// See [`SocketServer::open_dynamic`].
-    pub fn open_dynamic_listeners(&mut self) {
-        let updates = self.socket_server.open_dynamic(self.listener_changes.clone());
+    pub async fn open_dynamic_listeners(&mut self) {
+        self.socket_server.open_dynamic().await;
+        let updates =
+            self.socket_server.clone().apply_config_changes(self.listener_changes.clone());
         self.tasks.push(self.context.env.tasks.spawn_data(updates));
     }
 
@@ -196,6 +209,7 @@ fn assemble_broker(
     link: &ControllerLink,
     replicas: Arc<Replicas>,
     coordinators: Coordinators,
+    quotas: Arc<ClientQuotas>,
 ) -> Arc<Broker> {
     let NodeContext { id, env, live_config, metrics, budget, .. } = context;
     Arc::new(Broker {
@@ -218,6 +232,8 @@ fn assemble_broker(
         headroom: context.headroom.clone(),
         partition_memory: budget.partition_memory(),
         fetch_memory: budget.fetch_memory(),
+        config_check: context.security.certificates.config_check(),
+        quotas,
     })
 }
 

@@ -6,13 +6,15 @@ use std::sync::atomic::AtomicBool;
 use arc_swap::ArcSwap;
 use uuid::Uuid;
 
-use super::{MemoryBudget, descriptors, settings};
+use super::security::NodeSecurity;
+use super::{MemoryBudget, NodeError, client_quotas, descriptors, settings};
 use crate::broker::RequestCounters;
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
 use crate::env::{Env, Headroom};
 use crate::metadata::MetadataDelta;
-use crate::net::{ClusterSize, ConnectionQuotas, MemoryPool};
+use crate::net::{ClusterSize, ConnectionQuotas, MemoryPool, PendingLogins};
+use crate::quota::ConnectionRates;
 use crate::telemetry::Metrics;
 
 /// What a node's broker and controller have in common.
@@ -33,32 +35,40 @@ pub struct NodeContext {
     pub frame_pool: MemoryPool,
     pub headroom: Headroom,
     pub quotas: Arc<ConnectionQuotas>,
+    pub connection_rates: Arc<ConnectionRates>,
+    pub security: NodeSecurity,
     /// Set when shutdown begins.
     pub draining: Arc<AtomicBool>,
 }
 
 impl NodeContext {
-    pub fn new(config: BrokerConfig, env: Env, is_embedded: bool) -> Arc<Self> {
+    pub fn new(config: BrokerConfig, env: Env, is_embedded: bool) -> Result<Arc<Self>, NodeError> {
+        let security = NodeSecurity::load(&config, &env)?;
+        let metrics = Arc::new(Metrics::new());
+        security.certificates.register_metrics(&metrics);
         let budget = MemoryBudget::from_config(&config, &env.files);
         budget.log_limits(&config);
         descriptors::log_shortage(&config);
         let frame_pool = budget.frame_pool(&config);
         let config = Arc::new(config);
-        Arc::new(Self {
+        let limits = settings::connection_limits(&config, &env.net, budget);
+        Ok(Arc::new(Self {
             id: BrokerId(config.node.node_id),
             incarnation_id: env.random.uuid(),
             live_config: Arc::new(ArcSwap::new(config.clone())),
             is_embedded,
-            metrics: Arc::new(Metrics::new()),
+            metrics,
             request_counters: Arc::default(),
             budget,
             headroom: budget.headroom(&env, &frame_pool),
             frame_pool,
-            quotas: ConnectionQuotas::new(settings::connection_limits(&config, &env.net, budget)),
+            quotas: ConnectionQuotas::new(limits, PendingLogins::new(budget.login_bytes())),
+            connection_rates: client_quotas::connection_rates(&config),
+            security,
             draining: Arc::default(),
             config,
             env,
-        })
+        }))
     }
 
     /// Applies the live settings to the connection limits. This may look up host names.

@@ -45,7 +45,7 @@ impl ControllerLink {
         tasks.push(spawner.spawn_essential(feed));
         Self {
             cluster_id: apis.cluster_id.clone(),
-            client: client_for(apis, publisher.clone()),
+            client: client_for(&context.security.to_controllers, apis, publisher.clone()),
             publisher,
             local: Some(apis.clone()),
             is_foreign: None,
@@ -56,16 +56,18 @@ impl ControllerLink {
     /// Follows the configured controllers. Without a `cluster_id`, this waits to learn theirs.
     pub async fn remote(context: &NodeContext, cluster_id: Option<String>) -> Self {
         let NodeContext { env, config, id, .. } = context;
+        let connector = &context.security.to_controllers;
         let contacts = membership::other_controllers(config);
         let cluster_id: Arc<str> = match cluster_id {
             Some(cluster_id) => cluster_id.into(),
-            None => cluster::discover_cluster_id(env, &contacts).await.into(),
+            None => cluster::discover_cluster_id(connector, &contacts).await.into(),
         };
         let publisher = Arc::new(Publisher::new());
+        context.security.follow(&publisher);
         let observer =
-            MetadataObserver::new(env, *id, cluster_id.clone(), contacts, publisher.clone());
+            MetadataObserver::new(connector, *id, cluster_id.clone(), contacts, publisher.clone());
         let client = ControllerClient::new(
-            env,
+            connector,
             cluster_id.clone(),
             publisher.clone(),
             observer.leader(),

@@ -14,9 +14,10 @@ use super::listeners::BoundListener;
 use super::metadata_dir::{ImportRollback, MetadataDir};
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use super::task_group::TaskGroup;
-use super::{NodeContext, gauges, membership, settings};
+use super::{NodeContext, authorizer, client_quotas, gauges, membership, settings};
 use crate::broker::{ControllerApis, ControllerDispatcher};
 use crate::cluster::{self, ControllerClient, LocalController, RaftTransport};
+use crate::config::SecurityProtocol;
 use crate::controller::{
     self, Controller, ControllerConfig, ControllerHandle, FEATURES, FeatureLevels, KRAFT_FEATURE,
     RegisterBrokerParams, RegisterControllerParams, SupportedFeature, bootstrap,
@@ -25,6 +26,7 @@ use crate::controller::{
 use crate::env::{FileLock, Instant};
 use crate::machine::{JournalBatch, Runtime};
 use crate::metadata::{Endpoint, Image, MetadataDelta, Publisher};
+use crate::net::PeerConnector;
 use crate::quorum::{
     Discovery, MemberConfig, Quorum, QuorumConfig, QuorumError, QuorumInbox, ReplicaKey,
     WalWriteMode, exit_on_fatal_error,
@@ -55,10 +57,19 @@ impl PendingController {
         bound_listeners: Vec<BoundListener>,
         endpoints: Vec<Endpoint>,
     ) -> Result<Self, NodeError> {
-        let NodeContext { env, config, budget, .. } = &**context;
+        let NodeContext { env, config, budget, security, .. } = &**context;
+        security.follow(&dirs.metadata.publisher);
+        if config.listeners.controller.iter().any(|it| it.protocol != SecurityProtocol::Plaintext) {
+            security.trust_until_caught_up(match &dirs.imported {
+                Some(imported) => imported.initial_image(),
+                None => dirs.metadata.logged_image(),
+            });
+        }
+        let authorizer = authorizer::start(context, &dirs.metadata.publisher);
         let inbox = QuorumInbox::default();
-        let dispatcher = Arc::new(ControllerDispatcher::new(env.clone(), inbox.clone(), None));
-        let listeners = ListenerGroup::new(context, budget.controller_frame_pool());
+        let dispatcher = ControllerDispatcher::new(env.clone(), inbox.clone(), authorizer.clone());
+        let dispatcher = Arc::new(dispatcher);
+        let listeners = ListenerGroup::new(context, budget.controller_frame_pool(), authorizer);
         for listener in bound_listeners {
             listeners.listen(listener, &dispatcher)?;
         }
@@ -75,7 +86,7 @@ impl PendingController {
             voters: membership::voter_source(config),
             founding: dirs.founding.clone(),
             replacement_delay: settings::millis(config.node.broker_session_timeout_ms),
-            transport: Arc::new(RaftTransport::new(env)),
+            transport: Arc::new(RaftTransport::new(&security.to_controllers)),
             inbox,
         };
         let discovery = dirs.metadata.log.discover(&member, env).await?;
@@ -143,6 +154,8 @@ impl PendingController {
             env: env.clone(),
             config: context.live_config.clone(),
             handle: ControllerHandle::new(runtime.clone(), publisher.clone()),
+            quotas: client_quotas::for_controller(&context, &publisher),
+            headroom: context.headroom.clone(),
             publisher,
             quorum,
             endpoints,
@@ -165,6 +178,7 @@ impl PendingController {
             apis,
             runtime,
             listeners,
+            connector: context.security.to_controllers.clone(),
             _tasks: tasks,
             _parent_lock: dedicated_parent.and_then(LockedDir::into_lock),
             _import_rollback: import_rollback,
@@ -188,14 +202,16 @@ fn bootstrap_batches(
     // A single node leaves the level at 0, so that its log stays one that earlier releases read.
     let is_dynamic =
         own_broker.is_none() && context.config.node.controller_quorum_voters.is_empty();
-    let first_records = |mut levels: FeatureLevels| {
+    let first_records = |mut levels: FeatureLevels, credentials: &[_]| {
         levels.insert(KRAFT_FEATURE, i16::from(is_dynamic));
-        bootstrap(own_broker, min_isr, &levels)
+        bootstrap(own_broker, min_isr, &levels, credentials)
     };
     let records = match imported {
         Some(ImportedMetadata::Cluster(records)) => records,
-        Some(ImportedMetadata::Formatted { levels, .. }) => first_records(levels),
-        None => first_records(default_feature_levels()),
+        Some(ImportedMetadata::Formatted { levels, credentials, .. }) => {
+            first_records(levels, &credentials)
+        }
+        None => first_records(default_feature_levels(), &[]),
     };
     let now_ms = context.env.clock.wall_ms();
     let chunks = records.chunks(BOOTSTRAP_BATCH_RECORDS_MAX);
@@ -218,18 +234,27 @@ fn start_background_tasks(
         endpoints: apis.endpoints.clone(),
         features: FEATURES.iter().map(SupportedFeature::range).collect(),
     };
-    let client = client_for(apis, apis.publisher.clone());
+    let client = client_for(&context.security.to_controllers, apis, apis.publisher.clone());
     let registering = cluster::register_controller(client, registration, has_broker_role);
     tasks.push(env.tasks.spawn_control(registering));
     apis.publisher.subscribe(context.track_cluster_size());
     let local =
         LocalController { id: apis.id, handle: apis.handle.clone(), quorum: apis.quorum.clone() };
     let listener = config.listeners.inter_broker.clone();
-    let watching = cluster::watch_brokers(env.clone(), local, apis.publisher.clone(), listener);
+    let connector = context.security.to_brokers.clone();
+    let watching = cluster::watch_brokers(connector, local, apis.publisher.clone(), listener);
     tasks.push(env.tasks.spawn_control(watching));
     if !has_broker_role {
         // On a combined node the broker keeps the live settings current.
         let mut dynamic_config = DynamicConfigPublisher::new(context.live_config.clone());
+        let owner = context.clone();
+        dynamic_config.subscribe(Reconfigurable::Certificates, move |_| {
+            let (tasks, context) = (&owner.env.tasks, owner.clone());
+            let live_config = context.live_config.clone();
+            tasks.spawn_blocking(move || {
+                context.security.certificates.configure(&live_config.load())
+            });
+        });
         let context = context.clone();
         dynamic_config.subscribe(Reconfigurable::SocketServer, move |_| {
             let (tasks, context) = (&context.env.tasks, context.clone());
@@ -242,10 +267,14 @@ fn start_background_tasks(
 }
 
 /// A client of the controllers on the node of `apis`, whose changes show on `publisher`.
-pub fn client_for(apis: &ControllerApis, publisher: Arc<Publisher>) -> ControllerClient {
-    let ControllerApis { id, env, cluster_id, handle, quorum, .. } = apis;
+pub fn client_for(
+    connector: &PeerConnector,
+    apis: &ControllerApis,
+    publisher: Arc<Publisher>,
+) -> ControllerClient {
+    let ControllerApis { id, cluster_id, handle, quorum, .. } = apis;
     let local = LocalController { id: *id, handle: handle.clone(), quorum: quorum.clone() };
-    ControllerClient::new(env, cluster_id.clone(), publisher, quorum.leader(), Some(local))
+    ControllerClient::new(connector, cluster_id.clone(), publisher, quorum.leader(), Some(local))
 }
 
 /// Aborts the process if a record that `publisher` receives later cannot be decoded.
@@ -264,12 +293,18 @@ pub struct ControllerServer {
     pub apis: Arc<ControllerApis>,
     runtime: Arc<Runtime<Controller>>,
     listeners: ListenerGroup,
+    connector: PeerConnector,
     _tasks: TaskGroup,
     _parent_lock: Option<FileLock>,
     _import_rollback: Option<ImportRollback>,
 }
 
 impl ControllerServer {
+    /// A client of the active controller whose image is this controller's.
+    pub fn client(&self) -> ControllerClient {
+        client_for(&self.connector, &self.apis, self.apis.publisher.clone())
+    }
+
     /// Leaves the quorum and closes its log. The listeners stay open until then, because the
     /// successor may need this member's vote.
     pub async fn shut_down(&self, deadline: Instant) -> Result<(), NodeError> {

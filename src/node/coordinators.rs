@@ -81,7 +81,7 @@ impl Coordinators {
             groups: groups.clone(),
         };
         let peers = |client_id, connections_max| {
-            let pool = PeerPool::new(env, client_id, connections_max);
+            let pool = PeerPool::new(&context.security.to_brokers, client_id, connections_max);
             BrokerPeers::new(env, config.clone(), controller.publisher.clone(), pool)
         };
         let marker_channel = MarkerChannel::new(id, markers.clone(), peers("ottla-markers", 1));

@@ -8,6 +8,8 @@ use crate::cluster::ControllerClientError;
 use crate::machine::SubmitError;
 use crate::metadata::PublishError;
 use crate::quorum::QuorumError;
+use crate::security::sasl::SaslConfigError;
+use crate::security::tls::TlsError;
 use crate::storage::{LogDirError, StorageError};
 
 /// The reason why a node failed to start or to shut down cleanly.
@@ -68,6 +70,10 @@ pub enum NodeError {
     Topic { name: String, reason: String },
     #[error(transparent)]
     Config(#[from] crate::config::ConfigError),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error(transparent)]
+    Sasl(#[from] SaslConfigError),
     #[error("{node_count} nodes need a memory ceiling of at least {required_mib} MiB")]
     MemoryCeiling { node_count: u64, required_mib: u64 },
     #[error("cannot start the runtime: {0}")]
@@ -109,7 +115,7 @@ impl NodeError {
             Self::Storage(StorageError::LogDir(error)) => failure.hint(storage_hint(error)),
             Self::NoController { .. } => failure.hint(
                 "start the controllers, or correct `controller.quorum.voters` or \
-                 `controller.quorum.bootstrap.servers`",
+                 `controller.quorum.bootstrap.servers`; the log has the reason if they refuse this node",
             ),
             Self::ForeignControllers { .. } => {
                 failure.hint("name this cluster's controllers, or give an empty `--data-dir`")

@@ -11,10 +11,12 @@ use super::{NodeContext, settings};
 use crate::config::EndPoint;
 use crate::env::Instant;
 use crate::net::{self, MemoryPool, Service, ShutdownSignal, WarningRateLimits};
+use crate::security::Authorizer;
 
 /// Listeners that share their memory pools and close together.
 pub struct ListenerGroup {
     context: Arc<NodeContext>,
+    authorizer: Option<Arc<dyn Authorizer>>,
     frame_pool: MemoryPool,
     decoded_request_pool: MemoryPool,
     response_pool: MemoryPool,
@@ -31,9 +33,14 @@ struct OpenListener {
 }
 
 impl ListenerGroup {
-    pub fn new(context: &Arc<NodeContext>, frame_pool: MemoryPool) -> Self {
+    pub fn new(
+        context: &Arc<NodeContext>,
+        frame_pool: MemoryPool,
+        authorizer: Option<Arc<dyn Authorizer>>,
+    ) -> Self {
         Self {
             context: context.clone(),
+            authorizer,
             frame_pool,
             decoded_request_pool: context.budget.decoded_request_pool(),
             response_pool: context.budget.response_pool(),
@@ -49,7 +56,7 @@ impl ListenerGroup {
         service: &Arc<S>,
     ) -> Result<(), NodeError> {
         let NodeContext { env, metrics, budget, quotas, live_config, .. } = &*self.context;
-        let BoundListener { endpoint, info, sockets: bound, address } = bound_listener;
+        let BoundListener { endpoint, info, sockets: bound, address, security } = bound_listener;
         let sockets: Result<Vec<_>, _> = bound.into_iter().map(|bound| bound.listen()).collect();
         let sockets =
             sockets.map_err(|source| NodeError::Bind { address: address.to_string(), source })?;
@@ -63,12 +70,15 @@ impl ListenerGroup {
             metrics: metrics.clone(),
             warn_limits: WarningRateLimits::default(),
             shutdown: shutdown.clone(),
+            security,
+            authorizer: self.authorizer.clone(),
         });
         let mut open = self.listeners();
         let Some(open) = open.as_mut() else { return Ok(()) };
         let accept = |socket| {
+            let (quotas, rates) = (quotas.clone(), self.context.connection_rates.clone());
             let serving =
-                net::serve(socket, info.clone(), service.clone(), network.clone(), quotas.clone());
+                net::serve(socket, info.clone(), service.clone(), network.clone(), quotas, rates);
             // The runtime that accepts a connection also watches its socket.
             match info.is_controller {
                 true => env.tasks.spawn_control(serving),

@@ -5,11 +5,12 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
+use super::NodeContext;
 use super::error::NodeError;
 use crate::config::{BrokerConfig, EndPoint};
 use crate::env::{BoundSocket, Env};
 use crate::metadata::Endpoint;
-use crate::net::{AdvertisedHost, ListenerInfo};
+use crate::net::{AdvertisedHost, ListenerInfo, ListenerSecurity};
 
 /// A listener whose port is bound but not yet listening.
 pub struct BoundListener {
@@ -18,19 +19,31 @@ pub struct BoundListener {
     pub sockets: Vec<BoundSocket>,
     pub address: SocketAddr,
     pub endpoint: EndPoint,
+    pub security: Option<ListenerSecurity>,
+}
+
+impl BoundListener {
+    /// See [`ListenerSecurity::fetch_keys`].
+    pub async fn fetch_keys(&self) -> Result<(), NodeError> {
+        let Some(security) = &self.security else { return Ok(()) };
+        Ok(security.fetch_keys().await?)
+    }
 }
 
 /// Binds all listeners. Client listeners come first in the result.
-pub fn bind_all(config: &BrokerConfig, env: &Env) -> Result<Vec<BoundListener>, NodeError> {
+pub fn bind_all(context: &NodeContext) -> Result<Vec<BoundListener>, NodeError> {
+    let config = &context.config;
     let all = config.listeners.client.iter().chain(&config.listeners.controller);
-    all.map(|endpoint| bind_listener(endpoint, config, env)).collect()
+    all.map(|endpoint| bind_listener(endpoint, config, context)).collect()
 }
 
 pub fn bind_listener(
     endpoint: &EndPoint,
     config: &BrokerConfig,
-    env: &Env,
+    context: &NodeContext,
 ) -> Result<BoundListener, NodeError> {
+    let security = context.security.for_listener(endpoint, config)?;
+    let env = &context.env;
     let listeners = &config.listeners;
     let port = endpoint.port;
     let mut all = listeners.client.iter().chain(&listeners.controller);
@@ -47,7 +60,13 @@ pub fn bind_listener(
             false => AdvertisedHost::Registered,
         };
     let info = ListenerInfo { name: endpoint.name.as_str().into(), is_controller, host };
-    Ok(BoundListener { info: Arc::new(info), sockets, address, endpoint: endpoint.clone() })
+    Ok(BoundListener {
+        info: Arc::new(info),
+        sockets,
+        address,
+        endpoint: endpoint.clone(),
+        security,
+    })
 }
 
 /// Binds at least one socket to `host:port`. As in Java, `0.0.0.0` and the empty host mean every

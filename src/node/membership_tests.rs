@@ -13,7 +13,7 @@ fn config(settings: Settings<'_>) -> BrokerConfig {
 }
 
 fn formatted(voters: InitialVoters) -> ImportedMetadata {
-    ImportedMetadata::Formatted { levels: FeatureLevels::new(), voters }
+    ImportedMetadata::Formatted { levels: FeatureLevels::new(), voters, credentials: Vec::new() }
 }
 
 #[test]

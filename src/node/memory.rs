@@ -12,6 +12,7 @@ use crate::replica::ReplicaMemoryLimits;
 const FRAMES_BYTES_MAX: u64 = 256 << 20;
 const CONTROLLER_FRAMES_BYTES_MAX: u64 = 64 << 20;
 const DECODED_BYTES_MAX: u64 = 128 << 20;
+const LOGINS_BYTES_MAX: u64 = 16 << 20;
 const RESPONSES_BYTES_MAX: u64 = 64 << 20;
 /// The memory of one partition in a fetch session and in the Fetch that waits on it.
 const SESSION_PARTITION_BYTES: u64 = 640;
@@ -103,6 +104,11 @@ impl MemoryBudget {
     /// The pool for responses that clients have not read yet.
     pub(super) fn response_pool(self) -> MemoryPool {
         self.pool(32, RESPONSES_BYTES_MAX)
+    }
+
+    /// The budget for the large buffers of connections that have not logged in.
+    pub(super) fn login_bytes(self) -> usize {
+        self.share(32, LOGINS_BYTES_MAX) as usize
     }
 
     fn pool(self, divisor: u64, max: u64) -> MemoryPool {

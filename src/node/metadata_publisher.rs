@@ -5,14 +5,13 @@
 
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use tokio::sync::Notify;
 
 use super::coordinators::Coordinators;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
-use super::{MemoryBudget, settings};
+use super::{NodeContext, settings};
 use crate::cluster::ReplicaFetchers;
-use crate::config::{BrokerConfig, ReplicationKeys};
+use crate::config::ReplicationKeys;
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
 use crate::metadata::{MetadataDelta, MetadataSubscriber};
@@ -46,13 +45,13 @@ impl MetadataSubscriber for BrokerMetadataPublisher {
 impl BrokerMetadataPublisher {
     /// Connects every [`Reconfigurable`] component to its dynamic settings.
     pub fn new(
-        live_config: &Arc<ArcSwap<BrokerConfig>>,
+        context: &NodeContext,
         replicas: &Arc<Replicas>,
         fetchers: &Arc<ReplicaFetchers>,
         cleaner: Arc<LogCleaner>,
         coordinators: &Coordinators,
-        budget: MemoryBudget,
     ) -> Self {
+        let (live_config, budget) = (&context.live_config, context.budget);
         let mut dynamic_config = DynamicConfigPublisher::new(live_config.clone());
         coordinators.settings.subscribe(&mut dynamic_config);
         dynamic_config.subscribe(Reconfigurable::Cleaner, move |update| {
@@ -70,6 +69,10 @@ impl BrokerMetadataPublisher {
         let throttled = replicas.clone();
         dynamic_config.subscribe(Reconfigurable::Replication, move |update| {
             set_throttles(&throttled, &update.config.replication);
+        });
+        let certificates = context.security.certificates.clone();
+        dynamic_config.subscribe(Reconfigurable::Certificates, move |update| {
+            certificates.configure(update.config);
         });
         let listener_changes = Arc::new(Notify::new());
         let notify = listener_changes.clone();

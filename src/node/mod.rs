@@ -3,7 +3,8 @@
 //!
 //! A node has a controller side (`controller_server.rs`), a broker side (`broker_server.rs`) or both.
 //! [`Node::start`] goes through these steps, which `startup.rs` orders:
-//! 1. Bind the ports without listening (`listeners.rs`, `http_port.rs`).
+//! 1. Read the key stores and logins (`switches.rs`, `security.rs`, `certificates.rs`), and bind the
+//!    ports without listening (`listeners.rs`, `http_port.rs`).
 //! 2. Lock and validate the directories (`dirs.rs`, `metadata_dir.rs`), importing Kafka's (`import/`).
 //! 3. Open the controller listeners, found or find the cluster (`membership.rs`), and start the
 //!    quorum member and the controller.
@@ -17,7 +18,8 @@
 //! clean shutdown costs one, for the registration.
 //!
 //! `settings.rs`, `memory.rs` and `descriptors.rs` derive each module's limits, `reconfigure.rs`
-//! applies dynamic settings, and `gauges/` reads node-wide metrics. `sim/` runs a whole node on the
+//! applies dynamic settings, `authorizer.rs` and `client_quotas.rs` follow ACLs and quotas,
+//! and `gauges/` reads node-wide metrics. `sim/` runs a whole node on the
 //! simulated `env`. `control_thread.rs` gives a node threads of its own, and `local_cluster/` runs
 //! several such nodes in one process.
 
@@ -25,7 +27,10 @@
 mod api_tests;
 #[cfg(test)]
 mod authorization_tests;
+mod authorizer;
 mod broker_server;
+mod certificates;
+mod client_quotas;
 mod context;
 mod control_thread;
 mod controller_link;
@@ -50,10 +55,15 @@ mod metadata_dir;
 mod metadata_publisher;
 #[cfg(test)]
 mod producer_id_tests;
+#[cfg(test)]
+mod quota_tests;
 mod reconfigure;
 #[cfg(test)]
 mod replaced_cluster_tests;
 mod runtimes;
+mod security;
+#[cfg(test)]
+mod security_tests;
 mod settings;
 #[cfg(test)]
 mod settings_tests;
@@ -63,6 +73,7 @@ mod socket_server;
 #[cfg(test)]
 mod split_role_tests;
 mod startup;
+mod switches;
 mod task_group;
 #[cfg(test)]
 mod test_client;
@@ -114,9 +125,13 @@ impl Node {
     /// to wait until the quorum has a leader. Dropping the future abandons the startup.
     pub async fn start(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
         let NodeOptions { config, topics, is_ephemeral, is_embedded, .. } = options;
-        let context = NodeContext::new(config, env, is_embedded);
+        switches::write_files(&config, &env)?;
+        let context = NodeContext::new(config, env, is_embedded)?;
         let NodeContext { env, config, metrics, draining, .. } = &*context;
-        let bound_listeners = listeners::bind_all(config, env)?;
+        let bound_listeners = listeners::bind_all(&context)?;
+        for listener in &bound_listeners {
+            listener.fetch_keys().await?;
+        }
         let address = bound_listeners[0].address;
         let http_port = HttpPort::reserve(config, env)?;
         let (log_dirs, controller_dirs) = dirs::inspect(config, env)?;
@@ -139,20 +154,21 @@ impl Node {
         let http = http_port.map(|port| port.open(config, env, metrics, draining, &servers));
         let (http, http_address) = http.transpose()?.unzip();
         if let Some(broker) = &mut servers.broker {
-            broker.open_dynamic_listeners();
+            broker.open_dynamic_listeners().await;
         }
         Ok(Self { context, servers, http, address, advertised, http_address, is_ephemeral })
     }
 
     /// The `ottla ready {…}` line, which scripts read from stdout.
     pub fn ready_line(&self) -> String {
-        let ready = serde_json::json!({
+        let mut ready = serde_json::json!({
             "bootstrap": self.advertised_address(),
             "http": self.http_address,
             "cluster_id": self.cluster_id(),
             "node_id": self.context.id.0,
             "data_dir": self.context.config.log.directories()[0],
         });
+        switches::add_ready_fields(&mut ready, &self.context.config);
         format!("ottla ready {ready}")
     }
 

@@ -57,8 +57,8 @@ pub fn connection_limits(
         addresses.map(move |address| (address.ip(), max.max(0) as usize)).collect::<Vec<_>>()
     });
     let per_ip_overrides: HashMap<IpAddr, usize> = resolved.collect();
-    let windows = network.quota_window_num;
-    let seconds = network.quota_window_size_seconds;
+    let windows = config.quota.quota_window_num;
+    let seconds = config.quota.quota_window_size_seconds;
     let limit = |[count, rate]: [i64; 2]| ConnectionLimit {
         count: count as usize,
         rate: quota(rate, windows, seconds),
@@ -68,7 +68,7 @@ pub fn connection_limits(
         descriptors: descriptors::connections_max(config),
         memory: budget.connections_max(),
         broker: limit(
-            [network.max_connections, network.max_connection_creation_rate].map(i64::from),
+            [network.max_connections, config.quota.max_connection_creation_rate].map(i64::from),
         ),
         listeners: config.listener_limits().map(|(name, own)| (name.into(), limit(own))).collect(),
         protected_listener: (listeners.client.len() > 1)

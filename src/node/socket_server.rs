@@ -11,6 +11,7 @@ use super::{NodeContext, descriptors};
 use crate::broker::{Broker, Dispatcher};
 use crate::config::{BrokerConfig, EndPoint};
 use crate::env::Instant;
+use crate::security::Authorizer;
 
 /// The listeners for clients and other brokers.
 pub struct SocketServer {
@@ -21,12 +22,16 @@ pub struct SocketServer {
 }
 
 impl SocketServer {
-    pub fn new(context: &Arc<NodeContext>, broker: &Arc<Broker>) -> Arc<Self> {
+    pub fn new(
+        context: &Arc<NodeContext>,
+        broker: &Arc<Broker>,
+        authorizer: Option<Arc<dyn Authorizer>>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
             broker: broker.clone(),
-            dispatcher: Arc::new(Dispatcher::new(broker.clone(), None)),
-            listeners: ListenerGroup::new(context, context.frame_pool.clone()),
+            dispatcher: Arc::new(Dispatcher::new(broker.clone(), authorizer.clone())),
+            listeners: ListenerGroup::new(context, context.frame_pool.clone(), authorizer),
         })
     }
 
@@ -34,6 +39,7 @@ impl SocketServer {
     pub fn open(&self, bound_listeners: Vec<BoundListener>) -> Result<(), NodeError> {
         let config = self.broker.config.load_full();
         if config.network != self.context.config.network
+            || config.quota != self.context.config.quota
             || config.listener_limits().ne(self.context.config.listener_limits())
         {
             self.context.configure_quotas();
@@ -46,15 +52,10 @@ impl SocketServer {
         Ok(())
     }
 
-    /// Opens the dynamically configured listeners, and returns the task that does so whenever
-    /// `changes` is notified. Call it after all static ports are open, so that a stored listener
-    /// cannot occupy one and fail every startup.
-    pub fn open_dynamic(
-        self: &Arc<Self>,
-        changes: Arc<Notify>,
-    ) -> impl Future<Output = ()> + use<> {
-        self.open_added(&self.broker.config.load_full());
-        self.clone().apply_config_changes(changes)
+    /// Opens the dynamically configured listeners. Call it after all static ports are open, so that a
+    /// stored listener cannot occupy one and fail every startup.
+    pub async fn open_dynamic(&self) {
+        self.open_added(self.bind_added(&self.broker.config.load_full())).await;
     }
 
     /// Closes all listeners, and waits until `deadline` for their requests in progress.
@@ -62,7 +63,8 @@ impl SocketServer {
         self.listeners.close(deadline).await;
     }
 
-    async fn apply_config_changes(self: Arc<Self>, changes: Arc<Notify>) {
+    /// Opens and closes listeners whenever `changes` is notified.
+    pub async fn apply_config_changes(self: Arc<Self>, changes: Arc<Notify>) {
         loop {
             changes.notified().await;
             let server = self.clone();
@@ -72,10 +74,11 @@ impl SocketServer {
             // Both look up host names, which may take seconds.
             let reconfigured = self.broker.env.tasks.spawn_blocking(move || {
                 server.context.configure_quotas();
-                server.open_added(&config);
+                server.bind_added(&config)
             });
-            if let Err(error) = reconfigured.await {
-                tracing::error!(%error, "the listeners could not be reconfigured");
+            match reconfigured.await {
+                Ok(added) => self.open_added(added).await,
+                Err(error) => tracing::error!(%error, "the listeners could not be reconfigured"),
             }
         }
     }
@@ -101,23 +104,36 @@ impl SocketServer {
 
     /// Only logs a listener that cannot be opened. The setting is already stored, and if the node
     /// stopped, the operator could not reach it to undo the change.
-    fn open_added(&self, config: &BrokerConfig) {
+    fn bind_added(&self, config: &BrokerConfig) -> Vec<BoundListener> {
+        let mut added = Vec::new();
         let listeners_max = descriptors::listeners_max(config);
         for endpoint in &config.listeners.client {
             let open = self.listeners.endpoints();
             if open.iter().any(|open| open.name == endpoint.name) {
                 continue;
             }
-            if open.len() + self.context.config.listeners.controller.len() >= listeners_max {
+            let controller_count = self.context.config.listeners.controller.len();
+            if open.len() + added.len() + controller_count >= listeners_max {
                 tracing::error!(
                     listener = %endpoint,
                     listeners_max,
                     "this listener and those after it are not opened: `ulimit -n` allows no more"
                 );
-                return;
+                break;
             }
-            let bound_listener = listeners::bind_listener(endpoint, config, &self.broker.env);
-            match bound_listener.and_then(|bound| self.listeners.listen(bound, &self.dispatcher)) {
+            match listeners::bind_listener(endpoint, config, &self.context) {
+                Ok(listener) => added.push(listener),
+                Err(error) => tracing::error!(listener = %endpoint, %error, "listener not opened"),
+            }
+        }
+        added
+    }
+
+    async fn open_added(&self, added: Vec<BoundListener>) {
+        for listener in added {
+            let endpoint = listener.endpoint.clone();
+            let fetched = listener.fetch_keys().await;
+            match fetched.and_then(|()| self.listeners.listen(listener, &self.dispatcher)) {
                 Ok(()) => tracing::info!(listener = %endpoint, "listener opened"),
                 Err(error) => tracing::error!(listener = %endpoint, %error, "listener not opened"),
             }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use super::broker_server::{self, BrokerServer};
 use super::controller_link::{self, ControllerLink};
-use super::controller_server::{ControllerServer, PendingController, client_for};
+use super::controller_server::{ControllerServer, PendingController};
 use super::dirs::{ControllerDirs, LockedDirs};
 use super::error::NodeError;
 use super::listeners::{AdvertisedEndpoints, BoundListener};
-use super::metadata_dir::check_features;
+use super::metadata_dir::{check_features, warn_about_unenforced_acls};
 use super::{NodeContext, settings, topics};
 use crate::cli::TopicSpec;
 use crate::cluster::ControllerClient;
@@ -34,8 +34,7 @@ impl Servers {
     /// A client of the active controller whose image is that of [`Self::publisher`].
     pub fn controller_client(&self) -> Option<ControllerClient> {
         let of_broker = self.broker.as_ref().map(|server| server.broker.controller.clone());
-        let apis = self.controller.as_ref().map(|server| &server.apis);
-        of_broker.or_else(|| apis.map(|apis| client_for(apis, apis.publisher.clone())))
+        of_broker.or_else(|| self.controller.as_ref().map(ControllerServer::client))
     }
 }
 
@@ -103,7 +102,9 @@ impl Startup {
         let controller = self.start_controller(dirs).await?;
         if !context.config.node.has_broker_role() {
             let apis = &controller.apis;
-            controller_link::catch_up(&client_for(apis, apis.publisher.clone())).await;
+            controller_link::catch_up(&controller.client()).await;
+            context.security.mark_caught_up();
+            warn_about_unenforced_acls(&apis.publisher.image(), &context.config);
             apis.quorum.wait_until_old_self_is_replaced().await;
             return Ok(Servers { broker: None, controller: Some(controller) });
         }

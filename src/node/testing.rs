@@ -121,6 +121,7 @@ pub async fn produce(node: &Node, partition: i32, count: usize) {
         version: 9,
         internal_topics_allowed: false,
         partitions: vec![append],
+        heavy_check_time: None,
     };
     let outcomes = match node.broker().replicas.writer.produce(params).await {
         ProduceResult::Complete(outcomes) => outcomes,

@@ -13,7 +13,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::session::FetchSession;
 use super::{FetcherCommand, FetcherContext, FetcherId, FetcherLane, PartitionKey};
-use crate::cluster::BrokerPeers;
+use crate::cluster::{BrokerPeers, describe_code};
 use crate::common::{LeaderEpoch, Offset, RetryBackoff, TopicId};
 use crate::env::Instant;
 use crate::protocol::batch::BatchHeader;
@@ -377,6 +377,7 @@ impl Fetcher {
             Err(code) => {
                 if !is_metadata_lag(code) {
                     let name = partition.name();
+                    let code = describe_code(code);
                     self.peers.warn(self.id.leader, &format_args!("Fetch of {name}: {code}"));
                 }
                 return false;

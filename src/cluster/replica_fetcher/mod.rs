@@ -25,7 +25,7 @@ use crate::env::Env;
 use crate::metadata::{
     ConfigResourceType, MetadataDelta, PartitionRegistration, Publisher, TopicImage,
 };
-use crate::net::PeerPool;
+use crate::net::{PeerConnector, PeerPool};
 use crate::replica::{Partition, Replicas};
 
 type PartitionKey = (TopicId, i32);
@@ -57,6 +57,7 @@ enum FetcherCommand {
 /// What the fetchers of a broker share.
 struct FetcherContext {
     env: Env,
+    connector: PeerConnector,
     id: BrokerId,
     broker_epoch: i64,
     config: Arc<ArcSwap<BrokerConfig>>,
@@ -94,14 +95,16 @@ pub struct ReplicaFetchers {
 
 impl ReplicaFetchers {
     pub fn new(
-        env: &Env,
+        connector: &PeerConnector,
         config: &Arc<ArcSwap<BrokerConfig>>,
         publisher: &Arc<Publisher>,
         replicas: &Arc<Replicas>,
         broker_epoch: i64,
     ) -> Self {
+        let env = connector.env();
         let context = FetcherContext {
             env: env.clone(),
+            connector: connector.clone(),
             id: BrokerId(config.load().node.node_id),
             broker_epoch,
             config: config.clone(),
@@ -191,8 +194,8 @@ impl ReplicaFetchers {
     }
 
     fn start_fetcher(&self, id: FetcherId) -> FetcherHandle {
-        let FetcherContext { env, config, publisher, .. } = &*self.context;
-        let pool = PeerPool::new(env, "ottla-replica-fetcher", 1);
+        let FetcherContext { env, connector, config, publisher, .. } = &*self.context;
+        let pool = PeerPool::new(connector, "ottla-replica-fetcher", 1);
         let peers = BrokerPeers::new(env, config.clone(), publisher.clone(), pool);
         let (commands, receiver) = mpsc::unbounded_channel();
         let lag = Arc::<AtomicI64>::default();

@@ -33,7 +33,7 @@ impl Authorizer for BobsAuthorizer {
         !is_bob || resource == Resource::Topic("bobs")
     }
 
-    fn allows_any_topic(&self, _: &ClientIdentity, _: AclOperation) -> bool {
+    fn allows_writing_any_topic(&self, _: &ClientIdentity) -> bool {
         true
     }
 }

@@ -4,6 +4,7 @@
 mod controller_listener;
 mod envelope;
 mod second_broker;
+mod security_records;
 
 use super::Node;
 use super::test_client::{DispatchClient, request_body, response_frame};

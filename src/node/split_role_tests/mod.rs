@@ -15,7 +15,7 @@ use crate::controller::{
     BrokerHeartbeatParams, CreateTopicsParams, NewTopic, UnregisterControllerParams,
 };
 use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNetwork, Tasks};
-use crate::net::PeerPool;
+use crate::net::{PeerConnector, PeerPool};
 use crate::protocol::messages::{DescribeClusterRequest, MetadataRequest};
 use crate::protocol::peer::PeerRequest;
 
@@ -46,6 +46,10 @@ fn host_env(network: &SimNetwork, clock: &Clock, id: i32) -> Env {
     }
 }
 
+fn client_pool(network: &SimNetwork, clock: &Clock) -> PeerPool {
+    PeerPool::new(&PeerConnector::plaintext(&host_env(network, clock, CLIENT)), "test", 4)
+}
+
 impl TestCluster {
     async fn start() -> Self {
         let network = SimNetwork::new(Random::seeded(1), Duration::ZERO);
@@ -71,7 +75,7 @@ impl TestCluster {
             options.topics.clear();
             nodes.insert(id, Node::start(options, host_env(&network, &clock, id)).await.unwrap());
         }
-        let client = PeerPool::new(&host_env(&network, &clock, CLIENT), "test", 4);
+        let client = client_pool(&network, &clock);
         Self { network, clock, nodes, client }
     }
 
@@ -80,7 +84,7 @@ impl TestCluster {
         let assignments = (0..).zip(brokers.iter().map(|id| vec![BrokerId(*id)])).collect();
         let topics = vec![NewTopic { assignments, ..NewTopic::with_defaults(name) }];
         let controller = &self.nodes[&CONTROLLER].controller_apis().handle;
-        let results = controller.submit(CreateTopicsParams { topics, validate_only: false }).await;
+        let results = controller.submit(CreateTopicsParams { topics, ..Default::default() }).await;
         assert!(results.unwrap()[0].result.is_ok());
         self.clock.sleep(Duration::from_millis(100)).await;
     }
@@ -173,7 +177,7 @@ async fn a_client_that_asks_during_an_election_is_told_the_new_controller() {
     let deadline = clock.deadline_in(SESSION_END);
     let election = async { leader.wait_for(|it| it.node_id != Some(1)).await.is_ok() };
     assert_eq!(clock.timeout_at(deadline, election).await, Some(true));
-    let client = PeerPool::new(&host_env(&network, &clock, CLIENT), "test", 1);
+    let client = client_pool(&network, &clock);
     let request = DescribeClusterRequest::default().with_endpoint_type(2);
     let response = client.call("10.0.0.2:9093", &request, 1, deadline).await.unwrap();
     assert!([2, 3].contains(&response.controller_id.0), "{response:?}");
