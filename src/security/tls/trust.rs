@@ -1,9 +1,10 @@
 //! Decides whether a peer's chain of certificates is trusted.
 //!
-//! webpki judges an ordinary chain. It refuses three kinds of leaf that Java accepts and Kafka's
+//! webpki judges an ordinary chain. It refuses four kinds of leaf that Java accepts and Kafka's
 //! users have: one that stands in the trust store itself, one of version 1 (what `openssl x509 -req`
-//! signs), and one that is marked as an authority. For the last two, [`verify_simple_path`] follows
-//! the chain, with webpki's signature checks, and refuses whatever restriction it cannot judge.
+//! signs), one that is marked as an authority, and one for any purpose. For the last three,
+//! [`verify_simple_path`] follows the chain, with webpki's signature checks, and refuses whatever
+//! restriction it cannot judge.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -15,7 +16,7 @@ use rustls::pki_types::{
 };
 use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity};
 use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::ParsedExtension;
+use x509_parser::extensions::{self, ParsedExtension};
 use x509_parser::x509::X509Version;
 
 use super::error::StoreError;
@@ -119,14 +120,17 @@ impl TrustStore {
         if intermediates.len() >= CHAIN_LENGTH_MAX {
             return Err(ChainError::of(&parsed, "has too long a chain"));
         }
+        if role == PeerRole::Client && !permits(&parsed, |usage| usage.digital_signature()) {
+            return Err(ChainError::of(&parsed, "has a key that is not meant for signatures"));
+        }
         let issuers: Option<Vec<_>> =
             intermediates.iter().map(|it| parse_certificate(it)).collect();
         let issuers = issuers.ok_or_else(ChainError::malformed)?;
         let anchors = self.anchors_for(&parsed, &issuers, now)?;
         let has_name_constraints = issuers.iter().chain(&anchors).any(has_name_constraints);
         let rules = PathRules { role, now };
-        if parsed.version() == X509Version::V3 && !parsed.is_ca() {
-            verify_with_webpki(leaf, intermediates, &anchors, rules)
+        if parsed.version() == X509Version::V3 && !parsed.is_ca() && !has_any_purpose(&parsed) {
+            verify_with_webpki(leaf, &issuers, &anchors, rules)
                 .map_err(|error| ChainError::of(&parsed, format!("is not trusted: {error}")))?;
         } else {
             verify_simple_path(&parsed, &issuers, &anchors, rules)?;
@@ -187,10 +191,13 @@ struct PathRules {
 
 fn verify_with_webpki(
     leaf: &CertificateDer<'_>,
-    intermediates: &[CertificateDer<'_>],
+    issuers: &[X509Certificate<'_>],
     anchors: &[X509Certificate<'_>],
     rules: PathRules,
 ) -> Result<(), webpki::Error> {
+    // webpki does not ask whether an issuer's key may sign certificates (RFC 5280, 6.1.4).
+    let issuers = issuers.iter().filter(|issuer| check_authority(issuer, 0).is_ok());
+    let issuers: Vec<_> = issuers.map(|it| CertificateDer::from(it.as_raw())).collect();
     let anchors: Vec<_> = anchors.iter().map(|it| CertificateDer::from(it.as_raw())).collect();
     let anchors: Vec<_> =
         anchors.iter().filter_map(|it| webpki::anchor_from_trusted_cert(it).ok()).collect();
@@ -200,8 +207,7 @@ fn verify_with_webpki(
     };
     let leaf = EndEntityCert::try_from(leaf)?;
     let algorithms = SIGNATURE_ALGORITHMS.all;
-    leaf.verify_for_usage(algorithms, &anchors, intermediates, rules.now, usage, None, None)
-        .map(drop)
+    leaf.verify_for_usage(algorithms, &anchors, &issuers, rules.now, usage, None, None).map(drop)
 }
 
 /// Follows `issuers` from `leaf` to one of `anchors`, without trying a second way.
@@ -239,6 +245,7 @@ fn check_extensions(certificate: &X509Certificate<'_>, role: PeerRole) -> Result
     for extension in certificate.extensions() {
         let problem = match extension.parsed_extension() {
             ParsedExtension::ExtendedKeyUsage(usage) => match role {
+                _ if usage.any => continue,
                 PeerRole::Client if !usage.client_auth => "is not meant for clients",
                 PeerRole::Server if !usage.server_auth => "is not meant for servers",
                 _ => continue,
@@ -262,12 +269,20 @@ fn check_authority(certificate: &X509Certificate<'_>, depth: usize) -> Result<()
     let is_authority = constraints.is_some_and(|constraints| {
         constraints.ca && constraints.path_len_constraint.is_none_or(|max| depth <= max as usize)
     });
-    let usage = certificate.key_usage();
-    let may_sign = usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
+    let may_sign = permits(certificate, |usage| usage.key_cert_sign());
     if certificate.version() == X509Version::V3 && is_authority && may_sign {
         return Ok(());
     }
     Err(ChainError::of(certificate, "is not an authority that may sign this chain"))
+}
+
+/// Whether the key may be used for `purpose`. Without the extension, it may be used for all.
+fn permits(certificate: &X509Certificate<'_>, purpose: fn(&extensions::KeyUsage) -> bool) -> bool {
+    certificate.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| purpose(usage.value)))
+}
+
+fn has_any_purpose(certificate: &X509Certificate<'_>) -> bool {
+    matches!(certificate.extended_key_usage(), Ok(Some(usage)) if usage.value.any)
 }
 
 fn check_validity(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), ChainError> {

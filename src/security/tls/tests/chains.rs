@@ -31,6 +31,8 @@ async fn both_ways_through_a_chain_refuse_the_same_faults() {
     let no_authority: Edit = |it| it.is_ca = IsCa::ExplicitNoCa;
     let no_signer: Edit = |it| it.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     let for_servers: Edit = |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    let for_all: Edit = |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any];
+    let for_agreement: Edit = |it| it.key_usages = vec![KeyUsagePurpose::KeyAgreement];
     let premature: Edit = |it| it.not_before = it.not_after;
     let last_authority: Edit = |it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     let unknown_critical: Edit = |it| {
@@ -38,16 +40,19 @@ async fn both_ways_through_a_chain_refuse_the_same_faults() {
         it.custom_extensions[0].set_criticality(true);
     };
     #[rustfmt::skip]
-    let table: [(&str, usize, Edit, _); 14] = [
+    let table: [(&str, usize, Edit, _); 17] = [
         // The position counts from the root, over two intermediates, to the leaf.
         ("a sound chain",                0, UNCHANGED,        Ok("User:CN=3")),
         ("the last authority",           2, last_authority,   Ok("User:CN=3")),
+        ("a leaf for any purpose",       3, for_all,          Ok("User:CN=3")),
         ("an expired root",              0, mark_as_expired,  REFUSED),
         ("an expired intermediate",      1, mark_as_expired,  REFUSED),
         ("an expired leaf",              3, mark_as_expired,  REFUSED),
         ("a leaf of the future",         3, premature,        REFUSED),
         ("a root that is no authority",  0, no_authority,     REFUSED),
         ("a root that may not sign",     0, no_signer,        REFUSED),
+        ("an issuer that may not sign",  2, no_signer,        REFUSED),
+        ("a leaf that may not sign",     3, for_agreement,    REFUSED),
         ("a leaf as an intermediate",    2, no_authority,     REFUSED),
         ("too long a path",              1, last_authority,   REFUSED),
         ("a server's leaf",              3, for_servers,      REFUSED),
