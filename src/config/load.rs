@@ -307,7 +307,9 @@ fn check_key_support(statics: &StaticConfig) -> Result<ConfigWarnings, ConfigErr
                 warnings.add_unless_honoured(name, Some(key))
             }
         }
-        if key.support != KeySupport::Honoured || known::LISTENER_KEYS.contains(&key.name) {
+        // As in Kafka, most keys have no type behind the prefix of a mechanism.
+        let is_unread = key.support != KeySupport::Honoured && known::described_key(name).is_some();
+        if is_unread || known::LISTENER_KEYS.contains(&key.name) {
             key.parse(value).map_err(|error| error.with_origin(origin))?;
         }
     }

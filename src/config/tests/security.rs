@@ -63,6 +63,7 @@ fn only_an_ssl_listener_inherits_the_demand_for_a_certificate() {
 fn a_plaintext_node_starts_whatever_it_says_about_listeners_that_it_does_not_have() {
     let text = "sasl.enabled.mechanisms=GSSAPI;ssl.engine.factory.class=com.example.Own;\
                 listener.name.app.plain.sasl.server.callback.handler.class=com.example.Own;\
+                listener.name.app.oauthbearer.sasl.oauthbearer.assertion.algorithm=;\
                 super.users=admin;allow.everyone.if.no.acl.found=yes";
     let (config, _) = load(&file(text)).unwrap();
     assert!(!config.security.allow_everyone_if_no_acl_found);
