@@ -178,7 +178,8 @@ mod tests {
             assert!(name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)), "{name}");
             let resources = [edits("1", &[(name, SET, Some("TRACE"))])];
             assert!(alter(Some(&loggers), BrokerId(1), &resources, false)[0].result.is_ok());
-            assert_eq!(loggers.levels()[&name.replace('.', "::")], Level::TRACE);
+            let level = loggers.levels().into_iter().find(|(module, _)| is_name_of(name, module));
+            assert_eq!(level.map(|(_, level)| level), Some(Level::TRACE), "{name}");
         }
     }
 }
