@@ -17,8 +17,9 @@ use crate::config::ConfigSource;
 use crate::controller::{NewTopic, check_topic_name};
 use crate::env::Instant;
 use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::CreateTopicsRequest;
 use crate::protocol::messages::create_topics_response::CreatableTopicResult;
+use crate::protocol::messages::{CreateTopicsRequest, MetadataRequest};
+use crate::quota::QuotaKey;
 use crate::telemetry::RateLimit;
 
 /// How long a request waits for a controller that may be absent. The client then retries, and
@@ -26,6 +27,8 @@ use crate::telemetry::RateLimit;
 const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The last version of CreateTopics whose response does not list every topic's configs.
 const CREATE_TOPICS_VERSION: i16 = 4;
+/// The first version of CreateTopics that a client's `controller_mutation_rate` can reject.
+const THROTTLED_CREATE_TOPICS_VERSION: i16 = 6;
 
 /// The automatic creations in progress. A topic that many clients ask for is requested by one of
 /// them at a time.
@@ -92,10 +95,28 @@ impl Broker {
         topics: &[NewTopic],
         deadline: Instant,
     ) -> Vec<CreatableTopicResult> {
+        self.create_topics_for(None, topics, deadline).await
+    }
+
+    /// Like [`Self::create_topics`]. With a `client`, its permissions and its quota apply.
+    async fn create_topics_for(
+        &self,
+        client: Option<&Call<MetadataRequest>>,
+        topics: &[NewTopic],
+        deadline: Instant,
+    ) -> Vec<CreatableTopicResult> {
         let request = CreateTopicsRequest::default()
             .with_topics(topics.iter().map(create_topics::to_creatable_topic).collect())
             .with_timeout_ms(self.request_timeout().as_millis() as i32);
-        let call = Call::internal(request, CREATE_TOPICS_VERSION);
+        let mut call = Call::internal(request, CREATE_TOPICS_VERSION);
+        if let Some(client) = client {
+            call.session = client.session.clone();
+            call.peer = client.peer;
+            call.header.client_id = client.header.client_id.clone();
+            if self.image().quotas().has(QuotaKey::ControllerMutationRate) {
+                call.header.version = THROTTLED_CREATE_TOPICS_VERSION;
+            }
+        }
         forward_until::<create_topics::Api>(self, &call, deadline).await.topics
     }
 }
@@ -104,6 +125,7 @@ impl Broker {
 /// one error code per name, which Metadata reports if that topic still does not exist.
 pub async fn create_missing_topics(
     broker: &Broker,
+    call: &Call<MetadataRequest>,
     names: &[Arc<str>],
     may_create: bool,
 ) -> Vec<ErrorCode> {
@@ -119,7 +141,7 @@ pub async fn create_missing_topics(
     if !topics.is_empty() {
         match broker.reserve_topics(&topics) {
             Ok(_reservation) => {
-                let rejections = create_once(broker, topics).await.into_iter();
+                let rejections = create_once(broker, Some(call), topics).await.into_iter();
                 rejected.extend(rejections.map(|topic| {
                     let code = ErrorCode::try_from(topic.error_code);
                     (arc_str(&topic.name), code.unwrap_or(ErrorCode::UnknownServerError))
@@ -145,7 +167,7 @@ pub async fn ensure_internal_topic(broker: &Broker, name: &str) {
     if broker.image().topic(name).is_some() {
         return;
     }
-    let rejections = create_once(broker, vec![new_topic(broker, name)]).await;
+    let rejections = create_once(broker, None, vec![new_topic(broker, name)]).await;
     if let Some(rejection) = rejections.first()
         && broker.auto_creations.warnings.try_acquire(broker.env.clock.now().0).is_some()
     {
@@ -187,7 +209,11 @@ fn new_topic(broker: &Broker, name: &str) -> NewTopic {
 
 /// Requests the topics that are still missing once no other request is creating them. Returns those
 /// that the controller rejected for good.
-async fn create_once(broker: &Broker, mut topics: Vec<NewTopic>) -> Vec<CreatableTopicResult> {
+async fn create_once(
+    broker: &Broker,
+    client: Option<&Call<MetadataRequest>>,
+    mut topics: Vec<NewTopic>,
+) -> Vec<CreatableTopicResult> {
     let is_certain = broker.active_local_controller().is_some_and(ControllerApis::is_sole_voter);
     let clock = &broker.env.clock;
     let deadline =
@@ -196,11 +222,20 @@ async fn create_once(broker: &Broker, mut topics: Vec<NewTopic>) -> Vec<Creatabl
         let names = topics.iter().map(|topic| topic.name.clone()).collect();
         let _claim = broker.auto_creations.claim(names).await;
         topics.retain(|topic| broker.image().topic(&topic.name).is_none());
-        if topics.is_empty() { Vec::new() } else { broker.create_topics(&topics, deadline).await }
+        if topics.is_empty() {
+            return Vec::new();
+        }
+        broker.create_topics_for(client, &topics, deadline).await
     };
     let mut results = clock.timeout_at(deadline, creation).await.unwrap_or_default();
-    use ErrorCode::{NotController, RequestTimedOut, TopicAlreadyExists};
-    let harmless = [ErrorCode::None, TopicAlreadyExists, NotController, RequestTimedOut];
+    use ErrorCode::{NotController, RequestTimedOut, ThrottlingQuotaExceeded, TopicAlreadyExists};
+    let harmless = [
+        ErrorCode::None,
+        TopicAlreadyExists,
+        NotController,
+        RequestTimedOut,
+        ThrottlingQuotaExceeded,
+    ];
     results.retain(|topic| harmless.iter().all(|code| *code as i16 != topic.error_code));
     results
 }

@@ -1,5 +1,10 @@
 //! Serves the controller listeners. They open before the quorum does, because its members must talk
 //! in order to found it.
+//!
+//! Until a controller has caught up, its ACLs are those that its own log knows to be committed. It
+//! judges the quorum's messages by them, since it could never catch up otherwise. Kafka's APIs are
+//! then served to super users only. Others lose their connection rather than get a denial, which
+//! they would take for final.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,6 +79,13 @@ impl ControllerDispatcher {
         RequestProgress::Done(encode_frame(&call.header, &response))
     }
 
+    fn is_ready_for(&self, controller: &ControllerApis, incoming: &IncomingRequest) -> bool {
+        let Some(authorizer) = &self.authorizer else { return true };
+        incoming.header.key == ApiKey::ApiVersions
+            || authorizer.is_ready_for(incoming.session.principal())
+            || is_active(controller)
+    }
+
     fn route<'a>(
         &'a self,
         dispatcher: &'a Dispatcher<ControllerApis>,
@@ -81,7 +93,9 @@ impl ControllerDispatcher {
     ) -> Serving<'a> {
         match incoming.header.key {
             ApiKey::Envelope => {
-                Box::pin(dispatcher.serve_envelope(incoming, &self.forwarded_memory))
+                // A standby's ACLs may lag, and its denial would reach the client.
+                let may_judge = self.authorizer.is_none() || is_active(&dispatcher.role);
+                Box::pin(dispatcher.serve_envelope(incoming, &self.forwarded_memory, may_judge))
             }
             _ => handlers::route_on_controller(dispatcher, incoming),
         }
@@ -102,6 +116,11 @@ impl Service for ControllerDispatcher {
                 "{key} is not served until this controller has joined a cluster"
             ));
         };
+        if !self.is_ready_for(&dispatcher.role, &incoming) {
+            return refuse(format!(
+                "{key} is served only to super users until this controller has caught up"
+            ));
+        }
         if !incoming.is_version_supported {
             return dispatcher.reject_version(&incoming.header);
         }
@@ -111,4 +130,9 @@ impl Service for ControllerDispatcher {
             None => route(incoming).await,
         }
     }
+}
+
+/// Whether `controller` leads the quorum, and so has applied all that is committed.
+fn is_active(controller: &ControllerApis) -> bool {
+    controller.quorum.leader().borrow().node_id == Some(controller.id.0)
 }

@@ -26,6 +26,10 @@ use crate::security::{Principal, Session};
 pub const FORWARDED_BYTES_MAX: usize = 32 << 20;
 
 const PRINCIPAL_VERSION: i16 = 0;
+/// The type of the principal in the envelope of a request that a broker makes in its own name. No
+/// client can have it, because a principal's type ends at the first colon. The controller needs no
+/// ACL for such a request: who may send envelopes may name any principal in them.
+const NODE_PRINCIPAL_TYPE: &str = "Ottla:Node";
 
 /// Puts a client's request into an envelope.
 ///
@@ -36,29 +40,32 @@ pub fn wrap<R: PeerRequest>(call: &Call<R>) -> Result<EnvelopeRequest, EncodeErr
     let client_id = client_id.as_deref().unwrap_or_default();
     let mut request_data = BytesMut::new();
     write_request(&call.request, *version, *correlation_id, client_id, &mut request_data)?;
-    let client_host_address = match call.peer.ip() {
+    let client_host_address = match call.peer.ip().to_canonical() {
         IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
         IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
     };
     Ok(EnvelopeRequest {
         request_data: request_data.freeze(),
-        request_principal: Some(encode_principal(call.session.principal())?),
+        request_principal: Some(encode_principal(&call.session)?),
         client_host_address,
     })
 }
 
 impl Dispatcher<ControllerApis> {
-    /// Serves an Envelope. Its content is decoded once `memory` has a permit for each byte.
+    /// Serves an Envelope. Its content is decoded once `memory` has a permit for each byte. Unless
+    /// this controller `may_judge` it, the sender is told to find the active one.
     pub(super) async fn serve_envelope(
         &self,
         incoming: IncomingRequest,
         memory: &Semaphore,
+        may_judge: bool,
     ) -> RequestProgress {
         let mut call = match decode_request::<EnvelopeRequest>(incoming) {
             Ok(call) => call,
             Err(reply) => return RequestProgress::Done(reply),
         };
         let response = match self.authorize(&mut call, Authorize::authorize) {
+            AccessDecision::Proceed(_) if !may_judge => error_response(ErrorCode::NotController),
             AccessDecision::Proceed(_) => {
                 self.serve_content(&call, memory).await.unwrap_or_else(error_response)
             }
@@ -73,8 +80,8 @@ impl Dispatcher<ControllerApis> {
         memory: &Semaphore,
     ) -> Result<EnvelopeResponse, ErrorCode> {
         let envelope = &call.request;
-        let principal = envelope.request_principal.clone().and_then(decode_principal);
-        let principal = principal.ok_or(ErrorCode::PrincipalDeserializationFailure)?;
+        let session = envelope.request_principal.clone().and_then(decode_principal);
+        let session = session.ok_or(ErrorCode::PrincipalDeserializationFailure)?;
         let host = decode_host(&envelope.client_host_address).ok_or(ErrorCode::InvalidRequest)?;
         // Kafka has this code for any malformed content, to tell it from a malformed envelope.
         let ValidatedRequest { header, body, is_version_supported, decoded_bytes } =
@@ -86,7 +93,7 @@ impl Dispatcher<ControllerApis> {
             is_version_supported,
             peer: SocketAddr::new(host, 0),
             listener: call.listener.clone(),
-            session: Session::forwarded(principal),
+            session,
         };
         let serving = handlers::route_forwarded(self, content).ok_or(ErrorCode::InvalidRequest)?;
         let _permits = memory.acquire_many(decoded_bytes as u32).await;
@@ -101,7 +108,10 @@ impl Dispatcher<ControllerApis> {
         let Ok(mut call) = decode_request::<H::Request>(incoming) else {
             return error_response(ErrorCode::UnsupportedVersion);
         };
-        let response = self.respond::<H>(&mut call).await;
+        let response = match call.session.is_internal() {
+            true => H::handle(&self.role, &call).await,
+            false => self.respond::<H>(&mut call).await,
+        };
         let RequestHeader { key, version, correlation_id, .. } = call.header;
         if is_from_inactive_controller(&response, version) {
             return error_response(ErrorCode::NotController);
@@ -124,11 +134,13 @@ fn error_response(code: ErrorCode) -> EnvelopeResponse {
     EnvelopeResponse { error_code: code as i16, ..EnvelopeResponse::default() }
 }
 
-fn encode_principal(principal: &Principal) -> Result<Bytes, EncodeError> {
+fn encode_principal(session: &Session) -> Result<Bytes, EncodeError> {
+    let Principal { principal_type, name } = session.principal();
+    let principal_type = if session.is_internal() { NODE_PRINCIPAL_TYPE } else { principal_type };
     let data = DefaultPrincipalData {
-        principal_type: wire_str(&principal.principal_type),
-        name: wire_str(&principal.name),
-        token_authenticated: false,
+        principal_type: wire_str(principal_type),
+        name: wire_str(name),
+        token_authenticated: session.is_token_authenticated(),
     };
     let mut bytes = BytesMut::new();
     bytes.put_i16(PRINCIPAL_VERSION);
@@ -136,10 +148,15 @@ fn encode_principal(principal: &Principal) -> Result<Bytes, EncodeError> {
     Ok(bytes.freeze())
 }
 
-fn decode_principal(mut bytes: Bytes) -> Option<Principal> {
+fn decode_principal(mut bytes: Bytes) -> Option<Session> {
     let version = bytes.try_get_i16().ok()?;
     let data = DefaultPrincipalData::decode(&mut bytes, version).ok()?;
-    Some(Principal { principal_type: arc_str(&data.principal_type), name: arc_str(&data.name) })
+    if &*data.principal_type == NODE_PRINCIPAL_TYPE && !data.token_authenticated {
+        return Some(Session::internal());
+    }
+    let principal =
+        Principal { principal_type: arc_str(&data.principal_type), name: arc_str(&data.name) };
+    Some(Session::forwarded(principal, data.token_authenticated))
 }
 
 fn decode_host(octets: &[u8]) -> Option<IpAddr> {
@@ -153,9 +170,21 @@ mod tests {
 
     #[test]
     fn a_principal_is_encoded_as_kafkas_default_principal_builder_does() {
-        let bytes = encode_principal(&Principal::anonymous()).unwrap();
+        let bytes = encode_principal(&Session::anonymous()).unwrap();
         assert_eq!(bytes, b"\0\0\x05User\x0aANONYMOUS\0\0"[..]);
-        assert_eq!(decode_principal(bytes.clone()), Some(Principal::anonymous()));
+        assert!(decode_principal(bytes.clone()).unwrap().principal().is_anonymous());
         assert!((0..bytes.len()).all(|end| decode_principal(bytes.slice(..end)).is_none()));
+    }
+
+    #[test]
+    fn an_envelope_tells_a_token_login_and_a_nodes_own_request_from_others() {
+        let alice = |by_token| Session::authenticated(Principal::user("alice"), by_token);
+        for sent in [alice(false), alice(true), Session::anonymous(), Session::internal()] {
+            let received = decode_principal(encode_principal(&sent).unwrap()).unwrap();
+            let traits = |it: &Session| {
+                (it.principal().clone(), it.is_token_authenticated(), it.is_internal())
+            };
+            assert_eq!(traits(&received), traits(&sent));
+        }
     }
 }

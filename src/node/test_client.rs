@@ -17,7 +17,7 @@ use crate::protocol::peer::{PeerRequest, read_response};
 use crate::protocol::schema::{FieldType, Schema};
 use crate::protocol::wire::ResponseChunk;
 use crate::quorum::QuorumInbox;
-use crate::security::{AclOperation, Authorizer, ClientIdentity, Resource, Session};
+use crate::security::{AclOperation, Authorizer, ClientIdentity, Principal, Resource, Session};
 
 type AccessRule = Box<dyn Fn(AclOperation, Resource<'_>) -> bool + Send + Sync>;
 
@@ -28,8 +28,8 @@ impl Authorizer for RuleAuthorizer {
         self.0(operation, resource)
     }
 
-    fn allows_any_topic(&self, _: &ClientIdentity, operation: AclOperation) -> bool {
-        self.0(operation, Resource::Topic("t"))
+    fn allows_writing_any_topic(&self, _: &ClientIdentity) -> bool {
+        self.0(AclOperation::Write, Resource::Topic("t"))
     }
 }
 
@@ -38,6 +38,7 @@ pub struct DispatchClient {
     broker: Dispatcher,
     controller: ControllerDispatcher,
     uses_controller_listener: bool,
+    session: Session,
 }
 
 impl DispatchClient {
@@ -50,7 +51,14 @@ impl DispatchClient {
         );
         broker.local_controller.iter().for_each(|apis| controller.activate(apis.clone()));
         let broker = Dispatcher::new(broker.clone(), authorizer);
-        Self { broker, controller, uses_controller_listener: false }
+        Self { broker, controller, uses_controller_listener: false, session: Session::anonymous() }
+    }
+
+    /// A client that has logged in as `name`, and is judged by the node's own settings and ACLs.
+    pub fn user(node: &Node, name: &str) -> Self {
+        let authorizer = super::authorizer::start(&node.context, &node.broker().publisher);
+        let session = Session::authenticated(Principal::user(name), false);
+        Self { session, ..Self::new(node, authorizer) }
     }
 
     pub fn on_controller_listener(self) -> Self {
@@ -74,7 +82,7 @@ impl DispatchClient {
             Resource::Topic(name) | Resource::Group(name) | Resource::TransactionalId(name) => {
                 name != "secret"
             }
-            Resource::Cluster => false,
+            Resource::Cluster | Resource::DelegationToken(_) | Resource::User(_) => false,
         })
     }
 
@@ -90,7 +98,7 @@ impl DispatchClient {
             is_version_supported: true,
             peer: ([127, 0, 0, 1], 1).into(),
             listener: Arc::new(listener),
-            session: Session::anonymous(),
+            session: self.session.clone(),
         };
         let progress = match self.uses_controller_listener {
             true => self.controller.call(incoming).await,
@@ -130,7 +138,7 @@ impl DispatchClient {
 pub fn response_frame(reply: Reply) -> Bytes {
     let (head, rest) = match reply {
         Reply::Frame { head, rest, .. } => (head, rest),
-        Reply::NoResponse => panic!("the request got no response"),
+        Reply::NoResponse | Reply::Throttle(_) => panic!("the request got no response"),
         Reply::Close(reason) => panic!("the connection was closed: {reason}"),
     };
     let mut frame = BytesMut::from(&head[4..]);
@@ -145,6 +153,7 @@ pub fn response_frame(reply: Reply) -> Bytes {
 /// that of topic `t`.
 struct RequestWriter {
     body: BytesMut,
+    key: ApiKey,
     version: i16,
     is_flexible: bool,
     topic_id: Uuid,
@@ -157,6 +166,13 @@ impl RequestWriter {
             match field.name {
                 "acks" => self.body.put_i16(1),
                 "replica_id" => self.body.put_i32(-1),
+                // In an ACL or its filter, 0 is UNKNOWN and closes the connection.
+                "resource_type_filter"
+                | "pattern_type_filter"
+                | "resource_pattern_type"
+                | "operation"
+                | "permission_type" => self.body.put_i8(3),
+                "resource_type" if self.key == ApiKey::CreateAcls => self.body.put_i8(3),
                 "cursor" => self.body.put_i8(-1),
                 _ => self.write_value(&field.kind),
             }
@@ -198,7 +214,7 @@ pub fn request_body(node: &Node, key: ApiKey, version: i16) -> Bytes {
     let is_by_name = matches!(key, ApiKey::Metadata | ApiKey::DeleteTopics);
     let topic_id = if is_by_name { Uuid::nil() } else { topic_id(node, "t") };
     let is_flexible = message.flexible.contains(version);
-    let mut writer = RequestWriter { body: BytesMut::new(), version, is_flexible, topic_id };
+    let mut writer = RequestWriter { body: BytesMut::new(), key, version, is_flexible, topic_id };
     writer.write_struct(message.schema);
     writer.body.freeze()
 }

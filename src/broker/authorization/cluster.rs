@@ -6,6 +6,9 @@ use crate::protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
 use crate::protocol::messages::find_coordinator_response::Coordinator;
+use crate::protocol::messages::reassignments::{
+    OngoingPartitionReassignment, OngoingTopicReassignment,
+};
 use crate::protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, ApiVersionsRequest, BrokerId,
     DescribeClusterRequest, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest,
@@ -50,7 +53,7 @@ impl Authorize for FindCoordinatorRequest {
 impl Authorize for DescribeClusterRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         if access.listener.is_controller
-            && let Some(code) = access.denial(Alter, Cluster)
+            && let Some(code) = access.denial_unless_node(Alter)
         {
             let response = Self::Response::default().with_error_code(code);
             return AccessDecision::Deny(response.with_error_message(denial_message(code)));
@@ -63,7 +66,7 @@ impl Authorize for DescribeClusterRequest {
 
 impl Authorize for DescribeQuorumRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        AccessDecision::deny_if(access.denial(Describe, Cluster), |code| {
+        AccessDecision::deny_if(access.denial_unless_node(Describe), |code| {
             Self::Response::default().with_error_code(code).with_error_message(denial_message(code))
         })
     }
@@ -121,10 +124,17 @@ impl Authorize for AlterPartitionReassignmentsRequest {
 
 impl Authorize for ListPartitionReassignmentsRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        AccessDecision::deny_if(access.denial(Describe, Cluster), |error_code| Self::Response {
-            error_code,
-            error_message: denial_message(error_code),
-            ..Default::default()
+        AccessDecision::deny_if(access.denial(Describe, Cluster), |error_code| {
+            let to_partition = |&partition_index| OngoingPartitionReassignment {
+                partition_index,
+                ..Default::default()
+            };
+            let topics = self.topics.iter().flatten().map(|topic| OngoingTopicReassignment {
+                name: topic.name.clone(),
+                partitions: topic.partition_indexes.iter().map(to_partition).collect(),
+            });
+            let (error_message, topics) = (denial_message(error_code), topics.collect());
+            Self::Response { error_code, error_message, topics, ..Default::default() }
         })
     }
 }

@@ -1,7 +1,10 @@
 //! Authorization of the APIs for group membership and group administration.
 
+use std::collections::HashSet;
+
 use super::{AccessContext, AccessDecision, Authorize, take_denied};
 use crate::broker::convert::wire_str;
+use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use crate::protocol::messages::delete_groups::DeletableGroupResult;
 use crate::protocol::messages::describe_groups_response::DescribedGroup;
@@ -28,7 +31,12 @@ impl Authorize for JoinGroupRequest {
 
 impl Authorize for SyncGroupRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        let code = access.denial(Read, Group(&self.group_id));
+        // Kafka reports a malformed request first.
+        let lacks_protocol = self.protocol_type.is_none() || self.protocol_name.is_none();
+        let code = match access.version >= 5 && lacks_protocol {
+            true => Some(ErrorCode::InconsistentGroupProtocol as i16),
+            false => access.denial(Read, Group(&self.group_id)),
+        };
         AccessDecision::deny_if(code, |code| Self::Response::default().with_error_code(code))
     }
 }
@@ -117,6 +125,8 @@ impl Authorize for ListGroupsRequest {
 
 impl Authorize for DeleteGroupsRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        let mut seen = HashSet::new();
+        self.groups_names.retain(|id| seen.insert(id.clone()));
         let denied = take_denied(&mut self.groups_names, |id| {
             let error_code = access.denial(Delete, Group(id))?;
             Some(DeletableGroupResult { group_id: id.clone(), error_code, error_message: None })

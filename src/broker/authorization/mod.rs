@@ -7,17 +7,18 @@
 //! listings. Handlers have no access to the authorizer, and without an authorizer no rule runs.
 //!
 //! The rules are grouped by subject: `records.rs`, `topics.rs`, `groups.rs`, `offsets.rs`,
-//! `transactions.rs`, `configs.rs`, `cluster.rs` and `nodes.rs`. Their tests need a whole node and
-//! are in `node/authorization_tests/`.
+//! `transactions.rs`, `configs.rs`, `cluster.rs`, `nodes.rs` and `rights.rs`. Their tests need a
+//! whole node and are in `node/authorization_tests/`.
 //!
 //! Invariants, given an authorizer:
 //!
 //! - A topic id is resolved to its name before the check. An unknown id never reaches the handler,
 //!   because its topic could appear in between.
 //! - The response for a name that the client may not describe does not reveal whether it exists.
+//! - The denial of something that a request names is logged. What a listing leaves out is not.
 //!
-//! Limitation: the group coordinator matches a consumer's regular expression against all topics,
-//! so an assignment can contain the id of a hidden topic. Fetching from it is still denied.
+//! One check is elsewhere: the group coordinator leaves the topics that a member may not describe
+//! out of its regular expressions, because it resolves them in the background.
 
 mod cluster;
 mod configs;
@@ -25,6 +26,7 @@ mod groups;
 mod nodes;
 mod offsets;
 mod records;
+mod rights;
 mod topics;
 mod transactions;
 
@@ -36,14 +38,15 @@ use super::Role;
 use super::convert::AUTHORIZED_OPERATIONS_OMITTED;
 use super::handlers::Call;
 use crate::common::{TopicId, TopicName};
-use crate::net::ListenerInfo;
+use crate::net::{ListenerInfo, is_node_client_id};
 use crate::protocol::StrBytes;
+use crate::protocol::api::ApiKey;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::wire::WireRequest;
 use crate::security::{AclOperation, Authorizer, ClientIdentity, Resource};
 
 pub use nodes::authorize_quorum_message;
-pub use records::authorize_fetch;
+pub use records::{authorize_fetch, authorize_fetch_session};
 
 /// The authorization rule of one API. A handler's request type must implement it.
 #[diagnostic::on_unimplemented(note = "state the API's permissions in `broker/authorization/`")]
@@ -109,9 +112,12 @@ pub struct AccessContext {
     role: Arc<dyn Role>,
     authorizer: Arc<dyn Authorizer>,
     client: ClientIdentity,
-    /// The API version of the request.
+    api: ApiKey,
     version: i16,
     listener: Arc<ListenerInfo>,
+    allows_token_requests: bool,
+    /// The client id of a request to a controller is one that nodes use, which proves nothing.
+    claims_to_be_node: bool,
 }
 
 impl AccessContext {
@@ -121,24 +127,43 @@ impl AccessContext {
             role,
             authorizer: authorizer.clone(),
             client: ClientIdentity { principal, host: call.peer.ip() },
+            api: call.header.key,
             version: call.header.version,
             listener: call.listener.clone(),
+            allows_token_requests: call.session.allows_token_requests(),
+            claims_to_be_node: call.listener.is_controller
+                && !call.session.is_forwarded()
+                && call.header.client_id.as_deref().is_some_and(is_node_client_id),
         }
     }
 
+    /// Checks without logging, for a listing or for one of several permissions that suffice.
     fn allows(&self, operation: AclOperation, resource: Resource<'_>) -> bool {
         self.authorizer.allows(&self.client, operation, resource)
     }
 
-    /// The error code to respond with, or `None` if the operation is allowed.
+    /// The error code to respond with, or `None` if the operation is allowed. A denial is logged.
     fn denial(&self, operation: AclOperation, resource: Resource<'_>) -> Option<i16> {
         let code = match resource {
             Resource::Topic(_) => ErrorCode::TopicAuthorizationFailed,
             Resource::Group(_) => ErrorCode::GroupAuthorizationFailed,
             Resource::Cluster => ErrorCode::ClusterAuthorizationFailed,
             Resource::TransactionalId(_) => ErrorCode::TransactionalIdAuthorizationFailed,
+            Resource::DelegationToken(_) | Resource::User(_) => {
+                ErrorCode::DelegationTokenAuthorizationFailed
+            }
         };
-        (!self.allows(operation, resource)).then_some(code as i16)
+        let is_allowed = self.authorizer.authorize(&self.client, operation, resource, self.api);
+        (!is_allowed).then_some(code as i16)
+    }
+
+    /// Like [`Self::denial`] on the cluster, for an API that Ottla's nodes send and Kafka's do not.
+    /// As in Kafka, a node needs nothing but CLUSTER_ACTION.
+    fn denial_unless_node(&self, operation: AclOperation) -> Option<i16> {
+        if self.claims_to_be_node && self.allows(AclOperation::ClusterAction, Resource::Cluster) {
+            return None;
+        }
+        self.denial(operation, Resource::Cluster)
     }
 
     /// Like [`Self::denial`] for a topic. If the request identifies it by `id`, `name` is ignored,
@@ -164,7 +189,7 @@ impl AccessContext {
         if !self.allows(AclOperation::Describe, resource) {
             *bits = 0;
         }
-        for operation in AclOperation::ALL {
+        for &operation in AclOperation::VALUES {
             let bit = 1 << operation as i32;
             if *bits & bit != 0 && !self.allows(operation, resource) {
                 *bits &= !bit;

@@ -49,19 +49,16 @@ cluster_rules! {
     UnregisterControllerRequest: Alter, error_message;
 }
 
-/// The rule for the quorum's private API, which is that of Kafka's Vote. It applies before there is
-/// any metadata, so it has no [`AccessContext`].
+/// The rule for the quorum's private API, which is that of Kafka's Vote. It applies before the
+/// controller runs, so it has no [`AccessContext`].
 pub fn authorize_quorum_message(
     authorizer: Option<&dyn Authorizer>,
     call: &Call<OttlaQuorumRequest>,
 ) -> Result<(), ErrorCode> {
     let is_allowed = authorizer.is_none_or(|authorizer| {
         let principal = call.session.principal().clone();
-        authorizer.allows(
-            &ClientIdentity { principal, host: call.peer.ip() },
-            ClusterAction,
-            Cluster,
-        )
+        let client = ClientIdentity { principal, host: call.peer.ip() };
+        authorizer.authorize(&client, ClusterAction, Cluster, call.header.key)
     });
     if is_allowed { Ok(()) } else { Err(ErrorCode::ClusterAuthorizationFailed) }
 }

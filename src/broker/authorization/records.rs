@@ -3,6 +3,7 @@
 use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
 use crate::broker::handlers::{fetch, produce};
 use crate::common::NO_OFFSET;
+use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
@@ -23,11 +24,14 @@ use crate::security::Resource::{Cluster, Topic, TransactionalId};
 
 impl Authorize for ProduceRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        if let Some(id) = &self.transactional_id
-            && produce::has_transactional_records(self)
-            && let Some(code) = access.denial(Write, TransactionalId(id))
-        {
-            return AccessDecision::Deny(produce::error_response(self, code, None));
+        if produce::has_transactional_records(self) {
+            let code = match &self.transactional_id {
+                Some(id) => access.denial(Write, TransactionalId(id)),
+                None => Some(ErrorCode::TransactionalIdAuthorizationFailed as i16),
+            };
+            if let Some(code) = code {
+                return AccessDecision::Deny(produce::error_response(self, code, None));
+            }
         }
         let denied = take_denied(&mut self.topic_data, |topic| {
             let id = (access.version >= 13).then_some(topic.topic_id);
@@ -38,43 +42,63 @@ impl Authorize for ProduceRequest {
     }
 }
 
+/// The rule for a Fetch before it touches any session. A follower's session may evict those of
+/// consumers and hides the partitions that it has parked, so a false follower gets none. Nor does a
+/// client that may read none of its topics, because a session takes a slot and keeps every name.
+pub fn authorize_fetch_session(
+    request: &mut FetchRequest,
+    access: AccessContext,
+) -> AccessDecision<()> {
+    if fetch::is_follower(request) && !access.allows(ClusterAction, Cluster) {
+        (request.session_id, request.session_epoch) = (0, -1);
+    } else if request.session_epoch == 0
+        && !fetch::is_follower(request)
+        && !names_readable_topic(request, &access)
+    {
+        request.session_epoch = -1;
+    }
+    AccessDecision::allow()
+}
+
+fn names_readable_topic(request: &FetchRequest, access: &AccessContext) -> bool {
+    let is_readable = |name: &str| access.allows(Read, Topic(name));
+    request.topics.iter().any(|topic| match access.version {
+        ..13 => is_readable(&topic.topic),
+        _ => access.resolve_topic_id(topic.topic_id).is_some_and(|name| is_readable(&name)),
+    })
+}
+
 /// The rule for Fetch. It applies to `partitions`, which include those that only the fetch session
 /// names. Denied partitions stay in the session, so they resume when the permission is granted.
 pub fn authorize_fetch(
     request: &FetchRequest,
     partitions: &mut Vec<FetchPartition>,
-    access: &AccessContext,
+    access: AccessContext,
 ) -> AccessDecision<FetchResult> {
-    let is_follower = fetch::is_follower(request);
-    let is_denied_follower = is_follower && !access.allows(ClusterAction, Cluster);
-    let topic_error = |topic: &TopicRef| {
-        if is_follower {
-            return is_denied_follower.then_some(ReplicaClientError::TopicAuthorizationFailed);
-        }
-        let name = match topic {
-            TopicRef::Id(id) => access.resolve_topic_id(id.0),
-            TopicRef::Known(_) | TopicRef::Name(_) => Some(topic.name()),
-        };
-        match name {
-            Some(name) if access.allows(Read, Topic(&name)) => None,
-            Some(_) => Some(ReplicaClientError::TopicAuthorizationFailed),
-            None => Some(ReplicaClientError::UnknownTopicId),
-        }
-    };
-    let mut denied = Vec::new();
-    for (position, requested) in std::mem::take(partitions).into_iter().enumerate() {
-        let Some(error) = topic_error(&requested.topic) else {
-            partitions.push(requested);
-            continue;
-        };
-        let FetchPartition { topic, partition, .. } = requested;
-        denied.push((position, FetchedPartition { topic, partition, result: Err(error.into()) }));
-    }
-    if denied.is_empty() {
-        return AccessDecision::allow();
-    }
-    // The session matches results to its partitions by position, so the order is restored.
+    let mut check = FetchCheck { access, is_follower: fetch::is_follower(request), last: None };
+    let (mut denied, mut position) = (Vec::new(), 0);
+    partitions.retain(|FetchPartition { topic, partition, .. }| {
+        position += 1;
+        let Some(error) = check.error_for(topic) else { return true };
+        let (topic, partition) = (topic.clone(), *partition);
+        denied
+            .push((position - 1, FetchedPartition { topic, partition, result: Err(error.into()) }));
+        false
+    });
     AccessDecision::amend(move |FetchResult { partitions }| {
+        // The client chooses how long a fetch waits, and may have lost its permission meanwhile.
+        check.last = None;
+        for fetched in partitions.iter_mut() {
+            if fetched.result.as_ref().is_ok_and(|read| read.size_bytes() > 0)
+                && let Some(error) = check.error_for(&fetched.topic)
+            {
+                fetched.result = Err(error.into());
+            }
+        }
+        if denied.is_empty() {
+            return;
+        }
+        // The session matches results to its partitions by position, so the order is restored.
         let mut fetched = std::mem::take(partitions).into_iter();
         for (position, partition) in denied {
             partitions.extend(fetched.by_ref().take(position - partitions.len()));
@@ -82,6 +106,39 @@ pub fn authorize_fetch(
         }
         partitions.extend(fetched);
     })
+}
+
+/// Checks the partitions of one Fetch, with one decision for each run of the same topic.
+struct FetchCheck {
+    access: AccessContext,
+    is_follower: bool,
+    last: Option<(TopicRef, Option<ReplicaClientError>)>,
+}
+
+impl FetchCheck {
+    fn error_for(&mut self, topic: &TopicRef) -> Option<ReplicaClientError> {
+        let applies = |last: &TopicRef| self.is_follower || last.is_same(topic);
+        if let Some((_, error)) = self.last.as_ref().filter(|(last, _)| applies(last)) {
+            return error.clone();
+        }
+        let error = self.decide(topic);
+        self.last = Some((topic.clone(), error.clone()));
+        error
+    }
+
+    fn decide(&self, topic: &TopicRef) -> Option<ReplicaClientError> {
+        let denial = match topic {
+            _ if self.is_follower => self.access.denial(ClusterAction, Cluster),
+            TopicRef::Id(id) => match self.access.resolve_topic_id(id.0) {
+                Some(name) => self.access.denial(Read, Topic(&name)),
+                None => return Some(ReplicaClientError::UnknownTopicId),
+            },
+            TopicRef::Known(_) | TopicRef::Name(_) => {
+                self.access.denial(Read, Topic(&topic.name()))
+            }
+        };
+        denial.map(|_| ReplicaClientError::TopicAuthorizationFailed)
+    }
 }
 
 impl Authorize for ListOffsetsRequest {

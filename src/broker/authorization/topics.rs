@@ -1,11 +1,13 @@
 //! Authorization of the APIs that list, create, grow or delete topics.
 
+use std::collections::HashSet;
+
 use uuid::Uuid;
 
 use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
 use crate::broker::convert::wire_str;
 use crate::broker::handlers::{describe_topic_partitions, metadata};
-use crate::metadata::Image;
+use crate::metadata::{Image, is_internal_topic};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::protocol::messages::create_topics_response::CreatableTopicResult;
@@ -60,7 +62,8 @@ fn take_denied_metadata_topics(
     let error = |code| MetadataResponseTopic::default().with_error_code(code);
     if topics.iter().any(|topic| !topic.topic_id.is_nil()) {
         // Names are ignored beside ids, and must not take effect once the ids are removed.
-        topics.retain(|topic| !topic.topic_id.is_nil());
+        let mut seen = HashSet::new();
+        topics.retain(|topic| !topic.topic_id.is_nil() && seen.insert(topic.topic_id));
         request.allow_auto_topic_creation = false;
         return take_denied(topics, |topic| {
             let code = access.topic_denial(Describe, "", Some(topic.topic_id))?;
@@ -69,15 +72,21 @@ fn take_denied_metadata_topics(
     }
     let is_creation_enabled =
         request.allow_auto_topic_creation && access.role.config().topics.auto_create_topics_enable;
+    let mut seen = HashSet::new();
+    topics.retain(|topic| seen.insert(topic.name.clone()));
     let mut creates_topics = false;
     let denied = take_denied(topics, |topic| {
         let name = topic.name.as_ref()?;
-        let mut code = access.denial(Describe, Topic(name));
-        if code.is_none() && is_creation_enabled && image.topic(name).is_none() {
-            code = creation_denial(name, access);
-            creates_topics |= code.is_none();
+        let denied = |code| error(code).with_name(Some(name.clone()));
+        if let Some(code) = access.denial(Describe, Topic(name)) {
+            return Some(denied(code));
         }
-        Some(error(code?).with_name(Some(name.clone())))
+        if !is_creation_enabled || image.topic(name).is_some() {
+            return None;
+        }
+        let code = creation_denial(name, access);
+        creates_topics |= code.is_none();
+        Some(denied(code?).with_is_internal(is_internal_topic(name)))
     });
     // A client that may create nothing must not recreate a topic that is deleted after this check.
     request.allow_auto_topic_creation = creates_topics;
@@ -91,17 +100,15 @@ fn take_uncreatable_topics(
     image: &Image,
     access: &AccessContext,
 ) -> Vec<MetadataResponseTopic> {
-    if !request.allow_auto_topic_creation {
+    if !request.allow_auto_topic_creation || access.allows(Create, Cluster) {
         return Vec::new();
     }
     let options = metadata::ResponseOptions::new(request, &access.listener.name, access.version);
     let Some(topics) = &mut request.topics else { return Vec::new() };
-    let mut existing = take_denied(topics, |topic| {
+    let existing = take_denied(topics, |topic| {
         let name = topic.name.as_ref()?;
-        image.topic(name).filter(|_| creation_denial(name, access).is_some())
+        image.topic(name).filter(|_| !access.allows(Create, Topic(name)))
     });
-    existing.sort_by(|a, b| a.name.cmp(&b.name));
-    existing.dedup_by_key(|topic| topic.id);
     existing.into_iter().map(|topic| metadata::describe_topic(topic, image, &options)).collect()
 }
 
@@ -120,8 +127,10 @@ impl Authorize for DescribeTopicPartitionsRequest {
         if lists_all {
             let to_request =
                 |name: &str| TopicRequest::default().with_name(TopicName(wire_str(name)));
-            self.topics =
-                access.role.image().topics().names().map(|name| to_request(name)).collect();
+            let image = access.role.image();
+            let visible =
+                image.topics().names().filter(|name| access.allows(Describe, Topic(name)));
+            self.topics = visible.map(|name| to_request(name)).collect();
         }
         if let Some(cursor) = &self.cursor {
             self.topics.retain(|topic| topic.name >= cursor.topic_name);
@@ -162,8 +171,8 @@ impl Authorize for CreateTopicsRequest {
         });
         AccessDecision::amend(move |response: &mut Self::Response| {
             for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
-                if let Some(code) = access.denial(DescribeConfigs, Topic(&topic.name)) {
-                    topic.topic_config_error_code = code;
+                if !access.allows(DescribeConfigs, Topic(&topic.name)) {
+                    topic.topic_config_error_code = ErrorCode::TopicAuthorizationFailed as i16;
                     topic.num_partitions = -1;
                     topic.replication_factor = -1;
                     topic.configs = Some(Vec::new());

@@ -17,7 +17,7 @@ impl Authorize for InitProducerIdRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         let code = match &self.transactional_id {
             Some(id) => access.denial(Write, TransactionalId(id)),
-            None if access.authorizer.allows_any_topic(&access.client, Write) => None,
+            None if access.authorizer.allows_writing_any_topic(&access.client) => None,
             None => access.denial(IdempotentWrite, Cluster),
         };
         AccessDecision::deny_if(code, |code| {
@@ -35,13 +35,14 @@ impl Authorize for AddPartitionsToTxnRequest {
             return AccessDecision::deny_if(code, |code| response.with_error_code(code));
         }
         let topics = &self.v3_and_below_topics;
-        if !access.allows(Write, TransactionalId(&self.v3_and_below_transactional_id)) {
+        if access.denial(Write, TransactionalId(&self.v3_and_below_transactional_id)).is_some() {
             let code = ErrorCode::TransactionalIdAuthorizationFailed;
             let results = add_partitions_to_txn::topic_results(topics, |_| code);
             return AccessDecision::Deny(response.with_results_by_topic_v3_and_below(results));
         }
         let names = topics.iter().map(|topic| topic.name.as_str());
-        let denied: HashSet<_> = names.filter(|name| !access.allows(Write, Topic(name))).collect();
+        let denied: HashSet<_> =
+            names.filter(|name| access.denial(Write, Topic(name)).is_some()).collect();
         if denied.is_empty() {
             return AccessDecision::allow();
         }
@@ -75,7 +76,7 @@ impl Authorize for EndTxnRequest {
 
 impl Authorize for WriteTxnMarkersRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        if access.allows(Alter, Cluster) || access.allows(ClusterAction, Cluster) {
+        if access.allows(Alter, Cluster) || access.denial(ClusterAction, Cluster).is_none() {
             return AccessDecision::allow();
         }
         let codes = std::iter::repeat(ErrorCode::ClusterAuthorizationFailed);

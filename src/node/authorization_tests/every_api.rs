@@ -18,7 +18,12 @@ fn served_versions() -> impl Iterator<Item = (ApiKey, i16)> {
 fn expected_denial(key: ApiKey, version: i16) -> Option<ErrorCode> {
     use ApiKey::*;
     Some(match key {
-        ApiVersions | DescribeCluster | ListGroups | ListTransactions => return None,
+        ApiVersions | DescribeCluster | ListGroups | ListTransactions | SaslHandshake
+        | SaslAuthenticate => return None,
+        // An anonymous client may have no tokens, whatever its permissions.
+        CreateDelegationToken | RenewDelegationToken | ExpireDelegationToken
+        | DescribeDelegationToken
+            => ErrorCode::DelegationTokenRequestNotAllowed,
         // These versions have no top-level error code, so the response is just empty.
         DescribeLogDirs if version < 3 => return None,
         AddPartitionsToTxn if version >= 4 => ErrorCode::ClusterAuthorizationFailed,
@@ -38,6 +43,8 @@ fn expected_denial(key: ApiKey, version: i16) -> Option<ErrorCode> {
         | ListConfigResources | UnregisterBroker | UnregisterController | AddRaftVoter
         | RemoveRaftVoter | UpdateRaftVoter | Envelope | FetchSnapshot | BrokerRegistration
         | BrokerHeartbeat | AllocateProducerIds | ControllerRegistration | AssignReplicasToDirs
+        | DescribeAcls | CreateAcls | DeleteAcls | DescribeClientQuotas | AlterClientQuotas
+        | DescribeUserScramCredentials | AlterUserScramCredentials
             => ErrorCode::ClusterAuthorizationFailed,
         _ => panic!("add the code with which {key} is denied"),
     })
@@ -46,7 +53,8 @@ fn expected_denial(key: ApiKey, version: i16) -> Option<ErrorCode> {
 /// As in Kafka, some responses carry the error for the request and again for its one partition.
 fn denial_count(key: ApiKey, version: i16) -> u64 {
     match (key, version) {
-        (ApiKey::ElectLeaders, 1..) | (ApiKey::AlterPartitionReassignments, _) => 2,
+        (ApiKey::ElectLeaders, 1..)
+        | (ApiKey::AlterPartitionReassignments | ApiKey::DescribeUserScramCredentials, _) => 2,
         _ => 1,
     }
 }

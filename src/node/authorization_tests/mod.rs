@@ -1,9 +1,11 @@
 //! Tests of `broker::authorization` against a simulated node. The node has the topics
 //! `t` and `secret`.
 
+mod acls;
 mod cluster;
 mod every_api;
 mod groups;
+mod quorum;
 mod records;
 mod topics;
 mod transactions;

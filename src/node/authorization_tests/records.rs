@@ -14,7 +14,7 @@ use crate::protocol::batch::{BatchBuilder, BatchProducer};
 /// The last version of Produce and Fetch that names topics, and the first that uses ids.
 const VERSIONS: [i16; 2] = [12, 13];
 
-fn produce_request(node: &Node, topics: &[&'static str]) -> ProduceRequest {
+pub fn produce_request(node: &Node, topics: &[&'static str]) -> ProduceRequest {
     let mut batch = BatchBuilder::new(0);
     batch.push(NOW_MS, None, Some(b"value"), &[]);
     let partition = PartitionProduceData::default().with_records(Some(batch.build()));
@@ -27,7 +27,7 @@ fn produce_request(node: &Node, topics: &[&'static str]) -> ProduceRequest {
     ProduceRequest::default().with_acks(-1).with_timeout_ms(5_000).with_topic_data(topics.collect())
 }
 
-fn fetch_request(node: &Node, topics: &[&'static str]) -> FetchRequest {
+pub fn fetch_request(node: &Node, topics: &[&'static str]) -> FetchRequest {
     let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
     let topics = topics.iter().map(|name| {
         FetchTopic::default()
@@ -39,7 +39,7 @@ fn fetch_request(node: &Node, topics: &[&'static str]) -> FetchRequest {
 }
 
 /// The error code of each partition, and whether it has records.
-fn summarize(response: &FetchResponse) -> Vec<(i16, bool)> {
+pub fn summarize(response: &FetchResponse) -> Vec<(i16, bool)> {
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     partitions.map(|data| (data.error_code, data.records != Some(Bytes::new()))).collect()
 }
@@ -126,5 +126,19 @@ fn a_follower_fetch_needs_cluster_action() {
         let request = fetch_request(node, &["t"]).with_replica_id(2.into());
         let response = DispatchClient::restricted(node).call(&request, 12).await;
         assert_eq!(summarize(&response), [(TOPIC_DENIED, false)]);
+    });
+}
+
+#[test]
+fn only_a_client_that_may_read_one_of_its_topics_gets_a_fetch_session() {
+    with_node(async |node| {
+        let table: [(&[_], _); 3] = [(&[], false), (&["secret"], false), (&["secret", "t"], true)];
+        for (topics, has_session) in table {
+            for version in VERSIONS {
+                let request = fetch_request(node, topics).with_session_epoch(0);
+                let response = DispatchClient::restricted(node).call(&request, version).await;
+                assert_eq!(response.session_id != 0, has_session, "{topics:?} v{version}");
+            }
+        }
     });
 }

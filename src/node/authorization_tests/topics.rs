@@ -65,7 +65,8 @@ fn auto_creation_needs_create_permission() {
 fn delete_immediately(broker: &Broker, id: TopicId) {
     let image = broker.image();
     let Some(topic) = image.topics().by_id(id) else { return };
-    let params = DeleteTopicsParams { topics: vec![TopicReference { name: None, id: topic.id }] };
+    let topics = vec![TopicReference { name: None, id: topic.id }];
+    let params = DeleteTopicsParams { topics, ..Default::default() };
     let controller = &broker.local_controller.as_ref().unwrap().handle;
     let _ = pin!(controller.submit(params)).poll(&mut Context::from_waker(Waker::noop()));
     let record = MetadataRecord::from(RemoveTopicRecord { topic_id: topic.id.0 });
