@@ -136,6 +136,7 @@ impl PendingController {
                 false => WalWriteMode::Inline,
             },
             log_bytes_max: context.budget.metadata_log_bytes(),
+            hints_every_commit: config.security.has_authorizer(),
             on_fatal: Arc::new(move |error: &QuorumError| exit_on_fatal_error(error, &abort_tasks)),
         };
         let quorum = Quorum::open(quorum_config, log, env.clone()).await?;

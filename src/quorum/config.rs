@@ -98,5 +98,8 @@ pub struct QuorumConfig {
     /// Under a memory ceiling, the most that the log may grow between snapshots, and the most that
     /// is retained of what a snapshot covers.
     pub log_bytes_max: usize,
+    /// Whether a log that other members share notes every commit. After a crash, only that tells
+    /// its member which ACLs are in force until it hears from a leader.
+    pub hints_every_commit: bool,
     pub on_fatal: FatalErrorHandler,
 }

@@ -214,6 +214,7 @@ impl QuorumStorage {
             state: self.state,
             writer,
             last_hint_index,
+            hints_every_commit: config.hints_every_commit,
             vote_before_restart,
         })
     }

@@ -248,6 +248,7 @@ impl TestCluster {
                 bootstrap_batches: vec![batch(&with_bootstrap(&[]))],
                 write_mode,
                 log_bytes_max: usize::MAX,
+                hints_every_commit: true,
                 on_fatal: Arc::new(report.clone()),
             };
             let opened = Quorum::open(config, storage, env).await;
