@@ -54,6 +54,7 @@ mod node;
 mod program;
 mod protocol;
 mod quorum;
+mod quota;
 mod replica;
 mod security;
 mod storage;

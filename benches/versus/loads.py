@@ -242,7 +242,7 @@ def command(broker, mode, topic, size, records, properties, *extra_args):
     args = [os.environ["RDKAFKA_PERFORMANCE"], mode, "-t", topic, "-b", f"127.0.0.1:{broker.port}"]
     args += ["-c", str(records), *extra_args]
     args += ["-s", str(size), "-a", "-1"] if mode == "-P" else []
-    for key, value in properties.items():
+    for key, value in {**properties, **getattr(broker, "client_properties", {})}.items():
         args += ["-X", f"{key}={value}"]
     return args
 

@@ -24,6 +24,7 @@ import growth
 import lifecycle
 import loads
 import replication
+import security
 import sizes
 import transactions
 
@@ -40,6 +41,7 @@ LIFECYCLE_ROWS = {
     **growth.LIFECYCLE_ROWS,
     **cluster.LIFECYCLE_ROWS,
     **replication.LIFECYCLE_ROWS,
+    **security.LIFECYCLE_ROWS,
 }
 # Rows that share running brokers: name → (description, function of broker, scale and run id).
 LOAD_ROWS = {
@@ -65,6 +67,7 @@ ROW_SETS = {
     "transactions": transactions.ROWS,
     "cluster": cluster.ROWS,
     "replication": replication.ROWS,
+    "security": security.ROWS,
 }
 WARM_UP = loads.Load("warm-up", 100, 1_500_000, partitions=1)
 
@@ -74,8 +77,7 @@ def parse_options():
     parser.add_argument(
         "--rows",
         default="",
-        help="comma-separated rows, or `groups`, `transactions`, `cluster` or `replication`; "
-        "default: all (see --list)",
+        help=f"comma-separated rows, or one of {', '.join(ROW_SETS)}; default: all (see --list)",
     )
     parser.add_argument("--brokers", help="comma-separated, in this order (null,kafka,ottla)")
     parser.add_argument("--runs", type=int, default=3, help="runs of each load, interleaved (3)")
@@ -178,6 +180,7 @@ def measure(rows, kinds, options, work):
             growth.rows(kind, work, rows, options.scale),
             cluster.rows(kind, work, rows, options.scale),
             replication.rows(kind, work, rows, options.scale),
+            security.rows(kind, work, rows, options.scale),
         )
         for name, unit, text in itertools.chain(*results):
             table.put(name, unit, kind.name, text)

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::security_requests::Outcome;
 use super::{Call, Handler};
-use crate::broker::convert::{arc_str, optional_wire_str, wire_str};
 use crate::broker::Broker;
+use crate::broker::convert::{arc_str, optional_wire_str, wire_str};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::describe_client_quotas_request::ComponentData;
 use crate::protocol::messages::describe_client_quotas_response::{

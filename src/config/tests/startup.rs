@@ -103,9 +103,10 @@ fn duplicate_log_directories_are_merged() {
 
 #[test]
 fn ineffective_and_unknown_keys_are_reported_once() {
-    let (_, warnings) =
-        load(&file("num.io.threads=4;ssl.protocol=TLSv1.3;num.partition=3;my.own=1;rsm.config.a=b"))
-            .unwrap();
+    let (_, warnings) = load(&file(
+        "num.io.threads=4;ssl.protocol=TLSv1.3;num.partition=3;my.own=1;rsm.config.a=b",
+    ))
+    .unwrap();
     let reasons = [
         ("Tunes a part of Kafka that Ottla does not have", "num.io.threads"),
         ("Chooses among the JVM's implementations of TLS", "ssl.protocol"),

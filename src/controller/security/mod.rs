@@ -12,7 +12,9 @@ mod tokens;
 pub use acls::{CreateAclsParams, DeleteAclsParams};
 pub use error::{AclError, ScramError, SecurityError, TokenError};
 pub use quotas::{AlterQuotasParams, QuotaAlteration, RawQuotaEntity};
-pub use scram::{AlterCredentialsParams, CredentialAlteration, NewCredential, SCRAM_METADATA_VERSION};
+pub use scram::{
+    AlterCredentialsParams, CredentialAlteration, NewCredential, SCRAM_METADATA_VERSION,
+};
 pub(super) use tokens::TokenSoftState;
 pub use tokens::{CreateTokenParams, ExpireTokenParams, RenewTokenParams, TokenConfig};
 

@@ -61,7 +61,8 @@ impl ImportedMetadata {
     pub fn initial_image(&self) -> Image {
         let (Self::Cluster(records) | Self::Formatted { credentials: records, .. }) = self;
         let mut image = Image::default();
-        let users = records.iter().filter(|it| matches!(it, MetadataRecord::UserScramCredential(_)));
+        let users =
+            records.iter().filter(|it| matches!(it, MetadataRecord::UserScramCredential(_)));
         users.for_each(|record| image.apply_record(record));
         image
     }

@@ -60,13 +60,14 @@ pub use kafka_protocol::messages::{
     describe_client_quotas_request, describe_client_quotas_response, describe_cluster_response,
     describe_configs_request, describe_configs_response, describe_delegation_token_response,
     describe_groups_response, describe_producers_response, describe_quorum_request,
-    describe_quorum_response, describe_topic_partitions_request, describe_topic_partitions_response,
-    describe_transactions_response, describe_user_scram_credentials_response,
-    find_coordinator_response, incremental_alter_configs_request,
-    incremental_alter_configs_response, join_group_response, leave_group_response,
-    list_config_resources_response, list_groups_response, list_transactions_response,
-    metadata_request, metadata_response, offset_delete_response, offset_for_leader_epoch_request,
-    offset_for_leader_epoch_response, update_features_request, update_features_response,
+    describe_quorum_response, describe_topic_partitions_request,
+    describe_topic_partitions_response, describe_transactions_response,
+    describe_user_scram_credentials_response, find_coordinator_response,
+    incremental_alter_configs_request, incremental_alter_configs_response, join_group_response,
+    leave_group_response, list_config_resources_response, list_groups_response,
+    list_transactions_response, metadata_request, metadata_response, offset_delete_response,
+    offset_for_leader_epoch_request, offset_for_leader_epoch_response, update_features_request,
+    update_features_response,
 };
 
 /// Re-exports each request and response, and implements the wire traits with the selected codec.

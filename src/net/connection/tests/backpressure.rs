@@ -1,10 +1,10 @@
 //! Tests of memory bounds and fairness with peers that send slowly, stop reading or wait.
 
 use super::*;
+use crate::net::memory::SMALL_BYTES;
 use crate::security::acl::{
     AclBinding, AclSet, PatternType, Permission, ResourceType, StandardAuthorizer,
 };
-use crate::net::memory::SMALL_BYTES;
 
 const MB: usize = 1 << 20;
 

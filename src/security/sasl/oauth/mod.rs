@@ -17,7 +17,7 @@ mod tests;
 mod unsecured;
 mod validator;
 
-#[cfg(any(test, feature = "internals"))]
-pub(super) use {jwt::Jwt, key_set::KeySet, unsecured::UnsecuredRules};
 pub(super) use login::OAuthLogin;
 pub(super) use validator::{TokenRefusal, TokenValidator};
+#[cfg(any(test, feature = "internals"))]
+pub(super) use {jwt::Jwt, key_set::KeySet, unsecured::UnsecuredRules};

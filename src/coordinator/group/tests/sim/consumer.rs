@@ -83,7 +83,10 @@ impl SimMember {
             owned: Some(owned),
             client_id: "c".into(),
             client_host: "/127.0.0.1".into(),
-            client: ClientIdentity { principal: Principal::anonymous(), host: [127, 0, 0, 1].into() },
+            client: ClientIdentity {
+                principal: Principal::anonymous(),
+                host: [127, 0, 0, 1].into(),
+            },
             requires_member_id: true,
         }
     }

@@ -1,0 +1,164 @@
+"""Measures one node with secured listeners: the cost of records over TLS, and of logins."""
+
+import base64
+import hashlib
+import hmac
+import os
+import ssl
+import statistics
+import struct
+import subprocess
+import time
+from pathlib import Path
+
+import brokers
+import loads
+import wire
+
+SASL_HANDSHAKE, SASL_AUTHENTICATE, ALTER_USER_SCRAM_CREDENTIALS = 17, 36, 51
+USER, PASSWORD, SALT, ITERATIONS = b"bench", b"bench-secret", b"bench-salt", 4096
+SALTED_PASSWORD = hashlib.pbkdf2_hmac("sha256", PASSWORD, SALT, ITERATIONS)
+RUNS = 3
+LOGINS = 4000
+
+LIFECYCLE_ROWS = {
+    "tls": "produce and consume 1 KB over TLS",
+    "logins": "logins with PLAIN and SCRAM, with and without TLS",
+}
+ROWS = list(LIFECYCLE_ROWS)
+
+
+class SecuredNode(brokers.Membership):
+    """A single node with a listener for each security protocol, and an RSA key of 2048 bits."""
+
+    def __init__(self, work):
+        super().__init__(1, {1: brokers.free_port()})
+        self.ports = {name: brokers.free_port() for name in ("SSL", "SASL_PLAINTEXT", "SASL_SSL")}
+        self.certificate, self.store = Path(work) / "certificate.pem", Path(work) / "store.pem"
+        request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost".split()
+        names = ["-addext", "subjectAltName=IP:127.0.0.1"]
+        files = ["-keyout", self.store, "-out", self.certificate]
+        subprocess.run([*request, *names, *files], check=True, capture_output=True)
+        self.store.write_text(self.store.read_text() + self.certificate.read_text())
+
+    def settings(self, port):
+        added = "".join(f",{name}://127.0.0.1:{port}" for name, port in self.ports.items())
+        place = [it + added if it.startswith("listeners=") else it for it in super().settings(port)]
+        modules = {
+            "plain": f'plain.PlainLoginModule required user_{USER.decode()}="{PASSWORD.decode()}";',
+            "scram-sha-256": "scram.ScramLoginModule required;",
+        }
+        logins = [
+            f"listener.name.{listener}.{mechanism}.sasl.jaas.config="
+            f"org.apache.kafka.common.security.{module}"
+            for listener in ("sasl_plaintext", "sasl_ssl")
+            for mechanism, module in modules.items()
+        ]
+        return [
+            *place,
+            *logins,
+            "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,"
+            + ",".join(f"{name}:{name}" for name in self.ports),
+            "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
+            "ssl.keystore.type=PEM",
+            f"ssl.keystore.location={self.store}",
+        ]
+
+
+class TlsListener:
+    """To `loads`, it is a broker whose clients connect with TLS."""
+
+    def __init__(self, broker, node):
+        self.broker, self.port = broker, node.ports["SSL"]
+        self.client_properties = {"security.protocol": "SSL", "ssl.ca.location": node.certificate}
+
+    def __getattr__(self, name):
+        return getattr(self.broker, name)
+
+
+def rows(kind, work, selected, scale):
+    """Yields (row, unit, text) for the selected rows. They share one running broker."""
+    if kind.name == "null" or not set(ROWS) & set(selected):
+        return
+    node = SecuredNode(work)
+    broker = kind(work, node)
+    broker.start()
+    if "tls" in selected:
+        yield from measure_records(TlsListener(broker, node), scale)
+    if "logins" in selected:
+        yield from measure_logins(broker, node, scale)
+    broker.discard()
+
+
+def measure_records(listener, scale):
+    """The first run of each load is the warm-up."""
+    for row in ("produce-1k", "consume-1k"):
+        load = loads.LOADS[row]
+        runs = [list(loads.run(load, listener, scale, f"{row}-{n}"))[0] for n in range(RUNS + 1)]
+        cost, rate = statistics.median_low((run.value, run.rate) for run in runs[1:])
+        yield f"TLS: {load.name}", load.unit, f"{cost:.2f}, {rate:.0f} MB/s"
+
+
+def measure_logins(broker, node, scale):
+    """One client connects, logs in and closes, so its own work bounds the rate too."""
+    create_scram_user(broker)
+    context = ssl.create_default_context(cafile=node.certificate)
+    count = max(100, int(LOGINS * scale))
+
+    def log_in(protocol, mechanism):
+        with wire.connect(node.ports[protocol], brokers.TIMEOUT_S) as connection:
+            if protocol == "SASL_PLAINTEXT":
+                return EXCHANGES[mechanism](connection)
+            with context.wrap_socket(connection, server_hostname="127.0.0.1") as secured:
+                return EXCHANGES[mechanism](secured)
+
+    for protocol in ("SASL_PLAINTEXT", "SASL_SSL"):
+        for mechanism in EXCHANGES:
+            for _ in ("warm-up", "measured"):
+                before, start_time = broker.cpu_s(), time.perf_counter()
+                for _ in range(count):
+                    log_in(protocol, mechanism)
+                seconds, used = time.perf_counter() - start_time, broker.cpu_s() - before
+            text = f"{count / seconds:.0f}, {used / count * 1e6:.0f}"
+            yield f"logins with {mechanism} on {protocol}", "per second, µs CPU each", text
+
+
+def create_scram_user(broker):
+    def compact(value):
+        return bytes([len(value) + 1]) + value
+
+    user = compact(USER) + struct.pack(">bi", 1, ITERATIONS) + compact(SALT)
+    # The header's tags, no deletions, and one upsertion.
+    body = b"\0\1\2" + user + compact(SALTED_PASSWORD) + b"\0\0"
+    with wire.connect(broker.port, brokers.TIMEOUT_S) as connection:
+        wire.call(connection, ALTER_USER_SCRAM_CREDENTIALS, 0, body)
+    time.sleep(1.0)  # Kafka responds before its broker knows the user.
+
+
+def authenticate(connection, token):
+    """Returns the broker's token (v0)."""
+    response = wire.call(connection, SASL_AUTHENTICATE, 0, struct.pack(">i", len(token)) + token)
+    code, message_length = struct.unpack_from(">hh", response)
+    if code:
+        raise RuntimeError(f"SaslAuthenticate: error {code}")
+    return response[4 + max(0, message_length) + 4 :]
+
+
+def exchange_plain(connection):
+    wire.call(connection, SASL_HANDSHAKE, 1, wire.text("PLAIN"))
+    authenticate(connection, b"\0" + USER + b"\0" + PASSWORD)
+
+
+def exchange_scram(connection):
+    wire.call(connection, SASL_HANDSHAKE, 1, wire.text("SCRAM-SHA-256"))
+    first = b"n=" + USER + b",r=" + os.urandom(12).hex().encode()
+    challenge = authenticate(connection, b"n,," + first)
+    final = b"c=biws," + challenge.split(b",")[0]
+    client_key = hmac.digest(SALTED_PASSWORD, b"Client Key", "sha256")
+    transcript = b",".join([first, challenge, final])
+    signature = hmac.digest(hashlib.sha256(client_key).digest(), transcript, "sha256")
+    proof = bytes(a ^ b for a, b in zip(client_key, signature))
+    authenticate(connection, final + b",p=" + base64.b64encode(proof))
+
+
+EXCHANGES = {"PLAIN": exchange_plain, "SCRAM-SHA-256": exchange_scram}
