@@ -211,9 +211,6 @@ fn unsupported_apis_table() -> String {
 fn feature_area(key: ApiKey) -> &'static str {
     match key as i16 {
         4..=7 => "ZooKeeper mode (removed in Kafka 4.0)",
-        17 | 36 | 38..=41 | 50 | 51 => "Authentication",
-        29..=31 => "ACLs",
-        48 | 49 => "Client quotas",
         52..=54 => "KRaft's elections (Ottla's controllers use a protocol of their own)",
         56 => "Replication",
         71 | 72 => "Client telemetry",

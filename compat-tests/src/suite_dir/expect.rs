@@ -4,9 +4,9 @@
 //!
 //! ```toml
 //! [[allow]]
-//! test = "quotas"
-//! reason = "client quotas are not served yet"
-//! waits_for = "AlterClientQuotas"   # an API, or a feature listed by ApiVersions
+//! test = "shares"
+//! reason = "share groups are not served yet"
+//! waits_for = "ShareFetch"   # an API, or a feature listed by ApiVersions
 //! ```
 
 use super::SuiteDir;
