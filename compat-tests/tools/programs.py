@@ -13,12 +13,14 @@ HOME = Path(__file__).resolve().parent
 PATIENCE_SECONDS = 90
 PACKAGE = "org.apache.kafka.tools."
 MAIN_CLASSES = {
+    "acls": PACKAGE + "AclCommand",
     "broker-api-versions": PACKAGE + "BrokerApiVersionsCommand",
     "cluster": PACKAGE + "ClusterTool",
     "configs": PACKAGE + "ConfigCommand",
     "console-consumer": PACKAGE + "consumer.ConsoleConsumer",
     "console-producer": PACKAGE + "ConsoleProducer",
     "consumer-groups": PACKAGE + "consumer.group.ConsumerGroupCommand",
+    "delegation-tokens": PACKAGE + "DelegationTokenCommand",
     "delete-records": PACKAGE + "DeleteRecordsCommand",
     "dump-log": PACKAGE + "DumpLogSegments",
     "features": PACKAGE + "FeatureCommand",
