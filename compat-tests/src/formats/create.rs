@@ -2,7 +2,7 @@
 //! an on-disk format.
 
 use super::snapshot::{self, PRODUCER_KEY};
-use super::{ARCHIVE_SUFFIX, FIRST_NODE_DIR, SNAPSHOT_FILE, SUITE_NAME, settings_for};
+use super::{ARCHIVE_SUFFIX, FIRST_NODE_DIR, SNAPSHOT_FILE, SUITE_NAME, security, settings_for};
 use crate::broker::{Broker, BrokerKind, StopSignal, data_dir};
 use crate::context::RunContext;
 use crate::from_kafka::{idempotent_batch_spec, produce};
@@ -48,11 +48,13 @@ const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Creates the archives `NAME-clean` and `NAME-killed`, of a single node or of three.
 pub fn create_fixtures(context: &RunContext, name: &str, is_cluster: bool) -> Result<(), String> {
     for (signal, suffix) in [(StopSignal::Term, "clean"), (StopSignal::Kill, "killed")] {
-        let settings = SuiteDir::built_in(context, SUITE_NAME).settings()?;
+        let mut settings = SuiteDir::built_in(context, SUITE_NAME).settings()?;
+        security::enable_authorizer(&mut settings);
         let broker_name = format!("keep-{suffix}");
         let mut broker = Broker::start(BrokerKind::Ottla, context, &broker_name, &settings)?;
         let mut client = Client::open(context, &broker.bootstrap())?;
         let producer = populate(&mut client, &broker)?;
+        security::populate(&mut client)?;
         if is_cluster {
             broker = grow_into_cluster(context, broker, &broker_name)?;
             client = Client::open(context, &broker.bootstrap())?;
@@ -87,7 +89,7 @@ fn grow_into_cluster(
         .and_then(|()| std::fs::create_dir(&data))
         .and_then(|()| std::fs::rename(&aside, data.join(FIRST_NODE_DIR)))
         .map_err(|e| format!("{data:?}: {e}"))?;
-    Broker::start(BrokerKind::Ottla, context, name, &settings_for(context, &data)?)
+    Broker::start(BrokerKind::Ottla, context, name, &settings_for(context, &data, true)?)
 }
 
 /// Creates topics, configs, records and commits. Returns the id of the idempotent producer.

@@ -6,6 +6,7 @@
 //! directory of a single node, or of a local cluster whose first node has all partitions.
 
 mod create;
+mod security;
 mod snapshot;
 
 use crate::broker::settings::Settings;
@@ -51,8 +52,11 @@ fn list_fixtures(context: &RunContext) -> Result<Vec<String>, String> {
 }
 
 /// The settings that open the directory `data`.
-fn settings_for(context: &RunContext, data: &Path) -> Result<Settings, String> {
+fn settings_for(context: &RunContext, data: &Path, has_acls: bool) -> Result<Settings, String> {
     let mut settings = SuiteDir::built_in(context, SUITE_NAME).settings()?;
+    if has_acls {
+        security::enable_authorizer(&mut settings);
+    }
     if data.join(FIRST_NODE_DIR).exists() {
         let listener = format!("PLAINTEXT://127.0.0.1:{}", ports::find_consecutive(CLUSTER_NODES)?);
         settings.properties.remove("node.id");
@@ -88,7 +92,7 @@ fn unpack(context: &RunContext, fixture: &str, name: &str) -> Result<UnpackedFix
 fn check_fixture(context: &RunContext, fixture: &str) -> Result<Vec<TestResult>, String> {
     let name = format!("{SUITE_NAME}-{fixture}");
     let UnpackedFixture { data, snapshot: before, producer } = unpack(context, fixture, &name)?;
-    let settings = settings_for(context, &data)?;
+    let settings = settings_for(context, &data, before.contains_key(security::ACLS_KEY))?;
     let mut broker = Broker::start(BrokerKind::Ottla, context, &name, &settings)?;
     let mut client = Client::open(context, &broker.bootstrap())?;
     let test = |label: &str, outcome| TestResult::new(format!("{fixture}: {label}"), outcome);
@@ -171,7 +175,7 @@ pub fn self_check(context: &RunContext) -> Result<(), String> {
         }
         let first_node = data.join(FIRST_NODE_DIR);
         empty_last_segment(if first_node.exists() { &first_node } else { &data })?;
-        let settings = settings_for(context, &data)?;
+        let settings = settings_for(context, &data, before.contains_key(security::ACLS_KEY))?;
         let broker = Broker::start(BrokerKind::Ottla, context, &name, &settings)?;
         let mut client = Client::open(context, &broker.bootstrap())?;
         if compare_snapshots(&before, &snapshot::capture(&mut client)?).is_ok() {

@@ -1,7 +1,7 @@
 //! Captures everything a client can observe of a fixture, as named values. The names are stored in
 //! the fixtures and must not change.
 
-use super::create;
+use super::{create, security};
 use crate::restart::state::Client;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -42,6 +42,7 @@ pub fn capture(client: &mut Client) -> Result<Snapshot, String> {
     let committed =
         client.call_until("OffsetFetch", 7, request, |response| response["errorCode"] == 0)?;
     snapshot.insert("commits".into(), committed["topics"].clone());
+    security::capture(client, &mut snapshot)?;
     Ok(snapshot)
 }
 
