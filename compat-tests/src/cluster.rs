@@ -1,5 +1,6 @@
 //! The `cluster` suites, which run several nodes in network namespaces and inject real faults. This
 //! module only invokes the scripts in `cluster/` and `cluster-more/`, which start the nodes.
+//! The `security` suites start their own nodes too, and are invoked in the same way.
 
 use crate::broker::BrokerKind;
 use crate::context::RunContext;

@@ -70,7 +70,9 @@ pub fn run(context: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<Repo
         SuiteKind::SingleBroker(_) if suite.dir.name == "compaction" => {
             vec![TestResult::new("planted anomalies are named", compaction::self_check())]
         }
-        SuiteKind::SingleBroker(_) if matches!(suite.dir.name.as_str(), "cluster" | "failover") => {
+        SuiteKind::SingleBroker(_)
+            if matches!(suite.dir.name.as_str(), "cluster" | "failover" | "security") =>
+        {
             cluster::self_check(context, &suite.dir, kind)?
         }
         SuiteKind::Standalone(_) if suite.dir.name == "formats" => {

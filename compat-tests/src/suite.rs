@@ -71,6 +71,8 @@ const BUILT_IN: &[(&str, Tier, SuiteKind)] = &[
     ("jbod", Tier::Ci, SuiteKind::SingleBroker(jbod::run)),
     ("cluster", Tier::Ci, SuiteKind::SingleBroker(cluster::run)),
     ("cluster-more", Tier::All, SuiteKind::SingleBroker(cluster::run)),
+    ("security", Tier::Ci, SuiteKind::SingleBroker(cluster::run)),
+    ("security-more", Tier::All, SuiteKind::SingleBroker(cluster::run)),
     ("replication", Tier::Ci, SuiteKind::Standalone(|it| run_replicated(it, "replication"))),
     ("upgrade", Tier::All, SuiteKind::Standalone(|it| run_replicated(it, "upgrade"))),
     ("failover", Tier::All, SuiteKind::SingleBroker(cluster::run)),
