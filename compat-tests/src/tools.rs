@@ -44,10 +44,36 @@ pub fn run(
     script.run(|_| false)
 }
 
-/// Runs both sets of tools on a Kafka with TLS and SASL listeners.
+/// Runs both sets of tools on both brokers, with TLS and SASL listeners and an authorizer.
 pub fn run_with_security(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let suite_dir = &SuiteDir::built_in(context, "tools");
-    let stores = context.scratch_dir("tools-security-stores")?;
+    let (_kafka, kafka_arg) = start_secured(context, suite_dir, BrokerKind::Kafka)?;
+    let (_ottla, ottla_arg) = start_secured(context, suite_dir, BrokerKind::Ottla)?;
+    let binary = std::path::absolute(context.ottla_binary()).map_err(|e| e.to_string())?;
+    let mut extra_args =
+        vec![format!("--kafka={kafka_arg}"), format!("--binary={}", binary.display())];
+    for name in ["security", "delegation-tokens", "acls"] {
+        extra_args.push(suite_dir.path.join(format!("security/{name}.toml")).display().to_string());
+    }
+    let script = Script {
+        context,
+        suite_dir,
+        bootstrap: ottla_arg,
+        extra_args,
+        broker_ctl: "false".into(),
+        label: "security-cases".into(),
+        timeout: TIMEOUT,
+    };
+    script.run(|_| false)
+}
+
+/// Returns the broker, and its address and the directory of its stores as `run.sh` takes them.
+fn start_secured(
+    context: &RunContext,
+    suite_dir: &SuiteDir,
+    kind: BrokerKind,
+) -> Result<(Broker, String), String> {
+    let stores = context.scratch_dir(&format!("tools-security-stores-{kind}"))?;
     let ports =
         [ports::find_free()?, ports::find_free()?, ports::find_free()?, ports::find_free()?];
     let preparation = Command::new(suite_dir.path.join("security/prepare.sh"))
@@ -58,21 +84,6 @@ pub fn run_with_security(context: &RunContext) -> Result<Vec<TestResult>, String
     if !preparation.status.success() {
         return Err(format!("prepare.sh: {}", String::from_utf8_lossy(&preparation.stderr)));
     }
-    let settings = Settings::from_dir(&stores)?;
-    let _kafka = Broker::start(BrokerKind::Kafka, context, "tools-security", &settings)?;
-    let binary = std::path::absolute(context.ottla_binary()).map_err(|e| e.to_string())?;
-    let script = Script {
-        context,
-        suite_dir,
-        bootstrap: "-".into(),
-        extra_args: vec![
-            format!("--kafka=127.0.0.1:{}={}", ports[0], stores.display()),
-            format!("--binary={}", binary.display()),
-            suite_dir.path.join("security/security.toml").display().to_string(),
-        ],
-        broker_ctl: "false".into(),
-        label: "security-cases".into(),
-        timeout: TIMEOUT,
-    };
-    script.run(|_| false)
+    let broker = Broker::start(kind, context, "tools-security", &Settings::from_dir(&stores)?)?;
+    Ok((broker, format!("127.0.0.1:{}={}", ports[0], stores.display())))
 }

@@ -31,6 +31,10 @@ cat > broker.properties << END
 listeners=PLAINTEXT://127.0.0.1:$2,${listeners//localhost/127.0.0.1}
 advertised.listeners=PLAINTEXT://127.0.0.1:$2,$listeners
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+allow.everyone.if.no.acl.found=true
+super.users=User:ANONYMOUS
+delegation.token.secret.key=token-secret
 ssl.keystore.location=$PWD/broker.p12
 ssl.keystore.password=store-secret
 ssl.truststore.location=$PWD/trust.jks
