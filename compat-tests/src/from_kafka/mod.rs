@@ -1,6 +1,7 @@
 //! The `from-kafka` suite: opens, in place, a data directory written by a real Kafka. Topics,
-//! records, offsets, producers and commits must be unchanged, and Kafka's log dumper must accept
-//! the files after further writes. `way_back` then hands the directory to Kafka again.
+//! records, offsets, producers, commits, quotas and SCRAM users must be unchanged, and Kafka's log
+//! dumper must accept the files after further writes. `way_back` then hands the directory to Kafka
+//! again.
 
 mod way_back;
 
@@ -97,12 +98,16 @@ fn populate(context: &RunContext, broker: &Broker, client: &mut Client) -> Resul
     }
     commit_offsets(client)?;
     write_in_transaction(client)?;
-    for remove in [false, true] {
+    for (name, remove) in [("kept", false), ("removed", false), ("removed", true)] {
         let quota = json!({ "key": "producer_byte_rate", "value": 1e9, "remove": remove });
-        let entity = json!([{ "entityType": "client-id", "entityName": "somebody" }]);
+        let entity = json!([{ "entityType": "client-id", "entityName": name }]);
         let entries = json!([{ "entity": entity, "ops": [quota] }]);
         client.call("AlterClientQuotas", 1, json!({ "entries": entries }))?;
     }
+    let user = json!({
+        "name": "sam", "mechanism": 2, "iterations": 8192, "salt": "01", "saltedPassword": "02"
+    });
+    client.call("AlterUserScramCredentials", 0, json!({ "upsertions": [user] }))?;
     Ok(id)
 }
 
@@ -257,6 +262,12 @@ fn capture_snapshot(client: &mut Client) -> Result<BTreeMap<String, Value>, Stri
         let committed = client.call_until("OffsetFetch", 7, request, is_loaded)?;
         snapshot.insert(format!("commits of {group}"), committed["topics"].clone());
     }
+    // The user was created last, so a broker that knows it has the quotas too.
+    let has_user = |response: &Value| response["results"][0]["errorCode"] == 0;
+    let users = client.call_until("DescribeUserScramCredentials", 0, json!({}), has_user)?;
+    snapshot.insert("SCRAM users".into(), users["results"].clone());
+    let quotas = client.call("DescribeClientQuotas", 1, json!({}))?;
+    snapshot.insert("quotas".into(), quotas["entries"].clone());
     Ok(snapshot)
 }
 
