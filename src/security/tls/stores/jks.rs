@@ -22,10 +22,9 @@ pub fn read(
     password: Option<&str>,
     key_password: Option<&str>,
 ) -> Result<KeyStore, StoreError> {
-    let (mut contents, checksum) =
-        bytes.split_last_chunk::<DIGEST_BYTES>().ok_or(StoreError::Damaged)?;
+    let (mut contents, _) = bytes.split_last_chunk::<DIGEST_BYTES>().ok_or(StoreError::Damaged)?;
     if let Some(password) = password
-        && !is_same_secret(&sha1(&[&utf16(password), CHECKSUM_PHRASE, contents]), checksum)
+        && !has_valid_checksum(bytes, password)
     {
         return Err(StoreError::JksPassword);
     }
@@ -53,6 +52,17 @@ pub fn read(
         certificates.extend(chain.into_iter().next());
     }
     Ok(KeyStore { key: None, certificates })
+}
+
+/// A template that writes the file may add a line end, which Java does not read.
+fn has_valid_checksum(bytes: &[u8], password: &str) -> bool {
+    let password = utf16(password);
+    ["", "\n", "\r\n"]
+        .into_iter()
+        .filter_map(|end| bytes.strip_suffix(end.as_bytes())?.split_last_chunk::<DIGEST_BYTES>())
+        .any(|(contents, checksum)| {
+            is_same_secret(&sha1(&[&password, CHECKSUM_PHRASE, contents]), checksum)
+        })
 }
 
 fn read_certificate(input: &mut &[u8]) -> Result<CertificateDer<'static>, StoreError> {

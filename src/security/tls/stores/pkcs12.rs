@@ -49,7 +49,8 @@ pub fn read(
 }
 
 fn read_bags(bytes: &[u8], text: Option<&str>) -> Result<Vec<SafeBag>, StoreError> {
-    let store = Pfx::from_der(bytes)?;
+    // Java ignores what follows the store, such as the line end that a template adds.
+    let (store, _) = Pfx::from_der_partial(bytes)?;
     let contents = store.auth_safe.content.value();
     let mut password = Password::new(text.unwrap_or_default());
     if let (Some(mac), Some(text)) = (&store.mac_data, text)

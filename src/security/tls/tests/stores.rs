@@ -116,6 +116,16 @@ async fn a_key_must_belong_to_its_certificate() {
 }
 
 #[test]
+fn a_line_end_after_a_binary_store_is_ignored() {
+    for [file, end] in [["java.jks", "\n"], ["java.jks", "\r\n"], ["openssl.p12", "\n"]] {
+        let mut bytes = fixture(file);
+        bytes.extend_from_slice(end.as_bytes());
+        assert!(KeyStore::read(&bytes, STORE, None).is_ok(), "{file}");
+        assert!(KeyStore::read(&bytes, KEY, None).is_err(), "{file}");
+    }
+}
+
+#[test]
 fn a_store_that_is_cut_off_is_refused() {
     for file in ["java.jks", "openssl.p12", "ca.pem"] {
         let bytes = fixture(file);
