@@ -83,10 +83,11 @@ impl StartupSources {
             |name: &str| !self.is_kafka_script || name.starts_with(variables::OTTLA_PREFIX);
         let is_image = self.is_image();
         let all = self.variables.iter().map(|(name, value)| match is_image {
-            true => (name.as_str(), variables::strip_quotes(value)),
-            false => (name.as_str(), value.as_str()),
+            true => (name.as_str(), variables::value_in_image(name, value)),
+            false => (name.as_str(), value.clone()),
         });
-        variables::apply(&mut statics, all.filter(|(name, _)| applies(name)));
+        let used: Vec<_> = all.filter(|(name, _)| applies(name)).collect();
+        variables::apply(&mut statics, used.iter().map(|(name, value)| (*name, value.as_str())));
         self.apply_arguments(&mut statics);
         for options in JAVA_OPTIONS_VARIABLES.iter().filter_map(|name| self.variable(name)) {
             statics.add_java_options(variables::strip_quotes(options));

@@ -26,6 +26,20 @@ pub fn parse(text: &str) -> Vec<PropertyLine> {
     settings
 }
 
+/// Reads a value as if it stood in a file: with escapes and continued lines. A line end without a
+/// continuation mark stays a part of it.
+pub fn parse_value(text: &str) -> String {
+    let mut joined = String::with_capacity(text.len());
+    let mut is_continued = false;
+    for line in text.split_inclusive('\n') {
+        let line = if is_continued { line.trim_start_matches(is_blank) } else { line };
+        let content = line.trim_end_matches(['\r', '\n']);
+        is_continued = ends_in_continuation(content);
+        joined.push_str(if is_continued { &content[..content.len() - 1] } else { line });
+    }
+    unescape(&joined)
+}
+
 /// Formats a setting as a line that both [`parse`] and Java read back unchanged.
 pub fn format_line(key: &str, value: &str) -> String {
     let escape = |text: &str, special: &[u8]| -> String {

@@ -1,9 +1,9 @@
 //! Reads settings from environment variables, like the Apache, Confluent and Bitnami images.
 
 use super::broker::OttlaKeys;
-use super::known;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
+use super::{known, properties};
 
 /// The prefix that Bitnami's image uses instead of `KAFKA_`.
 pub(super) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
@@ -62,6 +62,15 @@ pub fn key_for_variable(name: &str) -> Option<String> {
 pub fn strip_quotes(text: &str) -> &str {
     let unquote = |quote: char| text.trim().strip_prefix(quote)?.strip_suffix(quote);
     unquote('"').or(unquote('\'')).unwrap_or(text)
+}
+
+/// What a variable means in the image. The vendors' scripts copy Kafka's settings into a properties
+/// file as they are, so their users write that file's escapes and continued lines.
+pub(super) fn value_in_image(name: &str, value: &str) -> String {
+    let value = strip_quotes(value);
+    let is_kafka_setting = key_for_variable(name)
+        .is_some_and(|key| !key.starts_with("ottla.") && known::broker_key(&key).is_some());
+    if is_kafka_setting { properties::parse_value(value) } else { value.to_owned() }
 }
 
 /// Whether this is one of the variables that Kubernetes injects for each service in the namespace.

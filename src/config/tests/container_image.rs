@@ -96,7 +96,7 @@ fn variables_of_other_images_and_kubernetes_do_not_fail_startup() {
 #[test]
 fn printed_settings_round_trip() {
     let variables = [
-        ("KAFKA_BROKER_RACK", "a\\b\nnode.id=9 é\r#😀"),
+        ("KAFKA_BROKER_RACK", "a\\\\b\nnode.id=9 é\r#😀"),
         ("KAFKA_SSL_KEYSTORE_FILENAME", "kafka.p12"),
         ("KAFKA_SSL_KEY_CREDENTIALS", "key"),
     ];

@@ -57,6 +57,21 @@ fn apaches_image_with_plain() {
 }
 
 #[test]
+fn a_variable_has_the_escapes_and_continued_lines_of_a_properties_file() {
+    for [written, meant] in [
+        ["M required \\\n  a=\"1\" \\\r\n  b=\"2\";", r#"M required a="1" b="2";"#],
+        ["M required\n a=\"1\";", "M required\n a=\"1\";"],
+        [r#"M required \ a=\"p\\\\q\";"#, r#"M required  a="p\\q";"#],
+    ] {
+        let variables = [("KAFKA_LISTENER_NAME_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG", written)];
+        let (config, _) = load_in_image(&variables, &[]).unwrap();
+        assert_eq!(login_module(&config, "PLAINTEXT", "PLAIN"), meant);
+    }
+    let (config, _) = load_in_image(&[("OTTLA_SASL", r"ann:a\,b")], &[]).unwrap();
+    assert_eq!(config.switch_accounts()[0].password, Secret::new("a,b"));
+}
+
+#[test]
 fn confluents_image_with_a_login_file() {
     let variables = [
         ("KAFKA_ADVERTISED_LISTENERS", "SASL_PLAINTEXT://broker:9092"),
