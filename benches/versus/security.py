@@ -4,6 +4,7 @@ import base64
 import hashlib
 import hmac
 import os
+import socket
 import ssl
 import statistics
 import struct
@@ -107,6 +108,8 @@ def measure_logins(broker, node, scale):
 
     def log_in(protocol, mechanism):
         with wire.connect(node.ports[protocol], brokers.TIMEOUT_S) as connection:
+            # Java's client does the same. Otherwise the first request waits for a delayed ACK.
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if protocol == "SASL_PLAINTEXT":
                 return EXCHANGES[mechanism](connection)
             with context.wrap_socket(connection, server_hostname="127.0.0.1") as secured:
