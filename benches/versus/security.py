@@ -95,6 +95,8 @@ def measure_records(listener, scale):
     """The first run of each load is the warm-up."""
     for row in ("produce-1k", "consume-1k"):
         load = loads.LOADS[row]
+        written_bytes = int((RUNS + 1) * load.records * scale * load.size)
+        loads.prefault_page_cache(listener.work_dir, written_bytes)
         runs = [list(loads.run(load, listener, scale, f"{row}-{n}"))[0] for n in range(RUNS + 1)]
         cost, rate = statistics.median_low((run.value, run.rate) for run in runs[1:])
         yield f"TLS: {load.name}", load.unit, f"{cost:.2f}, {rate:.0f} MB/s"
