@@ -182,7 +182,7 @@ class Connection:
     def set_quota(self, entity: dict[str, str | None], key: str, value: float | None) -> None:
         """A name of None is the default entity, and a value of None removes the quota."""
         names = [{"entity_type": kind, "entity_name": name} for kind, name in entity.items()]
-        entry = {"entity": names, "ops": [{"key": key, "value": value, "remove": value is None}]}
+        entry = {"entity": names, "ops": [{"key": key, "value": value or 0, "remove": value is None}]}
         expect(self.call("AlterClientQuotas", 1, entries=[entry]).entries[0].error_code, 0, f"the quota of {entity}")
         match = [{"entity_type": kind, "match_type": int(name is None), "match": name} for kind, name in entity.items()]
 

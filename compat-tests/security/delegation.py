@@ -102,6 +102,16 @@ def _():
     expect((token.principal_name, token.token_requester_principal_name), ("client", "agent"), "owner and requester")
 
 
+@test("tokens: a principal of another type is another owner (CVE-2026-118952)")
+def _():
+    owner = {"owner_principal_type": "Group", "owner_principal_name": "namesake"}
+    expect(user("namesake").call("CreateDelegationToken", 3, **owner).error_code, REFUSED, "a token for the group")
+    token = user("admin").call("CreateDelegationToken", 3, **owner)
+    wait_for_expiry(token, token.expiry_timestamp_ms)
+    expect(visible(user("namesake")), [], "what the user sees")
+    expect(renew(user("namesake"), token).error_code, NOT_OWNER, "the user's renewal")
+
+
 @test("tokens: only the owner and the renewers renew and end one")
 def _():
     token = new_token("lender", renewers=("renewer",))

@@ -2,6 +2,7 @@
 
 import ssl
 import subprocess
+import time
 from pathlib import Path
 
 from connection import SECRET, base64_url
@@ -52,6 +53,23 @@ class Identity:
             self.pkcs12,
         )
         self.der = ssl.PEM_cert_to_DER_cert(self.certificate.read_text())
+
+    def valid_between(self, first_day: int, last_day: int) -> "Identity":
+        """Signs the PEM file's certificate again, for days counted from today. Only `openssl ca` can set a start."""
+        name, issuer = self.pem.stem, authority()
+        (DIRECTORY / f"{name}.index").write_text("")
+        (DIRECTORY / f"{name}.cnf").write_text(
+            f"[own]\ndatabase={name}.index\nnew_certs_dir=.\nrand_serial=yes\ndefault_md=sha256\n"
+            "policy=names\nx509_extensions=leaf\n[names]\ncommonName=supplied\n[leaf]\nbasicConstraints=CA:FALSE\n"
+        )
+        moments = (time.gmtime(time.time() + 86_400 * day) for day in (first_day, last_day))
+        start, end = (time.strftime("%Y%m%d%H%M%SZ", moment) for moment in moments)
+        signer = ("-config", f"{name}.cnf", "-name", "own", "-cert", issuer, "-keyfile", issuer.with_suffix(".key"))
+        dates = ("-startdate", start, "-enddate", end)
+        request = openssl("x509", "-x509toreq", "-in", self.certificate, "-key", self.key)
+        signed = openssl("ca", "-batch", "-notext", *signer, *dates, "-in", "/dev/stdin", stdin=request)
+        self.pem.write_bytes(signed + self.key.read_bytes())
+        return self
 
     def jks(self, key_password: str) -> Path:
         path = self.pem.with_suffix(".jks")

@@ -115,7 +115,7 @@ def _():
     expect(logged_in.principal(), "User:alice", "the principal")
 
 
-@test("login: a frame above the limit closes before its bytes have come")
+@test("login: a frame above the limit closes before its bytes have come (CVE-2022-34917)")
 def _():
     for size in (600_000, 2**31 - 1, 2**32 - 1):
         for connection in (connect(), connect().handshake("PLAIN"), connect().handshake("PLAIN", 0)):

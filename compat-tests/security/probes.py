@@ -54,6 +54,7 @@ def of_records(ids: dict[str, bytes]) -> list[Probe]:
         Probe("Produce", produce(False)),
         Probe("Produce", produce(True) | PRODUCER, "in a transaction"),
         Probe("Fetch", fetch),
+        # CVE-2018-1288: only a node may fetch as a replica.
         Probe(
             "Fetch", fetch | {"replica_id": 2, "replica_state": {"replica_id": 2}}, "as a replica", is_for_nodes=True
         ),
@@ -117,6 +118,7 @@ def of_groups(ids: dict[str, bytes]) -> list[Probe]:
         Probe("DeleteGroups", {"groups_names": [MEMBERS, GHOST, HIDDEN_GHOST]}),
         Probe("ConsumerGroupHeartbeat", heartbeat | {"subscribed_topic_names": [TOPIC]}),
         Probe("ConsumerGroupHeartbeat", heartbeat | {"subscribed_topic_names": [TOPIC, HIDDEN]}, "with a hidden topic"),
+        # CVE-2026-41115: this asks for DESCRIBE, not for READ.
         Probe("ConsumerGroupDescribe", {"group_ids": groups, "include_authorized_operations": True}),
     ]
 

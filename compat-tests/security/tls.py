@@ -88,6 +88,18 @@ def _():
         expect(alert(listener, trust(stranger)), "CERTIFICATE_UNKNOWN", listener)
 
 
+@test("tls: a certificate that has expired, or is not valid yet, gets its alert")
+def _():
+    current = Identity("current", "/CN=dated").valid_between(-1, 1)
+    expect(connect("MUTUAL", trust(current)).principal(), "User:CN=dated", "the principal within the dates")
+    for name, days in {"expired": (-2, -1), "early": (1, 2)}.items():
+        identity = Identity(name, "/CN=dated").valid_between(*days)
+        for listener in ("MUTUAL", "TLS", "SASL_MUTUAL"):
+            for version in (TLS_1_2, TLS_1_3):
+                sent = alert(listener, trust(identity, version))
+                expect(sent, "CERTIFICATE_UNKNOWN", f"{name}, on {listener} with {version.name}")
+
+
 @test("tls: PKCS12 without a type, JKS, a PEM file and inline PEM")
 def _():
     for listener in ("TLS", "JKS", "PEM", "INLINE"):
