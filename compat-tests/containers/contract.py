@@ -267,3 +267,32 @@ def the_memory_limit_of_the_container_is_kept() -> None:
     too_much = f"kafka-topics --bootstrap-server {HOST} --create --topic wide --partitions 9999"
     contains(in_neighbour(f"! {too_much} 2>&1", "container:kafka"), "ottla.memory.max.bytes")
     kafka.stop()
+
+
+@test
+def two_variables_turn_on_sasl_and_tls() -> None:
+    kafka = start(*variables(OTTLA_SASL="admin:hush-1,app:hush-2", OTTLA_TLS="auto"))
+    folder = f"{DATA}/.ottla-security"
+    authority = host_file(kafka.shell(f"cat {folder}/ca.pem"))
+    settings = ["security.protocol=SASL_SSL", f"ssl.ca.location={authority}", "sasl.mechanism=PLAIN"]
+
+    def write_as_app(password: str) -> None:
+        login = [*settings, "sasl.username=app", f"sasl.password={password}"]
+        kcat(HOST, *(f"-X{setting}" for setting in login), "-P", "-t", TOPIC, stdin="hello\n")
+
+    write_as_app("hush-2")
+    try:
+        write_as_app("hush-1")
+        refusal = ""
+    except AssertionError as error:
+        refusal = str(error)
+    contains(refusal, "Invalid username or password")
+    # The authority outlasts a restart, so that clients keep their copy.
+    kafka.stop()
+    podman("start", kafka.name)
+    kafka.wait_for(READY, times=2)
+    write_as_app("hush-2")
+    target = f"--bootstrap-server {HOST} --command-config {folder}/client.properties"
+    equal(kafka.shell(f"kafka-get-offsets {target} --topic {TOPIC}"), f"{TOPIC}:0:2")
+    podman("healthcheck", "run", kafka.name)
+    assert "hush" not in kafka.log(), "a password is in the log"

@@ -10,12 +10,21 @@ import signal
 import subprocess
 import sys
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from clients import GREETINGS, equal, exchange, expect_records, produce
 from podman import PATIENCE, READY, Container, containers, podman
 
 STARTERS = Path(os.environ["OTTLA_CACHE"], "containers")
+Command = list[str | Path]
+
+JVM = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+# After their own arguments, these take NAME=VALUE for each variable that the container is to get.
+JAVA: Command = [*JVM, "-cp", f"{STARTERS}/java:{STARTERS}/java/libs/*", "Starter"]
+GO: Command = [STARTERS / "go/starter"]
+PYTHON: Command = [STARTERS / "python/bin/python", "-I", STARTERS / "python/starter.py"]
 
 
 def bootstrap_of(starter: subprocess.Popen[str]) -> str:
@@ -45,17 +54,24 @@ def use_and_restart(kafka: Container, outside: str, inside: str) -> None:
     podman("healthcheck", "run", kafka.name)
 
 
-def check_module(command: list[str | Path], inside: str) -> None:
-    """`inside` is the bootstrap address for a second container; `{name}` is the first one's."""
+@contextmanager
+def started(command: Command) -> Iterator[tuple[Container, str]]:
+    """The container of a starter, and its bootstrap address."""
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, process_group=0) as starter:
         try:
             outside = bootstrap_of(starter)
             [kafka] = containers()
-            use_and_restart(kafka, outside, inside.format(name=kafka.name))
+            yield kafka, outside
             sys.stderr.write(starter.communicate(timeout=PATIENCE)[0])
         finally:
             if starter.poll() is None:
                 os.killpg(starter.pid, signal.SIGKILL)
     assert starter.returncode == 0, "the module failed to stop the container"
     equal(containers(), [])
+
+
+def check_module(command: Command, inside: str) -> None:
+    """`inside` is the bootstrap address for a second container; `{name}` is the first one's."""
+    with started(command) as (kafka, outside):
+        use_and_restart(kafka, outside, inside.format(name=kafka.name))

@@ -3,20 +3,17 @@
 from functools import partial
 
 import contract
-from modules import STARTERS, check_module
+from modules import GO, JAVA, PYTHON, check_module
 from podman import IMAGE, NUMBERED_IMAGE
 from runner import FORGETFUL_START, Defect, Test, main
 
 
 def java(image: str, mode: str, inside: str) -> Test:
-    jvm = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
-    classes = f"{STARTERS}/java:{STARTERS}/java/libs/*"
-    return partial(check_module, [*jvm, "-cp", classes, "Starter", image, mode], inside)
+    return partial(check_module, [*JAVA, image, mode], inside)
 
 
 def python(image: str, mode: str) -> Test:
-    starter = [STARTERS / "python/bin/python", "-I", STARTERS / "python/starter.py"]
-    return partial(check_module, [*starter, image, mode], "kafka:9092")
+    return partial(check_module, [*PYTHON, image, mode], "kafka:9092")
 
 
 MODULES: dict[str, Test] = {
@@ -24,7 +21,7 @@ MODULES: dict[str, Test] = {
     "java: kafka.ConfluentKafkaContainer": java(IMAGE, "confluent", "kafka:9093"),
     "java: containers.KafkaContainer": java(IMAGE, "old", "kafka:9092"),
     "java: containers.KafkaContainer with KRaft": java(NUMBERED_IMAGE, "old-kraft", "kafka:9092"),
-    "go: kafka.Run": partial(check_module, [STARTERS / "go/starter", IMAGE], "kafka:9092"),
+    "go: kafka.Run": partial(check_module, [*GO, IMAGE], "kafka:9092"),
     "python: KafkaContainer": python(IMAGE, "default"),
     "python: KafkaContainer with KRaft": python(NUMBERED_IMAGE, "kraft"),
 }

@@ -1,13 +1,16 @@
-"""starter.py IMAGE default|kraft: a starter (see ../modules.py) for Testcontainers for Python."""
+"""starter.py IMAGE default|kraft[-sasl] [NAME=VALUE]...: a starter (see ../modules.py) for Testcontainers for Python."""
 
 import sys
 
 from testcontainers.community.kafka import KafkaContainer
 from testcontainers.core.network import Network
 
-image, mode = sys.argv[1:]
+image, mode, *variables = sys.argv[1:]
+options = {"listener_name": "APP", "security_protocol": "SASL_PLAINTEXT"} if mode.endswith("-sasl") else {}
 with Network() as network:
-    kafka = KafkaContainer(image).with_network(network).with_network_aliases("kafka")
-    with kafka.with_kraft() if mode == "kraft" else kafka:
+    kafka = KafkaContainer(image, **options).with_network(network).with_network_aliases("kafka")
+    for variable in variables:
+        kafka.with_env(*variable.split("=", 1))
+    with kafka.with_kraft() if mode.startswith("kraft") else kafka:
         print("STARTED", kafka.get_bootstrap_server(), flush=True)
         sys.stdin.read()
