@@ -48,6 +48,7 @@ const CLIENTS: &[Subject] = &[
     subject("node-rdkafka", "node-rdkafka {NODE_RDKAFKA} †"),
     subject("rust-rdkafka", "rust-rdkafka {RUST_RDKAFKA} †"),
     subject("rskafka", "rskafka {RSKAFKA} †"),
+    subject("with-security", "librdkafka, kafka-python and three Go clients: ACLs, SASL, TLS †"),
 ];
 
 const FRAMEWORKS_AND_TOOLS: &[Subject] = &[
@@ -72,6 +73,7 @@ const KAFKA_TESTS: &[Subject] = &[
     subject("kafka-tests-connect", "Kafka {KAFKA_TESTS}: Connect"),
     subject("kafka-tests-cluster", "Kafka {KAFKA_TESTS}: several brokers and controllers"),
     subject("kafka-tests-replication", "Kafka {KAFKA_TESTS}: replication"),
+    subject("kafka-tests-security", "Kafka {KAFKA_TESTS}: ACLs, SASL, tokens, quotas and TLS"),
 ];
 
 /// Third-party software in suites that have no `oracle.json`.
