@@ -32,6 +32,7 @@ pub use error::{LoginError, SaslConfigError};
 pub use login_modules::LoginModules;
 pub use mechanism::{Mechanism, ScramMechanism};
 pub use node_login::ClientLogin;
+pub use oauth::OAuthLogin;
 pub use server::{
     ListenerSasl, LoginFailure, LoginSuccess, ServerExchange, ServerStep, check_password,
 };

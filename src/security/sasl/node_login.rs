@@ -38,7 +38,8 @@ impl ClientLogin {
                 PasswordLogin::scram(hash, &modules).map(Credentials::Password)
             }
             Mechanism::OAuthBearer if keys.fetches_own_token() => {
-                Ok(Credentials::OAuth(OAuthLogin::from_provider(&keys, &modules, config, env)?))
+                let login = OAuthLogin::from_provider(&keys, &modules, Some(config), env)?;
+                Ok(Credentials::OAuth(login))
             }
             Mechanism::OAuthBearer => OAuthLogin::unsecured(&modules, env).map(Credentials::OAuth),
         };
@@ -53,7 +54,7 @@ impl ClientLogin {
     pub async fn start(&self) -> Result<ClientExchange, LoginError> {
         match &self.credentials {
             Credentials::Password(login) => Ok(login.start()),
-            Credentials::OAuth(login) => login.first_message().await.map(ClientExchange::oauth),
+            Credentials::OAuth(login) => login.start().await,
             Credentials::Missing(error) => Err(LoginError::Config(error.clone())),
         }
     }

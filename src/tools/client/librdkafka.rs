@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use openssl::x509::X509;
 use rdkafka::ClientConfig;
+use rdkafka::client::OAuthToken;
 use rdkafka::config::RDKafkaLogLevel;
 
-use super::ClientError;
 use super::properties::ClientProperties;
+use super::sasl::SaslLogin;
 use super::security::{SecuritySettings, reject_classes};
 use super::transport::open_socket;
+use super::{ClientError, oauth};
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -89,6 +91,7 @@ pub fn unused_keys(properties: &ClientProperties) -> Vec<&str> {
     let numbers = || [COMMON_NUMBERS, PRODUCER_NUMBERS, CONSUMER_NUMBERS].into_iter().flatten();
     let is_used = |key: &str| {
         [COMMON_KEYS, PRODUCER_KEYS, CONSUMER_KEYS, OTHER_KEYS].iter().any(|it| it.contains(&key))
+            || oauth::KEYS.contains(&key)
             || numbers().any(|number| number.0 == key)
             || key.starts_with("ssl.keystore.")
             || key.starts_with("ssl.truststore.")
@@ -248,6 +251,15 @@ fn add_security(
         }
     }
     Ok(())
+}
+
+/// Answers librdkafka's request for a token, which it repeats before that expires.
+pub fn oauth_token(properties: &ClientProperties) -> Result<OAuthToken, ClientError> {
+    let login = SaslLogin::from_properties(properties)?;
+    let no_source = || ClientError::Config("sasl.mechanism is not OAUTHBEARER".to_owned());
+    let (token, lifetime_ms) = login.token_source().ok_or_else(no_source)?.token_and_expiry_ms()?;
+    // librdkafka does not send the name.
+    Ok(OAuthToken { token: token.expose().to_owned(), principal_name: String::new(), lifetime_ms })
 }
 
 fn pem(certificates: &[X509]) -> Result<String, ClientError> {

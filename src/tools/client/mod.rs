@@ -1,11 +1,12 @@
 //! Client configuration and connection security, shared by the admin and console tools.
 //!
-//! `properties` reads Java client properties, and `security`, `tls` and `sasl` interpret the
-//! security settings, with the broker's own readers of stores and its SASL mechanisms. `transport`
-//! and `response` serve the admin client; `librdkafka` configures the console tools. Routing and
-//! retries belong in `admin`.
+//! `properties` reads Java client properties, and `security`, `tls`, `sasl` and `oauth` interpret
+//! the security settings, with the broker's own readers of stores and its SASL mechanisms.
+//! `transport` and `response` serve the admin client; `librdkafka` configures the console tools.
+//! Routing and retries belong in `admin`.
 
 pub mod librdkafka;
+mod oauth;
 pub mod properties;
 pub mod response;
 mod sasl;

@@ -5,17 +5,25 @@ use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::ClientError;
+use super::oauth::{HANDLER_KEY, TokenSource};
 use super::properties::ClientProperties;
 use super::security::reject_classes;
 use super::transport::{Transport, call, decode};
-use crate::security::sasl::{ClientStep, LoginModules, Mechanism, PasswordLogin, SaslConfigError};
+use crate::security::sasl::{
+    ClientStep, LoginError, LoginModules, Mechanism, PasswordLogin, SaslConfigError,
+};
 
 const JAAS_KEY: &str = "sasl.jaas.config";
 
 pub(super) struct SaslLogin {
     mechanism: Mechanism,
     modules: LoginModules,
-    login: PasswordLogin,
+    credentials: Credentials,
+}
+
+enum Credentials {
+    Password(PasswordLogin),
+    OAuth(Box<TokenSource>),
 }
 
 impl From<SaslConfigError> for ClientError {
@@ -24,51 +32,74 @@ impl From<SaslConfigError> for ClientError {
     }
 }
 
+impl From<LoginError> for ClientError {
+    fn from(error: LoginError) -> Self {
+        Self::Sasl(error.to_string())
+    }
+}
+
 impl SaslLogin {
     pub fn from_properties(properties: &ClientProperties) -> Result<Self, ClientError> {
         let name = properties.get("sasl.mechanism").unwrap_or("GSSAPI");
-        let mechanism = Mechanism::from_name(name).filter(|it| *it != Mechanism::OAuthBearer);
-        let mechanism = mechanism.ok_or_else(|| {
-            let reason = "the tools have PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512";
+        let mechanism = Mechanism::from_name(name).ok_or_else(|| {
+            let reason = "the tools have PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER";
             ClientError::invalid_value("sasl.mechanism", name, reason)
         })?;
-        let plugins = [
-            "sasl.client.callback.handler.class",
-            "sasl.login.callback.handler.class",
-            "sasl.login.class",
-        ];
-        reject_classes(properties, &plugins)?;
+        reject_classes(properties, &["sasl.client.callback.handler.class", "sasl.login.class"])?;
+        if mechanism != Mechanism::OAuthBearer {
+            reject_classes(properties, &[HANDLER_KEY])?;
+        }
         let text = properties.non_empty(JAAS_KEY).ok_or_else(|| {
             ClientError::Config(format!(
                 "{JAAS_KEY} is not set (a JAAS file in java.security.auth.login.config is not read)"
             ))
         })?;
         let modules = LoginModules::from_setting(JAAS_KEY, text)?;
-        let login = match mechanism {
-            Mechanism::Scram(hash) => PasswordLogin::scram(hash, &modules)?,
-            _ => PasswordLogin::plain(&modules)?,
+        let credentials = match mechanism {
+            Mechanism::Plain => Credentials::Password(PasswordLogin::plain(&modules)?),
+            Mechanism::Scram(hash) => Credentials::Password(PasswordLogin::scram(hash, &modules)?),
+            Mechanism::OAuthBearer => {
+                Credentials::OAuth(Box::new(TokenSource::new(properties, &modules)?))
+            }
         };
-        Ok(Self { mechanism, modules, login })
+        Ok(Self { mechanism, modules, credentials })
     }
 
-    /// The same login as properties of librdkafka.
-    pub fn librdkafka_properties(&self) -> Result<[(&'static str, &str); 3], ClientError> {
-        if self.login.is_token() {
-            return Err(ClientError::Config(format!(
-                "{JAAS_KEY} has tokenauth, and only the admin tools can use delegation tokens"
-            )));
-        }
+    /// The same login as properties of librdkafka, which asks for OAuth tokens by a callback. Its
+    /// SCRAM has no extensions, and the callback cannot pass any.
+    pub fn librdkafka_properties(&self) -> Result<Vec<(&'static str, &str)>, ClientError> {
+        let refuse = |reason| Err(ClientError::Config(format!("{JAAS_KEY} has {reason}")));
         let option = |key| self.modules.option(key).unwrap_or_default();
-        Ok([
-            ("sasl.mechanism", self.mechanism.name()),
-            ("sasl.username", option("username")),
-            ("sasl.password", option("password")),
-        ])
+        let mechanism = ("sasl.mechanism", self.mechanism.name());
+        match &self.credentials {
+            Credentials::Password(login) if login.is_token() => {
+                refuse("tokenauth, and only the admin tools can use delegation tokens")
+            }
+            Credentials::Password(_) => Ok(vec![
+                mechanism,
+                ("sasl.username", option("username")),
+                ("sasl.password", option("password")),
+            ]),
+            Credentials::OAuth(tokens) if tokens.login.has_extensions() => {
+                refuse("a SASL extension, and only the admin tools can send one")
+            }
+            Credentials::OAuth(_) => Ok(vec![mechanism]),
+        }
+    }
+
+    pub fn token_source(&self) -> Option<&TokenSource> {
+        match &self.credentials {
+            Credentials::Password(_) => None,
+            Credentials::OAuth(tokens) => Some(tokens),
+        }
     }
 
     pub fn authenticate(&self, transport: &mut Transport) -> Result<(), ClientError> {
         self.handshake(transport)?;
-        let mut exchange = self.login.start();
+        let mut exchange = match &self.credentials {
+            Credentials::Password(login) => login.start(),
+            Credentials::OAuth(tokens) => tokens.start()?,
+        };
         let mut message = exchange.first_message();
         loop {
             let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
@@ -77,8 +108,7 @@ impl SaslLogin {
                 let text = response.error_message.as_deref().unwrap_or("Authentication failed");
                 return Err(ClientError::Sasl(text.to_owned()));
             }
-            let step = exchange.step(&response.auth_bytes);
-            match step.map_err(|error| ClientError::Sasl(error.to_string()))? {
+            match exchange.step(&response.auth_bytes)? {
                 ClientStep::Send(next) => message = next,
                 ClientStep::Done => return Ok(()),
             }

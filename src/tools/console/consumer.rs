@@ -32,7 +32,8 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
 }
 
 fn start(options: &ConsumerOptions) -> ToolResult<&'static ConsoleConsumer> {
-    let monitor = ClientMonitor::new(ConsumerPolicy::new(&options.properties)?);
+    let monitor =
+        ClientMonitor::new(ConsumerPolicy::new(&options.properties)?, &options.properties);
     let consumer = librdkafka::consumer_config(&options.properties)?.create_with_context(monitor);
     let consumer: &ConsoleConsumer = Box::leak(Box::new(consumer.map_err(|it| exception(&it))?));
     let source = options.source.clone();

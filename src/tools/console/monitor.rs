@@ -1,31 +1,36 @@
 //! Classifies librdkafka's errors and logs as Java's clients would: as exceptions, warnings or
 //! noise.
 
+use std::error::Error;
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use rdkafka::ClientContext;
+use rdkafka::client::OAuthToken;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 use super::{kafka_exception, log};
 use crate::protocol::error::ErrorCode;
 use crate::tools::Exception;
-use crate::tools::client::ClientError;
+use crate::tools::client::properties::ClientProperties;
 use crate::tools::client::transport::not_kafka_error;
+use crate::tools::client::{ClientError, librdkafka};
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The librdkafka client context. `role` holds the producer- or consumer-specific state.
 pub struct ClientMonitor<R> {
     pub role: R,
+    properties: ClientProperties,
     failure: OnceLock<Exception>,
     last_warning: Mutex<Option<Instant>>,
 }
 
 impl<R> ClientMonitor<R> {
-    pub fn new(role: R) -> Self {
-        Self { role, failure: OnceLock::new(), last_warning: Mutex::new(None) }
+    pub fn new(role: R, properties: &ClientProperties) -> Self {
+        let properties = properties.clone();
+        Self { role, properties, failure: OnceLock::new(), last_warning: Mutex::new(None) }
     }
 
     /// Records a fatal error. Only the first is retained, since it is the root cause.
@@ -47,6 +52,12 @@ impl<R> ClientMonitor<R> {
 }
 
 impl<R: Send + Sync> ClientContext for ClientMonitor<R> {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
+    fn generate_oauth_token(&self, _: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
+        Ok(librdkafka::oauth_token(&self.properties)?)
+    }
+
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
         // Few brokers listen on the IPv6 address of localhost, and its other address is tried next.
         let is_ipv6_localhost = message.contains("ipv6#[::1]") && message.contains("localhost:");

@@ -137,11 +137,12 @@ struct RecordSender<'a> {
 impl<'a> RecordSender<'a> {
     fn new(options: &ProducerOptions, shutdown: &'a ShutdownSignal) -> ToolResult<Self> {
         let properties = &options.properties;
-        let monitor = ClientMonitor::new(Destination {
+        let destination = Destination {
             topic: options.topic.clone(),
             is_sync: options.is_sync,
             partitions: Mutex::default(),
-        });
+        };
+        let monitor = ClientMonitor::new(destination, properties);
         let producer = librdkafka::producer_config(properties)?.create_with_context(monitor);
         Ok(Self {
             producer: Box::leak(Box::new(producer.map_err(|error| exception(&error))?)),

@@ -45,19 +45,20 @@ pub struct HttpEndpoint {
 }
 
 impl Endpoint {
-    /// `url` is the value of the setting `key`. Nothing is opened for a URL that is not allowed.
+    /// `url` is the value of the setting `key`. Nothing is opened for a URL that the `config` of a
+    /// node does not allow. A tool has none, since whoever runs it also chooses its settings.
     pub fn new(
         key: &str,
         url: Option<&str>,
         module: &LoginModule,
-        config: &BrokerConfig,
+        config: Option<&BrokerConfig>,
         env: &Env,
     ) -> Result<Self, SaslConfigError> {
         let error = |reason: String| SaslConfigError::new(key, reason);
         let url = url.filter(|url| !url.is_empty());
         let url = url.ok_or_else(|| error("the configured callback handler needs it".into()))?;
-        let allowed_urls = config.java_property(ALLOWED_URLS_PROPERTY).unwrap_or_default();
-        if !allowed_urls.split(',').any(|allowed| allowed.trim() == url) {
+        let allowed_urls = config.map(|it| it.java_property(ALLOWED_URLS_PROPERTY).unwrap_or(""));
+        if allowed_urls.is_some_and(|urls| urls.split(',').all(|allowed| allowed.trim() != url)) {
             return Err(error(format!(
                 "The URL cannot be accessed due to restrictions; add it to \
                  -D{ALLOWED_URLS_PROPERTY} in KAFKA_OPTS"

@@ -47,7 +47,7 @@ impl KeySource {
         let duration = |ms: i64| Duration::from_millis(ms.max(1).unsigned_abs());
         let fetcher = KeyFetcher {
             env: env.clone(),
-            endpoint: Endpoint::new(URL_KEY, url, module, config, env)?,
+            endpoint: Endpoint::new(URL_KEY, url, module, Some(config), env)?,
             keys: ArcSwap::default(),
             refresh_interval: duration(keys.oauthbearer_jwks_endpoint_refresh_ms),
             backoff: duration(keys.oauthbearer_jwks_endpoint_retry_backoff_ms),

@@ -1,5 +1,5 @@
-//! The token with which a node logs in to other nodes: one that it makes, or one that it gets from
-//! a file or by the client credentials grant (RFC 6749, section 4.4).
+//! The token with which a node or a tool logs in: one that it makes, or one that it gets from a
+//! file or by the client credentials grant (RFC 6749, section 4.4).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,6 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use tokio::sync::watch;
 use tracing::warn;
-use zeroize::Zeroizing;
 
 use super::endpoint::Endpoint;
 use super::jwt::Jwt;
@@ -19,7 +18,7 @@ use crate::common::Secret;
 use crate::config::{BrokerConfig, SaslKeys};
 use crate::env::{Clock, Env, Instant};
 use crate::security::sasl::jaas::LoginModule;
-use crate::security::sasl::{LoginError, LoginModules, SaslConfigError};
+use crate::security::sasl::{ClientExchange, LoginError, LoginModules, SaslConfigError};
 
 /// The least time between two requests, however often connections fail.
 const FETCH_PAUSE: Duration = Duration::from_secs(1);
@@ -65,10 +64,11 @@ impl OAuthLogin {
         Self::new(TokenOrigin::Unsecured(claims, env.clock.clone()), modules)
     }
 
+    /// `config` is that of a node, which restricts the URLs.
     pub fn from_provider(
         keys: &SaslKeys,
         modules: &LoginModules,
-        config: &BrokerConfig,
+        config: Option<&BrokerConfig>,
         env: &Env,
     ) -> Result<Self, SaslConfigError> {
         let fetcher = TokenFetcher::new(keys, modules.oauth_module()?, config, env)?;
@@ -87,12 +87,26 @@ impl OAuthLogin {
         Ok(Self { origin, extensions })
     }
 
-    pub async fn first_message(&self) -> Result<Zeroizing<Vec<u8>>, LoginError> {
-        let token = match &self.origin {
-            TokenOrigin::Unsecured(claims, clock) => Secret::new(claims.token(clock.wall_ms())),
-            TokenOrigin::Provider(fetcher) => fetcher.token().await.map_err(LoginError::NoToken)?,
-        };
-        Ok(self.extensions.message_with(token.expose()))
+    pub async fn start(&self) -> Result<ClientExchange, LoginError> {
+        Ok(ClientExchange::oauth(self.extensions.message_with(self.token().await?.expose())))
+    }
+
+    async fn token(&self) -> Result<Secret, LoginError> {
+        match &self.origin {
+            TokenOrigin::Unsecured(claims, clock) => Ok(Secret::new(claims.token(clock.wall_ms()))),
+            TokenOrigin::Provider(fetcher) => fetcher.token().await.map_err(LoginError::NoToken),
+        }
+    }
+
+    /// A token and the wall time of its expiry, for a library that makes the message itself.
+    pub async fn token_and_expiry_ms(&self, now_ms: i64) -> Result<(Secret, i64), LoginError> {
+        let token = self.token().await?;
+        let expiry_ms = Jwt::parse(token.expose()).and_then(|jwt| jwt.expiry_ms(now_ms, 0));
+        Ok((token, expiry_ms.map_err(LoginError::NoToken)?))
+    }
+
+    pub fn has_extensions(&self) -> bool {
+        !self.extensions.is_empty()
     }
 }
 
@@ -100,7 +114,7 @@ impl TokenFetcher {
     fn new(
         keys: &SaslKeys,
         module: &LoginModule,
-        config: &BrokerConfig,
+        config: Option<&BrokerConfig>,
         env: &Env,
     ) -> Result<Self, SaslConfigError> {
         let url = keys.oauthbearer_token_endpoint_url.as_deref();
@@ -123,8 +137,8 @@ impl TokenFetcher {
             _ => {
                 return Err(SaslConfigError::new(
                     "sasl.oauthbearer.client.credentials.client.id and .secret",
-                    "the node needs both to get its token, or the JAAS options clientId and \
-                     clientSecret; it cannot log in with an assertion",
+                    "both are needed to get a token, or the JAAS options clientId and \
+                     clientSecret; a login with an assertion is not supported",
                 ));
             }
         };
@@ -163,7 +177,7 @@ impl TokenFetcher {
         let result = self.fetch().await;
         let now = self.env.clock.now();
         if let Err(error) = &result {
-            warn!(%error, "cannot get an OAuth token for logins to other nodes");
+            warn!(%error, "cannot get an OAuth token to log in with");
         }
         self.state.send_modify(|state| {
             state.is_fetching = false;

@@ -3,7 +3,7 @@
 //! - `message`: the client's message. `jwt`: the parts of a token.
 //! - `validator`: which tokens a server accepts. `unsecured`: Kafka's tokens without a signature.
 //! - `key_set`: the provider's public keys. `key_source`: keeps them current.
-//! - `login`: a node's own token.
+//! - `login`: the token of a node or a tool.
 //! - `endpoint`: a permitted URL, and a bounded request to it.
 
 mod endpoint;
@@ -17,7 +17,7 @@ mod tests;
 mod unsecured;
 mod validator;
 
-pub(super) use login::OAuthLogin;
+pub use login::OAuthLogin;
 pub(super) use validator::{TokenRefusal, TokenValidator};
 #[cfg(any(test, feature = "internals"))]
 pub(super) use {jwt::Jwt, key_set::KeySet, unsecured::UnsecuredRules};

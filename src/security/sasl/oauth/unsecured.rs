@@ -51,7 +51,7 @@ impl UnsecuredRules {
     }
 }
 
-/// The claims of the tokens that a node makes for itself.
+/// The claims of the tokens that a node or a tool makes for itself.
 pub struct UnsecuredClaims {
     claims: Map<String, Value>,
     lifetime_seconds: u32,
@@ -79,7 +79,7 @@ impl UnsecuredClaims {
         if claims.get(principal_claim).and_then(Value::as_str).is_none_or(|it| it.trim().is_empty())
         {
             return Err(format!(
-                "the node's own login needs the option unsecuredLoginStringClaim_{principal_claim}"
+                "an unsecured login needs the option unsecuredLoginStringClaim_{principal_claim}"
             ));
         }
         let lifetime_seconds = whole_number(module, "unsecuredLoginLifetimeSeconds")?;
