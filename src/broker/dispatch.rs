@@ -19,17 +19,18 @@ use super::handlers::{
 use super::request_metrics::{RequestMeasurement, RequestSample};
 use super::throttling::{
     RequestMeter, Throttled, charge_produce, excluding_waits, is_request_of_nodes, mute_after,
-    precedes_login, throttle_time_ms,
+    throttle_time_ms,
 };
 use super::{Broker, Role};
 use crate::common::lock;
 use crate::env::Instant;
 use crate::net::{CloseReason, IncomingRequest, Reply, RequestProgress, Service};
 use crate::protocol::api::ApiKey;
+use crate::protocol::error::ErrorCode;
 use crate::protocol::header::{RequestHeader, write_response_header};
 use crate::protocol::messages::{FetchRequest, FetchResponse, ProduceRequest};
 use crate::protocol::wire::{ResponseChunks, WireOutput as _, WireRequest, WireResponse};
-use crate::security::{AclOperation, Authorizer, ClientIdentity, Resource};
+use crate::security::Authorizer;
 
 /// How often one request may name the same item to describe (decision D10).
 const REPEATS_MAX: usize = 16;
@@ -65,20 +66,17 @@ impl<S: Role> Dispatcher<S> {
     }
 
     /// Returns `None` for a request that is exempt from quotas: one that `is_of_nodes` from a client
-    /// that may act as a node, or one that precedes a login.
+    /// that may act as a node, or one that precedes a login. A stranger must neither use up the
+    /// quota of a client id nor create an entry for each id that it invents.
     fn meter<R>(
         &self,
         call: &Call<R>,
         start: Instant,
         is_of_nodes: bool,
     ) -> Option<RequestMeter<'_>> {
-        let allows = |authorizer: &Arc<dyn Authorizer>| {
-            let principal = call.session.principal().clone();
-            let client = ClientIdentity { principal, host: call.peer.ip() };
-            authorizer.allows(&client, AclOperation::ClusterAction, Resource::Cluster)
-        };
-        let is_exempt = (is_of_nodes && self.authorizer.as_ref().is_none_or(allows))
-            || precedes_login(&*self.role, call);
+        let Call { session, peer, .. } = call;
+        let is_exempt = session.precedes_login()
+            || (is_of_nodes && session.may_act_as_node(*peer, self.authorizer.as_deref()));
         (!is_exempt).then(|| RequestMeter::new(&*self.role, call, start))
     }
 
@@ -122,10 +120,16 @@ impl<S: Role> Dispatcher<S> {
         &self,
         call: &mut Call<H::Request>,
     ) -> ResponseOf<H::Request> {
+        if let Some(refusal) = H::TOKEN_REFUSAL
+            && !call.session.allows_token_requests()
+        {
+            return refusal(call, ErrorCode::DelegationTokenRequestNotAllowed);
+        }
         match self.authorize(call, Authorize::authorize) {
             AccessDecision::Proceed(amendment) => {
                 let mut response = H::handle(&self.role, call).await;
                 amendment.apply(&mut response);
+                H::add_secrets(&self.role, &mut response);
                 response
             }
             AccessDecision::Deny(response) => response,

@@ -11,7 +11,8 @@ use super::convert::{arc_str, wire_str};
 use super::dispatch::{decode_request, encode_response};
 use super::forwarding::{ForwardedHandler, is_from_inactive_controller};
 use super::handlers::{self, Call};
-use super::{ControllerApis, Dispatcher};
+use super::{ControllerApis, Dispatcher, error_mapping};
+use crate::cluster::ControllerClientError;
 use crate::net::{IncomingRequest, RequestProgress, ValidatedRequest, validate_frame};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::header::{RequestHeader, write_response_header};
@@ -49,6 +50,16 @@ pub fn wrap<R: PeerRequest>(call: &Call<R>) -> Result<EnvelopeRequest, EncodeErr
         request_principal: Some(encode_principal(&call.session)?),
         client_host_address,
     })
+}
+
+/// The client's error code if the envelope with `content` has failed. A controller that cannot read
+/// what this release can is of an earlier one, which is worth telling the client.
+pub fn failure_code(error: &ControllerClientError, content: Bytes) -> ErrorCode {
+    let is_unreadable = matches!(error, ControllerClientError::Code(ErrorCode::UnsupportedVersion));
+    match is_unreadable && validate_frame(content, FORWARDED_BYTES_MAX).is_ok() {
+        true => ErrorCode::UnsupportedVersion,
+        false => error_mapping::forwarding_code(error),
+    }
 }
 
 impl Dispatcher<ControllerApis> {
@@ -167,6 +178,21 @@ fn decode_host(octets: &[u8]) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::messages::AlterClientQuotasRequest;
+
+    #[test]
+    fn a_client_learns_that_the_controller_lacks_its_api_but_no_other_rejection() {
+        use ErrorCode::{ClusterAuthorizationFailed, UnknownServerError, UnsupportedVersion};
+        let valid = wrap(&Call::internal(AlterClientQuotasRequest::default(), 1)).unwrap();
+        let valid = valid.request_data;
+        for (rejection, content, expected) in [
+            (UnsupportedVersion, valid.clone(), UnsupportedVersion),
+            (UnsupportedVersion, valid.slice(..9), UnknownServerError),
+            (ClusterAuthorizationFailed, valid, UnknownServerError),
+        ] {
+            assert_eq!(failure_code(&ControllerClientError::Code(rejection), content), expected);
+        }
+    }
 
     #[test]
     fn a_principal_is_encoded_as_kafkas_default_principal_builder_does() {

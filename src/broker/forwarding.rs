@@ -3,8 +3,8 @@
 
 use std::marker::PhantomData;
 
-use super::handlers::{Call, Handler, RepeatLimitedItem, ResponseOf};
-use super::{Broker, ControllerApis, Role, envelope, error_mapping};
+use super::handlers::{Call, ErrorResponder, Handler, RepeatLimitedItem, ResponseOf};
+use super::{Broker, ControllerApis, Role, envelope};
 use crate::common::Offset;
 use crate::env::Instant;
 use crate::protocol::error::ErrorCode;
@@ -34,6 +34,7 @@ pub trait ForwardedHandler: Handler<ControllerApis, Request: PeerRequest> + Size
 pub struct Forwarding<H>(PhantomData<H>);
 
 impl<H: ForwardedHandler> Handler for Forwarding<H> {
+    const TOKEN_REFUSAL: Option<ErrorResponder<H::Request>> = H::TOKEN_REFUSAL;
     type Request = H::Request;
 
     fn repeat_limited_items(request: &H::Request) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
@@ -90,8 +91,9 @@ async fn send_envelope<R: PeerRequest>(
     };
     let request =
         envelope::wrap(call).map_err(|error| failure(ErrorCode::InvalidRequest, &error))?;
+    let content = request.request_data.clone();
     let frame = broker.controller.forward(request, deadline).await;
-    let frame = frame.map_err(|error| failure(error_mapping::forwarding_code(&error), &error))?;
+    let frame = frame.map_err(|error| failure(envelope::failure_code(&error, content), &error))?;
     match read_response::<R>(frame, call.header.version) {
         Ok((_, response)) => Ok(response),
         Err(error) => Err(failure(ErrorCode::UnknownServerError, &error)),

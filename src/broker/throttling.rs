@@ -150,14 +150,6 @@ pub fn is_request_of_nodes<R>(call: &Call<R>) -> bool {
     }
 }
 
-/// Whether the client has yet to log in. A stranger must not use up the quota of a client id, nor
-/// one that all who are logging in would share.
-pub fn precedes_login<R>(role: &impl Role, call: &Call<R>) -> bool {
-    call.header.key == ApiKey::ApiVersions
-        && call.session.principal().is_anonymous()
-        && role.config().listeners.protocol_of(&call.listener.name).is_some_and(|it| it.uses_sasl())
-}
-
 impl ControllerApis {
     /// The quota of a request that creates or deletes partitions. Versions before `strict_since`
     /// do not know THROTTLING_QUOTA_EXCEEDED, so they are carried out and only made to wait.

@@ -6,6 +6,7 @@
 //! - `invariant`: the `invariant!` macro.
 //! - `lock`: a mutex without poisoning.
 //! - `secret`: values that must not be printed.
+//! - `text`: a client's text in the log.
 //! - `token_bucket`: rate limiting.
 //! - `txn_end`, `verification_guard`: transaction types that coordinators and partitions share.
 //! - `varint`: Kafka's variable-length integers.
@@ -18,6 +19,7 @@ mod ids;
 mod invariant;
 mod lock;
 mod secret;
+mod text;
 mod token_bucket;
 mod txn_end;
 pub mod varint;
@@ -33,6 +35,7 @@ pub use invariant::broken_invariant;
 pub(crate) use invariant::invariant;
 pub use lock::lock;
 pub use secret::{Secret, is_same_secret};
+pub use text::{quoted, truncate_chars};
 pub use token_bucket::{Quota, TokenBucket};
 pub use txn_end::TxnEnd;
 pub use verification_guard::VerificationGuard;

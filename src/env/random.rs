@@ -4,6 +4,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use uuid::Uuid;
 
+use crate::common::format_uuid;
+
 /// A source of random numbers. Clones share one sequence.
 #[derive(Clone)]
 pub enum Random {
@@ -39,6 +41,17 @@ impl Random {
                 self.next_u64() & !0xf000 | 0x4000,
                 self.next_u64() >> 2 | 1 << 63,
             ),
+        }
+    }
+
+    /// Like Kafka's `Uuid.randomUuid`: its text does not start with a dash, which a tool would take
+    /// for an option. Being of version 4, it is none of Kafka's reserved ids either.
+    pub fn kafka_uuid(&self) -> Uuid {
+        loop {
+            let id = self.uuid();
+            if !format_uuid(id).starts_with('-') {
+                return id;
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::error_response::write_error_response;
 use super::validation::{ValidatedRequest, validate_frame};
+use crate::common::quoted;
 use crate::config::BrokerConfig;
 use crate::env::{Clock, Instant};
 use crate::protocol::api::ApiKey;
@@ -24,8 +25,6 @@ use crate::security::{Principal, Session};
 const REAUTHENTICATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The requests of a login have no arrays, and the others are not decoded.
 const DECODED_BYTES_MAX: usize = 1 << 20;
-/// A client's text is cut to this many characters in the log.
-const LOGGED_CHARS_MAX: usize = 64;
 
 /// The SASL side of one listener.
 pub struct SaslSettings {
@@ -350,8 +349,4 @@ fn response_frame(
     let size = (frame.len() - 4) as u32;
     frame[..4].copy_from_slice(&size.to_be_bytes());
     Ok(frame.freeze())
-}
-
-fn quoted(text: &str) -> String {
-    format!("{:?}", text.chars().take(LOGGED_CHARS_MAX).collect::<String>())
 }

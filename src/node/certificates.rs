@@ -4,11 +4,12 @@
 //! and a bad one leaves the old one in use.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use super::task_group::TaskGroup;
 use crate::broker::ConfigCheck;
+use crate::common::lock;
 use crate::config::{BrokerConfig, HTTP_LISTENER, SslKeys};
 use crate::env::{Env, Instant};
 use crate::security::tls::{ListenerTls, StoreDigest, StoreFiles, TlsError};
@@ -210,10 +211,6 @@ async fn watch(certificates: Weak<Certificates>, env: Env) {
 
 fn tls_listeners(config: &BrokerConfig) -> impl Iterator<Item = &str> {
     config.listeners.in_use().filter(|(_, protocol)| protocol.uses_tls()).map(|(name, _)| name)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -1,7 +1,10 @@
 //! Who the requests of a connection come from.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
+
+use super::authorizer::{AclOperation, Authorizer, ClientIdentity, Resource};
 
 const USER_TYPE: &str = "User";
 const ANONYMOUS_NAME: &str = "ANONYMOUS";
@@ -59,6 +62,8 @@ struct SessionState {
 #[derive(Debug, PartialEq, Eq)]
 enum Origin {
     Connection,
+    /// A connection whose SASL login is not complete.
+    PendingLogin,
     /// A broker vouches for the client whose request it passes on.
     Envelope,
     Node,
@@ -72,6 +77,11 @@ impl Session {
     /// Creates the session of a connection with neither a SASL login nor a client certificate.
     pub fn anonymous() -> Self {
         Self::new(Principal::anonymous(), Origin::Connection, false)
+    }
+
+    /// Creates the session that a connection of a SASL listener has until it has logged in.
+    pub fn before_login() -> Self {
+        Self::new(Principal::anonymous(), Origin::PendingLogin, false)
     }
 
     /// Creates the session of a SASL login or of a client certificate.
@@ -92,6 +102,22 @@ impl Session {
 
     pub fn principal(&self) -> &Principal {
         &self.0.principal
+    }
+
+    /// What ACLs see of this session's client, whose address is `peer`.
+    pub fn identity(&self, peer: SocketAddr) -> ClientIdentity {
+        ClientIdentity { principal: self.principal().clone(), host: peer.ip() }
+    }
+
+    /// Whether the client at `peer` may do what nodes do. Without an authorizer, everybody may.
+    pub fn may_act_as_node(&self, peer: SocketAddr, authorizer: Option<&dyn Authorizer>) -> bool {
+        authorizer.is_none_or(|authorizer| {
+            authorizer.allows(&self.identity(peer), AclOperation::ClusterAction, Resource::Cluster)
+        })
+    }
+
+    pub fn precedes_login(&self) -> bool {
+        self.0.origin == Origin::PendingLogin
     }
 
     pub fn is_forwarded(&self) -> bool {
@@ -135,6 +161,7 @@ mod tests {
             (Session::forwarded(alice(), true), false),
             (Session::forwarded(Principal::anonymous(), false), false),
             (Session::anonymous(), false),
+            (Session::before_login(), false),
             (Session::internal(), false),
         ] {
             assert_eq!(session.allows_token_requests(), is_allowed, "{session:?}");

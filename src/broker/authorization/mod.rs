@@ -115,22 +115,19 @@ pub struct AccessContext {
     api: ApiKey,
     version: i16,
     listener: Arc<ListenerInfo>,
-    allows_token_requests: bool,
     /// The client id of a request to a controller is one that nodes use, which proves nothing.
     claims_to_be_node: bool,
 }
 
 impl AccessContext {
     pub fn new<R>(role: Arc<dyn Role>, authorizer: &Arc<dyn Authorizer>, call: &Call<R>) -> Self {
-        let principal = call.session.principal().clone();
         Self {
             role,
             authorizer: authorizer.clone(),
-            client: ClientIdentity { principal, host: call.peer.ip() },
+            client: call.session.identity(call.peer),
             api: call.header.key,
             version: call.header.version,
             listener: call.listener.clone(),
-            allows_token_requests: call.session.allows_token_requests(),
             claims_to_be_node: call.listener.is_controller
                 && !call.session.is_forwarded()
                 && call.header.client_id.as_deref().is_some_and(is_node_client_id),

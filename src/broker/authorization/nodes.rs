@@ -12,8 +12,8 @@ use crate::protocol::messages::{
     UpdateRaftVoterRequest,
 };
 use crate::security::AclOperation::{Alter, ClusterAction};
+use crate::security::Authorizer;
 use crate::security::Resource::Cluster;
-use crate::security::{Authorizer, ClientIdentity};
 
 /// Each request needs one operation on the cluster. A field after it takes the error's message.
 macro_rules! cluster_rules {
@@ -56,8 +56,7 @@ pub fn authorize_quorum_message(
     call: &Call<OttlaQuorumRequest>,
 ) -> Result<(), ErrorCode> {
     let is_allowed = authorizer.is_none_or(|authorizer| {
-        let principal = call.session.principal().clone();
-        let client = ClientIdentity { principal, host: call.peer.ip() };
+        let client = call.session.identity(call.peer);
         authorizer.authorize(&client, ClusterAction, Cluster, call.header.key)
     });
     if is_allowed { Ok(()) } else { Err(ErrorCode::ClusterAuthorizationFailed) }

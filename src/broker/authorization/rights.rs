@@ -128,8 +128,7 @@ impl Authorize for CreateDelegationTokenRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         let requester = &access.client.principal;
         let owner = token_owner(self, requester);
-        // The handler refuses a session that may have no tokens, and Kafka reports that first.
-        if owner == *requester || !access.allows_token_requests {
+        if owner == *requester {
             return AccessDecision::allow();
         }
         AccessDecision::deny_if(access.denial(CreateTokens, User(&owner.to_string())), |code| {

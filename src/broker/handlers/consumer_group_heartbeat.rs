@@ -16,7 +16,6 @@ use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     consumer_group_heartbeat_response as wire,
 };
-use crate::security::ClientIdentity;
 
 pub struct Api;
 
@@ -65,10 +64,7 @@ fn to_params(call: &Call<ConsumerGroupHeartbeatRequest>) -> ConsumerHeartbeatPar
         regex: optional_arc_str(request.subscribed_topic_regex.as_ref()),
         assignor: optional_arc_str(request.server_assignor.as_ref()),
         owned,
-        client: ClientIdentity {
-            principal: call.session.principal().clone(),
-            host: call.peer.ip(),
-        },
+        client: call.session.identity(call.peer),
         client_id: arc_str(call.header.client_id.as_deref().unwrap_or_default()),
         client_host: format!("/{}", call.peer.ip()).into(),
         requires_member_id: call.header.version >= 1,

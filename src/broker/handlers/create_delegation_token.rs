@@ -2,7 +2,7 @@
 //! be another user (KIP-373).
 
 use super::security_requests::submit_change;
-use super::{Call, Handler};
+use super::{Call, ErrorResponder, Handler};
 use crate::broker::convert::{arc_str, wire_str};
 use crate::broker::forwarding::{ForwardedHandler, forward};
 use crate::broker::{Broker, ControllerApis};
@@ -19,15 +19,13 @@ type TokenCall = Call<CreateDelegationTokenRequest>;
 pub struct Api;
 
 impl Handler<ControllerApis> for Api {
+    const TOKEN_REFUSAL: Option<ErrorResponder<Self::Request>> = Some(Self::error_response);
     type Request = CreateDelegationTokenRequest;
 
     async fn handle(
         controller: &ControllerApis,
         call: &TokenCall,
     ) -> CreateDelegationTokenResponse {
-        if !call.session.allows_token_requests() {
-            return Self::error_response(call, ErrorCode::DelegationTokenRequestNotAllowed);
-        }
         // Any user may create tokens, so they are among the first things to be rejected.
         let has_free_memory = !controller.headroom.is_exhausted();
         let change = SecurityChange { request: to_params(call), has_free_memory };
@@ -53,9 +51,7 @@ impl ForwardedHandler for Api {
     }
 
     async fn handle_on_broker(broker: &Broker, call: &TokenCall) -> CreateDelegationTokenResponse {
-        let code = if !call.session.allows_token_requests() {
-            ErrorCode::DelegationTokenRequestNotAllowed
-        } else if !to_params(call).renewers.iter().all(Principal::is_user) {
+        let code = if !to_params(call).renewers.iter().all(Principal::is_user) {
             ErrorCode::InvalidPrincipalType
         } else if broker.headroom.is_exhausted() {
             ErrorCode::PolicyViolation

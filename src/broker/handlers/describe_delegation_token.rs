@@ -1,13 +1,12 @@
 //! DescribeDelegationToken (key 41): lists tokens with their HMACs (KIP-48). Authorization removes
-//! those that the client may not see.
+//! those that the client may not see, before any HMAC is computed.
 
 use std::collections::HashSet;
 
 use super::create_delegation_token::to_principal;
-use super::{Call, Handler};
+use super::{Call, ErrorResponder, Handler};
 use crate::broker::Role;
 use crate::broker::convert::wire_str;
-use crate::common::Secret;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
@@ -19,6 +18,8 @@ use crate::security::sasl::{DelegationToken, token_hmac};
 pub struct Api;
 
 impl<S: Role> Handler<S> for Api {
+    const TOKEN_REFUSAL: Option<ErrorResponder<Self::Request>> =
+        Some(|_, code| DescribeDelegationTokenResponse::default().with_error_code(code as i16));
     type Request = DescribeDelegationTokenRequest;
 
     async fn handle(
@@ -26,14 +27,9 @@ impl<S: Role> Handler<S> for Api {
         call: &Call<DescribeDelegationTokenRequest>,
     ) -> DescribeDelegationTokenResponse {
         let response = DescribeDelegationTokenResponse::default();
-        if !call.session.allows_token_requests() {
-            return response.with_error_code(ErrorCode::DelegationTokenRequestNotAllowed as i16);
-        }
-        let config = role.config();
-        let secret_key = config.security.delegation_token_secret_key.as_ref();
-        let Some(secret_key) = secret_key.filter(|key| !key.expose().is_empty()) else {
+        if role.config().security.delegation_token_secret_key().is_none() {
             return response.with_error_code(ErrorCode::DelegationTokenAuthDisabled as i16);
-        };
+        }
         let owners: Option<HashSet<Principal>> = call.request.owners.as_ref().map(|owners| {
             owners.iter().map(|it| to_principal(&it.principal_type, &it.principal_name)).collect()
         });
@@ -43,16 +39,19 @@ impl<S: Role> Handler<S> for Api {
             let mut parties = [&token.owner, &token.requester].into_iter().chain(&token.renewers);
             owners.as_ref().is_none_or(|owners| parties.any(|party| owners.contains(party)))
         });
-        let tokens = tokens.map(|token| describe(token, secret_key, call.header.version));
-        response.with_tokens(tokens.collect())
+        response.with_tokens(tokens.map(|token| describe(token, call.header.version)).collect())
+    }
+
+    fn add_secrets(role: &S, response: &mut DescribeDelegationTokenResponse) {
+        let config = role.config();
+        let Some(secret_key) = config.security.delegation_token_secret_key() else { return };
+        for token in &mut response.tokens {
+            token.hmac = token_hmac(secret_key, &token.token_id).into();
+        }
     }
 }
 
-fn describe(
-    token: &DelegationToken,
-    secret_key: &Secret,
-    version: i16,
-) -> DescribedDelegationToken {
+fn describe(token: &DelegationToken, version: i16) -> DescribedDelegationToken {
     let renewers = token.renewers.iter().map(|renewer| {
         DescribedDelegationTokenRenewer::default()
             .with_principal_type(wire_str(&renewer.principal_type))
@@ -65,7 +64,6 @@ fn describe(
         .with_expiry_timestamp(token.expiry_timestamp_ms)
         .with_max_timestamp(token.max_timestamp_ms)
         .with_token_id(wire_str(&token.id))
-        .with_hmac(token_hmac(secret_key, &token.id).into())
         .with_renewers(renewers.collect());
     if version >= 3 {
         described.token_requester_principal_type = wire_str(&token.requester.principal_type);

@@ -2,9 +2,9 @@
 
 use super::create_delegation_token::ERROR_TIMESTAMP;
 use super::security_requests::submit;
-use super::{Call, Handler};
-use crate::broker::forwarding::{ForwardedHandler, forward};
-use crate::broker::{Broker, ControllerApis};
+use super::{Call, ErrorResponder, Handler};
+use crate::broker::ControllerApis;
+use crate::broker::forwarding::ForwardedHandler;
 use crate::controller::security::ExpireTokenParams;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
@@ -15,15 +15,13 @@ type TokenCall = Call<ExpireDelegationTokenRequest>;
 pub struct Api;
 
 impl Handler<ControllerApis> for Api {
+    const TOKEN_REFUSAL: Option<ErrorResponder<Self::Request>> = Some(Self::error_response);
     type Request = ExpireDelegationTokenRequest;
 
     async fn handle(
         controller: &ControllerApis,
         call: &TokenCall,
     ) -> ExpireDelegationTokenResponse {
-        if !call.session.allows_token_requests() {
-            return Self::error_response(call, ErrorCode::DelegationTokenRequestNotAllowed);
-        }
         let params = ExpireTokenParams {
             client: call.session.principal().clone(),
             hmac: SecretBytes(call.request.hmac.clone()),
@@ -42,12 +40,5 @@ impl ForwardedHandler for Api {
         ExpireDelegationTokenResponse::default()
             .with_error_code(code as i16)
             .with_expiry_timestamp_ms(ERROR_TIMESTAMP)
-    }
-
-    async fn handle_on_broker(broker: &Broker, call: &TokenCall) -> ExpireDelegationTokenResponse {
-        match call.session.allows_token_requests() {
-            true => forward::<Self>(broker, call).await,
-            false => Self::error_response(call, ErrorCode::DelegationTokenRequestNotAllowed),
-        }
     }
 }

@@ -90,12 +90,16 @@ use super::{Broker, ControllerApis, Dispatcher};
 use crate::controller::Recipient;
 use crate::net::{AdvertisedHost, IncomingRequest, ListenerInfo, RequestProgress};
 use crate::protocol::api::ApiKey;
+use crate::protocol::error::ErrorCode;
 use crate::protocol::header::RequestHeader;
 use crate::protocol::messages::EnvelopeResponse;
 use crate::protocol::wire::WireRequest;
 use crate::security::Session;
 
 pub type ResponseOf<R> = <R as WireRequest>::Response;
+
+/// Builds the response that fails a whole request with a code.
+pub type ErrorResponder<R> = fn(&Call<R>, ErrorCode) -> ResponseOf<R>;
 
 /// A request in progress. It is boxed, so that a connection's task is not as large as the largest
 /// handler's future.
@@ -178,6 +182,9 @@ impl<'a> RepeatLimitedItem<'a> {
 /// response.
 pub trait Handler<S = Broker> {
     const KEY: ApiKey = <Self::Request as WireRequest>::KEY;
+    /// The APIs of delegation tokens set this. With it, the dispatcher refuses a session that may
+    /// not use them. As in Kafka, that comes before authorization.
+    const TOKEN_REFUSAL: Option<ErrorResponder<Self::Request>> = None;
     type Request: Authorize + Send + Sync + 'static;
 
     /// The items that make the response grow each time the request names them. The dispatcher
@@ -191,6 +198,9 @@ pub trait Handler<S = Broker> {
         role: &S,
         call: &Call<Self::Request>,
     ) -> impl Future<Output = ResponseOf<Self::Request>> + Send;
+
+    /// Adds secrets to a listing, once authorization has removed the entries that are hidden.
+    fn add_secrets(_role: &S, _response: &mut ResponseOf<Self::Request>) {}
 }
 
 macro_rules! handlers {

@@ -2,9 +2,9 @@
 
 use super::create_delegation_token::ERROR_TIMESTAMP;
 use super::security_requests::submit;
-use super::{Call, Handler};
-use crate::broker::forwarding::{ForwardedHandler, forward};
-use crate::broker::{Broker, ControllerApis};
+use super::{Call, ErrorResponder, Handler};
+use crate::broker::ControllerApis;
+use crate::broker::forwarding::ForwardedHandler;
 use crate::controller::security::RenewTokenParams;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
@@ -15,12 +15,10 @@ type TokenCall = Call<RenewDelegationTokenRequest>;
 pub struct Api;
 
 impl Handler<ControllerApis> for Api {
+    const TOKEN_REFUSAL: Option<ErrorResponder<Self::Request>> = Some(Self::error_response);
     type Request = RenewDelegationTokenRequest;
 
     async fn handle(controller: &ControllerApis, call: &TokenCall) -> RenewDelegationTokenResponse {
-        if !call.session.allows_token_requests() {
-            return Self::error_response(call, ErrorCode::DelegationTokenRequestNotAllowed);
-        }
         let params = RenewTokenParams {
             client: call.session.principal().clone(),
             hmac: SecretBytes(call.request.hmac.clone()),
@@ -39,12 +37,5 @@ impl ForwardedHandler for Api {
         RenewDelegationTokenResponse::default()
             .with_error_code(code as i16)
             .with_expiry_timestamp_ms(ERROR_TIMESTAMP)
-    }
-
-    async fn handle_on_broker(broker: &Broker, call: &TokenCall) -> RenewDelegationTokenResponse {
-        match call.session.allows_token_requests() {
-            true => forward::<Self>(broker, call).await,
-            false => Self::error_response(call, ErrorCode::DelegationTokenRequestNotAllowed),
-        }
     }
 }

@@ -6,6 +6,10 @@ use crate::controller::security::{SecurityChange, SecurityError, SecurityRequest
 use crate::protocol::StrBytes;
 use crate::protocol::error::ErrorCode;
 
+/// Without a [`SecurityError`], UNSUPPORTED_VERSION comes only from forwarding.
+const OLD_CONTROLLER: &str =
+    "The active controller is of a release without this API. Upgrade all nodes first.";
+
 /// The error fields of a response, or of one of its items.
 #[derive(Debug, Clone)]
 pub struct Outcome {
@@ -25,7 +29,8 @@ impl Outcome {
 
 impl From<ErrorCode> for Outcome {
     fn from(code: ErrorCode) -> Self {
-        Self { code: code as i16, message: None }
+        let message = (code == ErrorCode::UnsupportedVersion).then(|| wire_str(OLD_CONTROLLER));
+        Self { code: code as i16, message }
     }
 }
 

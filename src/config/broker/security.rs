@@ -39,6 +39,11 @@ impl SecurityKeys {
         !self.authorizer_class_name.is_empty()
     }
 
+    /// The key that signs delegation tokens. An empty one disables them, like none.
+    pub fn delegation_token_secret_key(&self) -> Option<&Secret> {
+        self.delegation_token_secret_key.as_ref().filter(|key| !key.expose().is_empty())
+    }
+
     /// The entries of `super.users`. With an authorizer, each is known to be `Type:name`.
     pub fn super_users(&self) -> impl Iterator<Item = &str> {
         self.super_users.split(';').map(str::trim).filter(|user| !user.is_empty())

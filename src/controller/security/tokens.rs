@@ -45,10 +45,7 @@ impl TokenConfig {
         let keys = &config.security;
         let sweep_interval_ms = keys.delegation_token_expiry_check_interval_ms.min(i32::MAX.into());
         Self {
-            secret_key: keys
-                .delegation_token_secret_key
-                .clone()
-                .filter(|it| !it.expose().is_empty()),
+            secret_key: keys.delegation_token_secret_key().cloned(),
             lifetime_ms_max: keys.delegation_token_max_lifetime_ms,
             renewal_period_ms: keys.delegation_token_expiry_time_ms,
             sweep_interval: Duration::from_millis(sweep_interval_ms as u64),
@@ -204,7 +201,7 @@ impl SecurityRequest for CreateTokenParams {
         let config = &cx.inputs.tokens;
         let lifetime_ms = within(self.lifetime_ms, config.lifetime_ms_max);
         let token = DelegationToken {
-            id: new_token_id(cx),
+            id: format_uuid(Random::seeded(cx.seed).kafka_uuid()).into(),
             owner: self.owner.clone(),
             requester: self.requester.clone(),
             renewers: self.renewers.clone(),
@@ -228,17 +225,6 @@ impl CreateTokenParams {
             && bytes <= PRINCIPALS_BYTES_MAX
             && count < TOKENS_PER_REQUESTER_MAX;
         if is_within_limits { Ok(()) } else { Err(TokenError::LimitExceeded) }
-    }
-}
-
-/// As in Kafka, an id does not start with a dash, which a tool would take for an option.
-fn new_token_id(cx: &ControllerContext<'_>) -> Arc<str> {
-    let random = Random::seeded(cx.seed);
-    loop {
-        let id = format_uuid(random.uuid());
-        if !id.starts_with('-') {
-            return id.into();
-        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::machine::GroupEffect;
 use super::types::{GroupId, MemberId};
+use crate::common::truncate_chars;
 use crate::telemetry::{Event, Metrics};
 
 /// Client-supplied strings are truncated to this length in the log. Kafka's clients apply the same
@@ -109,5 +110,5 @@ impl Event for GroupEffect {
 }
 
 fn truncate_for_log(text: &str) -> &str {
-    text.char_indices().nth(TEXT_CHARS_MAX).map_or(text, |(end, _)| &text[..end])
+    truncate_chars(text, TEXT_CHARS_MAX)
 }

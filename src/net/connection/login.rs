@@ -133,6 +133,7 @@ impl<S: Service> Connection<S> {
             }
         }
         let Some(settings) = &security.sasl else { return Ok(()) };
+        self.session = Session::before_login();
         let mut authenticator = Box::new(SaslAuthenticator::new(settings.clone()));
         loop {
             let frame = self.read_login_frame(settings.frame_bytes_max, pending).await?;
@@ -182,9 +183,7 @@ impl<S: Service> Connection<S> {
     }
 
     /// Answers ApiVersions, and returns whether that was without an error.
-    async fn serve_versions(&mut self, mut request: ValidatedRequest) -> Result<bool, LoginError> {
-        // An unknown peer must not create an entry in the client quotas for each id it invents.
-        request.header.client_id = None;
+    async fn serve_versions(&mut self, request: ValidatedRequest) -> Result<bool, LoginError> {
         let reply = match Box::pin(self.service.call(self.to_incoming(request))).await {
             RequestProgress::Done(reply) => reply,
             RequestProgress::AwaitingAcks(reply) | RequestProgress::AwaitingReplicas(reply) => {

@@ -278,7 +278,8 @@ fn tokens_of_others_are_created_and_seen_only_with_a_permission() {
             [("nobody", 0), ("alice", 1), ("scheduler", 1), ("auditor", 1), ("operator", 2)]
         {
             let response = DispatchClient::user(node, user).call(&request, 2).await;
-            assert_eq!(response.tokens.len(), count, "{user}");
+            let hmac_sizes: Vec<_> = response.tokens.iter().map(|it| it.hmac.len()).collect();
+            assert_eq!(hmac_sizes, vec![64; count], "{user}");
         }
     });
 }

@@ -11,9 +11,6 @@ use crate::config::BrokerConfig;
 use crate::env::Env;
 use crate::security::Principal;
 
-/// How much of a name that a client has sent is logged.
-const QUOTED_CHARACTERS_MAX: usize = 100;
-
 /// All that one listener needs to log its clients in.
 pub struct ListenerSasl {
     /// In the order of `sasl.enabled.mechanisms`.
@@ -107,8 +104,7 @@ impl Verifier {
                 Self::Plain(Arc::new(users))
             }
             Mechanism::Scram(mechanism) => {
-                let token_key = config.security.delegation_token_secret_key.clone();
-                let token_key = token_key.filter(|key| !key.expose().is_empty());
+                let token_key = config.security.delegation_token_secret_key().cloned();
                 Self::Scram(Arc::new(ScramUsers::new(mechanism, source.clone(), token_key)))
             }
             Mechanism::OAuthBearer => {
@@ -256,9 +252,4 @@ impl LoginFailure {
     pub(super) fn because(self, reason: impl Into<String>) -> Self {
         Self { reason: reason.into(), ..self }
     }
-}
-
-/// Makes a client's text fit for a line of the log.
-pub(super) fn quoted(text: &str) -> String {
-    format!("{:?}", text.chars().take(QUOTED_CHARACTERS_MAX).collect::<String>())
 }

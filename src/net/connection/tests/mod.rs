@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::env::{Clock, Files, Net, Random, Tasks};
+use crate::security::{AclOperation, Resource};
 
 /// Records which requests were started and dropped, in order.
 type EventLog = Arc<Mutex<Vec<String>>>;

@@ -59,6 +59,7 @@ async fn api_versions_is_answered_once_but_an_unknown_version_does_not_count() {
     client.connection.stream.read_exact(&mut response).await.unwrap();
     assert_eq!(response[9], 35);
     assert!(client.call(&ApiVersionsRequest::default(), 0).await.is_ok());
+    assert_eq!(listener.last_principal().unwrap(), "nobody yet");
     client.write(&minimal_request(ApiKey::ApiVersions, 1)).await;
     assert_eq!(client.read_to_end().await, AT_ONCE);
 }

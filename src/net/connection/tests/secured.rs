@@ -46,7 +46,11 @@ pub struct RecordingService {
 
 impl Service for RecordingService {
     async fn call(&self, incoming: IncomingRequest) -> RequestProgress {
-        self.principals.lock().unwrap().push(incoming.session.principal().to_string());
+        let principal = match incoming.session.precedes_login() {
+            true => "nobody yet".to_owned(),
+            false => incoming.session.principal().to_string(),
+        };
+        self.principals.lock().unwrap().push(principal);
         let code: i16 = if incoming.is_version_supported { 0 } else { 35 };
         let mut body = code.to_be_bytes().to_vec();
         if matches!(incoming.header.key, ApiKey::ApiVersions | ApiKey::SaslHandshake) {

@@ -5,9 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::users::{Credential, ScramUsers};
 use super::{TOKEN_AUTH, split_gs2_header, unescape_name, xor};
-use crate::common::is_same_secret;
+use crate::common::{is_same_secret, quoted};
 use crate::security::Principal;
-use crate::security::sasl::server::{LoginFailure, LoginSuccess, quoted};
+use crate::security::sasl::server::{LoginFailure, LoginSuccess};
 use crate::security::sasl::{Mechanism, ScramCredential};
 
 /// The first message is kept until the second arrives, for a peer that has proved nothing yet.
@@ -45,7 +45,7 @@ impl<'a> ClientFirst<'a> {
         }
         let mut is_token = false;
         for extension in attributes {
-            if let (TOKEN_AUTH, value) = extension.split_once('=')? {
+            if let (TOKEN_AUTH, value) = parse_extension(extension)? {
                 is_token = value.eq_ignore_ascii_case("true");
             }
         }
@@ -63,9 +63,22 @@ impl<'a> ClientFinal<'a> {
     /// Like Kafka, this does not compare `c=` with the GS2 header, since no channel is bound.
     fn parse(message: &'a [u8]) -> Option<Self> {
         let (without_proof, proof) = str::from_utf8(message).ok()?.rsplit_once(",p=")?;
-        let nonce = without_proof.strip_prefix("c=")?.split(',').nth(1)?.strip_prefix("r=")?;
+        let mut attributes = without_proof.split(',');
+        STANDARD.decode(attributes.next()?.strip_prefix("c=")?).ok()?;
+        let nonce = attributes.next()?.strip_prefix("r=")?;
+        if attributes.any(|extension| parse_extension(extension).is_none()) {
+            return None;
+        }
         Some(Self { without_proof, nonce, proof: STANDARD.decode(proof).ok()? })
     }
+}
+
+/// Splits `key=value`. As in Kafka, a key has only letters, and a value is ASCII without NUL.
+fn parse_extension(text: &str) -> Option<(&str, &str)> {
+    let (key, value) = text.split_once('=')?;
+    let is_key = !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let is_value = !value.is_empty() && value.bytes().all(|byte| matches!(byte, 1..=0x7f));
+    (is_key && is_value).then_some((key, value))
 }
 
 impl ScramServer {

@@ -1,0 +1,13 @@
+//! A client's text in the log, which it must not be able to flood or forge.
+
+const QUOTED_CHARS_MAX: usize = 100;
+
+/// The first `chars_max` characters of `text`.
+pub fn truncate_chars(text: &str, chars_max: usize) -> &str {
+    text.char_indices().nth(chars_max).map_or(text, |(end, _)| &text[..end])
+}
+
+/// The start of `text`, escaped and in quotes, for use within a message.
+pub fn quoted(text: &str) -> String {
+    format!("{:?}", truncate_chars(text, QUOTED_CHARS_MAX))
+}
