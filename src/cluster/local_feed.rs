@@ -1,31 +1,28 @@
-//! Feeds the broker of a combined node with the metadata that its own controller has committed.
+//! Feeds a broker with the committed metadata that its node has: that of its own controller, or
+//! what its observer has fetched.
 
 use std::sync::Arc;
 
 use crate::env::Tasks;
 use crate::metadata::Publisher;
 
-/// Passes each new image of `controller` on to `broker`, until the future is dropped. Both then
+/// Passes each new image of `committed` on to `broker`, until the future is dropped. Both then
 /// share its memory. Changes that are committed while the broker is busy arrive as one.
-pub async fn follow_local_controller(
-    tasks: Tasks,
-    controller: Arc<Publisher>,
-    broker: Arc<Publisher>,
-) {
-    let mut committed = controller.applied_offset();
+pub async fn apply_committed(tasks: Tasks, committed: Arc<Publisher>, broker: Arc<Publisher>) {
+    let mut end_offset = committed.applied_offset();
     loop {
         let applied = broker.borrow_image().end_offset;
-        // The sender lives in `controller`, so waiting cannot fail.
-        let _ = committed.wait_for(|offset| *offset > applied).await;
-        let (image, broker) = (controller.image(), broker.clone());
+        // The sender lives in `committed`, so waiting cannot fail.
+        let _ = end_offset.wait_for(|offset| *offset > applied).await;
+        let (image, broker) = (committed.image(), broker.clone());
         if !run_subscribers(&tasks, move || broker.publish_image(image)).await {
             return;
         }
     }
 }
 
-/// Runs `publish` on the blocking pool, since subscribers create and rename directories. Returns
-/// `false` if the node is stopping.
+/// Runs `publish` on the blocking pool, since it decodes a snapshot or works on directories.
+/// Returns `false` if the node is stopping.
 pub(super) async fn run_subscribers(
     tasks: &Tasks,
     publish: impl FnOnce() + Send + 'static,

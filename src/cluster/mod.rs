@@ -3,8 +3,8 @@
 //!
 //! - `client.rs`: the [`ControllerClient`], which finds the active controller in this process or on
 //!   another node. `requests.rs`: the wire form of a node's own requests.
-//! - `local_feed.rs`, `observer.rs`: the two sources of a broker's metadata. A combined node takes
-//!   it from its own controller, and a broker without one fetches it.
+//! - `local_feed.rs`, `observer.rs`: the first hands a broker the metadata that its node knows to be
+//!   committed. A combined node has that from its controller; on any other, the second fetches it.
 //! - `lifecycle.rs`: a broker's registration, heartbeats and controlled shutdown.
 //! - `controller_registration.rs`: a controller's registration.
 //! - `producer_ids.rs`: a broker's block of producer ids.
@@ -41,7 +41,7 @@ pub use client::{ControllerClient, ControllerClientError, LocalController};
 pub use controller_registration::register_controller;
 pub use isr_reports::isr_reporter;
 pub use lifecycle::{BrokerLifecycle, register_broker};
-pub use local_feed::follow_local_controller;
+pub use local_feed::apply_committed;
 pub use observer::{MetadataObserver, discover_cluster_id};
 pub use producer_ids::ProducerIdAllocator;
 pub use raft_transport::RaftTransport;

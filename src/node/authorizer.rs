@@ -11,17 +11,26 @@ use crate::metadata::{MetadataDelta, Publisher};
 use crate::security::Authorizer;
 use crate::security::acl::StandardAuthorizer;
 
-/// Returns `None` without `authorizer.class.name`. Call this before anything else subscribes to
-/// `publisher`, so that slow work on directories cannot delay a revocation.
+/// Returns `None` without `authorizer.class.name`.
+fn create(context: &NodeContext) -> Option<Arc<StandardAuthorizer>> {
+    let (keys, clock) = (&context.config.security, context.env.clock.clone());
+    let allows_if_no_acl = keys.allow_everyone_if_no_acl_found;
+    keys.has_authorizer()
+        .then(|| Arc::new(StandardAuthorizer::new(keys.super_users(), allows_if_no_acl, clock)))
+}
+
+/// The broker's authorizer. It withdraws rights as soon as `committed` has the change, so that slow
+/// work on directories cannot delay that. `metadata_publisher.rs` grants them in the log's order.
+pub fn for_broker(context: &NodeContext, committed: &Publisher) -> Option<Arc<StandardAuthorizer>> {
+    let authorizer = create(context)?;
+    let subscriber = authorizer.clone();
+    committed.subscribe(move |delta: &MetadataDelta| subscriber.announce_acls(delta.after.acls()));
+    Some(authorizer)
+}
+
+/// An authorizer that follows `publisher` alone, as a controller's does.
 pub fn start(context: &NodeContext, publisher: &Publisher) -> Option<Arc<dyn Authorizer>> {
-    let keys = &context.config.security;
-    if !keys.has_authorizer() {
-        return None;
-    }
-    let clock = context.env.clock.clone();
-    let authorizer =
-        StandardAuthorizer::new(keys.super_users(), keys.allow_everyone_if_no_acl_found, clock);
-    let authorizer = Arc::new(authorizer);
+    let authorizer = create(context)?;
     let (subscriber, id, own) = (authorizer.clone(), context.id, context.incarnation_id);
     publisher.subscribe(move |delta: &MetadataDelta| {
         let image = &delta.after;

@@ -33,7 +33,7 @@ pub struct BrokerServer {
     pub broker: Arc<Broker>,
     pub lifecycle: Arc<BrokerLifecycle>,
     context: Arc<NodeContext>,
-    link: ControllerLink,
+    pub link: ControllerLink,
     socket_server: Arc<SocketServer>,
     fetchers: Arc<ReplicaFetchers>,
     /// Notified when the listener settings change.
@@ -74,10 +74,10 @@ impl BrokerServer {
         #[cfg(test)]
         super::sim::cluster::observe(&link.cluster_id, metrics, &link.publisher, None);
         security.mark_caught_up();
-        let authorizer = authorizer::start(context, &link.publisher);
-        let quotas = client_quotas::for_broker(context, &link.publisher);
+        let authorizer = authorizer::for_broker(context, &link.committed);
+        let quotas = client_quotas::for_broker(context, &link.committed);
         let rates = context.connection_rates.clone();
-        link.publisher.subscribe(client_quotas::track_addresses(rates, env.clone()));
+        link.committed.subscribe(client_quotas::track_addresses(rates, env.clone()));
         let image = link.publisher.image();
         metadata_dir::warn_about_unenforced_acls(&image, config);
         live_config.store(Arc::new(settings::with_dynamic(config, &image)));
@@ -101,8 +101,14 @@ impl BrokerServer {
         let fetchers =
             ReplicaFetchers::new(connector, live_config, &link.publisher, &replicas, epoch);
         let fetchers = Arc::new(fetchers);
-        let subscriber =
-            BrokerMetadataPublisher::new(context, &replicas, &fetchers, cleaner, &coordinators);
+        let subscriber = BrokerMetadataPublisher::new(
+            context,
+            &replicas,
+            &fetchers,
+            cleaner,
+            &coordinators,
+            authorizer.clone(),
+        );
         let listener_changes = subscriber.listener_changes();
         let publisher = link.publisher.clone();
         publisher.subscribe(abort_if_replaced(context));
@@ -114,7 +120,7 @@ impl BrokerServer {
         let interval = settings::millis(config.node.broker_heartbeat_interval_ms);
         Ok(Self {
             lifecycle: Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval)),
-            socket_server: SocketServer::new(context, &broker, authorizer),
+            socket_server: SocketServer::new(context, &broker, authorizer.map(|it| it as _)),
             context: context.clone(),
             broker,
             link,
@@ -232,7 +238,7 @@ fn assemble_broker(
         headroom: context.headroom.clone(),
         partition_memory: budget.partition_memory(),
         fetch_memory: budget.fetch_memory(),
-        config_check: context.security.certificates.config_check(),
+        config_check: context.security.config_check(live_config.clone()),
         quotas,
     })
 }

@@ -21,13 +21,20 @@ const CATCH_UP_ATTEMPT: Duration = Duration::from_secs(5);
 /// The broker's side of the metadata.
 pub struct ControllerLink {
     pub cluster_id: Arc<str>,
+    /// What is known to be committed. Its subscribers never wait, so users, quotas and the
+    /// withdrawal of rights follow this one.
+    pub committed: Arc<Publisher>,
+    /// What the broker has applied, which may lag while it works on directories.
     pub publisher: Arc<Publisher>,
     pub client: ControllerClient,
     /// This node's own controller, if it has one.
     pub local: Option<Arc<ControllerApis>>,
     /// Whether the configured controllers have turned out to be those of another cluster.
     is_foreign: Option<watch::Receiver<bool>>,
-    tasks: TaskGroup,
+    /// The tasks that feed `committed`, unless the node's own controller does.
+    fetching: TaskGroup,
+    /// The task that feeds `publisher`.
+    applying: TaskGroup,
 }
 
 impl ControllerLink {
@@ -35,21 +42,15 @@ impl ControllerLink {
     pub fn local(context: &NodeContext, apis: &Arc<ControllerApis>) -> Self {
         let publisher = Arc::new(Publisher::new());
         publisher.publish_image(apis.publisher.image());
-        let spawner = &context.env.tasks;
-        let feed = cluster::follow_local_controller(
-            spawner.clone(),
-            apis.publisher.clone(),
-            publisher.clone(),
-        );
-        let mut tasks = TaskGroup::default();
-        tasks.push(spawner.spawn_essential(feed));
         Self {
             cluster_id: apis.cluster_id.clone(),
             client: client_for(&context.security.to_controllers, apis, publisher.clone()),
+            applying: start_applying(context, &apis.publisher, &publisher),
+            committed: apis.publisher.clone(),
             publisher,
             local: Some(apis.clone()),
             is_foreign: None,
-            tasks,
+            fetching: TaskGroup::default(),
         }
     }
 
@@ -62,10 +63,10 @@ impl ControllerLink {
             Some(cluster_id) => cluster_id.into(),
             None => cluster::discover_cluster_id(connector, &contacts).await.into(),
         };
-        let publisher = Arc::new(Publisher::new());
-        context.security.follow(&publisher);
+        let (committed, publisher) = (Arc::new(Publisher::new()), Arc::new(Publisher::new()));
+        context.security.follow(&committed);
         let observer =
-            MetadataObserver::new(connector, *id, cluster_id.clone(), contacts, publisher.clone());
+            MetadataObserver::new(connector, *id, cluster_id.clone(), contacts, committed.clone());
         let client = ControllerClient::new(
             connector,
             cluster_id.clone(),
@@ -74,10 +75,12 @@ impl ControllerLink {
             None,
         );
         let is_foreign = Some(observer.is_foreign());
-        let mut tasks = TaskGroup::default();
-        tasks.push(env.tasks.spawn_essential(observer.run()));
-        tasks.push(env.tasks.spawn_control(abort_on_unreadable_record(&publisher)));
-        Self { cluster_id, publisher, client, local: None, is_foreign, tasks }
+        let mut fetching = TaskGroup::default();
+        fetching.push(env.tasks.spawn_essential(observer.run()));
+        fetching.push(env.tasks.spawn_control(abort_on_unreadable_record(&committed)));
+        let applying = start_applying(context, &committed, &publisher);
+        let local = None;
+        Self { cluster_id, committed, publisher, client, local, is_foreign, fetching, applying }
     }
 
     /// Waits until the image has everything that was committed before the call. No log may be
@@ -100,8 +103,26 @@ impl ControllerLink {
 
     /// Stops the feed. A change that is being applied may still finish.
     pub fn stop(&mut self) {
-        self.tasks = TaskGroup::default();
+        self.fetching = TaskGroup::default();
+        self.stop_applying();
     }
+
+    /// Leaves the broker's image as it is, whatever is committed from now on.
+    pub fn stop_applying(&mut self) {
+        self.applying = TaskGroup::default();
+    }
+}
+
+fn start_applying(
+    context: &NodeContext,
+    committed: &Arc<Publisher>,
+    broker: &Arc<Publisher>,
+) -> TaskGroup {
+    let spawner = &context.env.tasks;
+    let feed = cluster::apply_committed(spawner.clone(), committed.clone(), broker.clone());
+    let mut tasks = TaskGroup::default();
+    tasks.push(spawner.spawn_essential(feed));
+    tasks
 }
 
 /// Waits as long as it takes until the image of `client` has all that is committed now.

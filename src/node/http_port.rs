@@ -91,7 +91,7 @@ impl HttpPort {
             Arc::new(move || publisher.image().topics().under_replicated_count());
         let quorum: http::QuorumProbe = Arc::new(move || Box::pin(probe_quorum(client.clone())));
         let routes = http::HttpRoutes { metrics, probe, under_replicated, quorum, nodes: None };
-        let publisher = servers.publisher();
+        let publisher = servers.committed_metadata();
         self.serve(config, env, routes, Arc::new(move || Some(publisher.image())))
     }
 

@@ -16,20 +16,22 @@ use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
 use crate::metadata::{MetadataDelta, MetadataSubscriber};
 use crate::replica::{LogCleaner, ReplicaLifecycle, Replicas};
+use crate::security::acl::StandardAuthorizer;
 
 /// Applies each metadata change to the broker's configuration, replicas and coordinators.
 pub struct BrokerMetadataPublisher {
     dynamic_config: DynamicConfigPublisher,
     replicas: Arc<ReplicaLifecycle>,
     fetchers: Arc<ReplicaFetchers>,
+    authorizer: Option<Arc<StandardAuthorizer>>,
     groups: Arc<GroupCoordinator>,
     txns: Arc<TxnCoordinator>,
     listener_changes: Arc<Notify>,
 }
 
 impl MetadataSubscriber for BrokerMetadataPublisher {
-    /// The order matters: new replicas use the new topic defaults, and a coordinator shard needs
-    /// the replica that holds its journal.
+    /// The order matters: new replicas use the new topic defaults, a new right must not open a
+    /// deleted topic of the same name, and a coordinator needs the rights and its shards' replicas.
     ///
     /// This runs on the thread that publishes the image, and blocks it while partition directories
     /// are created or renamed.
@@ -37,6 +39,9 @@ impl MetadataSubscriber for BrokerMetadataPublisher {
         self.dynamic_config.on_metadata_update(delta);
         self.replicas.apply_delta(delta);
         self.fetchers.on_metadata_update(delta);
+        if let Some(authorizer) = &self.authorizer {
+            authorizer.set_acls(delta.after.acls());
+        }
         self.groups.on_metadata_update(delta);
         self.txns.on_metadata_update(delta);
     }
@@ -50,6 +55,7 @@ impl BrokerMetadataPublisher {
         fetchers: &Arc<ReplicaFetchers>,
         cleaner: Arc<LogCleaner>,
         coordinators: &Coordinators,
+        authorizer: Option<Arc<StandardAuthorizer>>,
     ) -> Self {
         let (live_config, budget) = (&context.live_config, context.budget);
         let mut dynamic_config = DynamicConfigPublisher::new(live_config.clone());
@@ -82,6 +88,7 @@ impl BrokerMetadataPublisher {
             dynamic_config,
             replicas: replicas.lifecycle.clone(),
             fetchers: fetchers.clone(),
+            authorizer,
             groups: coordinators.groups.clone(),
             txns: coordinators.txns.clone(),
             listener_changes,

@@ -1,15 +1,18 @@
 //! Builds a node's TLS and SASL: for each of its listeners, and for its connections to other nodes.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 
 use super::certificates::Certificates;
 use super::{NodeError, settings, switches};
+use crate::broker::ConfigCheck;
+use crate::common::lock;
 use crate::config::{BrokerConfig, EndPoint, SecurityProtocol};
 use crate::env::Env;
-use crate::metadata::{Endpoint, Image, Publisher};
+use crate::metadata::{Endpoint, Image, MetadataDelta, Publisher};
 use crate::net::{AddressRouter, HandshakeWorkers, ListenerSecurity, PeerConnector, SaslSettings};
+use crate::protocol::records::metadata::MetadataRecord;
 use crate::security::sasl::{
     ClientLogin, CredentialSource, DelegationToken, ListenerSasl, ScramCredential, ScramMechanism,
 };
@@ -28,9 +31,9 @@ pub struct NodeSecurity {
 /// The metadata as logins and connections see it. They begin before there is any.
 #[derive(Default)]
 struct NodeMetadata {
-    /// The controller's publisher, or without one the broker's.
+    /// What is committed, which the broker may not have applied yet.
     publisher: OnceLock<Arc<Publisher>>,
-    /// See [`NodeSecurity::trust_until_caught_up`].
+    /// See [`NodeSecurity::trust_logged_image`] and [`NodeSecurity::trust_initial_users`].
     startup_image: ArcSwapOption<Image>,
 }
 
@@ -60,11 +63,13 @@ impl NodeSecurity {
             None => PeerConnector::plaintext(env),
         };
         let metadata = Arc::<NodeMetadata>::default();
+        let source = metadata.clone();
+        let stored_users = Arc::new(ImageCredentials(move || source.image()));
         Ok(Self {
             env: env.clone(),
             to_brokers,
             to_controllers: to_controllers.with_router(router(metadata.clone(), name.clone())),
-            credentials: switches::with_static_users(config, metadata.clone()),
+            credentials: switches::with_static_users(config, stored_users),
             metadata,
             certificates,
         })
@@ -97,16 +102,50 @@ impl NodeSecurity {
         }))
     }
 
+    /// What AlterConfigs asks before it accepts a change of the `current` settings. Kafka stores a
+    /// listener that it then fails to open, and only its log tells.
+    pub fn config_check(&self, current: Arc<ArcSwap<BrokerConfig>>) -> ConfigCheck {
+        let check_stores = self.certificates.config_check();
+        let (env, credentials) = (self.env.clone(), self.credentials.clone());
+        Arc::new(move |proposed| {
+            check_stores(proposed)?;
+            let current = current.load();
+            for EndPoint { name, protocol, .. } in &proposed.listeners.client {
+                let is_added = current.listeners.client.iter().all(|other| other.name != *name);
+                if is_added && protocol.uses_sasl() {
+                    ListenerSasl::load(name, proposed, &env, credentials.clone())
+                        .map_err(|error| format!("Invalid dynamic configuration: {error}"))?;
+                }
+            }
+            Ok(())
+        })
+    }
+
     /// Takes users, tokens and the controllers' endpoints from `publisher`. The first call counts.
     pub fn follow(&self, publisher: &Arc<Publisher>) {
         self.metadata.publisher.get_or_init(|| publisher.clone());
     }
 
-    /// Lets the SCRAM users of `image` log in until [`Self::mark_caught_up`]. Controllers must log in
-    /// to each other before they can know what is committed, so they go by what their disk has: the
-    /// records of `storage format`, or their whole log.
-    pub fn trust_until_caught_up(&self, image: Image) {
+    /// Goes by `image`, the end of this node's log, until more is committed or the node has caught
+    /// up. Controllers must log in to each other before they can know what is committed.
+    pub fn trust_logged_image(&self, image: Image) {
         self.metadata.startup_image.store(Some(Arc::new(image)));
+    }
+
+    /// Lets each of `users`, the credentials of `storage format`, log in until the log has one for
+    /// it or the node has caught up. The user who brings the log may be created only at its end.
+    /// Call this after [`Self::follow`].
+    pub fn trust_initial_users(&self, users: Vec<MetadataRecord>) {
+        let Some(publisher) = self.metadata.publisher.get() else { return };
+        self.trust_logged_image(with_users(&Image::default(), &users));
+        let (metadata, unseen) = (Arc::downgrade(&self.metadata), Mutex::new(users));
+        publisher.subscribe(move |delta: &MetadataDelta| {
+            let Some(metadata) = metadata.upgrade() else { return };
+            let mut unseen = lock(&unseen);
+            unseen.retain(|user| delta.after.is_enlarged_by(user));
+            let extend = |_| Arc::new(with_users(&delta.after, &unseen));
+            metadata.startup_image.rcu(|image| image.clone().map(extend));
+        });
     }
 
     pub fn mark_caught_up(&self) {
@@ -114,23 +153,18 @@ impl NodeSecurity {
     }
 }
 
-impl NodeMetadata {
-    /// Looks in the newer of the two images first.
-    fn find<T>(&self, lookup: impl Fn(&Image) -> Option<T>) -> Option<T> {
-        let current = self.publisher.get().map(|publisher| publisher.image());
-        let mut images = [current, self.startup_image.load_full()];
-        images.sort_by_key(|image| image.as_ref().map(|image| -image.end_offset));
-        images.iter().flatten().find_map(|image| lookup(image))
-    }
+fn with_users(image: &Image, users: &[MetadataRecord]) -> Image {
+    let mut image = image.clone();
+    users.iter().for_each(|user| image.apply_record(user));
+    image
 }
 
-impl CredentialSource for NodeMetadata {
-    fn scram_credential(&self, name: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
-        self.find(|image| image.scram_credential(name, mechanism).map(|it| (**it).clone()))
-    }
-
-    fn token(&self, id: &str) -> Option<DelegationToken> {
-        self.publisher.get()?.borrow_image().token(id).map(|token| (**token).clone())
+impl NodeMetadata {
+    /// The newer of the two images. What only the older one has was removed.
+    fn image(&self) -> Arc<Image> {
+        let published = self.publisher.get().map(|publisher| publisher.image()).unwrap_or_default();
+        let startup = self.startup_image.load_full();
+        startup.filter(|image| image.end_offset >= published.end_offset).unwrap_or(published)
     }
 }
 
@@ -152,10 +186,99 @@ impl<F: Fn() -> Arc<Image> + Send + Sync> CredentialSource for ImageCredentials<
 /// Kafka, the controller is then reached at the endpoint that has this name.
 fn router(metadata: Arc<NodeMetadata>, listener: String) -> AddressRouter {
     Arc::new(move |address| {
-        metadata.find(|image| {
-            let is_given = |endpoint: &Endpoint| endpoint.address() == address;
-            let controller = image.controllers().find(|it| it.endpoints.iter().any(is_given))?;
-            controller.endpoints.iter().find(|it| *it.name == *listener).map(Endpoint::address)
-        })
+        let image = metadata.image();
+        let is_given = |endpoint: &Endpoint| endpoint.address() == address;
+        let controller = image.controllers().find(|it| it.endpoints.iter().any(is_given))?;
+        controller.endpoints.iter().find(|it| *it.name == *listener).map(Endpoint::address)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::ConfigMap;
+    use crate::env::{Clock, Files, Net, Random, SimFiles, SimNet, Tasks};
+    use crate::metadata::credential_record;
+
+    const PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,APP:SASL_PLAINTEXT";
+    const MECHANISM: ScramMechanism = ScramMechanism::Sha256;
+
+    fn load(publisher: &Arc<Publisher>) -> NodeSecurity {
+        let env = Env {
+            clock: Clock::simulated(0),
+            random: Random::seeded(1),
+            files: Files::Sim(SimFiles::default()),
+            net: Net::Sim(SimNet::default()),
+            tasks: Tasks::current(),
+        };
+        let security = NodeSecurity::load(&BrokerConfig::default(), &env).unwrap();
+        security.follow(publisher);
+        security
+    }
+
+    fn users(names: &[&str]) -> Vec<MetadataRecord> {
+        let credential = ScramCredential::from_password(MECHANISM, "p", b"salt".to_vec(), 1);
+        names.iter().map(|name| credential_record(name, MECHANISM, &credential)).collect()
+    }
+
+    fn image(end_offset: i64, names: &[&str]) -> Image {
+        let mut image = with_users(&Image::default(), &users(names));
+        image.end_offset = end_offset;
+        image
+    }
+
+    fn known_users(security: &NodeSecurity) -> Vec<&'static str> {
+        let is_known = |name| security.credentials.scram_credential(name, MECHANISM).is_some();
+        ["ann", "bob", "node"].into_iter().filter(|name| is_known(*name)).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_starting_controller_knows_only_the_users_of_its_newer_image() {
+        let publisher = Arc::new(Publisher::new());
+        let security = load(&publisher);
+        publisher.publish_image(Arc::new(image(5, &["ann", "bob"])));
+        security.trust_logged_image(image(9, &["bob", "node"]));
+        assert_eq!(known_users(&security), ["bob", "node"]);
+        publisher.publish_image(Arc::new(image(10, &["node"])));
+        assert_eq!(known_users(&security), ["node"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_user_of_the_format_counts_until_the_log_has_it_or_the_node_has_caught_up() {
+        let publisher = Arc::new(Publisher::new());
+        let security = load(&publisher);
+        security.trust_initial_users(users(&["ann", "node"]));
+        assert_eq!(known_users(&security), ["ann", "node"]);
+        publisher.publish_image(Arc::new(image(5, &["ann", "bob"])));
+        assert_eq!(known_users(&security), ["ann", "bob", "node"]);
+        publisher.publish_image(Arc::new(image(6, &["bob"])));
+        assert_eq!(known_users(&security), ["bob", "node"]);
+        security.mark_caught_up();
+        publisher.publish_image(Arc::new(image(7, &["bob"])));
+        assert_eq!(known_users(&security), ["bob"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sasl_listener_is_added_only_with_its_login_module() {
+        let (security, config) = (load(&Arc::default()), BrokerConfig::default());
+        let key = "listener.name.app.plain.sasl.jaas.config";
+        let mut overrides = ConfigMap::from(
+            [
+                ("listeners", "PLAINTEXT://:9092,APP://:9094"),
+                ("listener.security.protocol.map", PROTOCOLS),
+                ("listener.name.app.sasl.enabled.mechanisms", "PLAIN"),
+            ]
+            .map(|(key, value)| (key.to_owned(), value.to_owned())),
+        );
+        let check = |current: &BrokerConfig, proposed: &BrokerConfig| {
+            security.config_check(Arc::new(ArcSwap::from_pointee(current.clone())))(proposed)
+        };
+        let incomplete = config.with_dynamic(&ConfigMap::new(), &overrides).0;
+        assert!(check(&config, &incomplete).unwrap_err().contains(key));
+        // Once such a listener is stored, it must not block other changes.
+        assert_eq!(check(&incomplete, &incomplete), Ok(()));
+        let module = "org.apache.kafka.common.security.plain.PlainLoginModule required;";
+        overrides.insert(key.to_owned(), module.to_owned());
+        assert_eq!(check(&config, &config.with_dynamic(&ConfigMap::new(), &overrides).0), Ok(()));
+    }
 }

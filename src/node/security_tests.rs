@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
+
 use super::Node;
 use super::security::NodeSecurity;
 use super::testing::{NOW_MS, node_options};
@@ -16,16 +18,22 @@ use crate::metadata::credential_record;
 use crate::net::{PeerError, PeerPool};
 use crate::protocol::batch::BatchBuilder;
 use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::create_acls_request::AclCreation;
 use crate::protocol::messages::create_topics_request::CreatableTopic;
 use crate::protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::{CreateTopicsRequest, ProduceRequest};
+use crate::protocol::messages::{
+    AlterUserScramCredentialsRequest, CreateAclsRequest, CreateTopicsRequest,
+    DescribeUserScramCredentialsRequest, ProduceRequest,
+};
 use crate::protocol::peer::PeerRequest;
 use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 use crate::protocol::text::wire_str;
+use crate::security::acl::{Permission, ResourceType};
 use crate::security::sasl::{ScramCredential, ScramMechanism};
-use crate::security::tls;
+use crate::security::{AclOperation, tls};
 
 const IDS: [i32; 3] = [1, 2, 3];
+/// The host of the clients, and of a broker without a controller.
 const CLIENT: i32 = 9;
 const PATIENCE: Duration = Duration::from_secs(30);
 const STORES: [&str; 2] = ["/tls/ca.pem", "/tls/server.pem"];
@@ -54,7 +62,11 @@ fn address(id: i32, listener: &str) -> String {
 
 impl Stage {
     fn options(self, id: i32, user: &str, password: &str) -> NodeOptions {
-        let listeners = self.brokers.iter().chain(self.controllers);
+        let (roles, own_controllers) = match id {
+            CLIENT => ("broker", &[][..]),
+            _ => ("broker,controller", self.controllers),
+        };
+        let listeners = self.brokers.iter().chain(own_controllers);
         let listeners: Vec<_> = listeners.map(|it| format!("{it}://{}", address(id, it))).collect();
         let (listeners, id) = (listeners.join(","), id.to_string());
         let contacts = IDS.map(|id| address(id, self.controllers[0])).join(",");
@@ -66,7 +78,7 @@ impl Stage {
         let protocols = "OPEN:PLAINTEXT,OLD:PLAINTEXT,SECURE:SASL_SSL,QUORUM:SASL_SSL";
         let mut settings = vec![
             ("node.id", &*id),
-            ("process.roles", "broker,controller"),
+            ("process.roles", roles),
             ("log.dirs", "/data"),
             ("listeners", &listeners),
             ("listener.security.protocol.map", protocols),
@@ -116,7 +128,7 @@ fn bootstrap_checkpoint() -> Vec<u8> {
 impl TestCluster {
     async fn start(stage: Stage) -> Self {
         let source = Files::Sim(SimFiles::default());
-        let hosts = IDS.map(|id| ip(id).to_string());
+        let hosts: Vec<_> = IDS.into_iter().chain([CLIENT]).map(|id| ip(id).to_string()).collect();
         tls::generate(Path::new("/tls"), &hosts, &source, NOW_MS).unwrap();
         let checkpoint = bootstrap_checkpoint();
         let disk = |id| {
@@ -287,6 +299,50 @@ async fn rolling_restarts_turn_tls_sasl_and_rights_on() {
     }
     let denied = cluster.client(SECURED, "alice", "secret").produce().await;
     assert_eq!(denied.unwrap(), ErrorCode::TopicAuthorizationFailed);
+}
+
+/// Allows or denies `alice` to describe the cluster.
+fn describe_cluster_acl(permission: Permission) -> CreateAclsRequest {
+    let acl = AclCreation::default()
+        .with_resource_type(ResourceType::Cluster as i8)
+        .with_resource_name(wire_str("kafka-cluster"))
+        .with_principal(wire_str("User:alice"))
+        .with_host(wire_str("*"))
+        .with_operation(AclOperation::Describe as i8)
+        .with_permission_type(permission as i8);
+    CreateAclsRequest::default().with_creations(vec![acl])
+}
+
+#[tokio::test(start_paused = true)]
+async fn rights_and_users_are_withdrawn_while_a_broker_applies_nothing() {
+    const BUSY: [i32; 2] = [2, CLIENT];
+    let mut cluster = TestCluster::start(SECURED).await;
+    let broker = cluster.start_node(CLIENT, SECURED).await;
+    cluster.nodes.insert(CLIENT, broker);
+    let codes_of_alice = async |cluster: &TestCluster| {
+        cluster.clock.sleep(Duration::from_millis(100)).await;
+        let (mut codes, request) = (Vec::new(), DescribeUserScramCredentialsRequest::default());
+        for id in BUSY {
+            let response = cluster.client(SECURED, "alice", "secret").call(id, &request, 0).await;
+            codes.push(response.ok().map(|response| response.error_code));
+        }
+        codes
+    };
+    let allow = describe_cluster_acl(Permission::Allow);
+    cluster.client(SECURED, "node", "secret").call(1, &allow, 3).await.unwrap();
+    assert_eq!(codes_of_alice(&cluster).await, [Some(0); 2]);
+
+    for id in BUSY {
+        cluster.nodes.get_mut(&id).unwrap().servers.broker.as_mut().unwrap().link.stop_applying();
+    }
+    let admin = cluster.client(SECURED, "node", "secret");
+    admin.call(1, &describe_cluster_acl(Permission::Deny), 3).await.unwrap();
+    let denied = ErrorCode::ClusterAuthorizationFailed as i16;
+    assert_eq!(codes_of_alice(&cluster).await, [Some(denied); 2]);
+    let alice = ScramCredentialDeletion::default().with_name(wire_str("alice")).with_mechanism(1);
+    let removal = AlterUserScramCredentialsRequest::default().with_deletions(vec![alice]);
+    admin.call(1, &removal, 0).await.unwrap();
+    assert_eq!(codes_of_alice(&cluster).await, [None; 2]);
 }
 
 #[test]

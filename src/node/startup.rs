@@ -31,6 +31,11 @@ impl Servers {
         of_broker.or(of_controller).cloned().unwrap_or_default()
     }
 
+    /// The newest metadata that the node has, which decides who may log in.
+    pub fn committed_metadata(&self) -> Arc<Publisher> {
+        self.broker.as_ref().map_or_else(|| self.publisher(), |it| it.link.committed.clone())
+    }
+
     /// A client of the active controller whose image is that of [`Self::publisher`].
     pub fn controller_client(&self) -> Option<ControllerClient> {
         let of_broker = self.broker.as_ref().map(|server| server.broker.controller.clone());

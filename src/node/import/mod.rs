@@ -29,7 +29,6 @@ use crate::common::BrokerId;
 use crate::config::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 use crate::controller::FeatureLevels;
 use crate::env::Files;
-use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
 use crate::storage::LogDirSummary;
 
@@ -57,14 +56,12 @@ pub enum ImportedMetadata {
 }
 
 impl ImportedMetadata {
-    /// An image with the SCRAM users that can log in before the quorum has formed.
-    pub fn initial_image(&self) -> Image {
+    /// The credentials of the SCRAM users that can log in before the quorum has formed.
+    pub fn initial_users(&self) -> Vec<MetadataRecord> {
         let (Self::Cluster(records) | Self::Formatted { credentials: records, .. }) = self;
-        let mut image = Image::default();
         let users =
             records.iter().filter(|it| matches!(it, MetadataRecord::UserScramCredential(_)));
-        users.for_each(|record| image.apply_record(record));
-        image
+        users.cloned().collect()
     }
 }
 

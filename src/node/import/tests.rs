@@ -169,7 +169,7 @@ fn acls_and_users_are_imported_behind_the_level_that_keeps_earlier_releases_out(
     let removal = encode(RemoveAccessControlEntryRecord { id: uuid::Uuid::from_u128(7) }.into());
     let log = [feature("metadata.version", 30), broker(1), acl(7, 3), acl(8, 3), removal];
     let imported = import_log(&batch(0, &[&log[..], &[password("ann")]].concat())).unwrap();
-    assert_eq!(imported.initial_image().scram_users().count(), 1);
+    assert_eq!(imported.initial_users().len(), 1);
     let ImportedMetadata::Cluster(records) = imported else { panic!("{imported:?}") };
     let records: Vec<_> = records.into_iter().map(encode).collect();
     assert_eq!(records[1], feature("ottla.security.version", 1));

@@ -217,7 +217,8 @@ impl LocalNodes {
 
     /// The metadata as the first node that runs knows it.
     pub(super) fn image(&self) -> Option<Arc<Image>> {
-        self.nodes.iter().find_map(|node| Some(node.running().as_ref()?.publisher().image()))
+        let mut nodes = self.nodes.iter();
+        nodes.find_map(|node| Some(node.running().as_ref()?.servers.committed_metadata().image()))
     }
 
     /// The client of the first node that runs.

@@ -4,14 +4,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use tracing::Level;
 
 use super::binding::PatternType;
 use super::host::host_text;
 use super::index::AclMatch;
 use super::set::AclSet;
-use crate::common::lock;
+use crate::common::{lock, truncate_chars};
 use crate::env::Clock;
 use crate::protocol::api::ApiKey;
 use crate::security::{AclOperation, Authorizer, ClientIdentity, Principal, Resource};
@@ -28,6 +28,8 @@ pub struct StandardAuthorizer {
     super_users: Vec<Principal>,
     allows_if_no_acl: bool,
     acls: ArcSwap<AclSet>,
+    /// See [`Self::announce_acls`].
+    announced_acls: ArcSwapOption<AclSet>,
     has_caught_up: AtomicBool,
     clock: Clock,
     log_window: Mutex<LogWindow>,
@@ -51,6 +53,7 @@ impl StandardAuthorizer {
             super_users: super_users.into_iter().filter_map(Principal::parse).collect(),
             allows_if_no_acl,
             acls: ArcSwap::default(),
+            announced_acls: ArcSwapOption::empty(),
             has_caught_up: AtomicBool::new(false),
             clock,
             log_window: Mutex::default(),
@@ -61,6 +64,14 @@ impl StandardAuthorizer {
     pub fn set_acls(&self, acls: &AclSet) {
         if !self.acls.load().is_same(acls) {
             self.acls.store(Arc::new(acls.clone()));
+        }
+    }
+
+    /// Denies at once what `acls` deny. What only they allow waits for [`Self::set_acls`], because
+    /// a right may be meant for a topic whose namesake this broker has yet to delete.
+    pub fn announce_acls(&self, acls: &AclSet) {
+        if self.announced_acls.load().as_ref().is_none_or(|announced| !announced.is_same(acls)) {
+            self.announced_acls.store(Some(Arc::new(acls.clone())));
         }
     }
 
@@ -78,12 +89,21 @@ impl StandardAuthorizer {
         if self.super_users.contains(&client.principal) {
             return Ok(());
         }
-        let acls = self.acls.load();
-        match acls.index.find(client, operation, resource) {
+        self.check_each(|acls| match acls.index.find(client, operation, resource) {
             AclMatch::Denied(pattern_type, name) => Err(Denial::Acl(pattern_type, name)),
             AclMatch::Allowed => Ok(()),
             AclMatch::Nothing if self.allows_if_no_acl && !acls.index.covers(resource) => Ok(()),
             AclMatch::Nothing => Err(Denial::Default),
+        })
+    }
+
+    /// Applies `check` to the ACLs, and to the announced ones while those differ.
+    fn check_each<E>(&self, check: impl Fn(&AclSet) -> Result<(), E>) -> Result<(), E> {
+        let acls = self.acls.load();
+        check(&acls)?;
+        match &*self.announced_acls.load() {
+            Some(announced) if !announced.is_same(&acls) => check(announced),
+            _ => Ok(()),
         }
     }
 }
@@ -134,8 +154,9 @@ impl Authorizer for StandardAuthorizer {
 
     fn allows_writing_any_topic(&self, client: &ClientIdentity) -> bool {
         // Kafka tries this very name for the sake of super users and of the default decision.
+        let check = |acls: &AclSet| acls.index.allows_writing_any_topic(client).then_some(());
         self.allows(client, AclOperation::Write, Resource::Topic("hardcode"))
-            || self.acls.load().index.allows_writing_any_topic(client)
+            || self.check_each(|acls| check(acls).ok_or(())).is_ok()
     }
 
     fn may_allow_anything(&self, client: &ClientIdentity) -> bool {
@@ -150,7 +171,7 @@ impl Authorizer for StandardAuthorizer {
 }
 
 fn shorten(name: &str) -> &str {
-    name.char_indices().nth(LOGGED_NAME_CHARS_MAX).map_or(name, |(end, _)| &name[..end])
+    truncate_chars(name, LOGGED_NAME_CHARS_MAX)
 }
 
 /// Limits the lines of the log, which any client can cause. Unlike `telemetry::RateLimit`, it lets

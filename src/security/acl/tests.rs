@@ -47,6 +47,25 @@ fn client(principal: &str, host: &str) -> ClientIdentity {
 }
 
 #[tokio::test(start_paused = true)]
+async fn announced_acls_withdraw_rights_at_once_and_grant_them_only_when_they_are_set() {
+    let writers = |names: [&str; 2]| set_of(names.map(|it| acl(&format!("ALLOW {it} * WRITE t"))));
+    let authorizer = authorizer(&writers(["User:old", "User:both"]), false);
+    let decisions = || {
+        ["User:old", "User:both", "User:new"].map(|name| {
+            let client = client(name, "::1");
+            let is_allowed = authorizer.allows(&client, Write, Resource::Topic("t"));
+            assert_eq!(authorizer.allows_writing_any_topic(&client), is_allowed, "{name}");
+            is_allowed
+        })
+    };
+    let newer = writers(["User:both", "User:new"]);
+    authorizer.announce_acls(&newer);
+    assert_eq!(decisions(), [false, true, false]);
+    authorizer.set_acls(&newer);
+    assert_eq!(decisions(), [false, true, true]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn decisions_follow_kafkas_rules() {
     #[rustfmt::skip]
     let table: &[(&[&str], &str, AclOperation, &str, bool)] = &[
