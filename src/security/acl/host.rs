@@ -24,8 +24,11 @@ impl HostRange {
             let address = text.parse().ok().filter(|address| host_text(*address) == text)?;
             return Self::around(address, if address.is_ipv4() { 32 } else { 128 });
         };
-        let is_number = length.bytes().all(|byte| byte.is_ascii_digit());
-        Self::around(address.parse().ok()?, length.parse().ok().filter(|_| is_number)?)
+        let address = parse_network_address(address)?;
+        // Kafka reads the two families with different classes, of which one allows a sign.
+        let is_number = address.is_ipv6() || length.bytes().all(|byte| byte.is_ascii_digit());
+        let length = length.parse::<i16>().ok().filter(|_| is_number)?;
+        Self::around(address, u8::try_from(length).ok()?)
     }
 
     /// The network of `address` with this prefix length, unless the address is shorter.
@@ -44,6 +47,31 @@ impl HostRange {
     }
 }
 
+/// Reads every spelling that Kafka does, or a DENY that was imported from it would deny nobody:
+/// leading zeros, and for IPv6 brackets and a zone, which is ignored. A mapped IPv4 address is
+/// refused, because no client has one.
+fn parse_network_address(text: &str) -> Option<IpAddr> {
+    if !text.contains(':') {
+        return without_leading_zeros(text).parse().ok().map(IpAddr::V4);
+    }
+    let text = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
+    let text = text.split_once('%').filter(|it| !it.1.is_empty()).map_or(text, |it| it.0);
+    let address: Ipv6Addr = without_leading_zeros(text).parse().ok()?;
+    address.to_ipv4_mapped().is_none().then_some(IpAddr::V6(address))
+}
+
+fn without_leading_zeros(address: &str) -> String {
+    let numbers = address.split_inclusive(['.', ':']).map(|mut number| {
+        while let [b'0', next, ..] = number.as_bytes()
+            && next.is_ascii_hexdigit()
+        {
+            number = &number[1..];
+        }
+        number
+    });
+    numbers.collect()
+}
+
 /// Whether `host` is a network in CIDR notation, such as `10.0.0.0/8` or `fd00::/8`.
 pub fn is_valid_network(host: &str) -> bool {
     host.contains('/') && HostRange::parse(host).is_some()
@@ -55,5 +83,32 @@ pub(super) fn host_text(host: IpAddr) -> String {
     match host.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => address.segments().map(|segment| format!("{segment:x}")).join(":"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_network_has_every_spelling_that_it_has_in_kafka() {
+        #[rustfmt::skip] // columns
+        let table = [
+            ("010.000.0.0/08",      Some(("10.0.0.0", 8))),
+            ("[fd00::]/8",          Some(("fd00::", 8))),
+            ("[fe80::1%eth0]/+64",  Some(("fe80::", 64))),
+            ("0fd00::010.0.0.0/8",  Some(("fd00::", 8))),
+            ("::ffff:10.0.0.0/104", None),
+            ("[fd00::/8",           None),
+            ("fd00::%/8",           None),
+            ("fd00::/-1",           None),
+            ("[10.0.0.0]/8",        None),
+            ("10.0.0.0/+8",         None),
+            ("10.0.0/8",            None),
+        ];
+        for (text, network) in table {
+            let expected = network.and_then(|it| HostRange::around(it.0.parse().unwrap(), it.1));
+            assert_eq!(HostRange::parse(text), expected, "{text}");
+        }
     }
 }
