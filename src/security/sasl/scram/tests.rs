@@ -136,6 +136,10 @@ fn a_wrong_first_message_fails_at_once() {
         ("n,,n=user=,r=c", Some(INVALID)),
         ("n,,n=user,r=", Some(INVALID)),
         ("n,,n=user,r=c,", Some(INVALID)),
+        ("n,,n=user,r=c,a=", Some(INVALID)),
+        ("n,,n=user,r=c,=b", Some(INVALID)),
+        ("n,,n=user,r=c,a1=b", Some(INVALID)),
+        ("n,,n=user,r=c,a=\0", Some(INVALID)),
         (&long, Some(INVALID)),
         ("", Some(INVALID)),
     ] {
@@ -144,14 +148,20 @@ fn a_wrong_first_message_fails_at_once() {
     }
 }
 
-/// CVE-2024-56128. The proofs are right for the nonces that come with them.
+/// The nonce is CVE-2024-56128. The proofs are right for the messages that come with them.
 #[test]
-fn the_final_nonce_must_be_equal() {
+fn the_final_message_must_be_well_formed_and_its_nonce_equal() {
     let users = users(&rfc_cluster());
     let (mechanism, salt) = (ScramMechanism::Sha256, users.user("user").unwrap().salt);
     let key = mechanism.client_key(&mechanism.salted_password("pencil", &salt, 4096));
-    for (prefix, is_accepted) in [("", true), (CLIENT_NONCE, false)] {
-        let start = format!("c=biws,r={prefix}{CLIENT_NONCE}{SERVER_NONCE}");
+    let nonce = format!("{CLIENT_NONCE}{SERVER_NONCE}");
+    for (start, is_accepted) in [
+        (format!("c=biws,r={nonce}"), true),
+        (format!("c=biws,r={nonce},a=b"), true),
+        (format!("c=biws,r={CLIENT_NONCE}{nonce}"), false),
+        (format!("c=!!!!,r={nonce}"), false),
+        (format!("c=biws,r={nonce},a="), false),
+    ] {
         let transcript = format!("{},{SERVER_FIRST},{start}", &CLIENT_FIRST[3..]);
         let proof = xor(&key, &mechanism.hmac(&mechanism.hash(&key), transcript.as_bytes()));
         let message = format!("{start},p={}", STANDARD.encode(proof));
