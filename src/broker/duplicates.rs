@@ -1,10 +1,11 @@
 //! Duplicate items in requests. Where Kafka reads a request into a map, a duplicate is processed
 //! once and appears once in the response.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 
 use indexmap::IndexMap;
+use indexmap::map::Entry;
 
 /// Groups per-partition values by topic, in order of first occurrence. The last value of a
 /// duplicate wins, and topics without partitions are dropped.
@@ -16,6 +17,41 @@ pub fn dedup_partitions<T: Hash + Eq, V>(
         merged.entry(topic).or_default().extend(partitions);
     }
     merged.retain(|_, partitions| !partitions.is_empty());
+    merged
+}
+
+/// Joins the entries of a response that are for the same topic, at the position of the first.
+pub fn merge_topics<T, K: Hash + Eq, P>(
+    topics: Vec<T>,
+    key: impl Fn(&T) -> K,
+    partitions: impl Fn(&mut T) -> &mut Vec<P>,
+) -> Vec<T> {
+    if topics.len() < 2 {
+        return topics;
+    }
+    let mut merged: IndexMap<K, T> = IndexMap::new();
+    for mut topic in topics {
+        match merged.entry(key(&topic)) {
+            Entry::Occupied(first) => partitions(first.into_mut()).append(partitions(&mut topic)),
+            Entry::Vacant(entry) => _ = entry.insert(topic),
+        }
+    }
+    merged.into_values().collect()
+}
+
+/// Like [`merge_topics`], but lists each partition once, and drops topics without partitions.
+pub fn merge_partitions<T, K: Hash + Eq, P>(
+    topics: Vec<T>,
+    key: impl Fn(&T) -> K,
+    partitions: impl Fn(&mut T) -> &mut Vec<P>,
+    index: impl Fn(&P) -> i32,
+) -> Vec<T> {
+    let mut merged = merge_topics(topics, key, &partitions);
+    merged.retain_mut(|topic| {
+        let (partitions, mut seen) = (partitions(topic), HashSet::new());
+        partitions.retain(|partition| seen.insert(index(partition)));
+        !partitions.is_empty()
+    });
     merged
 }
 
@@ -39,6 +75,15 @@ mod tests {
             ('u', vec![(0, 14), (2, 15)]),
         ]);
         assert_eq!(format!("{merged:?}"), "{'u': {1: 12, 0: 14, 2: 15}, 't': {0: 13}}");
+    }
+
+    #[test]
+    fn the_entries_of_a_topic_are_joined_with_or_without_their_duplicates() {
+        let topics = vec![('u', vec![1, 0]), ('e', vec![]), ('u', vec![1, 2])];
+        let merged = merge_topics(topics.clone(), |it| it.0, |it| &mut it.1);
+        assert_eq!(merged, [('u', vec![1, 0, 1, 2]), ('e', vec![])]);
+        let merged = merge_partitions(topics, |it| it.0, |it| &mut it.1, |index| *index);
+        assert_eq!(merged, [('u', vec![1, 0, 2])]);
     }
 
     #[test]

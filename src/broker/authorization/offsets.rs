@@ -3,6 +3,7 @@
 
 use super::{AccessContext, AccessDecision, Authorize, take_denied};
 use crate::broker::convert::wire_str;
+use crate::broker::duplicates::merge_topics;
 use crate::broker::handlers::offset_fetch;
 use crate::common::NO_OFFSET;
 use crate::protocol::messages::offset_delete_response::{
@@ -33,6 +34,8 @@ impl Authorize for OffsetCommitRequest {
             let id = (access.version >= 10).then_some(topic.topic_id);
             Some(commit_error(topic, access.topic_denial(Read, &topic.name, id)?))
         });
+        let denied =
+            merge_topics(denied, |it| (it.name.clone(), it.topic_id), |it| &mut it.partitions);
         AccessDecision::append(denied, |response: &mut Self::Response| &mut response.topics)
     }
 }
@@ -62,6 +65,8 @@ impl Authorize for TxnOffsetCommitRequest {
             let id = (access.version >= 6).then_some(topic.topic_id);
             Some(txn_commit_error(topic, access.topic_denial(Read, &topic.name, id)?))
         });
+        let denied =
+            merge_topics(denied, |it| (it.name.clone(), it.topic_id), |it| &mut it.partitions);
         AccessDecision::append(denied, |response: &mut Self::Response| &mut response.topics)
     }
 }
@@ -96,6 +101,7 @@ impl Authorize for OffsetDeleteRequest {
             let result = OffsetDeleteResponseTopic::default().with_name(topic.name.clone());
             Some(result.with_partitions(partitions.collect()))
         });
+        let denied = merge_topics(denied, |it| it.name.clone(), |it| &mut it.partitions);
         AccessDecision::amend(move |response: &mut Self::Response| {
             if response.error_code == 0 {
                 response.topics.extend(denied);

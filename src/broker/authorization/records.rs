@@ -1,6 +1,7 @@
 //! Authorization of the APIs that write, read or inspect a partition's log.
 
 use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
+use crate::broker::duplicates::merge_partitions;
 use crate::broker::handlers::{fetch, produce};
 use crate::common::NO_OFFSET;
 use crate::protocol::error::ErrorCode;
@@ -14,6 +15,7 @@ use crate::protocol::messages::list_offsets::{
 use crate::protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
+use crate::protocol::messages::produce::TopicProduceResponse;
 use crate::protocol::messages::{
     DeleteRecordsRequest, DescribeProducersRequest, FetchRequest, ListOffsetsRequest,
     OffsetForLeaderEpochRequest, ProduceRequest,
@@ -30,7 +32,9 @@ impl Authorize for ProduceRequest {
                 None => Some(ErrorCode::TransactionalIdAuthorizationFailed as i16),
             };
             if let Some(code) = code {
-                return AccessDecision::Deny(produce::error_response(self, code, None));
+                let mut response = produce::error_response(self, code, None);
+                response.responses = merge_produce_errors(response.responses);
+                return AccessDecision::Deny(response);
             }
         }
         let denied = take_denied(&mut self.topic_data, |topic| {
@@ -38,8 +42,17 @@ impl Authorize for ProduceRequest {
             let code = access.topic_denial(Write, &topic.name, id)?;
             Some(produce::topic_error(topic, code, None))
         });
+        if denied.is_empty() {
+            return AccessDecision::allow();
+        }
+        let denied = merge_produce_errors(denied);
         AccessDecision::append(denied, |response: &mut Self::Response| &mut response.responses)
     }
+}
+
+fn merge_produce_errors(topics: Vec<TopicProduceResponse>) -> Vec<TopicProduceResponse> {
+    let key = |topic: &TopicProduceResponse| (topic.name.clone(), topic.topic_id);
+    merge_partitions(topics, key, |it| &mut it.partition_responses, |it| it.index)
 }
 
 /// The rule for a Fetch before it touches any session. A follower's session may evict those of
@@ -175,6 +188,9 @@ impl Authorize for DeleteRecordsRequest {
             let result = DeleteRecordsTopicResult::default().with_name(topic.name.clone());
             Some(result.with_partitions(partitions.collect()))
         });
+        let key = |topic: &DeleteRecordsTopicResult| topic.name.clone();
+        let denied =
+            merge_partitions(denied, key, |it| &mut it.partitions, |it| it.partition_index);
         AccessDecision::append(denied, |response: &mut Self::Response| &mut response.topics)
     }
 }

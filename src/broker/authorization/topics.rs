@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
 use crate::broker::convert::wire_str;
 use crate::broker::handlers::{describe_topic_partitions, metadata};
+use crate::controller::ControllerError;
 use crate::metadata::{Image, is_internal_topic};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -120,9 +121,16 @@ fn creation_denial(topic: &str, access: &AccessContext) -> Option<i16> {
 /// would let hidden topics fill the page and appear in its cursor.
 impl Authorize for DescribeTopicPartitionsRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        if let Some(response) = describe_topic_partitions::reject_invalid(self) {
+        // An empty name fails the whole request, unless it is denied like any other.
+        let rejection = match access.allows(Describe, Topic("")) {
+            true => describe_topic_partitions::reject_invalid(self),
+            false => describe_topic_partitions::reject_invalid_cursor(self),
+        };
+        if let Some(response) = rejection {
             return AccessDecision::Deny(response);
         }
+        let mut seen = HashSet::new();
+        self.topics.retain(|topic| seen.insert(topic.name.clone()));
         let lists_all = self.topics.is_empty();
         if lists_all {
             let to_request =
@@ -228,5 +236,11 @@ fn deny_deletion_by_id(id: Uuid, access: &AccessContext) -> Option<DeletableTopi
 }
 
 fn deletion_error(code: i16) -> DeletableTopicResult {
-    DeletableTopicResult::default().with_error_code(code).with_error_message(denial_message(code))
+    let text = |error: ControllerError| Some(wire_str(&error.to_string()));
+    let message = match ErrorCode::try_from(code) {
+        Ok(ErrorCode::UnknownTopicOrPartition) => text(ControllerError::UnknownTopic),
+        Ok(ErrorCode::UnknownTopicId) => text(ControllerError::UnknownTopicId),
+        _ => denial_message(code),
+    };
+    DeletableTopicResult::default().with_error_code(code).with_error_message(message)
 }

@@ -40,6 +40,8 @@ impl Authorize for AddPartitionsToTxnRequest {
             let results = add_partitions_to_txn::topic_results(topics, |_| code);
             return AccessDecision::Deny(response.with_results_by_topic_v3_and_below(results));
         }
+        // Kafka judges partitions, so a topic without any is not denied.
+        let topics = &add_partitions_to_txn::dedup_topics(topics);
         let names = topics.iter().map(|topic| topic.name.as_str());
         let denied: HashSet<_> =
             names.filter(|name| access.denial(Write, Topic(name)).is_some()).collect();

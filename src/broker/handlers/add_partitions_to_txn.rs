@@ -147,7 +147,7 @@ fn topic_partitions(topic: &AddPartitionsToTxnTopic) -> impl Iterator<Item = Top
 
 /// Kafka lists each partition once when the partitions have individual results. When all share one
 /// result, it mirrors the request, duplicates included.
-fn dedup_topics(topics: &[AddPartitionsToTxnTopic]) -> Vec<AddPartitionsToTxnTopic> {
+pub fn dedup_topics(topics: &[AddPartitionsToTxnTopic]) -> Vec<AddPartitionsToTxnTopic> {
     let merged = dedup_partitions(
         topics.iter().map(|topic| (&topic.name, topic.partitions.iter().map(|index| (*index, ())))),
     );

@@ -56,15 +56,24 @@ impl Handler for Api {
     }
 }
 
-/// The error response, if the request has an invalid cursor or an empty topic name.
+/// The error response, if the request has an invalid cursor, or an empty topic name that the cursor
+/// does not skip.
 pub fn reject_invalid(
     request: &DescribeTopicPartitionsRequest,
 ) -> Option<DescribeTopicPartitionsResponse> {
-    if request.cursor.as_ref().is_some_and(|cursor| !is_valid_cursor(cursor, request)) {
-        return Some(error_response(request, ErrorCode::InvalidRequest));
-    }
-    let has_empty_name = request.topics.iter().any(|topic| topic.name.is_empty());
-    has_empty_name.then(|| error_response(request, ErrorCode::UnknownServerError))
+    reject_invalid_cursor(request).or_else(|| {
+        let has_empty_name = request.topics.iter().any(|topic| topic.name.is_empty());
+        let is_skipped = request.cursor.as_ref().is_some_and(|it| !it.topic_name.is_empty());
+        (has_empty_name && !is_skipped)
+            .then(|| error_response(request, ErrorCode::UnknownServerError))
+    })
+}
+
+pub fn reject_invalid_cursor(
+    request: &DescribeTopicPartitionsRequest,
+) -> Option<DescribeTopicPartitionsResponse> {
+    let is_invalid = !is_valid_cursor(request.cursor.as_ref()?, request);
+    is_invalid.then(|| error_response(request, ErrorCode::InvalidRequest))
 }
 
 /// A cursor must point at a partition of a requested topic.
@@ -202,6 +211,15 @@ mod tests {
         image.apply(&partition(0).into(), Position(1));
         image.apply(&partition(1).into(), Position(2));
         image
+    }
+
+    #[test]
+    fn an_empty_name_fails_the_request_unless_the_cursor_skips_it() {
+        let topics = ["", "a"].map(|it| TopicRequest::default().with_name(TopicName(wire_str(it))));
+        let request = DescribeTopicPartitionsRequest::default().with_topics(topics.to_vec());
+        assert!(reject_invalid(&request).is_some());
+        let cursor = RequestCursor::default().with_topic_name(TopicName(wire_str("a")));
+        assert!(reject_invalid(&request.with_cursor(Some(cursor))).is_none());
     }
 
     #[test]

@@ -60,6 +60,24 @@ fn offsets_of_a_hidden_topic_are_neither_committed_nor_listed() {
 }
 
 #[test]
+fn a_commit_lists_a_denied_topic_once_and_omits_a_permitted_one_without_partitions() {
+    with_node(async |node| {
+        start_group_coordinator(node).await;
+        let empty = OffsetCommitRequestTopic::default().with_name(topic_name("t"));
+        let secret = OffsetCommitRequestTopic::default()
+            .with_name(topic_name("secret"))
+            .with_partitions(vec![OffsetCommitRequestPartition::default()]);
+        let request = OffsetCommitRequest::default()
+            .with_group_id(GroupId("g".into()))
+            .with_topics(vec![secret.clone(), empty, secret]);
+        let topics = DispatchClient::restricted(node).call(&request, 8).await.topics;
+        let counts: Vec<_> =
+            topics.iter().map(|it| (it.name.as_str(), it.partitions.len())).collect();
+        assert_eq!(counts, [("secret", 2)]);
+    });
+}
+
+#[test]
 fn listings_omit_hidden_groups_and_transactions() {
     with_node(async |node| {
         start_group_coordinator(node).await;
@@ -97,6 +115,9 @@ fn offsets_of_a_hidden_topic_are_not_deleted() {
             topics.iter().map(|topic| (topic.name.as_str(), topic.partitions[0].error_code));
         assert_eq!(codes.collect::<Vec<_>>(), [("t", 0), ("secret", TOPIC_DENIED)]);
         assert_eq!(committed_topics(&admin).await, ["secret"]);
+
+        let unknown = OffsetDeleteRequestTopic::default().with_name(topic_name("missing"));
+        assert_eq!(admin.call(&request.with_topics(vec![unknown]), 0).await.topics.len(), 1);
     });
 }
 

@@ -61,6 +61,18 @@ fn produce_appends_only_to_permitted_topics() {
 }
 
 #[test]
+fn a_denied_partition_is_reported_once_and_a_topic_without_partitions_not_at_all() {
+    with_node(async |node| {
+        let client = DispatchClient::restricted(node);
+        let mut request = produce_request(node, &["secret", "secret"]);
+        let topics = client.call(&request, 12).await.responses;
+        assert!(topics.iter().map(|topic| topic.partition_responses.len()).eq([1]), "{topics:?}");
+        request.topic_data.iter_mut().for_each(|topic| topic.partition_data.clear());
+        assert!(client.call(&request, 12).await.responses.is_empty());
+    });
+}
+
+#[test]
 fn a_denied_produce_without_acks_closes_the_connection() {
     with_node(async |node| {
         let client = DispatchClient::restricted(node);

@@ -5,7 +5,7 @@ use std::task::{Context, Waker};
 
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
+use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     DeleteTopicsRequest, DescribeConfigsRequest, DescribeTopicPartitionsRequest, MetadataRequest,
@@ -127,6 +127,20 @@ fn hidden_topics_take_no_space_in_a_page_of_partitions() {
 }
 
 #[test]
+fn a_denied_name_gets_one_error_in_a_page_of_partitions_even_if_it_is_empty() {
+    with_node(async |node| {
+        let client =
+            DispatchClient::with_rule(node, |_, resource| resource == Resource::Topic("t"));
+        let topics = ["secret", "", "t", "secret"];
+        let topics = topics.map(|name| TopicRequest::default().with_name(topic_name(name)));
+        let request = DescribeTopicPartitionsRequest::default().with_topics(topics.to_vec());
+        let topics = client.call(&request, 0).await.topics;
+        let codes: Vec<_> = topics.iter().map(|topic| topic.error_code).collect();
+        assert_eq!(codes, [0, TOPIC_DENIED, TOPIC_DENIED]);
+    });
+}
+
+#[test]
 fn a_new_topics_configs_need_describe_configs_permission() {
     with_node(async |node| {
         let client =
@@ -157,6 +171,7 @@ fn deletion_by_id_neither_deletes_nor_names_a_hidden_topic() {
         let topics = ["secret", "missing", "t"].map(by_id).to_vec();
         let request = DeleteTopicsRequest::default().with_topics(topics).with_timeout_ms(5_000);
         let results = DispatchClient::restricted(node).call(&request, 6).await.responses;
+        assert!(results[1..].iter().all(|result| result.error_message.is_some()), "{results:?}");
         let results = results.into_iter().map(|result| (result.name, result.error_code));
         let expected = [(Some(topic_name("t")), 0), (None, TOPIC_DENIED), (None, UNKNOWN_ID)];
         assert_eq!(results.collect::<Vec<_>>(), expected);

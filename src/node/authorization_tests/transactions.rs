@@ -52,3 +52,22 @@ fn a_transactions_description_omits_hidden_topics() {
         assert!(topics.iter().map(|topic| topic.topic.as_str()).eq(["t"]), "{topics:?}");
     });
 }
+
+#[test]
+fn a_refused_addition_lists_each_partition_once() {
+    with_node(async |node| {
+        let topic = |name, partitions| {
+            AddPartitionsToTxnTopic::default()
+                .with_name(topic_name(name))
+                .with_partitions(partitions)
+        };
+        let topics =
+            vec![topic("secret", vec![0, 0]), topic("t", vec![]), topic("secret", vec![0])];
+        let request = AddPartitionsToTxnRequest::default()
+            .with_v3_and_below_transactional_id(TransactionalId("public".into()))
+            .with_v3_and_below_topics(topics);
+        let response = DispatchClient::restricted(node).call(&request, 3).await;
+        let topics = response.results_by_topic_v3_and_below;
+        assert!(topics.iter().map(|topic| topic.results_by_partition.len()).eq([1]), "{topics:?}");
+    });
+}

@@ -53,9 +53,8 @@ impl GroupCoordinator {
         let mut known = Vec::with_capacity(params.topics.len());
         for topic in std::mem::take(&mut params.topics) {
             match split_off_unknown_partitions(&image, topic, params.by_topic_id) {
-                Ok((existing, None)) => known.push(existing),
-                Ok((existing, Some(unknown))) => {
-                    rejected.push(unknown);
+                Ok((existing, unknown)) => {
+                    rejected.extend(unknown);
                     known.extend(Some(existing).filter(|topic| !topic.partitions.is_empty()));
                 }
                 Err(unknown) => rejected.push(unknown),
@@ -181,7 +180,7 @@ impl GroupCoordinator {
             let exists = |index: &i32| topic.is_some_and(|t| t.partition(*index).is_some());
             let (existing, missing): (Vec<i32>, Vec<i32>) =
                 partitions.into_iter().partition(exists);
-            if !missing.is_empty() {
+            if topic.is_none() || !missing.is_empty() {
                 let error = GroupClientError::UnknownTopicOrPartition.into();
                 rejected.push(reject_partitions(TopicId::NONE, name.clone(), missing, &error));
             }
