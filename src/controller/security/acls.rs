@@ -1,6 +1,6 @@
 //! CreateAcls and DeleteAcls (Kafka: `AclControlManager`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use uuid::Uuid;
 
@@ -111,16 +111,20 @@ impl SecurityRequest for DeleteAclsParams {
 
 /// The ACLs that one request has selected so far, and what that has cost.
 #[derive(Default)]
-struct Deletion {
+struct Deletion<'a> {
     ids: BTreeSet<Uuid>,
     comparisons: usize,
     listed_bytes: usize,
+    /// All ACLs by their principals. It is filled only once the filters have cost as much as that.
+    by_principal: HashMap<&'a str, AclList<'a>>,
 }
 
-impl Deletion {
+type AclList<'a> = Vec<(Uuid, &'a AclBinding)>;
+
+impl<'a> Deletion<'a> {
     fn select(
         &mut self,
-        acls: &AclSet,
+        acls: &'a AclSet,
         filter: &AclFilter,
     ) -> Result<Vec<AclBinding>, SecurityError> {
         let mut selected = Vec::new();
@@ -131,8 +135,7 @@ impl Deletion {
             }
             return Ok(selected);
         }
-        let candidates = AclFilter { principal: filter.principal.clone(), ..AclFilter::default() };
-        for (id, acl) in acls.matching(&candidates) {
+        for (id, acl) in self.candidates(acls, filter) {
             self.comparisons += 1;
             if self.comparisons > COMPARISONS_MAX {
                 return Err(SecurityError::TooLarge);
@@ -143,6 +146,21 @@ impl Deletion {
             }
         }
         Ok(selected)
+    }
+
+    /// The ACLs that bear the name of `filter`, or those of its principal if they are fewer.
+    fn candidates(&mut self, acls: &'a AclSet, filter: &AclFilter) -> AclList<'a> {
+        let named = acls.candidates(filter);
+        let principal = filter.principal.as_deref().filter(|_| self.comparisons > acls.len());
+        let Some(principal) = principal else { return named.collect() };
+        if self.by_principal.is_empty() {
+            for (id, acl) in acls.candidates(&AclFilter::default()) {
+                self.by_principal.entry(&*acl.principal).or_default().push((id, acl));
+            }
+        }
+        let Some(own) = self.by_principal.get(principal) else { return Vec::new() };
+        let named: AclList<'a> = named.take(own.len()).collect();
+        if named.len() < own.len() { named } else { own.clone() }
     }
 
     fn add(&mut self, id: Uuid, acl: &AclBinding) -> Result<(), SecurityError> {

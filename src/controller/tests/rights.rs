@@ -95,6 +95,25 @@ fn every_filter_lists_what_it_selects() {
 }
 
 #[test]
+fn a_filter_is_compared_only_with_the_acls_of_its_resource_or_of_its_principal() {
+    // The square of this is more than one request may compare.
+    const COUNT: usize = 2_001;
+    let of_user = |n| AclBinding { principal: format!("User:{n}").into(), ..acl("shared") };
+    let acls = (0..COUNT).flat_map(|n| [of_user(n), acl(&format!("t{n}"))]);
+    let acls: Vec<AclBinding> = acls.collect();
+    let mut fixture = ControllerFixture::with_newest_metadata();
+    fixture.change(creation(acls.clone())).unwrap();
+    let filters = acls.iter().map(|acl| AclFilter {
+        resource_name: Some(acl.resource_name.clone()),
+        principal: Some(acl.principal.clone()),
+        ..AclFilter::default()
+    });
+    let results = fixture.change(deletion(filters)).unwrap();
+    assert!(results.into_iter().eq(acls.into_iter().map(|acl| Ok(vec![acl]))));
+    assert_eq!(fixture.image().acls().len(), 0);
+}
+
+#[test]
 fn an_oversized_request_changes_nothing() {
     let mut fixture = ControllerFixture::with_newest_metadata();
     let long = acl(&"n".repeat(32_767));

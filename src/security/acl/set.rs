@@ -59,9 +59,17 @@ impl AclSet {
         self.by_id.iter().map(|(id, binding)| (*id, &**binding))
     }
 
-    /// The ACLs that `filter` selects, with those of one resource pattern next to each other. This
-    /// visits only the ACLs that bear the filter's name, or all for MATCH or without a name.
+    /// The ACLs that `filter` selects, with those of one resource pattern next to each other.
     pub fn matching<'a>(
+        &'a self,
+        filter: &AclFilter,
+    ) -> impl Iterator<Item = (Uuid, &'a AclBinding)> {
+        self.candidates(filter).filter(move |(_, acl)| filter.matches(acl))
+    }
+
+    /// The ACLs that `filter` has to be compared with: those that bear its name, or all for MATCH
+    /// or without a name.
+    pub fn candidates<'a>(
         &'a self,
         filter: &AclFilter,
     ) -> impl Iterator<Item = (Uuid, &'a AclBinding)> {
@@ -77,7 +85,6 @@ impl AclSet {
         };
         self.starting_at(first)
             .take_while(move |(_, acl)| name.is_none_or(|name| *name == acl.resource_name))
-            .filter(move |(_, acl)| filter.matches(acl))
     }
 
     /// Whether both are clones of the same set that have not changed since.
