@@ -11,7 +11,11 @@ use tokio::sync::oneshot;
 
 use super::pending_logins::PendingLogin;
 use crate::common::lock;
-use crate::env::Env;
+use crate::env::{Env, Tasks};
+
+/// After this many jobs a worker queues again for a thread. Where the system allows no further
+/// threads, a flood would otherwise keep changes of the metadata from being applied.
+const JOBS_PER_TURN: usize = 8;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -60,13 +64,19 @@ impl HandshakeWorkers {
         }
         queue.worker_count += 1;
         drop(queue);
-        let queue = self.queue.clone();
-        self.env.tasks.spawn_blocking(move || {
-            while let Some(job) = next_job(&queue) {
-                let _ = catch_unwind(AssertUnwindSafe(job));
-            }
-        });
+        spawn_turn(&self.env.tasks, self.queue.clone());
     }
+}
+
+fn spawn_turn(tasks: &Tasks, queue: Arc<Mutex<JobQueue>>) {
+    let own_tasks = tasks.clone();
+    tasks.spawn_blocking(move || {
+        for _ in 0..JOBS_PER_TURN {
+            let Some(job) = next_job(&queue) else { return };
+            let _ = catch_unwind(AssertUnwindSafe(job));
+        }
+        spawn_turn(&own_tasks, queue);
+    });
 }
 
 /// Takes the oldest and the newest job in turn, so that none starves and a client that comes after a
@@ -84,13 +94,35 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::env::{Clock, Files, Net, Random, Tasks};
+    use crate::env::{Clock, Files, Net, Random};
+
+    fn simulated_env() -> Env {
+        let (random, clock) = (Random::seeded(1), Clock::simulated(0));
+        let tasks = Tasks::simulated(random.clone());
+        Env { clock, random, files: Files::Real, net: Net::default(), tasks }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn other_blocking_work_does_not_wait_for_the_end_of_a_burst() {
+        let env = simulated_env();
+        let (workers, order) = (HandshakeWorkers::new(&env, 1), Arc::new(Mutex::new(Vec::new())));
+        for _ in 0..200 {
+            let (order, tasks) = (order.clone(), env.tasks.clone());
+            workers.submit(Box::new(move || {
+                lock(&order).push("handshake");
+                if lock(&order).len() == 1 {
+                    tasks.spawn_blocking(move || lock(&order).push("other"));
+                }
+            }));
+        }
+        env.clock.sleep(Duration::from_secs(60)).await;
+        let order = lock(&order);
+        assert_eq!((order.len(), order.last()), (201, Some(&"handshake")));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn neither_the_first_nor_the_last_of_a_burst_waits_for_the_others() {
-        let (random, clock) = (Random::seeded(1), Clock::simulated(0));
-        let tasks = Tasks::simulated(random.clone());
-        let env = Env { clock, random, files: Files::Real, net: Net::default(), tasks };
+        let env = simulated_env();
         let (workers, order) = (HandshakeWorkers::new(&env, 1), Arc::new(Mutex::new(Vec::new())));
         for burst in [0..5, 5..6] {
             for number in burst {
