@@ -1,14 +1,17 @@
 //! Memory accounting for requests and responses in flight, across all connections. Small charges
 //! never wait. When a pool is exhausted larger ones queue; none is rejected.
 
+use std::collections::HashMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Weak};
 
 use tokio::sync::{Mutex, Notify};
 
+use crate::common::lock;
 use crate::protocol::api::ApiKey;
+use crate::security::Principal;
 
 /// Charges up to this size never wait, so that large requests cannot delay small ones.
 pub const SMALL_BYTES: usize = 64 << 10;
@@ -19,6 +22,9 @@ const MEDIUM_BYTES: usize = 2 << 20;
 /// The budgets for requests between brokers and for guests are this many times smaller than the
 /// main one.
 const SIDE_BUDGET_DIVISOR: usize = 16;
+/// A principal's share is this many times smaller than the budget. Like any budget, a share may be
+/// exceeded by half. So a principal holds at most half of the budget, or a sixth and one charge.
+const SHARE_DIVISOR: usize = 3;
 
 /// A node-wide memory budget. Clones share it.
 #[derive(Clone)]
@@ -28,13 +34,18 @@ pub struct MemoryPool {
     peer_state: Arc<MemoryPoolState>,
     /// The separate budget of [`MemoryPool::for_guests`].
     guest_state: Arc<MemoryPoolState>,
+    /// The further limit of [`MemoryPool::for_principal`].
+    share: Option<Arc<MemoryPoolState>>,
 }
 
+#[derive(Default)]
 struct MemoryPoolState {
     used_bytes: AtomicUsize,
     max_bytes: usize,
     /// One queue for charges up to [`MEDIUM_BYTES`], and one for larger charges.
     queues: [MemoryWaitQueue; 2],
+    /// A share lives for as long as its principal holds memory or waits for it.
+    shares: std::sync::Mutex<HashMap<Principal, Weak<MemoryPoolState>>>,
 }
 
 #[derive(Default)]
@@ -47,12 +58,9 @@ struct MemoryWaitQueue {
 
 impl MemoryPool {
     pub fn new(max_bytes: usize) -> Self {
-        let state = |max_bytes| {
-            let used_bytes = AtomicUsize::new(0);
-            Arc::new(MemoryPoolState { used_bytes, max_bytes, queues: Default::default() })
-        };
-        let [peer_state, guest_state] = [max_bytes / SIDE_BUDGET_DIVISOR; 2].map(state);
-        Self { state: state(max_bytes), peer_state, guest_state }
+        let [peer_state, guest_state] =
+            [max_bytes / SIDE_BUDGET_DIVISOR; 2].map(MemoryPoolState::new);
+        Self { state: MemoryPoolState::new(max_bytes), peer_state, guest_state, share: None }
     }
 
     /// The budget of clients that have no right to hold up the others. The size of a frame is
@@ -76,6 +84,12 @@ impl MemoryPool {
         Self { state: state.clone(), ..self.clone() }
     }
 
+    /// This budget, with a limit on what all connections of `principal` together hold of it. That
+    /// leaves room for other principals, however many frames one announces and never completes.
+    pub fn for_principal(self, principal: &Principal) -> Self {
+        Self { share: Some(self.state.share_of(principal)), ..self }
+    }
+
     /// Waits until `bytes` fit or half of the pool is free. The pool is therefore exceeded by at
     /// most half, unless a single charge is larger than that. Medium charges may always use that
     /// extra half.
@@ -87,7 +101,64 @@ impl MemoryPool {
     }
 
     async fn charge_queued(&self, bytes: usize) -> MemoryCharge {
-        let queue = &self.state.queues[usize::from(bytes > MEDIUM_BYTES)];
+        // The share comes first, so that a principal has no more than that in the common queue.
+        let share = match &self.share {
+            Some(share) => Some(Box::new(share.charge_queued(bytes).await)),
+            None => None,
+        };
+        let mut charge = self.state.charge_queued(bytes).await;
+        charge.share = share;
+        charge
+    }
+
+    /// Like [`MemoryPool::charge`], as a future that can be stored. Small charges wait too.
+    pub fn charge_owned(self, bytes: usize) -> Pin<Box<dyn Future<Output = MemoryCharge> + Send>> {
+        Box::pin(async move { self.charge_queued(bytes).await })
+    }
+
+    /// Charges memory that is already allocated, even if the pool is full.
+    pub fn force_charge(&self, bytes: usize) -> MemoryCharge {
+        self.state.used_bytes.fetch_add(bytes, SeqCst);
+        MemoryCharge { pool: self.state.clone(), bytes, share: None }
+    }
+
+    pub fn used_bytes(&self) -> usize {
+        self.state.used_bytes.load(SeqCst)
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.used_bytes() >= self.state.max_bytes
+    }
+
+    #[cfg(test)]
+    pub fn has_waiters(&self) -> bool {
+        self.state.has_waiters()
+    }
+}
+
+impl MemoryPoolState {
+    fn new(max_bytes: usize) -> Arc<Self> {
+        Arc::new(Self { max_bytes, ..Self::default() })
+    }
+
+    fn share_of(&self, principal: &Principal) -> Arc<Self> {
+        let mut shares = lock(&self.shares);
+        if let Some(share) = shares.get(principal).and_then(Weak::upgrade) {
+            return share;
+        }
+        // The spare capacity makes the next sweep wait for as many insertions as it costs.
+        if shares.len() == shares.capacity() {
+            shares.retain(|_, share| share.strong_count() > 0);
+            let count = shares.len();
+            shares.reserve(count);
+        }
+        let share = Self::new(self.max_bytes / SHARE_DIVISOR);
+        shares.insert(principal.clone(), Arc::downgrade(&share));
+        share
+    }
+
+    async fn charge_queued(self: &Arc<Self>, bytes: usize) -> MemoryCharge {
+        let queue = &self.queues[usize::from(bytes > MEDIUM_BYTES)];
         if !queue.has_waiters()
             && let Some(charge) = self.try_charge(bytes)
         {
@@ -103,39 +174,19 @@ impl MemoryPool {
         }
     }
 
-    /// Like [`MemoryPool::charge`], as a future that can be stored. Small charges wait too.
-    pub fn charge_owned(self, bytes: usize) -> Pin<Box<dyn Future<Output = MemoryCharge> + Send>> {
-        Box::pin(async move { self.charge_queued(bytes).await })
-    }
-
-    /// Charges memory that is already allocated, even if the pool is full.
-    pub fn force_charge(&self, bytes: usize) -> MemoryCharge {
-        self.state.used_bytes.fetch_add(bytes, SeqCst);
-        MemoryCharge { pool: self.state.clone(), bytes }
-    }
-
-    fn try_charge(&self, bytes: usize) -> Option<MemoryCharge> {
-        let max = self.state.max_bytes;
+    fn try_charge(self: &Arc<Self>, bytes: usize) -> Option<MemoryCharge> {
+        let max = self.max_bytes;
         let fits = |used: usize| {
             let after = used.saturating_add(bytes);
             let limit = if bytes <= MEDIUM_BYTES { max.saturating_add(max / 2) } else { max };
             (after <= limit || used <= max / 2).then_some(after)
         };
-        self.state.used_bytes.fetch_update(SeqCst, SeqCst, fits).ok()?;
-        Some(MemoryCharge { pool: self.state.clone(), bytes })
+        self.used_bytes.fetch_update(SeqCst, SeqCst, fits).ok()?;
+        Some(MemoryCharge { pool: self.clone(), bytes, share: None })
     }
 
-    pub fn used_bytes(&self) -> usize {
-        self.state.used_bytes.load(SeqCst)
-    }
-
-    pub fn is_full(&self) -> bool {
-        self.used_bytes() >= self.state.max_bytes
-    }
-
-    pub fn has_waiters(&self) -> bool {
-        let states = [&self.state, &self.peer_state, &self.guest_state];
-        states.into_iter().flat_map(|state| &state.queues).any(MemoryWaitQueue::has_waiters)
+    fn has_waiters(&self) -> bool {
+        self.queues.iter().any(MemoryWaitQueue::has_waiters)
     }
 }
 
@@ -164,9 +215,16 @@ impl Drop for MemoryWaiterGuard<'_> {
 pub struct MemoryCharge {
     pool: Arc<MemoryPoolState>,
     bytes: usize,
+    /// The same bytes in the share of a principal.
+    share: Option<Box<MemoryCharge>>,
 }
 
 impl MemoryCharge {
+    /// Whether another charge waits for a budget or a share that this one takes up.
+    pub fn has_waiters(&self) -> bool {
+        self.pool.has_waiters() || self.share.as_ref().is_some_and(|share| share.has_waiters())
+    }
+
     /// Increases the charge without waiting, like [`MemoryPool::force_charge`].
     pub fn add(&mut self, bytes: usize) {
         self.pool.used_bytes.fetch_add(bytes, SeqCst);
@@ -252,6 +310,36 @@ mod tests {
         drop(served);
         drop((last.await, held));
         huge.await;
+    }
+
+    #[test]
+    fn a_principal_that_takes_all_it_can_leaves_room_for_the_largest_frame_of_another() {
+        let mut context = Context::from_waker(Waker::noop());
+        for sizes in [[MB, MB], [3 * MB, MB], [100 * MB, 2 * MB], [42 * MB, 100 * MB]] {
+            let memory = MemoryPool::new(256 * MB);
+            let of = |name: &str| memory.clone().for_principal(&Principal::user(name));
+            let sizes_in_turn = sizes.into_iter().cycle().take(1_000);
+            let mut greedy: Vec<_> = sizes_in_turn.map(|it| of("eve").charge_owned(it)).collect();
+            let held: Vec<_> = greedy.iter_mut().map(|it| it.as_mut().poll(&mut context)).collect();
+            assert!(held[0].is_ready() && held[999].is_pending(), "{sizes:?}");
+            for bytes in [MB, 100 * MB] {
+                assert!(is_ready(of("ann").charge_owned(bytes).as_mut()), "{bytes} of {sizes:?}");
+            }
+            drop((greedy, held));
+            assert_eq!(memory.used_bytes(), 0);
+        }
+    }
+
+    #[tokio::test]
+    async fn the_shares_of_principals_that_hold_nothing_are_forgotten() {
+        let memory = MemoryPool::new(3 * MB);
+        let of = |name: &str| memory.clone().for_principal(&Principal::user(name));
+        let _held = of("eve").charge(MB).await;
+        for number in 0..1_000 {
+            drop(of(&number.to_string()).charge(MB).await);
+        }
+        assert!(lock(&memory.state.shares).len() < 20);
+        assert!(!is_ready(of("eve").charge_owned(MB).as_mut()));
     }
 
     #[tokio::test]

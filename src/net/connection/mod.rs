@@ -30,7 +30,7 @@ use super::{
 use crate::env::{Env, Instant, Stream};
 use crate::protocol::api::ApiKey;
 use crate::protocol::wire::ResponseChunk;
-use crate::security::{AclOperation, Authorizer, ClientIdentity, Resource, Session};
+use crate::security::{Authorizer, Session};
 use crate::telemetry::{Event as _, Metrics};
 use polling::{BoxedTimer, ConnectionEvent, FrameReservation, timer_at};
 
@@ -251,29 +251,26 @@ impl<S: Service> Connection<S> {
         self.slot.as_ref().is_some_and(|slot| slot.exceeded_limit().is_some())
     }
 
-    /// Whether the first request, which has `client_id`, shows the connection to be a node's.
-    fn is_from_node(&self, client_id: Option<&str>) -> bool {
-        let may_act_as_node = |authorizer: &Arc<dyn Authorizer>| {
-            let principal = self.session.principal().clone();
-            let client = ClientIdentity { principal, host: self.peer.ip() };
-            authorizer.allows(&client, AclOperation::ClusterAction, Resource::Cluster)
-        };
-        client_id.is_some_and(is_node_client_id)
-            && self.context.authorizer.as_ref().is_none_or(may_act_as_node)
+    fn may_act_as_node(&self) -> bool {
+        self.session.may_act_as_node(self.peer, self.context.authorizer.as_deref())
     }
 
     /// The part of `pool` that a large request waits for. Guests cannot fill the main one: on a
     /// controller listener all but the nodes, and elsewhere clients without any right.
     fn budget_in(&self, pool: &MemoryPool, key: Option<i16>, bytes: usize) -> MemoryPool {
-        let is_guest = self.context.authorizer.as_ref().is_some_and(|authorizer| {
-            let principal = self.session.principal().clone();
-            let client = ClientIdentity { principal, host: self.peer.ip() };
-            match self.listener.is_controller {
-                true => !authorizer.allows(&client, AclOperation::ClusterAction, Resource::Cluster),
-                false => !authorizer.may_allow_anything(&client),
-            }
-        });
-        if is_guest { pool.for_guests() } else { pool.for_request(key, bytes) }
+        let is_guest = match &self.context.authorizer {
+            None => false,
+            Some(_) if self.listener.is_controller => !self.may_act_as_node(),
+            Some(authorizer) => !authorizer.may_allow_anything(&self.session.identity(self.peer)),
+        };
+        let budget = if is_guest { pool.for_guests() } else { pool.for_request(key, bytes) };
+        let principal = self.session.principal();
+        // A share would only slow down the quorum, or clients that nothing tells apart.
+        let has_share = match self.listener.is_controller {
+            true => is_guest,
+            false => self.context.authorizer.is_some() || !principal.is_anonymous(),
+        };
+        if has_share { budget.for_principal(principal) } else { budget }
     }
 
     /// Waits for the first request, which decides whether the connection may stay.
@@ -386,7 +383,8 @@ impl<S: Service> Connection<S> {
         frame: MemoryCharge,
     ) -> Result<(), DisconnectReason> {
         if std::mem::take(&mut self.is_first_request) {
-            if self.is_from_node(request.header.client_id.as_deref())
+            if request.header.client_id.as_deref().is_some_and(is_node_client_id)
+                && self.may_act_as_node()
                 && let Some(slot) = &mut self.slot
             {
                 slot.mark_as_node();

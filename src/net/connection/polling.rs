@@ -304,11 +304,11 @@ impl<S: Service> Connection<S> {
         }
         let mut next = if now >= idle_at { now + idle } else { idle_at };
         // A complete frame only waits for earlier requests, so the peer is not being slow.
-        if let Some(FrameReservation::Granted { grace_end, .. }) = &self.reservation
+        if let Some(FrameReservation::Granted { grace_end, charge }) = &self.reservation
             && !self.inbound.has_frame(self.context.limits.frame_bytes_max)
         {
             let expected = (now - *grace_end).as_secs() * ARRIVAL_BYTES_PER_SECOND;
-            if expected > self.inbound.len() as u64 && self.context.frame_memory.has_waiters() {
+            if expected > self.inbound.len() as u64 && charge.has_waiters() {
                 self.drop_slow_frame();
             } else {
                 next = next.min(now.max(*grace_end) + ARRIVAL_CHECK_INTERVAL);

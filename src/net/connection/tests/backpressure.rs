@@ -1,5 +1,6 @@
 //! Tests of memory bounds and fairness with peers that send slowly, stop reading or wait.
 
+use super::secured::TestListener;
 use super::*;
 use crate::net::memory::SMALL_BYTES;
 use crate::security::acl::{
@@ -330,6 +331,55 @@ fn a_guest_is_served_without_the_memory_that_the_quorum_and_other_clients_need()
             assert_eq!(context.frame_memory.used_bytes() == 0, is_guest, "{right:?}");
             client.write(&frame[1_000..]).await;
             assert_eq!(client.read_response_id().await, 1);
+        });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_who_only_announces_frames_delays_no_other_user() {
+    let listener = TestListener::open("SASL_PLAINTEXT", &[]);
+    let mut announcers = Vec::new();
+    for size in [100 * MB; 3].into_iter().chain([2 * MB; 100]) {
+        let mut client = listener.connect().await;
+        client.log_in("alice", "a").await;
+        client.write(&(size as i32).to_be_bytes()).await;
+        announcers.push(client);
+    }
+    let mut other = listener.connect().await;
+    other.log_in("bob", "b").await;
+    for size in [MB, 3 * MB] {
+        with_timeout(&listener.context, other.write(&produce_with_acks(1, size))).await;
+        let mut response = [0; 10];
+        let read = other.connection.stream.read_exact(&mut response);
+        with_timeout(&listener.context, read).await.expect("a response");
+    }
+}
+
+#[test]
+fn only_clients_that_can_be_told_apart_are_limited_to_a_share() {
+    #[rustfmt::skip]
+    let table = [
+        // controller  right, if there is an authorizer   frames with memory
+        (false,        None,                              70),
+        (false,        Some(AclOperation::Describe),      63),
+        (true,         Some(AclOperation::ClusterAction), 70),
+    ];
+    for (is_controller, right, granted) in table {
+        run_in_paused_time(async {
+            let context = if right.is_some() { context_allowing(right) } else { test_context() };
+            let info = ListenerInfo { name: "ANY".into(), is_controller, host: Default::default() };
+            let mut clients = Vec::new();
+            for _ in 0..70 {
+                let (client_end, server_end) = Stream::pair(1 << 16);
+                let mut client = connect_on(info.clone(), client_end, server_end, &context);
+                client.write(&(2 * MB as i32).to_be_bytes()).await;
+                client.take_events().await;
+                clients.push(client);
+            }
+            assert_eq!(context.frame_memory.used_bytes(), granted * 2 * MB, "{right:?}");
+            // A slow frame is dropped for the sake of its own principal's frames too.
+            context.env.clock.sleep(Duration::from_secs(20)).await;
+            assert_eq!(clients[0].connection.is_finished(), granted < 70, "{right:?}");
         });
     }
 }
