@@ -468,13 +468,19 @@ fn not_a_list_error(
 /// dropped.
 fn edit_list(current: &str, operand: &str, operation: ConfigOperation) -> String {
     let mut entries: Vec<_> = current.split(',').filter(|entry| !entry.is_empty()).collect();
-    for entry in split_like_java(operand) {
-        match (operation, entries.iter().position(|existing| *existing == entry)) {
-            // Kafka removes only the first occurrence of a duplicated entry.
-            (ConfigOperation::Subtract, Some(first)) => _ = entries.remove(first),
-            (ConfigOperation::Append, None) => entries.push(entry),
-            _ => {}
-        }
+    let operands = split_like_java(operand).into_iter();
+    if operation == ConfigOperation::Append {
+        let mut present: BTreeSet<_> = entries.iter().copied().collect();
+        entries.extend(operands.filter(|entry| present.insert(*entry)));
+    } else {
+        // Kafka removes one occurrence, the first, for each time that an entry is named.
+        let mut removals: BTreeMap<&str, isize> = BTreeMap::new();
+        operands.for_each(|entry| *removals.entry(entry).or_default() += 1);
+        entries.retain(|entry| {
+            let count = removals.entry(*entry).or_default();
+            *count -= 1;
+            *count < 0
+        });
     }
     entries.join(",")
 }

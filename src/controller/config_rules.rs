@@ -1,5 +1,6 @@
 //! Implements [`ConfigRules`] with the key tables of the `config` module.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::config::{ConfigRules, ProposedConfigs};
@@ -135,9 +136,10 @@ impl ConfigRules for KafkaConfigRules {
         proposed: &ProposedConfigs<'_>,
     ) -> Result<(), ControllerError> {
         let first_key = proposed.set_keys.first();
+        let set_keys: BTreeSet<_> = proposed.set_keys.iter().collect();
         // An invalid setting written by another version must not block unrelated changes.
         let is_checked = |(name, value): &(&String, &String)| {
-            proposed.set_keys.contains(name) || is_valid_setting(resource, name, value)
+            set_keys.contains(name) || is_valid_setting(resource, name, value)
         };
         let settings = proposed.settings.iter().filter(is_checked);
         let settings: ConfigMap =

@@ -10,12 +10,11 @@ use super::error::{
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
-use super::{PartitionCountError, placement, topic_name};
-use crate::common::{BrokerId, TopicId, TopicName, format_uuid};
+use super::topic_name::{self, Collisions};
+use super::{PartitionCountError, placement};
+use crate::common::{BrokerId, TopicId, TopicName};
 use crate::env::Random;
-use crate::metadata::{
-    ConfigResource, ConfigResourceType, Configs, Image, METADATA_TOPIC, METADATA_TOPIC_ID,
-};
+use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image, METADATA_TOPIC};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 
 /// The most partitions that one request may add.
@@ -45,6 +44,7 @@ impl ControllerRequest for CreateTopicsParams {
         if total > PARTITIONS_MAX {
             return ControllerResult::without_records(reject_all(self, SizeLimitError::Partitions));
         }
+        let collisions = Collisions::find(topic_names.iter().copied(), image.topics());
         let mut plan = ControllerResult::without_records(Vec::with_capacity(topic_names.len()));
         for topic in &self.topics {
             if !topic_names.remove(&topic.name) {
@@ -53,7 +53,7 @@ impl ControllerRequest for CreateTopicsParams {
             let result = if duplicates.contains(&topic.name) {
                 Err(InvalidRequestError::DuplicateTopic.into())
             } else {
-                create_topic(image, topic, cx, &random)
+                create_topic(image, topic, &collisions, cx, &random)
             };
             let result = result.and_then(|(created, records)| {
                 self.quota.charge(created.partitions as usize)?;
@@ -93,6 +93,7 @@ fn requested_partition_count(topic: &NewTopic, cx: &ControllerContext<'_>) -> i6
 fn create_topic(
     image: &Image,
     topic: &NewTopic,
+    collisions: &Collisions,
     cx: &ControllerContext<'_>,
     random: &Random,
 ) -> Result<(CreatedTopic, Vec<MetadataRecord>), ControllerError> {
@@ -104,7 +105,7 @@ fn create_topic(
     if image.topic(name).is_some() {
         return Err(ControllerError::TopicExists(name.clone()));
     }
-    topic_name::check_collision(name, image.topics())?;
+    collisions.check(name)?;
     let configs = validate_configs(image, topic, cx)?;
     let partitions = if topic.assignments.is_empty() {
         place_automatically(image, topic, cx, random)?
@@ -228,13 +229,11 @@ fn validate_assignments(
     Ok(partitions.into_values().collect())
 }
 
-/// Generates an unused random topic id. Like Kafka, it avoids the reserved ids 0 and 1, and ids
-/// whose text starts with a dash and would look like a command-line option.
+/// Generates an unused random topic id.
 fn generate_topic_id(image: &Image, random: &Random) -> TopicId {
     loop {
-        let id = TopicId(random.uuid());
-        let is_usable = id.0 != METADATA_TOPIC_ID && !format_uuid(id.0).starts_with('-');
-        if id != TopicId::NONE && is_usable && image.topics().by_id(id).is_none() {
+        let id = TopicId(random.kafka_uuid());
+        if image.topics().by_id(id).is_none() {
             return id;
         }
     }

@@ -1,6 +1,9 @@
 //! Kafka's rules for topic names.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::error::TopicNameError;
+use crate::common::TopicName;
 use crate::metadata::TopicsImage;
 
 /// The maximum length of a name. With "-" and a partition number appended, it must fit in a
@@ -23,23 +26,35 @@ pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
     }
 }
 
-/// Checks that no other topic's name differs from `name` only in '.' and '_'. Scans all topic names
-/// if `name` contains either character.
-pub(super) fn check_collision(name: &str, topics: &TopicsImage) -> Result<(), TopicNameError> {
-    if !name.contains(['.', '_']) {
-        return Ok(());
-    }
-    let is_equivalent =
-        |a: u8, b: u8| a == b || (matches!(a, b'.' | b'_') && matches!(b, b'.' | b'_'));
-    let collides = |other: &&crate::common::TopicName| {
-        other.len() == name.len()
-            && &***other != name
-            && other.bytes().zip(name.bytes()).all(|(a, b)| is_equivalent(a, b))
-    };
-    match topics.names().find(collides) {
-        Some(existing) => {
-            Err(TopicNameError::Collision { name: name.into(), existing: existing.clone() })
+/// The existing topics whose names differ from a request's only in '.' and '_'. They are found in
+/// one scan, however many names the request has.
+pub(super) struct Collisions(BTreeMap<String, TopicName>);
+
+impl Collisions {
+    pub fn find<'a>(names: impl Iterator<Item = &'a TopicName>, topics: &TopicsImage) -> Self {
+        let names = names.filter(|name| name.contains(['.', '_']));
+        let requested: BTreeSet<_> = names.map(|name| unify(name)).collect();
+        let lengths: BTreeSet<_> = requested.iter().map(String::len).collect();
+        let mut existing = BTreeMap::new();
+        if requested.is_empty() {
+            return Self(existing);
         }
-        None => Ok(()),
+        for name in topics.names().filter(|name| lengths.contains(&name.len())) {
+            let unified = unify(name);
+            if requested.contains(&unified) {
+                existing.entry(unified).or_insert_with(|| name.clone());
+            }
+        }
+        Self(existing)
     }
+
+    /// Checks one of the request's names, which no topic has yet.
+    pub fn check(&self, name: &str) -> Result<(), TopicNameError> {
+        let Some(existing) = self.0.get(&unify(name)) else { return Ok(()) };
+        Err(TopicNameError::Collision { name: name.into(), existing: existing.clone() })
+    }
+}
+
+fn unify(name: &str) -> String {
+    name.replace('.', "_")
 }

@@ -376,3 +376,16 @@ fn fenced_brokers_hold_replicas_but_do_not_lead() {
     );
     assert_eq!(code_and_message(&created[2].result), (39, message));
 }
+
+#[test]
+fn one_scan_finds_the_collision_of_each_name() {
+    let mut fixture = ControllerFixture::new(1);
+    for name in ["a.b_c", "d_e", "f-g"] {
+        fixture.create_topic(name, 1, 1);
+    }
+    let topics = ["a_b.c", "a.b.c", "d.e", "d.f", "f.g"].map(|name| topic(name, 1, 1)).to_vec();
+    let results = fixture.submit(CreateTopicsParams { topics, ..Default::default() });
+    let messages: Vec<_> = results.iter().map(|it| code_and_message(&it.result).1).collect();
+    let existing = messages.iter().map(|text| text.rsplit(' ').next().unwrap_or_default());
+    assert_eq!(existing.collect::<Vec<_>>(), ["a.b_c", "a.b_c", "d_e", "", ""]);
+}
