@@ -14,6 +14,7 @@ use crate::protocol::error::ErrorCode;
 use crate::protocol::records::metadata::MetadataRecord;
 
 impl ControllerRequest for AlterPartitionParams {
+    const IS_FROM_NODE: bool = true;
     /// Only brokers read these errors, and they have no messages.
     type Response = Result<Vec<Result<AlteredPartition, ErrorCode>>, ControllerError>;
 

@@ -10,6 +10,7 @@ use crate::machine::Decision;
 use crate::metadata::{Image, LOST_DIRECTORY_ID};
 
 impl ControllerRequest for AssignDirectoriesParams {
+    const IS_FROM_NODE: bool = true;
     type Response = Result<usize, ControllerError>;
 
     /// Skips replicas that no longer exist. A partition that was leaderless because its directory

@@ -140,6 +140,7 @@ pub(super) fn check_broker_epoch(
 }
 
 impl ControllerRequest for BrokerHeartbeatParams {
+    const IS_FROM_NODE: bool = true;
     type Response = Result<BrokerHeartbeatResult, ControllerError>;
 
     /// Only a heartbeat that changes the broker's state looks at the partitions.
@@ -247,6 +248,7 @@ impl ControllerRequest for UnregisterBrokerParams {
 }
 
 impl ControllerRequest for FenceBrokerParams {
+    const IS_FROM_NODE: bool = true;
     type Response = Result<(), ControllerError>;
 
     /// If the broker is alive after all, its next heartbeat unfences it.

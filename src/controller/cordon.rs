@@ -17,6 +17,7 @@ pub fn supports_cordons(image: &Image) -> bool {
 }
 
 impl ControllerRequest for CordonDirectoriesParams {
+    const IS_FROM_NODE: bool = true;
     type Response = Result<(), ControllerError>;
 
     fn plan(

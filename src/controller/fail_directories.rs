@@ -10,6 +10,7 @@ use crate::metadata::Image;
 use crate::protocol::records::metadata::BrokerRegistrationChangeRecord;
 
 impl ControllerRequest for FailDirectoriesParams {
+    const IS_FROM_NODE: bool = true;
     type Response = Result<bool, ControllerError>;
 
     /// Removes the directories from the broker's registration and takes leadership away from the

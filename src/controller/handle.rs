@@ -1,10 +1,18 @@
 //! The controller's in-process client. It returns a response only after its publisher's image
 //! includes the change.
+//!
+//! A client's request is decided on the caller's thread, under the runtime's mutex, for as long as
+//! its size demands. The control thread must not block on that mutex, or the quorum would stop too.
+//! So requests and the runtime's driver first wait for their turn, without blocking.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 
 use arc_swap::ArcSwap;
+use tokio::sync::{Mutex, MutexGuard};
 
 use super::config::ControllerConfig;
 use super::machine::{Controller, ControllerRequest};
@@ -17,10 +25,14 @@ use crate::metadata::{Image, Publisher};
 pub struct ControllerHandle {
     runtime: Arc<Runtime<Controller>>,
     publisher: Arc<Publisher>,
+    /// Held by whoever is about to lock the runtime.
+    pub(super) turn: Arc<Mutex<()>>,
+    /// Lets one client's request at a time compete for the turn.
+    client_queue: Arc<Mutex<()>>,
 }
 
 /// Creates the controller's runtime over the metadata log. Whenever this node becomes leader, the
-/// machine starts from the committed image. Spawn [`Runtime::run`] on the control runtime.
+/// machine starts from the committed image. Spawn [`ControllerHandle::run`] on the control runtime.
 pub fn new_runtime(
     journal: Arc<dyn Journal>,
     publisher: Arc<Publisher>,
@@ -38,7 +50,26 @@ pub fn new_runtime(
 
 impl ControllerHandle {
     pub fn new(runtime: Arc<Runtime<Controller>>, publisher: Arc<Publisher>) -> Self {
-        Self { runtime, publisher }
+        Self { runtime, publisher, turn: Arc::default(), client_queue: Arc::default() }
+    }
+
+    /// Returns the runtime's driver, each step of which waits for its turn.
+    pub fn run(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (driver, turn) = (self.runtime.run(), self.turn.clone());
+        async move {
+            let mut driver = pin!(driver);
+            loop {
+                let mut turn = Some(turn.lock().await);
+                // The first poll takes a step, and a second one means that another step is due.
+                let has_ended = poll_fn(|cx| match turn.take() {
+                    Some(_turn) => driver.as_mut().poll(cx).map(|()| true),
+                    None => Poll::Ready(false),
+                });
+                if has_ended.await {
+                    return;
+                }
+            }
+        }
     }
 
     /// Submits `request` and returns its response once the change is committed and applied on this
@@ -53,7 +84,10 @@ impl ControllerHandle {
         request: R,
     ) -> Result<R::Response, SubmitError> {
         loop {
-            let decided = self.runtime.submit(&request);
+            let decided = {
+                let _turn = self.wait_for_turn(R::IS_FROM_NODE).await;
+                self.runtime.submit(&request)
+            };
             let (response, end_offset) = decided.await?;
             let mut applied = self.publisher.applied_offset();
             let reached = applied.wait_for(|offset| *offset >= end_offset).await;
@@ -61,6 +95,21 @@ impl ControllerHandle {
             if !R::is_in_progress(&response) {
                 return Ok(response);
             }
+        }
+    }
+
+    /// A node waits for at most one client. A client is never handed the turn, because it could not
+    /// pass it on while its runtime is stuck.
+    async fn wait_for_turn(&self, is_from_node: bool) -> [Option<MutexGuard<'_, ()>>; 2] {
+        if is_from_node {
+            return [Some(self.turn.lock().await), None];
+        }
+        let place = self.client_queue.lock().await;
+        loop {
+            if let Ok(turn) = self.turn.try_lock() {
+                return [Some(turn), Some(place)];
+            }
+            tokio::task::yield_now().await;
         }
     }
 

@@ -25,6 +25,8 @@ pub(super) type ControllerContext<'a> = Context<'a, ControllerConfig>;
 
 /// A [`Request`] to the controller. These are never parked, so they simply return their response.
 pub trait ControllerRequest {
+    /// Whether only nodes cause the request. It is then decided before those of waiting clients.
+    const IS_FROM_NODE: bool = false;
     type Response: Send + 'static;
 
     /// Validates the request against `image` and returns the records that carry it out.

@@ -12,6 +12,7 @@ use crate::protocol::records::metadata::ProducerIdsRecord;
 const PRODUCER_ID_BLOCK_SIZE: i32 = 1_000;
 
 impl ControllerRequest for AllocateProducerIdsParams {
+    const IS_FROM_NODE: bool = true;
     type Response = Result<ProducerIdBlock, ControllerError>;
 
     fn plan(

@@ -39,6 +39,7 @@ pub fn supports_controller_registration(image: &Image) -> bool {
 }
 
 impl ControllerRequest for RegisterBrokerParams {
+    const IS_FROM_NODE: bool = true;
     type Response = Result<RegisterBrokerResult, ControllerError>;
 
     fn plan(
@@ -251,6 +252,7 @@ fn check_name(field: &'static str, name: &str) -> Result<(), RegistrationError> 
 }
 
 impl ControllerRequest for RegisterControllerParams {
+    const IS_FROM_NODE: bool = true;
     type Response = Result<(), ControllerError>;
 
     fn plan(

@@ -120,7 +120,7 @@ impl<M: Machine> Runtime<M> {
 
     /// Returns the driver task, which follows leadership changes, loads the machine, fires timers
     /// and releases committed responses and effects. It ends after [`Runtime::stop`].
-    pub fn run(&self) -> impl Future<Output = ()> + Send + 'static {
+    pub fn run(&self) -> impl Future<Output = ()> + Send + use<M> {
         super::driver::run(self.core.clone())
     }
 
@@ -333,6 +333,8 @@ impl<M: Machine, R: Send + 'static> Future for ResponseFuture<M, R> {
             ResponseState::Ready(result) => result.take(),
             ResponseState::Pending { receiver, .. } => ready!(Pin::new(receiver).poll(cx)).ok(),
         };
+        // The waiter is gone, so the drop need not wait for the mutex.
+        self.state = ResponseState::Ready(None);
         let (response, end_offset) = result.unwrap_or(Err(SubmitError::Interrupted))?;
         Poll::Ready(Ok((self.ticket.unbox_response(response), end_offset)))
     }

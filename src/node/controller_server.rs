@@ -60,10 +60,10 @@ impl PendingController {
         let NodeContext { env, config, budget, security, .. } = &**context;
         security.follow(&dirs.metadata.publisher);
         if config.listeners.controller.iter().any(|it| it.protocol != SecurityProtocol::Plaintext) {
-            security.trust_until_caught_up(match &dirs.imported {
-                Some(imported) => imported.initial_image(),
-                None => dirs.metadata.logged_image(),
-            });
+            match &dirs.imported {
+                Some(imported) => security.trust_initial_users(imported.initial_users()),
+                None => security.trust_logged_image(dirs.metadata.logged_image()),
+            }
         }
         let authorizer = authorizer::start(context, &dirs.metadata.publisher);
         let inbox = QuorumInbox::default();
@@ -169,7 +169,7 @@ impl PendingController {
             &apis.publisher,
             Some(&apis.quorum),
         );
-        let tasks = start_background_tasks(&context, &apis, &runtime);
+        let tasks = start_background_tasks(&context, &apis);
         if own_broker.is_some() {
             runtime.wait_until_leading().await?;
         }
@@ -219,15 +219,11 @@ fn bootstrap_batches(
     chunks.map(|chunk| encode_metadata_batch(chunk, now_ms)).collect()
 }
 
-fn start_background_tasks(
-    context: &Arc<NodeContext>,
-    apis: &ControllerApis,
-    runtime: &Runtime<Controller>,
-) -> TaskGroup {
+fn start_background_tasks(context: &Arc<NodeContext>, apis: &ControllerApis) -> TaskGroup {
     let NodeContext { env, config, .. } = &**context;
     let has_broker_role = config.node.has_broker_role();
     let mut tasks = TaskGroup::default();
-    tasks.push(env.tasks.spawn_control(runtime.run()));
+    tasks.push(env.tasks.spawn_control(apis.handle.run()));
     tasks.push(env.tasks.spawn_control(abort_on_unreadable_record(&apis.publisher)));
     let registration = RegisterControllerParams {
         id: context.id,

@@ -1,7 +1,10 @@
 //! The handle over a real runtime and an in-memory journal.
 
+use std::cell::Cell;
+
 use arc_swap::ArcSwap;
 
+use super::super::machine::ControllerResult;
 use super::*;
 use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
 use crate::machine::{CommitSink, Journal, Runtime, SubmitError};
@@ -20,9 +23,9 @@ async fn start_controller() -> HandleFixture {
     let publisher = Arc::new(Publisher::new());
     let config = Arc::new(ArcSwap::from_pointee(controller_config()));
     let runtime = Arc::new(new_runtime(journal.clone(), publisher.clone(), env.clone(), config));
-    env.tasks.spawn_control(runtime.run());
-    runtime.wait_until_leading().await.unwrap();
     let handle = ControllerHandle::new(runtime.clone(), publisher.clone());
+    env.tasks.spawn_control(handle.run());
+    runtime.wait_until_leading().await.unwrap();
     HandleFixture { journal, publisher, runtime, handle }
 }
 
@@ -92,5 +95,58 @@ fn a_new_leadership_starts_from_the_committed_image() {
         let check = CreateTopicsParams { validate_only: true, ..fixture.create_request("lost") };
         let results = fixture.handle.submit(check).await.unwrap();
         assert!(results[0].result.is_ok(), "{results:?}");
+    });
+}
+
+/// A request whose response is the number of those that were decided before it.
+struct CountingRequest<'a, const IS_FROM_NODE: bool>(&'a ControllerHandle, &'a Cell<usize>);
+
+impl<const IS_FROM_NODE: bool> ControllerRequest for CountingRequest<'_, IS_FROM_NODE> {
+    const IS_FROM_NODE: bool = IS_FROM_NODE;
+    type Response = usize;
+
+    fn plan(
+        &self,
+        _: &Image,
+        _: &mut ControllerSoftState,
+        _: &ControllerContext<'_>,
+    ) -> ControllerResult<usize> {
+        assert!(self.0.turn.try_lock().is_err(), "decided out of turn");
+        ControllerResult::without_records(self.1.replace(self.1.get() + 1))
+    }
+}
+
+#[test]
+fn a_nodes_request_is_decided_before_those_of_waiting_clients() {
+    on_virtual_time(async {
+        let fixture = start_controller().await;
+        fixture.register().await;
+        let (handle, count) = (&fixture.handle, &Cell::new(0));
+        let turn = handle.turn.lock().await;
+        let (first, second, node, ()) = tokio::join!(
+            handle.submit(CountingRequest::<false>(handle, count)),
+            handle.submit(CountingRequest::<false>(handle, count)),
+            handle.submit(CountingRequest::<true>(handle, count)),
+            async { drop(turn) },
+        );
+        assert_eq!([node, first, second], [Ok(0), Ok(1), Ok(2)]);
+    });
+}
+
+#[test]
+fn the_driver_waits_for_its_turn() {
+    on_virtual_time(async {
+        let fixture = start_controller().await;
+        let mut state = fixture.runtime.state();
+        state.mark_unchanged();
+        let turn = fixture.handle.turn.lock().await;
+        fixture.journal.become_leader(2);
+        for _ in 0..10 {
+            tokio::task::yield_now().await;
+        }
+        assert!(!state.has_changed().unwrap());
+        drop(turn);
+        let leading = crate::machine::RuntimeState::Leading { epoch: 2 };
+        state.wait_for(|state| *state == leading).await.unwrap();
     });
 }
