@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::accounts::{Account, ListenerAccounts, PASSWORD_MECHANISMS};
-use super::container_image::read_secret;
+use super::container_image::{read_password, read_secret};
 use super::error::ConfigError;
 use super::listeners::Listeners;
 use super::per_listener::listener_key;
@@ -81,7 +81,7 @@ impl BitnamiVariables {
 
     fn value(&self, name: &str, files: &Files) -> Result<Option<Secret>, ConfigError> {
         match self.0.get(&format!("{name}.file")) {
-            Some((path, origin)) => read_secret(path.expose(), origin, files).map(Some),
+            Some((path, origin)) => read_password(path.expose(), origin, files).map(Some),
             None => Ok(self.0.get(name).map(|(value, _)| value.clone())),
         }
     }
@@ -127,28 +127,41 @@ impl BitnamiVariables {
         let clients = self.client_accounts(files)?;
         let broker = self.node_account("inter.broker", "user", files)?;
         let controller = self.node_account("controller", "controller_user", files)?;
-        let mut all = Vec::<Account>::new();
-        for account in [&controller, &broker].into_iter().flatten().chain(&clients) {
-            if all.iter().all(|other| other.name != account.name) {
-                all.push(account.clone());
-            }
-        }
-        // A role without a password of its own borrows the first account that there is.
-        let Some(fallback) = broker.as_ref().or(clients.first()).or(controller.as_ref()) else {
-            return Ok(());
-        };
+        // A role without a password borrows the account of a role with fewer rights. The other way
+        // round, the controllers' password would open the clients' listener.
+        let broker = broker.as_ref().or(clients.first());
+        let Some(controller) = controller.as_ref().or(broker) else { return Ok(()) };
         let origin = ConfigOrigin::Variable("KAFKA_CLIENT_USERS".to_owned());
         statics.set_if_absent("sasl.enabled.mechanisms", PASSWORD_MECHANISMS, origin.clone());
-        statics.set_if_absent("ottla.scram.users", &Account::format_list(&all), origin.clone());
+        // SCRAM users count on every listener. So, as in Bitnami's image, a node's account is one
+        // only if it logs in with SCRAM, and only then replaces a client of the same name.
+        let uses_scram = |role: &str| {
+            let mechanism = statics.raw_value(&format!("sasl.mechanism.{role}.protocol"));
+            mechanism.is_some_and(|mechanism| mechanism.trim().starts_with("SCRAM"))
+        };
+        let nodes = [
+            Some(controller).filter(|_| uses_scram("controller")),
+            broker.filter(|_| uses_scram("inter.broker")),
+        ];
+        let mut scram_users = Vec::<Account>::new();
+        for account in nodes.into_iter().flatten().chain(&clients) {
+            if scram_users.iter().all(|other| other.name != account.name) {
+                scram_users.push(account.clone());
+            }
+        }
+        if !scram_users.is_empty() {
+            let list = Account::format_list(&scram_users);
+            statics.set_if_absent("ottla.scram.users", &list, origin.clone());
+        }
         let secured = listeners.in_use().filter(|(_, protocol)| protocol.uses_sasl());
         for (listener, _) in secured.filter(|_| needs_login_modules) {
             let (own, users) = if listener == listeners.controller_name {
-                let own = controller.as_ref().unwrap_or(fallback);
-                (own, vec![own.clone()])
+                (controller, vec![controller.clone()])
             } else if listener == listeners.inter_broker {
-                (fallback, [clients.as_slice(), std::slice::from_ref(fallback)].concat())
+                let Some(broker) = broker else { continue };
+                (broker, [clients.as_slice(), std::slice::from_ref(broker)].concat())
             } else {
-                (fallback, clients.clone())
+                (broker.unwrap_or(controller), clients.clone())
             };
             ListenerAccounts { listener, own, users: &users }.set_login_modules(statics, &origin);
         }
@@ -177,9 +190,13 @@ impl BitnamiVariables {
         let password = self.value("certificate.password", files)?;
         if is_pem {
             let key_file = format!("{}key", keystore.trim_end_matches(extension));
-            settings.push(("ssl.keystore.key", Some(read_secret(&key_file, &origin, files)?)));
-            let chain = read_secret(&keystore, &origin, files)?;
-            settings.push(("ssl.keystore.certificate.chain", Some(chain)));
+            let read = |path: &str| {
+                read_secret(path, files, |error| {
+                    ConfigError::rule(format!("cannot read `{path}`: {error}")).with_origin(&origin)
+                })
+            };
+            settings.push(("ssl.keystore.key", Some(read(&key_file)?)));
+            settings.push(("ssl.keystore.certificate.chain", Some(read(&keystore)?)));
             let types = ["ssl.keystore.type", "ssl.truststore.type"];
             settings.extend(types.map(|key| (key, Some(Secret::new("PEM")))));
         } else {

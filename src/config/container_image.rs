@@ -4,6 +4,7 @@
 //! The vendors implement these in start scripts. Doing it in the binary makes it testable and works
 //! on a read-only root file system. `cli` handles the images' files and ready lines.
 
+use std::io;
 use std::path::Path;
 
 use super::broker::{LogKeys, NodeKeys};
@@ -33,21 +34,15 @@ pub(super) fn apply_conventions(
     statics: &mut StaticConfig,
     sources: &StartupSources,
 ) -> Result<Vec<String>, ConfigError> {
-    translate_variables(statics, sources)?;
-    let mut warnings = Vec::new();
+    translate_variables(statics, sources);
+    let mut warnings = translate_secrets(statics, &sources.files)?;
     warnings.extend(select_data_dir(statics, &sources.files)?);
     warnings.extend(prefer_stored_cluster_id(statics, &sources.files));
     Ok(warnings)
 }
 
 /// Translates the variables of the vendors' start scripts into the equivalent settings.
-///
-/// # Errors
-/// Fails if a credentials file cannot be read.
-fn translate_variables(
-    statics: &mut StaticConfig,
-    sources: &StartupSources,
-) -> Result<(), ConfigError> {
+fn translate_variables(statics: &mut StaticConfig, sources: &StartupSources) {
     if let Some((id, origin)) = statics.remove("kraft.cluster.id") {
         statics.set_if_absent("ottla.cluster.id", &id, origin);
     }
@@ -72,35 +67,81 @@ fn translate_variables(
     {
         statics.set_if_absent("ottla.log.filter", &level, ConfigOrigin::Variable(name.to_owned()));
     }
-    translate_secrets(statics, &sources.files)
 }
 
-fn translate_secrets(statics: &mut StaticConfig, files: &Files) -> Result<(), ConfigError> {
-    for store in ["ssl.keystore", "ssl.truststore"] {
-        if let Some((name, origin)) = statics.remove(&format!("{store}.filename")) {
-            statics.set(format!("{store}.location"), format!("{SECRETS_DIR}/{name}"), origin);
-        }
-    }
+/// Translates the variables that name files in [`SECRETS_DIR`], and returns warnings.
+///
+/// The vendors' scripts read them only if an advertised listener's name ends in `SSL`, and those of
+/// the trust store only for client certificates. Elsewhere they count too, but only if they are
+/// usable, because files that work with those images have such leftovers.
+///
+/// # Errors
+/// Fails if a credentials file that the vendors' scripts demand cannot be read.
+fn translate_secrets(
+    statics: &mut StaticConfig,
+    files: &Files,
+) -> Result<Vec<String>, ConfigError> {
+    let has_tls = statics.raw_value("advertised.listeners").is_some_and(|it| it.contains("SSL://"));
+    let checks_clients = statics.iter().any(|(name, value, _)| {
+        name.ends_with("ssl.client.auth") && !value.trim().eq_ignore_ascii_case("none")
+    });
+    let mut warnings = Vec::new();
     for store in ["ssl.key", "ssl.keystore", "ssl.truststore"] {
         let Some((name, origin)) = statics.remove(&format!("{store}.credentials")) else {
             continue;
         };
-        let password = read_secret(&format!("{SECRETS_DIR}/{name}"), &origin, files)?;
-        statics.set(format!("{store}.password"), password.expose(), origin);
+        let is_demanded = has_tls && (checks_clients || store != "ssl.truststore");
+        match read_password(&format!("{SECRETS_DIR}/{name}"), &origin, files) {
+            Ok(password) => statics.set(format!("{store}.password"), password.expose(), origin),
+            Err(error) if is_demanded => return Err(error),
+            Err(error) => warnings.push(format!("ignoring {origin}: {error}")),
+        }
     }
-    Ok(())
+    for store in ["ssl.keystore", "ssl.truststore"] {
+        let Some((name, origin)) = statics.remove(&format!("{store}.filename")) else { continue };
+        let path = format!("{SECRETS_DIR}/{name}");
+        // Without its trust store, a listener would admit clients of the system's authorities.
+        if store == "ssl.keystore" || checks_clients || can_open_truststore(&path, statics, files) {
+            statics.set(format!("{store}.location"), path, origin);
+        } else {
+            warnings.push(format!("ignoring {origin}: `{path}` or its password is missing"));
+        }
+    }
+    Ok(warnings)
 }
 
-/// Reads a file that the variable `origin` names, without its last line end.
-pub(super) fn read_secret(
+/// Of the formats of a trust store, only PKCS12 needs its password.
+fn can_open_truststore(path: &str, statics: &StaticConfig, files: &Files) -> bool {
+    const PKCS12_FIRST_BYTE: u8 = 0x30;
+    files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX).is_ok_and(|bytes| {
+        statics.contains("ssl.truststore.password") || bytes.first() != Some(&PKCS12_FIRST_BYTE)
+    })
+}
+
+/// Reads the password file that the variable `origin` names. The error does not quote the path,
+/// because it is a common mistake to put the password itself there.
+pub(super) fn read_password(
     path: &str,
     origin: &ConfigOrigin,
     files: &Files,
 ) -> Result<Secret, ConfigError> {
+    read_secret(path, files, |error| {
+        ConfigError::rule_with_hint(
+            format!("cannot read the file that the variable names: {}", error.kind()),
+            format!("name a file that holds the password; `…_CREDENTIALS` looks in {SECRETS_DIR}"),
+        )
+        .with_origin(origin)
+    })
+}
+
+/// Reads a file without its last line end.
+pub(super) fn read_secret(
+    path: &str,
+    files: &Files,
+    to_error: impl FnOnce(io::Error) -> ConfigError,
+) -> Result<Secret, ConfigError> {
     let bytes =
-        files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX).map_err(|error| {
-            ConfigError::rule(format!("cannot read `{path}`: {error}")).with_origin(origin)
-        })?;
+        files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX).map_err(to_error)?;
     Ok(Secret::new(super::encoding::decode(path, &bytes)?.trim_end_matches(['\r', '\n'])))
 }
 

@@ -2,6 +2,7 @@
 
 use super::container_image::{Pairs, load_in_image};
 use crate::common::Secret;
+use crate::config::accounts::Account;
 use crate::config::{BrokerConfig, ClientAuth, ConfigWarnings, SecurityProtocol};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -29,6 +30,15 @@ const BITNAMI_VARIABLES: Pairs<'_> = &[
     ("KAFKA_CERTIFICATE_PASSWORD", "c3"),
 ];
 
+const BITNAMI_SASL_LISTENERS: Pairs<'_> = &[
+    ("KAFKA_CFG_LISTENERS", "CLIENT://:9092,INTERNAL://:9094,CONTROLLER://:9093"),
+    (
+        "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP",
+        "CLIENT:SASL_PLAINTEXT,INTERNAL:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+    ),
+    ("KAFKA_CFG_INTER_BROKER_LISTENER_NAME", "INTERNAL"),
+];
+
 /// Loads settings that must cause no warning.
 fn start(variables: &[Pairs<'_>], files: Pairs<'_>) -> BrokerConfig {
     let (config, warnings) = load_in_image(&variables.concat(), files).unwrap();
@@ -38,6 +48,10 @@ fn start(variables: &[Pairs<'_>], files: Pairs<'_>) -> BrokerConfig {
 
 fn login_module(config: &BrokerConfig, listener: &str, mechanism: &str) -> String {
     config.listener_sasl(listener, Some(mechanism)).jaas_config.unwrap().expose().to_owned()
+}
+
+fn scram_users(config: &BrokerConfig) -> String {
+    Account::format_list(&config.scram_accounts())
 }
 
 #[test]
@@ -139,8 +153,93 @@ fn bitnamis_image_with_users_and_java_stores() {
         format!(r#"{PLAIN} username="boss" password="d,4" "user_boss"="d,4";"#)
     );
     assert_eq!(config.listener_sasl("CONTROLLER", None).enabled_mechanisms, ["PLAIN"]);
-    let names: Vec<_> = config.scram_accounts().into_iter().map(|account| account.name).collect();
-    assert_eq!(names, ["boss", "shop", "audit"]);
+    assert_eq!(scram_users(&config), "shop:a1,audit:b2");
+}
+
+#[test]
+fn bitnamis_controller_account_opens_no_other_listener() {
+    let variables = [
+        ("KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL", "PLAIN"),
+        ("KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL", "PLAIN"),
+        ("KAFKA_CONTROLLER_PASSWORD", "d4"),
+    ];
+    let config = start(&[BITNAMI_SASL_LISTENERS, &variables], &[]);
+    assert!(login_module(&config, "CONTROLLER", "PLAIN").contains("user_controller_user"));
+    assert!(!login_module(&config, "CLIENT", "PLAIN").contains("user_"));
+    assert_eq!(config.listener_sasl("INTERNAL", Some("PLAIN")).jaas_config, None);
+    assert_eq!(scram_users(&config), "");
+}
+
+#[test]
+fn bitnamis_node_accounts_are_scram_users_only_if_they_log_in_with_scram() {
+    #[rustfmt::skip]
+    let table = [
+        // between brokers  to controllers   SCRAM users
+        ("PLAIN",           "PLAIN",         "user:a1"),
+        ("PLAIN",           "SCRAM-SHA-512", "controller_user:d4,user:a1"),
+        ("SCRAM-SHA-256",   "PLAIN",         "user:b2"),
+    ];
+    for (inter_broker, controller, users) in table {
+        let variables = [
+            ("KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL", inter_broker),
+            ("KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL", controller),
+            ("KAFKA_CLIENT_PASSWORDS", "a1"),
+            ("KAFKA_INTER_BROKER_PASSWORD", "b2"),
+            ("KAFKA_CONTROLLER_PASSWORD", "d4"),
+        ];
+        let config = start(&[BITNAMI_SASL_LISTENERS, &variables], &[]);
+        assert_eq!(scram_users(&config), users, "{inter_broker} {controller}");
+        assert!(login_module(&config, "CLIENT", "PLAIN").ends_with(r#" "user_user"="a1";"#));
+        assert!(login_module(&config, "INTERNAL", "PLAIN").ends_with(r#" "user_user"="b2";"#));
+    }
+}
+
+#[test]
+fn a_password_in_place_of_its_files_name_is_not_repeated() {
+    let listeners = [("KAFKA_ADVERTISED_LISTENERS", "SASL_SSL://b:9092,INTERNAL://b:9094")];
+    for name in ["KAFKA_SSL_KEY_CREDENTIALS", "KAFKA_CONTROLLER_PASSWORD_FILE"] {
+        let variables = [&BITNAMI_VARIABLES[..4], &listeners, &[(name, "hunter2")]].concat();
+        let error = format!("{:?}", load_in_image(&variables, &[]).unwrap_err());
+        assert!(error.contains(name) && !error.contains("hunter2"), "{error}");
+    }
+    let (_, warnings) = load_in_image(&[("KAFKA_SSL_KEY_CREDENTIALS", "hunter2")], &[]).unwrap();
+    let [warning] = warnings.container.as_slice() else { panic!("{warnings:?}") };
+    assert!(warning.contains("KEY_CREDENTIALS") && !warning.contains("hunter2"), "{warning}");
+}
+
+#[test]
+fn an_unusable_trust_store_is_ignored_unless_clients_show_certificates() {
+    const ALL: &str = "KAFKA_SSL_CLIENT_AUTH";
+    const ONE: &str = "KAFKA_LISTENER_NAME_SSL_SSL_CLIENT_AUTH";
+    #[rustfmt::skip]
+    let table = [
+        // client certificates  store     credentials  outcome
+        (ALL, "none",           "pkcs12", "pw",        "used"),
+        (ALL, "none",           "pkcs12", "missing",   "ignored"),
+        (ALL, "none",           "pkcs12", "",          "ignored"),
+        (ALL, "none",           "absent", "pw",        "ignored"),
+        (ALL, "none",           "pem",    "missing",   "used"),
+        (ALL, "requested",      "pkcs12", "missing",   "refused"),
+        (ONE, "required",       "pkcs12", "missing",   "refused"),
+        (ONE, "required",       "absent", "pw",        "used"), // and fails when it is opened
+    ];
+    let stores = [("/etc/kafka/secrets/pkcs12", "\x30"), ("/etc/kafka/secrets/pem", "-----")];
+    for (variable, client_auth, store, credentials, expected) in table {
+        let variables = [
+            ("KAFKA_ADVERTISED_LISTENERS", "SSL://broker:9092,PLAINTEXT://broker:9094"),
+            ("KAFKA_SSL_TRUSTSTORE_FILENAME", store),
+            ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", credentials),
+            (variable, client_auth),
+        ];
+        let files = [STORE_FILES, &stores].concat();
+        let outcome = match load_in_image(&[STORE_VARIABLES, &variables].concat(), &files) {
+            Ok((config, _)) if config.listener_ssl("SSL").truststore_location.is_some() => "used",
+            Ok((_, warnings)) if warnings.container.is_empty() => "ignored in silence",
+            Ok(_) => "ignored",
+            Err(_) => "refused",
+        };
+        assert_eq!(outcome, expected, "{variable} {client_auth} {store} {credentials}");
+    }
 }
 
 #[test]
