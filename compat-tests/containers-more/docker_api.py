@@ -65,3 +65,7 @@ def serve() -> str:
     server.daemon_threads = True
     Thread(target=server.serve_forever, daemon=True).start()
     return f"unix://{ENGINE}.relay"
+
+
+# The prefix of a command that is to use the relay.
+RELAY = ["env", f"DOCKER_HOST={serve()}"]

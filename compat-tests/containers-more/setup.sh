@@ -1,5 +1,6 @@
 #!/bin/bash
-# setup.sh : Testcontainers for Node and Rust, and Quarkus, in the cache, each with a program that starts the image
+# setup.sh : Testcontainers for Node and Rust, and Quarkus, in the cache, each with a program that starts the image;
+# a client that logs in; and the starters of ../containers
 set -eu
 cd "$(dirname "$(readlink -f "$0")")"
 . ../containers/install.sh
@@ -7,6 +8,11 @@ cd "$(dirname "$(readlink -f "$0")")"
 build_node() {
   echo '{ "private": true }' > package.json
   npm install --no-audit --no-fund --ignore-scripts --save-exact {@testcontainers/kafka,testcontainers}@"$TESTCONTAINERS_NODE"
+}
+
+build_login() {
+  python3 -m venv .
+  bin/pip -q --disable-pip-version-check install "confluent-kafka==$CONFLUENT_KAFKA"
 }
 
 build_rust() {
@@ -25,6 +31,8 @@ build_quarkus() {
   mvn -q -B test -Dquarkus.devservices.enabled=false -Dkafka.bootstrap.servers=localhost:0 -Dinput=/dev/null
 }
 
+../containers/setup.sh
+install_starter login "$CONFLUENT_KAFKA"
 install_starter node "$TESTCONTAINERS_NODE"
 install_starter quarkus "$QUARKUS $MAVEN_RESOURCES_PLUGIN $MAVEN_COMPILER_PLUGIN $MAVEN_SUREFIRE_PLUGIN"
 install_starter rust "$TESTCONTAINERS_RUST"

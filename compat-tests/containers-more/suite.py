@@ -2,15 +2,15 @@
 
 from functools import partial
 
-import docker_api
+import secured_modules
+import vendor_blocks
 from compose_files import ClusterComposeFile, ComposeFile
+from docker_api import RELAY
 from dotnet import KRAFT, ZOOKEEPER, replay
 from local_cluster import check_local_cluster
 from modules import STARTERS, check_module
 from podman import IMAGE, NUMBERED_IMAGE, podman
 from runner import FORGETFUL_START, Defect, Test, main
-
-RELAY = ["env", f"DOCKER_HOST={docker_api.serve()}"]
 
 
 def node(image: str, mode: str) -> None:
@@ -79,6 +79,12 @@ DEFECTS = [
         "compose: Bitnami",
         "the topic is gone",
     ),
+    Defect(
+        "a start script that drops the demand for certificates",
+        "RUN sed -i '1a unset KAFKA_SSL_CLIENT_AUTH' /etc/kafka/docker/run",
+        "vendors: stores and client certificates",
+        "'no certificate': 'served'",
+    ),
 ]
 
-main(TESTS, DEFECTS)
+main(TESTS | vendor_blocks.TESTS | secured_modules.TESTS, DEFECTS)
