@@ -13,7 +13,7 @@ use crate::controller::{ControllerError, ControllerHandle};
 use crate::env::{Clock, Instant};
 use crate::machine::{Journal, NotReadyError, SubmitError};
 use crate::metadata::{Image, Publisher};
-use crate::net::{PeerConnector, PeerError, PeerPool};
+use crate::net::{FORWARDING_CLIENT_ID, PeerConnector, PeerError, PeerPool};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::EnvelopeRequest;
 use crate::protocol::messages::describe_quorum_response::PartitionData;
@@ -121,7 +121,7 @@ impl ControllerClient {
             own_requests: PeerPool::new(connector, "ottla-node", OWN_CONNECTIONS_MAX),
             forwarded_requests: PeerPool::new(
                 connector,
-                "ottla-forwarding",
+                FORWARDING_CLIENT_ID,
                 FORWARDING_CONNECTIONS_MAX,
             ),
         }))

@@ -13,7 +13,7 @@ use super::events::{AcceptFailed, ConnectionAccepted, ConnectionRejected, create
 use super::limits::{ConnectionQuotas, ConnectionSlot, LimitKind};
 use super::pending_logins::PendingLogin;
 use super::{ListenerInfo, Service};
-use crate::env::{Env, Files, Listener, Stream};
+use crate::env::{Files, Listener, Stream};
 use crate::quota::ConnectionRates;
 use crate::telemetry::Event as _;
 
@@ -79,7 +79,7 @@ impl Drop for OpenConnectionGuard {
     }
 }
 
-/// Accepts connections until shutdown. Those of a controller listener run on the control runtime.
+/// Accepts connections until shutdown.
 pub async fn serve<S: Service>(
     listener: Listener,
     info: Arc<ListenerInfo>,
@@ -119,11 +119,7 @@ pub async fn serve<S: Service>(
             Connection::new(stream, peer, client_info, service.clone(), context.clone())
                 .with_slot(slot)
                 .with_login(login);
-        let open = context.shutdown.track_connection();
-        spawn(&context.env, info.is_controller, async move {
-            connection.run().await;
-            drop(open);
-        });
+        connection.spawn(context.shutdown.track_connection());
     }
 }
 
@@ -208,12 +204,4 @@ fn listener_info_for_client(
         return Arc::new(ListenerInfo { host, ..ListenerInfo::clone(info) });
     }
     info.clone()
-}
-
-fn spawn(env: &Env, control: bool, work: impl Future<Output = ()> + Send + 'static) {
-    if control {
-        env.tasks.spawn_control(work);
-    } else {
-        env.tasks.spawn_data(work);
-    }
 }

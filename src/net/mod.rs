@@ -4,7 +4,8 @@
 //!   the advertised host where none is configured.
 //! - `connection/` owns one connection. It reads into `frames.rs`, checks each frame with
 //!   `validation.rs` and calls the [`Service`], whose panics `panics.rs` catches. An invalid frame
-//!   closes the connection with a rate-limited warning.
+//!   closes the connection with a rate-limited warning. `connection/runtime.rs` keeps clients off
+//!   the control thread.
 //! - On a secured listener, `connection/login.rs` comes first: the handshake of `tls.rs` on the
 //!   `handshake_workers.rs`, then the states of `sasl.rs` (with `error_response.rs`), all within the
 //!   bounds of `pending_logins.rs`.
@@ -63,7 +64,7 @@ pub use events::WarningRateLimits;
 pub use handshake_workers::HandshakeWorkers;
 pub use limits::{
     ClusterSize, ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings,
-    is_node_client_id,
+    FORWARDING_CLIENT_ID, is_node_client_id,
 };
 pub use listener::{ShutdownSignal, serve};
 pub use memory::MemoryPool;

@@ -3,6 +3,7 @@
 
 mod login;
 mod polling;
+mod runtime;
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -12,6 +13,8 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
+
+use tokio::sync::oneshot;
 
 use super::events::{
     ConnectionClosed, ConnectionRejected, FrameRejected, HandlerPanicked, WarningRateLimits,
@@ -141,6 +144,8 @@ pub struct Connection<S> {
     /// The reason to report once all received requests are processed.
     disconnect_reason: DisconnectReason,
     is_first_request: bool,
+    /// Moves the connection from the control runtime to the data runtime.
+    control_exit: Option<oneshot::Sender<()>>,
     /// Declared after `stream`, so that the descriptor is free before another connection is let in.
     slot: Option<ConnectionSlot>,
 }
@@ -177,6 +182,7 @@ impl<S: Service> Connection<S> {
             is_shutting_down: false,
             disconnect_reason: DisconnectReason::PeerClosed,
             is_first_request: true,
+            control_exit: None,
             slot: None,
             context,
         }
@@ -218,6 +224,9 @@ impl<S: Service> Connection<S> {
         if self.context.security.is_some() {
             let pending = self.pending_login.take().ok_or(CloseReason::LoginFailed)?;
             Box::pin(self.log_in(*pending)).await?;
+        }
+        if self.control_exit.is_some() && !self.may_act_as_node() {
+            Box::pin(self.leave_control_runtime()).await;
         }
         if self.is_on_probation() {
             // Boxed, so that the task of every other connection does not grow by a timer.
@@ -390,6 +399,9 @@ impl<S: Service> Connection<S> {
                 slot.mark_as_node();
             }
             self.check_limits()?;
+            if self.control_exit.is_some() && !runtime::is_own_request(&request.header) {
+                Box::pin(self.leave_control_runtime()).await;
+            }
         }
         let key = request.header.key;
         let is_produce = key == ApiKey::Produce;

@@ -5,6 +5,7 @@
 mod admission;
 mod backpressure;
 mod disconnect;
+mod runtime;
 mod sasl;
 mod secured;
 mod tls;
