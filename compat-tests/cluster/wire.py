@@ -15,7 +15,7 @@ from types import SimpleNamespace
 Address = tuple[str, int]
 
 SCHEMAS = Path(os.environ["KAFKA_LIBS"]).parent / "schemas/clients/common/message"
-NUMBERS = {"bool": "?", "int8": "b", "int16": "h", "uint16": "H", "int32": "i", "int64": "q"}
+NUMBERS = {"bool": "?", "int8": "b", "int16": "h", "uint16": "H", "int32": "i", "int64": "q", "float64": "d"}
 TIMEOUT_SECONDS = 10
 
 

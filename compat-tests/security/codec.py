@@ -11,7 +11,7 @@ import wire
 
 @cache
 class Message(wire.Message.__wrapped__):
-    """Leaves out the fields that its version lacks, and knows doubles and nullable structures."""
+    """Leaves out the fields that its version lacks, and knows nullable structures."""
 
     def __init__(self, name: str, version: int) -> None:
         super().__init__(name, version)
@@ -27,8 +27,6 @@ class Message(wire.Message.__wrapped__):
         return field["type"][0].isupper() and field.get("default") == "null" and "tag" not in field
 
     def encode(self, field: dict, value) -> bytes:
-        if field["type"] == "float64":
-            return struct.pack(">d", value or 0)
         if field["type"].startswith("[]"):
             field = field | {"default": ""}
         if self.is_nullable_structure(field):
@@ -38,8 +36,6 @@ class Message(wire.Message.__wrapped__):
         return super().encode(field, value)
 
     def decode(self, field: dict, source: io.BytesIO):
-        if field["type"] == "float64":
-            return wire.read_number(source, "d")
         if field["type"].startswith("[]"):
             field = field | {"default": ""}
         if self.is_nullable_structure(field) and wire.read_number(source, "b") < 0:
