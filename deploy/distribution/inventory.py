@@ -22,6 +22,7 @@ class CLibrary:
 
 # By the crate that carries the source. A crate's own metadata does not cover it.
 C_LIBRARIES = {
+    "aws-lc-sys": CLibrary("AWS-LC", "Apache-2.0 OR ISC, and others", "aws-lc/LICENSE"),
     "libz-sys": CLibrary("zlib", "Zlib", "src/zlib/LICENSE"),
     "lz4-sys": CLibrary("LZ4", "BSD-2-Clause", "liblz4/lib/LICENSE"),
     "openssl-src": CLibrary("OpenSSL", "Apache-2.0", "openssl/LICENSE.txt"),

@@ -58,7 +58,7 @@ macro_rules! verify_handshake_signatures {
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
             let signer = parse_certificate(certificate).ok_or_else(ChainError::malformed)?;
-            let (key, algorithms) = (signer.public_key().raw.into(), &SIGNATURE_ALGORITHMS);
+            let (key, algorithms) = (signer.public_key().raw.into(), &*SIGNATURE_ALGORITHMS);
             rustls::crypto::verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
         }
 

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use rustls::client::Resumption;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion, version};
@@ -154,7 +155,7 @@ fn suite_name(suite: &SupportedCipherSuite) -> String {
 }
 
 fn find_suite(name: &str) -> Option<SupportedCipherSuite> {
-    ring::DEFAULT_CIPHER_SUITES.iter().copied().find(|suite| suite_name(suite) == name)
+    DEFAULT_CIPHER_SUITES.iter().copied().find(|suite| suite_name(suite) == name)
 }
 
 /// The entries of `ssl.cipher.suites` and `ssl.enabled.protocols` that rustls lacks.
@@ -176,12 +177,12 @@ fn select_algorithms(
         return Err(TlsError::new("ssl.enabled.protocols has neither TLSv1.2 nor TLSv1.3"));
     }
     let suites = match keys.cipher_suites.is_empty() {
-        true => ring::DEFAULT_CIPHER_SUITES.to_vec(),
+        true => DEFAULT_CIPHER_SUITES.to_vec(),
         false => keys.cipher_suites.iter().filter_map(|name| find_suite(name)).collect(),
     };
     versions.retain(|version| suites.iter().any(|it| it.version() == *version));
     if versions.is_empty() {
-        let supported: Vec<_> = ring::DEFAULT_CIPHER_SUITES.iter().map(suite_name).collect();
+        let supported: Vec<_> = DEFAULT_CIPHER_SUITES.iter().map(suite_name).collect();
         return Err(TlsError::new(format!(
             "ssl.cipher.suites has no supported suite for the enabled protocols; there are {}",
             supported.join(", ")

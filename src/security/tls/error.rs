@@ -40,8 +40,8 @@ pub enum StoreError {
     #[error("its private key belongs to none of its certificates")]
     KeyMismatch,
     #[error(
-        "its private key is damaged, belongs to another certificate, or is none of RSA with 2048 \
-         to 4096 bits, EC on P-256 or P-384, and Ed25519"
+        "its private key is damaged, or is none of RSA with 2048 to 8192 bits, EC on P-256, \
+         P-384 or P-521, and Ed25519"
     )]
     UnusableKey,
     #[error("{0} is not supported; convert it with keytool or openssl")]

@@ -3,12 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use der::asn1::{BitString, ObjectIdentifier, OctetString};
-use der::{Decode, Encode, Sequence};
-use pkcs12::safe_bag::PrivateKeyInfo;
-use rustls::crypto::ring::sign::any_supported_type;
-use rustls::pki_types::PrivateKeyDer;
-use rustls::sign::{CertifiedKey, SigningKey};
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
+use rustls::sign::CertifiedKey;
 use zeroize::Zeroizing;
 
 use super::error::StoreError;
@@ -34,17 +30,14 @@ impl Identity {
         let parsed: Option<Vec<_>> =
             store.certificates.iter().map(|it| parse_certificate(it)).collect();
         let parsed = parsed.ok_or(StoreError::Damaged)?;
-        let loaded = any_supported_type(&key).ok();
+        let signing_key = any_supported_type(&key).map_err(|_| StoreError::UnusableKey)?;
+        let own_key = signing_key.public_key().ok_or(StoreError::UnusableKey)?;
         // rustls would compare the keys itself, but it cannot read certificates of version 1.
-        let found = parsed.iter().enumerate().find_map(|(index, certificate)| {
+        let index = parsed.iter().position(|certificate| {
             let public_key = &*certificate.public_key().subject_public_key.data;
-            let key = loaded.clone().or_else(|| load_bare_ec_key(&key, public_key))?;
-            let is_own = !public_key.is_empty() && key.public_key()?.ends_with(public_key);
-            is_own.then_some((index, key))
+            !public_key.is_empty() && own_key.ends_with(public_key)
         });
-        let failure =
-            if loaded.is_some() { StoreError::KeyMismatch } else { StoreError::UnusableKey };
-        let (index, signing_key) = found.ok_or(failure)?;
+        let index = index.ok_or(StoreError::KeyMismatch)?;
         let leaf = &parsed[index];
         let mut chain = store.certificates.clone();
         chain[..=index].rotate_right(1);
@@ -59,32 +52,4 @@ impl Identity {
             not_after: expiries.min().unwrap_or_default(),
         })
     }
-}
-
-/// RFC 5915, section 3.
-#[derive(Sequence)]
-struct EcPrivateKey {
-    version: u8,
-    private_key: OctetString,
-    #[asn1(context_specific = "0", optional = "true")]
-    curve: Option<ObjectIdentifier>,
-    #[asn1(context_specific = "1", optional = "true")]
-    public_key: Option<BitString>,
-}
-
-/// Java stores an EC key without its public half. ring insists on it, and checks that it fits.
-fn load_bare_ec_key(key: &PrivateKeyDer<'_>, public_key: &[u8]) -> Option<Arc<dyn SigningKey>> {
-    let mut key = match key {
-        PrivateKeyDer::Sec1(key) => EcPrivateKey::from_der(key.secret_sec1_der()),
-        _ => EcPrivateKey::from_der(
-            PrivateKeyInfo::from_der(key.secret_der()).ok()?.private_key.as_bytes(),
-        ),
-    }
-    .ok()?;
-    // Old versions of Java drop leading zeros. A point has two numbers of the full length.
-    let scalar = key.private_key.as_bytes();
-    let padding = vec![0; (public_key.len() / 2).saturating_sub(scalar.len())];
-    key.private_key = OctetString::new([&padding, scalar].concat()).ok()?;
-    key.public_key = Some(BitString::from_bytes(public_key).ok()?);
-    any_supported_type(&Zeroizing::new(PrivateKeyDer::Sec1(key.to_der().ok()?.into()))).ok()
 }

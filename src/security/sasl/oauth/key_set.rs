@@ -99,7 +99,7 @@ impl PublicKey {
     }
 }
 
-/// Drops the zero byte that Java's `BigInteger` puts first and that ring refuses. Some providers
+/// Drops the zero byte that Java's `BigInteger` puts first and that AWS-LC refuses. Some providers
 /// also write Base64 with `+` and `/`, which Kafka's library forgives.
 fn integer(text: &str) -> Option<Vec<u8>> {
     let bytes = BASE64_URL.decode(text.replace('+', "-").replace('/', "_")).ok()?;

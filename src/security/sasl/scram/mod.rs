@@ -4,7 +4,7 @@
 //! - `users`: whom a server knows.
 //!
 //! SASL libraries normalize names and passwords (SASLprep) and Kafka does not, so they would lock
-//! out some users. The exchange is therefore built from ring's primitives.
+//! out some users. The exchange is therefore built from AWS-LC's primitives.
 
 mod client;
 mod server;

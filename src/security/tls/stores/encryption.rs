@@ -1,6 +1,7 @@
 //! Chooses the cipher or checksum that a PKCS12 store or an encrypted key names, and gives it the
 //! key that the password stands for (RFC 7292, RFC 8018).
 
+use aws_lc_rs::hmac;
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit};
 use der::asn1::ObjectIdentifier;
@@ -9,7 +10,6 @@ use pkcs5::pbes2;
 use pkcs12::MacData;
 use pkcs12::kdf::{Pkcs12KeyType, derive_key};
 use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pkcs12PbeParams};
-use ring::hmac;
 use rustls::pki_types::PrivateKeyDer;
 use sha1::Sha1;
 use sha2::{Sha256, Sha384, Sha512};

@@ -117,7 +117,7 @@ async fn a_trusted_certificate_is_of_no_use_without_its_key() {
         let client = load(&keys).unwrap();
         let mut server = (*client.server_config()).clone();
         let key = KeyPair::generate().unwrap().serialize_der().try_into().unwrap();
-        let key = rustls::crypto::ring::sign::any_supported_type(&key).unwrap();
+        let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).unwrap();
         let key = rustls::sign::CertifiedKey::new(stolen.certificates.clone(), key);
         server.cert_resolver = Arc::new(rustls::sign::SingleCertAndKey::from(key));
         let result = run_handshake(&client, Arc::new(server), "localhost").map(|_| String::new());

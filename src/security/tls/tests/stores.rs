@@ -42,12 +42,14 @@ async fn every_kind_of_key_store_serves_and_logs_in() {
 
 #[tokio::test]
 async fn a_self_signed_ec_key_of_keytool_is_its_own_trust_store() {
-    let keys = SslKeys {
-        truststore_location: Some(fixture_path("keytool.jks")),
-        truststore_certificates: None,
-        ..key_store("keytool.jks", STORE, None)
-    };
-    assert_eq!(connect(&keys, &keys).unwrap(), "User:CN=localhost");
+    for name in ["keytool.jks", "keytool-p521.jks"] {
+        let keys = SslKeys {
+            truststore_location: Some(fixture_path(name)),
+            truststore_certificates: None,
+            ..key_store(name, STORE, None)
+        };
+        assert_eq!(connect(&keys, &keys).unwrap(), "User:CN=localhost", "{name}");
+    }
 }
 
 #[test]
