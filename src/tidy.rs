@@ -52,7 +52,7 @@ const EXEMPTIONS: &[(&str, &str, &str)] = &[
 ];
 const _: () = assert!(EXEMPTIONS.len() <= 10);
 
-const UNSAFE_FILES: &[&str] = &["src/storage/mmap.rs", "src/env/heap.rs"];
+const UNSAFE_FILES: &[&str] = &["src/storage/mmap.rs", "src/env/heap.rs", "src/env/net_wakeups.rs"];
 
 struct SourceFile {
     /// The path from the repository's root.

@@ -6,7 +6,7 @@
 //!
 //! - Time and randomness: `clock`, `random`.
 //! - Files: `files`, `lock`, `file_cache` (the page cache), `shortage` (retriable errors).
-//! - Network: `net`, `net_tls`.
+//! - Network: `net`, `net_tls`, `net_wakeups`.
 //! - Tasks and threads: `tasks`, `standby_thread`.
 //! - Memory: `heap` (the allocator), `headroom` (the memory ceiling).
 //! - The process: `process`, `signals`, `descriptors`, `container`, and `background_writer` for
@@ -37,6 +37,7 @@ mod net;
 mod net_links;
 mod net_sim;
 mod net_tls;
+mod net_wakeups;
 pub mod process;
 mod random;
 #[cfg(test)]

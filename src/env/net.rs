@@ -186,7 +186,7 @@ impl Stream {
         *self = Self::Tls(Box::new(TlsStream::new(transport, session)));
     }
 
-    fn socket(&self) -> Option<&TcpStream> {
+    pub(super) fn socket(&self) -> Option<&TcpStream> {
         match self {
             Self::Tcp(stream) => Some(stream),
             Self::Simulated(_) => None,

@@ -11,10 +11,13 @@ use std::task::{Context, Poll, Waker, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Stream;
+use super::net_wakeups::ReadThreshold;
 
 const READ_BYTES_MAX: usize = 64 << 10;
 /// What rustls takes in one call. Smaller reads gain nothing by the detour through the stack.
 const DIRECT_READ_BYTES: usize = 4 << 10;
+/// A peer whose bytes come in smaller pieces than this is worth a [`ReadThreshold`].
+const SMALL_READ_BYTES: usize = 8 << 10;
 /// The most that one write encrypts, and so the most that a peer which does not read leaves here.
 const WRITE_BYTES_MAX: usize = 64 << 10;
 
@@ -23,13 +26,27 @@ pub struct TlsStream {
     transport: Stream,
     session: rustls::Connection,
     write_bytes_max: usize,
+    threshold: ReadThreshold,
+    /// See [`Self::expect`].
+    expected_bytes: usize,
+    last_read_bytes: usize,
+    /// The most that rustls can be holding of an incomplete record.
+    undecrypted_bytes_max: usize,
 }
 
 impl TlsStream {
     pub(super) fn new(transport: Stream, mut session: rustls::Connection) -> Self {
         // The limit is `write_bytes_max`, since nothing is encrypted before the buffer is empty.
         session.set_buffer_limit(None);
-        Self { transport, session, write_bytes_max: WRITE_BYTES_MAX }
+        Self {
+            transport,
+            session,
+            write_bytes_max: WRITE_BYTES_MAX,
+            threshold: ReadThreshold::default(),
+            expected_bytes: 0,
+            last_read_bytes: 0,
+            undecrypted_bytes_max: 0,
+        }
     }
 
     pub(super) fn transport(&self) -> &Stream {
@@ -43,6 +60,11 @@ impl TlsStream {
 
     pub fn limit_writes(&mut self, bytes: usize) {
         self.write_bytes_max = bytes.min(WRITE_BYTES_MAX);
+    }
+
+    /// Tells the next read that fewer than `bytes` are of no use to the caller.
+    pub fn expect(&mut self, bytes: usize) {
+        self.expected_bytes = bytes;
     }
 
     /// Encrypts all of `slices` into the buffer.
@@ -91,6 +113,10 @@ impl TlsStream {
         cx: &mut Context<'_>,
         out: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let expected_bytes = std::mem::take(&mut self.expected_bytes);
+        if let Some(socket) = self.transport.socket() {
+            ready!(self.threshold.poll_lower(socket, cx))?;
+        }
         let space = out.remaining();
         let mut is_open = self.take_plaintext(out);
         while is_open && out.remaining() == space && space > 0 {
@@ -98,6 +124,13 @@ impl TlsStream {
                 true => self.poll_receive_directly(cx, out),
                 false => self.poll_receive(cx, out),
             };
+            if received.is_pending()
+                && self.last_read_bytes < SMALL_READ_BYTES
+                && let Some(socket) = self.transport.socket()
+            {
+                let missing_bytes = expected_bytes.saturating_sub(self.undecrypted_bytes_max);
+                self.threshold.raise(socket, missing_bytes, cx);
+            }
             is_open = ready!(received)?;
         }
         Poll::Ready(Ok(()))
@@ -135,9 +168,11 @@ impl TlsStream {
             return Poll::Pending;
         }
         let mut rest = received.filled();
+        self.last_read_bytes = rest.len();
         let mut is_open = !rest.is_empty();
         while is_open && !rest.is_empty() {
-            is_open = self.session.read_tls(&mut rest)? > 0 && self.decrypt(out)?;
+            let count = self.session.read_tls(&mut rest)?;
+            is_open = count > 0 && self.decrypt(count, out)?;
         }
         Poll::Ready(Ok(is_open))
     }
@@ -149,12 +184,18 @@ impl TlsStream {
     ) -> Poll<io::Result<bool>> {
         let mut transport = Polled { stream: &mut self.transport, cx };
         let count = ready!(to_poll(self.session.read_tls(&mut transport)))?;
-        Poll::Ready(Ok(count > 0 && self.decrypt(out)?))
+        self.last_read_bytes = count;
+        Poll::Ready(Ok(count > 0 && self.decrypt(count, out)?))
     }
 
-    fn decrypt(&mut self, out: &mut ReadBuf<'_>) -> io::Result<bool> {
+    fn decrypt(&mut self, added_bytes: usize, out: &mut ReadBuf<'_>) -> io::Result<bool> {
         let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
-        self.session.process_new_packets().map_err(invalid)?;
+        let state = self.session.process_new_packets().map_err(invalid)?;
+        self.undecrypted_bytes_max = match state.plaintext_bytes_to_read() {
+            0 => self.undecrypted_bytes_max + added_bytes,
+            // A record has ended in the added bytes.
+            _ => added_bytes,
+        };
         Ok(self.take_plaintext(out))
     }
 }

@@ -81,7 +81,7 @@ impl FrameBuffer {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
         // Limit the read: a doubled buffer could take much of the next, unreserved frame.
-        let bytes_max = self.front_frame_bytes().saturating_sub(self.len()) + 2 * self.small_bytes;
+        let bytes_max = self.missing_bytes() + 2 * self.small_bytes;
         let space = self.reserve_space()?;
         let free = bytes_max.min(space.capacity() - space.len());
         let mut space = space.limit(bytes_max);
@@ -115,6 +115,11 @@ impl FrameBuffer {
     pub fn has_frame(&self, max_bytes: i32) -> bool {
         self.front_frame_bytes() <= self.len()
             || self.claimed_bytes().is_some_and(|size| size > max_bytes)
+    }
+
+    /// How much of the first frame has not arrived, as far as that is known.
+    pub fn missing_bytes(&self) -> usize {
+        self.front_frame_bytes().saturating_sub(self.len())
     }
 
     /// The size of the first frame including its size field, as far as it is known.

@@ -215,6 +215,9 @@ impl<S: Service> Connection<S> {
                 stream.limit_writes(self.inbound.small_bytes());
             }
         }
+        if let Stream::Tls(stream) = &mut self.stream {
+            stream.expect(self.inbound.missing_bytes());
+        }
         let buffered = self.inbound.len();
         let Some(claimed) = self.inbound.claimed_bytes() else { return true };
         if claimed > self.context.limits.frame_bytes_max {
