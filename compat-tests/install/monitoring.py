@@ -42,12 +42,13 @@ def ask(prometheus: str, path: str, **parameters: str) -> Any:
 
 def every_query_has_data_and_a_full_disk_raises_its_alert(binary: Path) -> None:
     python = CACHE / f"confluent-kafka-{os.environ['CONFLUENT_KAFKA']}/bin/python"
-    with broker(binary) as well, broker(binary, f"--set=ottla.disk.reserve.bytes={2**60}", "--topic=t") as full:
+    no_space = [f"--set=ottla.disk.reserve.bytes={2**60}", "--topic=t"]
+    with broker(binary) as well, broker(binary, *no_space) as full, broker(binary, "--tls=auto") as secured:
         run(python, REPOSITORY / "compat-tests/metrics/load.py", well["bootstrap"], f"http://{well['http']}/metrics", "0")
         producer = f"Producer({{'bootstrap.servers': '{full['bootstrap']}', 'retries': 0}})"
         run(python, "-c", f"from confluent_kafka import Producer; p = {producer}; p.produce('t', b'x'); p.flush()")
         settings = (RULES / "prometheus.yml").read_text().replace("15s", "1s")
-        settings, count = re.subn(r"targets: .*", f"targets: {[well['http'], full['http']]}", settings)
+        settings, count = re.subn(r"targets: .*", f"targets: {[well['http'], full['http'], secured['http']]}", settings)
         assert count == 1, "prometheus.yml has no list of targets"
         Path("prometheus.yml").write_text(settings)
         shutil.copy(RULES / "alerts.yml", ".")

@@ -245,6 +245,20 @@ tests:
             exp_annotations:
               summary: A replica that may lack committed records was elected.
 
+  - interval: 1m
+    input_series:
+      - series: ottla_tls_certificate_days_left{job="ottla", instance="ill", listener="SSL"}
+        values: "13x30"
+      - series: ottla_tls_certificate_days_left{job="ottla", instance="well", listener="SSL"}
+        values: "13x20 90x9"
+    alert_rule_test:
+      - alertname: OttlaCertificateExpires
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, listener: SSL, severity: warning }
+            exp_annotations:
+              summary: A listener's certificate expires within two weeks, or has expired.
+
   # This alert is about the cluster, which loses its active controller after 20 minutes.
   - interval: 1m
     input_series:

@@ -108,6 +108,12 @@ groups:
         annotations:
           summary: Over 90 % of the file descriptors are in use. Raise the limit.
 
+      - alert: OttlaCertificateExpires
+        expr: ottla_tls_certificate_days_left{job="ottla"} < 14
+        labels: { severity: warning }
+        annotations:
+          summary: A listener's certificate expires within two weeks, or has expired.
+
       - alert: OttlaThreadsSaturated
         expr: kafka_network_socketserver_networkprocessoravgidlepercent{job="ottla"} < 0.1
         for: 15m
