@@ -87,6 +87,7 @@ const BUILT_IN: &[(&str, Tier, SuiteKind)] = &[
     ("kafka-tests-connect", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),
     ("kafka-tests-cluster", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),
     ("kafka-tests-replication", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),
+    ("kafka-tests-security", Tier::All, SuiteKind::SingleBroker(kafka_tests::run)),
     ("formats", Tier::Ci, SuiteKind::Standalone(formats::run)),
     ("metrics", Tier::Ci, SuiteKind::Standalone(metrics::run)),
     ("tools-security", Tier::All, SuiteKind::Standalone(tools::run_with_security)),
