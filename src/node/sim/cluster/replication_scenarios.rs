@@ -303,6 +303,8 @@ fn the_last_broker_serves_committed_offsets_below_the_minimum_isr() {
     for survivor in BROKERS {
         run(three_brokers(3, 2), async |cluster| {
             let committer = cluster.commit_offset(cluster.client()).await;
+            // A follower learns of the commit with its next fetch, and alone it could never tell.
+            cluster.clock.sleep(SECOND).await;
             cluster.kill(&brokers_except(survivor)).await;
             let is_alone = |it: &SimCluster| it.image().alive_brokers().count() == 1;
             cluster.wait_until(RECOVERY_TIME, "the others are fenced", is_alone).await;
