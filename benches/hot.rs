@@ -1,5 +1,5 @@
 //! Microbenchmarks of the hot functions (`cargo bench -p benches`): decoding, validating and
-//! appending a 16 KB Produce, lookups by offset and timestamp, response encoding, and ACL decisions.
+//! appending a 16 KB Produce, lookups by offset and timestamp, and response encoding.
 //!
 //! Use the timings to compare two builds on one quiet machine. CI catches regressions with the
 //! `instructions` bench instead.
@@ -15,7 +15,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use ottla::internals::common::{BrokerId, LeaderEpoch, TopicId, TopicPartition, VerificationGuard};
-use ottla::internals::env::{Clock, Files, Random};
+use ottla::internals::env::{Files, Random};
 use ottla::internals::protocol::StrBytes;
 use ottla::internals::protocol::batch::{
     BatchBuilder, BatchRules, CheckedBatch, Codec, Compression, check, compute_crc,
@@ -26,10 +26,6 @@ use ottla::internals::protocol::messages::{
 use ottla::internals::protocol::wire::{
     ResponseChunks, ResponseRecords, WireRequest, WireResponse,
 };
-use ottla::internals::security::acl::{
-    AclBinding, AclSet, PatternType, Permission, ResourceType, StandardAuthorizer,
-};
-use ottla::internals::security::{AclOperation, Authorizer, ClientIdentity, Principal, Resource};
 use ottla::internals::storage::{Log, LogConfig, LogDir, LogDirOptions, LogDirOwner};
 use support::{NOW_MS, TOPIC, batch, produce_frame};
 
@@ -41,7 +37,6 @@ const LOG_BYTES_MAX: u64 = 64 << 20;
 /// Small enough that the search log has sealed segments, whose indexes are memory-mapped.
 const SEARCH_SEGMENT_BYTES: u32 = 16 << 20;
 const SEARCH_LOG_BYTES: u64 = 120 << 20;
-const ACLS: usize = 10_000;
 
 fn uncompressed_batch() -> Bytes {
     batch(RECORDS, RECORD_BYTES, Codec::NONE)
@@ -195,45 +190,6 @@ fn fetch_response(partitions: i32, records: &Bytes) -> FetchResponse {
     FetchResponse { responses: vec![topic], ..Default::default() }
 }
 
-/// Each user has one ACL. Users and topics take turns, so that a check finds little in the cache.
-fn bench_rights(criterion: &mut Criterion) {
-    let mut group = criterion.benchmark_group("rights check, 10 000 ACLs");
-    let shapes = [
-        ("a topic each", PatternType::Literal, ACLS),
-        ("a prefix each", PatternType::Prefixed, ACLS),
-        ("all on one topic", PatternType::Literal, 1),
-    ];
-    for (shape, pattern_type, topics) in shapes {
-        let mut acls = AclSet::default();
-        let grant = |number: usize| {
-            let topic = format!("orders.region-{}.events", number % topics);
-            let principal = Principal::user(format!("service-{number}"));
-            let acl = AclBinding {
-                resource_name: topic.as_str().into(),
-                resource_type: ResourceType::Topic,
-                pattern_type,
-                principal: principal.to_string().into(),
-                host: "*".into(),
-                operation: AclOperation::Write,
-                permission: Permission::Allow,
-            };
-            acls.insert(uuid::Uuid::from_u128(number as u128), acl);
-            (ClientIdentity { principal, host: [10, 0, 0, 1].into() }, topic)
-        };
-        let requests: Vec<_> = (0..ACLS).map(grant).collect();
-        let authorizer = StandardAuthorizer::new(["User:admin"], false, Clock::real());
-        authorizer.set_acls(&acls);
-        let mut requests = requests.iter().cycle();
-        group.bench_function(shape, |bench| {
-            bench.iter(|| {
-                let (client, topic) = requests.next().expect("a cycle has no end");
-                assert!(authorizer.allows(client, AclOperation::Write, Resource::Topic(topic)));
-            });
-        });
-    }
-    group.finish();
-}
-
 fn validate(batch: &Bytes) -> CheckedBatch {
     check(batch, &BatchRules::defaults(NOW_MS)).expect("a valid batch")
 }
@@ -265,7 +221,6 @@ fn short_run_config() -> Criterion {
 criterion_group! {
     name = hot;
     config = short_run_config();
-    targets = bench_requests, bench_batch_validation, bench_log, bench_searches, bench_responses,
-        bench_rights
+    targets = bench_requests, bench_batch_validation, bench_log, bench_searches, bench_responses
 }
 criterion_main!(hot);

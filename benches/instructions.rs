@@ -5,6 +5,7 @@
 //! short and a long run gives the cost of one request. The counts barely depend on the machine, so
 //! CI checks them against `instructions.budget`. A commit that raises a budget must say why.
 
+mod rights;
 mod support;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -84,6 +85,9 @@ fn count_instructions(case: &str, requests: u64) -> Result<u64, String> {
 fn run_case(args: &[String]) -> Result<ExitCode, String> {
     let [case, requests] = args else { return Err("usage: --case NAME REQUESTS".to_owned()) };
     let requests: u64 = requests.parse().map_err(|error| format!("{requests}: {error}"))?;
+    if let Some(shape) = case.strip_prefix("rights-") {
+        return rights::run_case(shape, requests).map(|()| ExitCode::SUCCESS);
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| error.to_string())?;
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
