@@ -10,22 +10,27 @@ use crate::verdict::{TestResult, Verdict};
 use crate::wire::codec::to_hex;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use std::io::Write;
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 const KAFKA_SCRAPE_FILE: &str = "metrics/kafka.txt";
 const LOAD_SCRIPT: &str = "metrics/load.py";
 /// Kafka updates its group metrics once a minute.
 const KAFKA_PAUSE_SECONDS: u32 = 65;
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let page = scrape_ottla(context)?;
     let mut tests = compare_with_kafka(context, &page)?;
+    let pages = page + &scrape_ottla_with_tls(context)?;
     for file in ["deploy/grafana/ottla.json", "deploy/prometheus/alerts.yml"] {
         let queries = read(&context.root_dir.join("..").join(file))?;
         tests.push(TestResult::new(
             format!("the metrics of {file} exist"),
-            check_queried_metrics_exist(&page, &queries),
+            check_queried_metrics_exist(&pages, &queries),
         ));
     }
     Ok(tests)
@@ -129,14 +134,30 @@ fn compare_with_kafka(context: &RunContext, page: &str) -> Result<Vec<TestResult
 
 fn scrape_ottla(context: &RunContext) -> Result<String, String> {
     let ottla = Broker::start(BrokerKind::Ottla, context, "metrics", &Settings::base())?;
+    let page = run_load_and_scrape(context, &ottla, &http_address(&ottla)?, 0)?;
+    std::fs::write(ottla.work_dir.join("page"), &page).map_err(|e| e.to_string())?;
+    Ok(page)
+}
+
+/// Only a broker with TLS has the metrics of certificates. Returns the whole HTTP response.
+fn scrape_ottla_with_tls(context: &RunContext) -> Result<String, String> {
+    let wrapper = vec!["env".into(), "OTTLA_TLS=auto".into()];
+    let settings = Settings::base();
+    let ottla = Broker::start_wrapped(BrokerKind::Ottla, context, "tls", &settings, wrapper)?;
+    let scrape = |mut stream: TcpStream| {
+        stream.set_read_timeout(Some(SCRAPE_TIMEOUT))?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
+        std::io::read_to_string(stream)
+    };
+    TcpStream::connect(http_address(&ottla)?).and_then(scrape).map_err(|e| format!("/metrics: {e}"))
+}
+
+fn http_address(ottla: &Broker) -> Result<String, String> {
     let log = ottla.log();
     let ready = log.lines().find_map(|line| line.strip_prefix("ottla ready ")).unwrap_or_default();
     let ready: Value = serde_json::from_str(ready).map_err(|e| format!("the ready line: {e}"))?;
     let http = ready["http"].as_str().and_then(|address| address.rsplit(':').next());
-    let port = http.ok_or("the ready line names no HTTP port")?;
-    let page = run_load_and_scrape(context, &ottla, &format!("127.0.0.1:{port}"), 0)?;
-    std::fs::write(ottla.work_dir.join("page"), &page).map_err(|e| e.to_string())?;
-    Ok(page)
+    Ok(format!("127.0.0.1:{}", http.ok_or("the ready line names no HTTP port")?))
 }
 
 fn run_load_and_scrape(
