@@ -14,19 +14,15 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use ottla::internals::common::{BrokerId, LeaderEpoch, TopicId, TopicPartition, VerificationGuard};
-use ottla::internals::env::{Files, Random};
-use ottla::internals::protocol::StrBytes;
-use ottla::internals::protocol::batch::{
+use ottla_base::common::{BrokerId, LeaderEpoch, TopicId, TopicPartition, VerificationGuard};
+use ottla_base::env::{Files, Random};
+use ottla_protocol::StrBytes;
+use ottla_protocol::batch::{
     BatchBuilder, BatchRules, CheckedBatch, Codec, Compression, check, compute_crc,
 };
-use ottla::internals::protocol::messages::{
-    FetchResponse, ProduceRequest, ProduceResponse, fetch, produce,
-};
-use ottla::internals::protocol::wire::{
-    ResponseChunks, ResponseRecords, WireRequest, WireResponse,
-};
-use ottla::internals::storage::{Log, LogConfig, LogDir, LogDirOptions, LogDirOwner};
+use ottla_protocol::messages::{FetchResponse, ProduceRequest, ProduceResponse, fetch, produce};
+use ottla_protocol::wire::{ResponseChunks, ResponseRecords, WireRequest, WireResponse};
+use ottla_storage::{Log, LogConfig, LogDir, LogDirOptions, LogDirOwner};
 use support::{NOW_MS, TOPIC, batch, produce_frame};
 
 /// The number of 100-byte records in a Java producer's default batch.

@@ -13,13 +13,13 @@ use std::process::{Command, ExitCode};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla::internals::broker::Dispatcher;
-use ottla::internals::cli::{self, ProcessContext};
-use ottla::internals::env::{Clock, Env, Files, Net, Random, Tasks};
-use ottla::internals::net::{IncomingRequest, ListenerInfo, Reply, RequestProgress, Service};
-use ottla::internals::node::Node;
-use ottla::internals::protocol::batch::{Codec, Compression};
-use ottla::internals::security::Session;
+use ottla_base::env::{Clock, Env, Files, Net, Random, Tasks};
+use ottla_broker::Dispatcher;
+use ottla_config::StartupSources;
+use ottla_net::{IncomingRequest, ListenerInfo, Reply, RequestProgress, Service};
+use ottla_node::{Node, NodeOptions};
+use ottla_protocol::batch::{Codec, Compression};
+use ottla_security::Session;
 use support::{TOPIC, batch, fetch_frame, parse_and_guard, produce_frame};
 
 const BUDGET: &str = include_str!("instructions.budget");
@@ -118,13 +118,19 @@ fn run_case(args: &[String]) -> Result<ExitCode, String> {
 }
 
 async fn start_node(dir: &str) -> Result<Node, String> {
-    let topic = format!("{TOPIC}:1");
-    let args = ["ottla", "--data-dir", dir, "--port", "0", "--http-port", "-1", "--topic", &topic];
-    let cli_context =
-        ProcessContext { variables: Vec::new(), files: Files::Real, ephemeral_dir: String::new() };
-    let parsed =
-        cli::parse(args.map(Into::into), &cli_context).map_err(|failure| failure.to_string())?;
-    let cli::Command::Run(run) = parsed else { return Err("expected a run command".to_owned()) };
+    let settings = [("log.dirs", dir), ("ottla.http.port", "-1")];
+    let arguments = settings.map(|(key, value)| (key.into(), key.into(), value.into())).into();
+    let sources = StartupSources { arguments, port: Some(0), ..StartupSources::default() };
+    let (config, notices) = ottla_config::load(&sources).map_err(|error| error.to_string())?;
+    let topics = vec![format!("{TOPIC}:1").parse()?];
+    let options = NodeOptions {
+        config,
+        notices,
+        topics,
+        is_ephemeral: false,
+        is_image: false,
+        is_embedded: false,
+    };
     let env = Env {
         clock: Clock::real(),
         random: Random::seeded(1),
@@ -132,7 +138,7 @@ async fn start_node(dir: &str) -> Result<Node, String> {
         net: Net::default(),
         tasks: Tasks::current(),
     };
-    Node::start(*run, env).await.map_err(|error| error.to_string())
+    Node::start(options, env).await.map_err(|error| error.to_string())
 }
 
 /// Serves one request, which must produce its response without waiting.

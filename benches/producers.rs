@@ -12,8 +12,8 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ottla::internals::env::Clock;
-use ottla::internals::protocol::batch::Codec;
+use ottla_base::env::Clock;
+use ottla_protocol::batch::Codec;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::fd::OwnedFd;

@@ -1,10 +1,10 @@
 //! The cases of `instructions` that check a right among 10 000 ACLs.
 
-use ottla::internals::env::Clock;
-use ottla::internals::security::acl::{
+use ottla_base::env::Clock;
+use ottla_security::acl::{
     AclBinding, AclSet, PatternType, Permission, ResourceType, StandardAuthorizer,
 };
-use ottla::internals::security::{AclOperation, Authorizer, ClientIdentity, Principal, Resource};
+use ottla_security::{AclOperation, Authorizer, ClientIdentity, Principal, Resource};
 
 const ACLS: usize = 10_000;
 

@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use bytes::{BufMut, Bytes};
-use ottla::internals::common::LeaderEpoch;
-use ottla::internals::env::{Files, OpenMode};
-use ottla::internals::protocol::batch::{BatchBuilder, HEADER_BYTES};
+use ottla_base::common::LeaderEpoch;
+use ottla_base::env::{Files, OpenMode};
+use ottla_protocol::batch::{BatchBuilder, HEADER_BYTES};
 use support::NOW_MS;
 
 const SEGMENT_BYTES: usize = 1 << 30;

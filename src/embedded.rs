@@ -10,11 +10,12 @@ use std::sync::{Arc, mpsc};
 
 use tracing::Span;
 
-use crate::cli::{self, NodeOptions, TopicSpec};
-use crate::config::{self, ConfigMap, StartupSources};
-use crate::env::{Env, Files, Random, Tasks};
-use crate::node::{
-    ControlThread, LocalCluster, LocalNodes, Node, NodeActionError, NodeError, StopMode, StopSignal,
+use crate::cli;
+use ottla_base::env::{Env, Files, Random, Tasks};
+use ottla_config::{self as config, ConfigMap, StartupSources};
+use ottla_node::{
+    ControlThread, LocalCluster, LocalNodes, Node, NodeActionError, NodeError, NodeOptions,
+    StopMode, StopSignal, TopicSpec,
 };
 
 /// The reason why a broker did not start, or did not stop cleanly.
@@ -338,7 +339,7 @@ mod tests {
 
     #[tokio::test]
     async fn default_brokers_run_side_by_side_inside_an_async_runtime() {
-        let net = crate::env::Net::default();
+        let net = ottla_base::env::Net::default();
         let brokers = [(); 2].map(|()| EmbeddedBroker::builder().start().unwrap());
         assert_ne!(brokers[0].address(), brokers[1].address());
         for broker in brokers {

@@ -21,54 +21,15 @@
 //!
 //! # Features
 //!
-//! - `tools` (default) adds Kafka's command-line tools to the binary. It compiles librdkafka and
-//!   OpenSSL, so turn default features off if you only need the library.
-//! - `internals` is for Ottla's own benchmarks, compatibility tests and fuzzer. What it exposes may
-//!   change in any release.
+//! `tools` (default) adds Kafka's command-line tools to the binary. Turn default features off if you
+//! only need the library.
 
-#![cfg_attr(not(feature = "internals"), warn(missing_docs))]
-// Some decoders and re-exports serve only the tools. The default build reports what is really unused.
-#![cfg_attr(
-    not(feature = "tools"),
-    allow(dead_code, unused_imports, unfulfilled_lint_expectations)
-)]
+#![warn(missing_docs)]
 
-// These modules are private, so `pub` inside them reaches no further than this crate and the
-// compiler reports what is unused. ARCHITECTURE.md is their map.
-mod broker;
 mod cli;
-mod cluster;
-mod common;
-mod config;
-mod controller;
-mod coordinator;
 mod embedded;
-mod env;
-#[cfg(any(test, feature = "internals"))]
-mod fuzz;
-mod http;
-mod machine;
-mod metadata;
-mod net;
-mod node;
 mod program;
-mod protocol;
-mod quorum;
-mod quota;
-mod replica;
-mod security;
-mod storage;
-mod telemetry;
-#[cfg(test)]
-mod tidy;
-#[cfg(feature = "tools")]
-mod tools;
 
-#[cfg(feature = "internals")]
-#[doc(hidden)]
-pub mod internals;
-
-pub(crate) use common::invariant;
 pub use embedded::{Builder, EmbeddedBroker, EmbeddedCluster, Error};
 #[doc(hidden)]
 pub use program::run_program;

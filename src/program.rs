@@ -13,15 +13,16 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::Level;
 
-use crate::cli::{self, Command, Failure, NodeOptions, ProcessContext};
-use crate::env::{
+use crate::cli::{self, Command, ProcessContext};
+use ottla_base::common::Failure;
+use ottla_base::env::{
     BackgroundWriter, Clock, Env, Files, Net, Random, Signals, Tasks, descriptors, heap, process,
 };
-use crate::node::{
-    ExitReason, Lifecycle, LocalCluster, MemoryBudget, Node, NodeError, RuntimeSettings, Runtimes,
-    SHUTDOWN_GRACE,
+use ottla_base::telemetry::init_logging;
+use ottla_node::{
+    ExitReason, Lifecycle, LocalCluster, MemoryBudget, Node, NodeError, NodeOptions,
+    RuntimeSettings, Runtimes, SHUTDOWN_GRACE,
 };
-use crate::telemetry::init_logging;
 
 /// How long the exiting process waits for its remaining output to be read.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,7 +46,7 @@ impl StandardStreams {
 pub fn run_program() -> ExitCode {
     heap::tune_for_address_space_limit();
     #[cfg(feature = "tools")]
-    if let Some(code) = crate::tools::dispatch(&std::env::args_os().collect::<Vec<_>>()) {
+    if let Some(code) = ottla_tools::dispatch(&std::env::args_os().collect::<Vec<_>>()) {
         return code;
     }
     let streams = match StandardStreams::open() {

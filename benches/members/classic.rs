@@ -14,8 +14,8 @@ use kafka_protocol::messages::{
     consumer_protocol_assignment::TopicPartition,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
-use ottla::internals::env::Clock;
-use ottla::internals::protocol::error::ErrorCode;
+use ottla_base::env::Clock;
+use ottla_protocol::error::ErrorCode;
 use tokio::task::JoinSet;
 
 use super::client::{BenchResult, Client, back_off, error_text, is_coordinator_unavailable};

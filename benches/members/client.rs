@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{FindCoordinatorRequest, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
-use ottla::internals::env::{Clock, Net, Stream};
-use ottla::internals::protocol::error::ErrorCode;
+use ottla_base::env::{Clock, Net, Stream};
+use ottla_protocol::error::ErrorCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 
 pub type BenchResult<T> = Result<T, String>;

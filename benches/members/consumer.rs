@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
     GroupId, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use ottla::internals::env::Clock;
+use ottla_base::env::Clock;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 

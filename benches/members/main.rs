@@ -32,7 +32,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use client::{BenchResult, error_text};
-use ottla::internals::env::{Clock, Instant};
+use ottla_base::env::{Clock, Instant};
 use tokio::task::JoinSet;
 
 /// The topic that all workloads use. The caller creates it.

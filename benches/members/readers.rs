@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use ottla::internals::protocol::batch::batches;
+use ottla_protocol::batch::batches;
 
 use super::client::{BenchResult, Client, error_text};
 use super::transactions::{PARTITIONS, fill_topic};

@@ -11,10 +11,10 @@ use kafka_protocol::messages::{
     EndTxnRequest, InitProducerIdRequest, ProduceRequest, TopicName, TransactionalId,
 };
 use kafka_protocol::protocol::StrBytes;
-use ottla::internals::common::{ProducerEpoch, ProducerId};
-use ottla::internals::env::Clock;
-use ottla::internals::protocol::batch::{BatchBuilder, BatchProducer};
-use ottla::internals::protocol::error::ErrorCode;
+use ottla_base::common::{ProducerEpoch, ProducerId};
+use ottla_base::env::Clock;
+use ottla_protocol::batch::{BatchBuilder, BatchProducer};
+use ottla_protocol::error::ErrorCode;
 use tokio::task::JoinSet;
 
 use super::client::{BenchResult, Client, error_text, is_coordinator_unavailable};

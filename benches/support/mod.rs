@@ -1,9 +1,9 @@
 //! Builds the batches and request frames that the benches share.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use ottla::internals::protocol::batch::{BatchBuilder, Codec};
-use ottla::internals::protocol::guard;
-use ottla::internals::protocol::header::RequestHeader;
+use ottla_protocol::batch::{BatchBuilder, Codec};
+use ottla_protocol::guard;
+use ottla_protocol::header::RequestHeader;
 
 /// A fixed timestamp, so that batches are identical in every run.
 pub const NOW_MS: i64 = 1_700_000_000_000;

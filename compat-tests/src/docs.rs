@@ -6,8 +6,8 @@ use crate::suite::{self, Suite, SuiteKind, Tier};
 use crate::suite_dir::expect::{self, AllowedDifference};
 use crate::suite_dir::oracle::Oracle;
 use crate::verdict::Verdict;
-use ottla::internals::generated_docs::assert_current;
-use ottla::internals::protocol::api::{ApiKey, ListenerScope, supported_apis};
+use ottla_base::env::generated_docs::assert_current;
+use ottla_protocol::api::{ApiKey, ListenerScope, supported_apis};
 use std::collections::BTreeMap;
 
 const PAGE: &str = "docs/compatibility.md";

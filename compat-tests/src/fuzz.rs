@@ -2,7 +2,6 @@
 
 use crate::context::RunContext;
 use crate::verdict::{TestResult, Verdict};
-use ottla::internals::fuzz::TARGETS;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -60,10 +59,16 @@ fn build_fuzzer(context: &RunContext) -> Result<PathBuf, String> {
 
 /// Returns one result per target and the total number of executions.
 fn fuzz_all_targets(context: &RunContext, binary: &Path, seconds: u64) -> (Vec<TestResult>, u64) {
+    let listing = Command::new(binary).env_remove("OTTLA_FUZZ_TARGET").output();
+    let listing = listing.map(|output| output.stdout).unwrap_or_default();
+    let names: Vec<_> = str::from_utf8(&listing).unwrap_or_default().lines().collect();
+    if names.is_empty() {
+        return (vec![TestResult::new("fuzz", Err("the fuzzer lists no targets".to_owned()))], 0);
+    }
     let next = AtomicUsize::new(0);
     let results = Mutex::new(BTreeMap::new());
     let work = || {
-        while let Some((name, _)) = TARGETS.get(next.fetch_add(1, Ordering::Relaxed)) {
+        while let Some(name) = names.get(next.fetch_add(1, Ordering::Relaxed)) {
             let result = fuzz_target(context, binary, seconds, name);
             results.lock().unwrap_or_else(PoisonError::into_inner).insert(*name, result);
         }

@@ -21,7 +21,8 @@ pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
 fn simulate_seeds(context: &RunContext, first_seed: u64) -> Result<TestResult, String> {
     let seeds = format!("{first_seed}..{}", first_seed + SEEDS_PER_PROCESS as u64);
     let output = Command::new("cargo")
-        .args(["test", "--release", "--quiet", "-p", "ottla", "--lib", "simulation_of_many"])
+        .args(["test", "--release", "--quiet", "--lib", "simulation_of_many"])
+        .args(["-p", "ottla-simulation", "-p", "ottla-coordinator"])
         .args(["--", "--ignored", "--nocapture"])
         .env("OTTLA_SIM_SEEDS", &seeds)
         .current_dir(context.root_dir.join(".."))

@@ -5,7 +5,7 @@ use crate::context::RunContext;
 use crate::verdict::TestResult;
 use crate::wire::codec::default_value;
 use crate::wire::schema::{Field, FieldType, Message, Schemas};
-use ottla::internals::protocol::error::ErrorCode;
+use ottla_protocol::error::ErrorCode;
 use std::collections::BTreeSet;
 use std::process::Command;
 
@@ -15,7 +15,7 @@ const PRIVATE_TAG: u32 = 20_000;
 
 pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let kafka = Schemas::load(&context.schemas_dir())?;
-    let ours = Schemas::parse(&ottla::internals::protocol::schema::to_json())?;
+    let ours = Schemas::parse(&ottla_protocol::schema::to_json())?;
     let mut tests: Vec<TestResult> = ours
         .all()
         .filter(|message| !message.name.starts_with(PRIVATE_MESSAGES))

@@ -13,14 +13,14 @@ use super::handlers::{Call, create_topics};
 use super::internal_topics::{MIN_ISR_KEY, automatic_factor, automatic_min_isr};
 use super::partition_memory::PartitionMemoryError;
 use super::{Broker, ControllerApis, Role};
-use crate::config::ConfigSource;
-use crate::controller::{NewTopic, check_topic_name};
-use crate::env::Instant;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::create_topics_response::CreatableTopicResult;
-use crate::protocol::messages::{CreateTopicsRequest, MetadataRequest};
-use crate::quota::QuotaKey;
-use crate::telemetry::RateLimit;
+use ottla_base::env::Instant;
+use ottla_base::telemetry::RateLimit;
+use ottla_config::ConfigSource;
+use ottla_controller::{NewTopic, check_topic_name};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
+use ottla_protocol::messages::{CreateTopicsRequest, MetadataRequest};
+use ottla_security::quota::QuotaKey;
 
 /// How long a request waits for a controller that may be absent. The client then retries, and
 /// meanwhile its connection is free for the topics that do exist.

@@ -6,14 +6,14 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use super::{RequestCounters, Role};
-use crate::common::BrokerId;
-use crate::config::BrokerConfig;
-use crate::controller::{ControllerHandle, ControllerRequest};
-use crate::env::{Clock, Env, Headroom};
-use crate::machine::SubmitError;
-use crate::metadata::{Endpoint, Publisher};
-use crate::quorum::Quorum;
-use crate::quota::ClientQuotas;
+use ottla_base::common::BrokerId;
+use ottla_base::env::{Clock, Env, Headroom};
+use ottla_base::machine::SubmitError;
+use ottla_config::BrokerConfig;
+use ottla_controller::{ControllerHandle, ControllerRequest};
+use ottla_metadata::{Endpoint, Publisher};
+use ottla_quorum::Quorum;
+use ottla_security::quota::ClientQuotas;
 
 /// The controller did not respond. The requested change may still have been applied.
 #[derive(Debug, thiserror::Error)]

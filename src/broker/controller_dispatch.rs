@@ -16,13 +16,13 @@ use super::dispatch::{decode_request, encode_frame, refuse};
 use super::envelope::FORWARDED_BYTES_MAX;
 use super::handlers::{self, Serving};
 use super::{ControllerApis, Dispatcher};
-use crate::env::Env;
-use crate::net::{IncomingRequest, RequestProgress, Service};
-use crate::protocol::api::ApiKey;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{OttlaQuorumRequest, OttlaQuorumResponse};
-use crate::quorum::QuorumInbox;
-use crate::security::Authorizer;
+use ottla_base::env::Env;
+use ottla_net::{IncomingRequest, RequestProgress, Service};
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{OttlaQuorumRequest, OttlaQuorumResponse};
+use ottla_quorum::QuorumInbox;
+use ottla_security::Authorizer;
 
 /// How long a request waits for a controller that is starting. Nodes that start together then need
 /// no retry, while a controller that still looks for its cluster does not hold a peer for long.

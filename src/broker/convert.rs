@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::common::LeaderEpoch;
-use crate::metadata::{Endpoint, FeatureRange};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::registration::{Feature, Listener};
-pub use crate::protocol::text::wire_str;
+use ottla_base::common::LeaderEpoch;
+use ottla_metadata::{Endpoint, FeatureRange};
+use ottla_protocol::StrBytes;
+use ottla_protocol::messages::registration::{Feature, Listener};
+pub use ottla_protocol::text::wire_str;
 
 /// The value of an `authorized_operations` field that the client did not request (KIP-430).
 pub const AUTHORIZED_OPERATIONS_OMITTED: i32 = i32::MIN;

@@ -22,15 +22,15 @@ use super::throttling::{
     throttle_time_ms,
 };
 use super::{Broker, Role};
-use crate::common::lock;
-use crate::env::Instant;
-use crate::net::{CloseReason, IncomingRequest, Reply, RequestProgress, Service};
-use crate::protocol::api::ApiKey;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::header::{RequestHeader, write_response_header};
-use crate::protocol::messages::{FetchRequest, FetchResponse, ProduceRequest};
-use crate::protocol::wire::{ResponseChunks, WireOutput as _, WireRequest, WireResponse};
-use crate::security::Authorizer;
+use ottla_base::common::lock;
+use ottla_base::env::Instant;
+use ottla_net::{CloseReason, IncomingRequest, Reply, RequestProgress, Service};
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::header::{RequestHeader, write_response_header};
+use ottla_protocol::messages::{FetchRequest, FetchResponse, ProduceRequest};
+use ottla_protocol::wire::{ResponseChunks, WireOutput as _, WireRequest, WireResponse};
+use ottla_security::Authorizer;
 
 /// How often one request may name the same item to describe (decision D10).
 const REPEATS_MAX: usize = 16;

@@ -13,14 +13,14 @@ use super::forwarding::{ForwardedHandler, is_from_inactive_controller};
 use super::handlers::{self, Call};
 use super::{ControllerApis, Dispatcher, error_mapping};
 use crate::cluster::ControllerClientError;
-use crate::net::{IncomingRequest, RequestProgress, ValidatedRequest, validate_frame};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::header::{RequestHeader, write_response_header};
-use crate::protocol::messages::envelope::DefaultPrincipalData;
-use crate::protocol::messages::{EnvelopeRequest, EnvelopeResponse};
-use crate::protocol::peer::{PeerRequest, write_request};
-use crate::protocol::wire::{EncodeError, MessageCodec, WireResponse};
-use crate::security::{Principal, Session};
+use ottla_net::{IncomingRequest, RequestProgress, ValidatedRequest, validate_frame};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::header::{RequestHeader, write_response_header};
+use ottla_protocol::messages::envelope::DefaultPrincipalData;
+use ottla_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
+use ottla_protocol::peer::{PeerRequest, write_request};
+use ottla_protocol::wire::{EncodeError, MessageCodec, WireResponse};
+use ottla_security::{Principal, Session};
 
 /// The memory for the decoded contents of all envelopes. The network layer charges an envelope only
 /// for its bytes, because it does not look inside.
@@ -178,7 +178,7 @@ fn decode_host(octets: &[u8]) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::messages::AlterClientQuotasRequest;
+    use ottla_protocol::messages::AlterClientQuotasRequest;
 
     #[test]
     fn a_client_learns_that_the_controller_lacks_its_api_but_no_other_rejection() {

@@ -4,17 +4,17 @@
 use super::controller_apis::ControllerCallError;
 use super::txn_enrollment::PartitionEnrollment;
 use crate::cluster::ControllerClientError;
-use crate::controller::security::{AclError, ScramError, SecurityError, TokenError};
-use crate::controller::{BrokerRequestError, ControllerError, PartitionRequestError};
-use crate::coordinator::group::consumer::ConsumerGroupError;
-use crate::coordinator::group::{GroupClientError, GroupError, RetriableGroupError};
-use crate::coordinator::txn::{RetriableTxnError, TxnCoordinatorError, TxnError};
-use crate::machine::{JournalProducerError, SubmitError};
-use crate::protocol::batch::BatchError;
-use crate::protocol::error::ErrorCode;
-use crate::quorum::{FetchSnapshotError, VoterChangeError};
-use crate::replica::{FetchSessionError, ReplicaClientError, ReplicaError, RetriableReplicaError};
-use crate::storage::LogClientError;
+use ottla_base::machine::{JournalProducerError, SubmitError};
+use ottla_controller::security::{AclError, ScramError, SecurityError, TokenError};
+use ottla_controller::{BrokerRequestError, ControllerError, PartitionRequestError};
+use ottla_coordinator::group::consumer::ConsumerGroupError;
+use ottla_coordinator::group::{GroupClientError, GroupError, RetriableGroupError};
+use ottla_coordinator::txn::{RetriableTxnError, TxnCoordinatorError, TxnError};
+use ottla_protocol::batch::BatchError;
+use ottla_protocol::error::ErrorCode;
+use ottla_quorum::{FetchSnapshotError, VoterChangeError};
+use ottla_replica::{FetchSessionError, ReplicaClientError, ReplicaError, RetriableReplicaError};
+use ottla_storage::LogClientError;
 
 pub fn group_code(error: &GroupError) -> ErrorCode {
     match error {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::env::Clock;
+use ottla_base::env::Clock;
 
 /// The memory that a waiting Fetch holds per partition.
 const PARTITION_BYTES: u64 = 512;

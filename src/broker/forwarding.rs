@@ -5,11 +5,11 @@ use std::marker::PhantomData;
 
 use super::handlers::{Call, ErrorResponder, Handler, RepeatLimitedItem, ResponseOf};
 use super::{Broker, ControllerApis, Role, envelope};
-use crate::common::Offset;
-use crate::env::Instant;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::error_codes::ErrorCodes;
-use crate::protocol::peer::{PeerRequest, read_response};
+use ottla_base::common::Offset;
+use ottla_base::env::Instant;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::error_codes::ErrorCodes;
+use ottla_protocol::peer::{PeerRequest, read_response};
 
 /// The controller's handler of an API that brokers accept as well.
 pub trait ForwardedHandler: Handler<ControllerApis, Request: PeerRequest> + Sized {

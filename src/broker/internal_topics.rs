@@ -8,16 +8,16 @@ use super::Broker;
 use super::convert::wire_str;
 use super::forwarding::forward;
 use super::handlers::{Call, alter_partition_reassignments, incremental_alter_configs};
-use crate::common::BrokerId;
-use crate::config::BrokerConfig;
-use crate::metadata::{
+use ottla_base::common::BrokerId;
+use ottla_config::BrokerConfig;
+use ottla_metadata::{
     ConfigResourceType, GROUP_TOPIC, Image, PartitionRegistration, TXN_TOPIC, TopicImage,
 };
-use crate::protocol::messages::incremental_alter_configs_request::{
+use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use crate::protocol::messages::reassignments::{ReassignablePartition, ReassignableTopic};
-use crate::protocol::messages::{
+use ottla_protocol::messages::reassignments::{ReassignablePartition, ReassignableTopic};
+use ottla_protocol::messages::{
     AlterPartitionReassignmentsRequest, IncrementalAlterConfigsRequest,
 };
 

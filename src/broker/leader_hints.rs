@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use super::convert::{optional_wire_str, wire_str};
 use super::{Broker, Role};
-use crate::common::BrokerId;
-use crate::net::ListenerInfo;
-use crate::protocol::StrBytes;
-use crate::replica::{ReplicaError, RetriableReplicaError};
+use ottla_base::common::BrokerId;
+use ottla_net::ListenerInfo;
+use ottla_protocol::StrBytes;
+use ottla_replica::{ReplicaError, RetriableReplicaError};
 
 /// Collects the leaders that a response redirects the client to, so that the response can include
 /// their endpoints.

@@ -4,13 +4,13 @@
 //! `kafka-configs` rejects colons in names, so the module `ottla::net` is listed as the logger
 //! `ottla.net`. Both spellings are accepted.
 
-use crate::common::BrokerId;
-use crate::controller::{
+use ottla_base::common::BrokerId;
+use ottla_base::telemetry::loggers::{Level, Loggers, ROOT};
+use ottla_controller::{
     AlterConfigResult, ConfigEdits, ConfigOperation, ControllerError, InvalidConfigError,
     InvalidRequestError, parse_node_id,
 };
-use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use crate::telemetry::loggers::{Level, Loggers, ROOT};
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
 use super::convert::wire_str;
 
@@ -120,7 +120,7 @@ fn parse_level(logger: &str, level_name: &str) -> Result<Level, InvalidConfigErr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::ConfigEdit;
+    use ottla_controller::ConfigEdit;
 
     const SET: i8 = 0;
     const DELETE: i8 = 1;

@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::Broker;
-use crate::common::BrokerId;
-use crate::controller::{NewPartitions, NewTopic, PARTITIONS_MAX, check_topic_name};
-use crate::metadata::Image;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::reassignments::ReassignableTopic;
-use crate::telemetry::RateLimit;
+use ottla_base::common::BrokerId;
+use ottla_base::telemetry::RateLimit;
+use ottla_controller::{NewPartitions, NewTopic, PARTITIONS_MAX, check_topic_name};
+use ottla_metadata::Image;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::reassignments::ReassignableTopic;
 
 /// The memory of a partition that has records and a producer, including its metadata.
 const PARTITION_BYTES: u64 = 8 << 10;
@@ -222,8 +222,8 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::protocol::messages::reassignments::ReassignablePartition;
-    use crate::protocol::records::metadata::{
+    use ottla_protocol::messages::reassignments::ReassignablePartition;
+    use ottla_protocol::records::metadata::{
         MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
     };
 

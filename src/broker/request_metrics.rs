@@ -6,12 +6,12 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use crate::common::lock;
-use crate::env::{Clock, Instant};
-use crate::protocol::api::{self, ApiKey};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::error_codes::ErrorCodes;
-use crate::telemetry::{Distribution, MetricsPage, ScrapedMetric};
+use ottla_base::common::lock;
+use ottla_base::env::{Clock, Instant};
+use ottla_base::telemetry::{Distribution, MetricsPage, ScrapedMetric};
+use ottla_protocol::api::{self, ApiKey};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::error_codes::ErrorCodes;
 
 /// Requests of one key and version that are further apart than this are all sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -198,9 +198,9 @@ impl ApiCounters {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::messages::LeaveGroupResponse;
-    use crate::protocol::messages::leave_group_response::MemberResponse;
-    use crate::telemetry::Metrics;
+    use ottla_base::telemetry::Metrics;
+    use ottla_protocol::messages::LeaveGroupResponse;
+    use ottla_protocol::messages::leave_group_response::MemberResponse;
 
     fn assert_reported(counters: RequestCounters, lines: &[&str]) {
         let metrics = Metrics::new();

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::RequestCounters;
-use crate::common::BrokerId;
-use crate::config::BrokerConfig;
-use crate::env::Env;
-use crate::metadata::{Endpoint, Image};
-use crate::net::{AdvertisedHost, ListenerInfo};
-use crate::quota::ClientQuotas;
+use ottla_base::common::BrokerId;
+use ottla_base::env::Env;
+use ottla_config::BrokerConfig;
+use ottla_metadata::{Endpoint, Image};
+use ottla_net::{AdvertisedHost, ListenerInfo};
+use ottla_security::quota::ClientQuotas;
 
 /// One of a node's `process.roles`: [`Broker`](super::Broker) or
 /// [`ControllerApis`](super::ControllerApis).

@@ -9,13 +9,13 @@ use std::time::Duration;
 use super::convert::arc_str;
 use super::handlers::Call;
 use super::{ControllerApis, Role};
-use crate::env::{Clock, Instant};
-use crate::net::{Reply, is_node_client_id};
-use crate::protocol::api::{ApiKey, ListenerScope};
-use crate::protocol::header::RequestHeader;
-use crate::protocol::messages;
-use crate::protocol::messages::describe_configs::StreamedDescribeConfigsResponse;
-use crate::quota::{Client, ClientQuotas, MutationQuota};
+use ottla_base::env::{Clock, Instant};
+use ottla_net::{Reply, is_node_client_id};
+use ottla_protocol::api::{ApiKey, ListenerScope};
+use ottla_protocol::header::RequestHeader;
+use ottla_protocol::messages;
+use ottla_protocol::messages::describe_configs::StreamedDescribeConfigsResponse;
+use ottla_security::quota::{Client, ClientQuotas, MutationQuota};
 
 /// Measures what one client's request costs. Its time counts from its start until it is dropped,
 /// except while it waits within [`excluding_waits`].

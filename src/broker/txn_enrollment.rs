@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use super::txn_remote_enrollment::enroll_remotely;
 use super::{Broker, Role};
-use crate::common::{TopicPartition, TransactionalId, VerificationGuard};
-use crate::coordinator::txn::{
+use ottla_base::common::{TopicPartition, TransactionalId, VerificationGuard};
+use ottla_coordinator::txn::{
     AddPartitionsParams, ProducerIdAndEpoch, RetriableTxnError, TransactionVersion,
     TxnCoordinatorError, TxnError, VerifyPartitionsParams,
 };
-use crate::replica::{Partition, VerificationParams};
+use ottla_replica::{Partition, VerificationParams};
 
 /// How partitions become part of a client's transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,12 +12,12 @@ use tokio::sync::oneshot;
 use super::convert::wire_str;
 use super::txn_markers::LocalMarkerWriter;
 use crate::cluster::BrokerPeers;
-use crate::common::{BrokerId, TopicPartition, TxnEnd};
-use crate::coordinator::txn::{MarkerWriter, PartitionsToRetry, TxnMarkers, partitions_by_topic};
-use crate::metadata::{Image, PartitionRegistration};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::WriteTxnMarkersRequest;
-use crate::protocol::messages::transactions::{
+use ottla_base::common::{BrokerId, TopicPartition, TxnEnd};
+use ottla_coordinator::txn::{MarkerWriter, PartitionsToRetry, TxnMarkers, partitions_by_topic};
+use ottla_metadata::{Image, PartitionRegistration};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::WriteTxnMarkersRequest;
+use ottla_protocol::messages::transactions::{
     WritableTxnMarker, WritableTxnMarkerResult, WritableTxnMarkerTopic,
 };
 

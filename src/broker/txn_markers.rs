@@ -8,13 +8,13 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use super::error_mapping;
-use crate::common::{TopicPartition, TxnEnd};
-use crate::config::BrokerConfig;
-use crate::coordinator::group::{GroupCoordinator, GroupError, RetriableGroupError};
-use crate::env::Env;
-use crate::metadata::GROUP_TOPIC;
-use crate::protocol::error::ErrorCode;
-use crate::replica::{Replicas, RetriableReplicaError};
+use ottla_base::common::{TopicPartition, TxnEnd};
+use ottla_base::env::Env;
+use ottla_config::BrokerConfig;
+use ottla_coordinator::group::{GroupCoordinator, GroupError, RetriableGroupError};
+use ottla_metadata::GROUP_TOPIC;
+use ottla_protocol::error::ErrorCode;
+use ottla_replica::{Replicas, RetriableReplicaError};
 
 /// Writes markers to the partitions on this broker.
 #[derive(Clone)]

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use super::Broker;
 use super::convert::wire_str;
 use super::txn_enrollment::{PartitionEnrollment, TransactionalWriter};
-use crate::common::TopicPartition;
-use crate::coordinator::txn::{
+use ottla_base::common::TopicPartition;
+use ottla_coordinator::txn::{
     RetriableTxnError, TxnCoordinatorError, TxnError, partitions_by_topic,
 };
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::add_partitions_to_txn_request::{
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
-use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use ottla_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 /// The first version that may report TRANSACTION_ABORTABLE.
 const VERSION: i16 = 5;
@@ -117,7 +117,7 @@ fn to_result(code: i16, enrollment: PartitionEnrollment) -> Result<(), TxnCoordi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::error_mapping::enrollment_error;
+    use crate::error_mapping::enrollment_error;
 
     #[test]
     fn a_remote_coordinators_error_reaches_the_producer_as_a_code_that_it_knows() {

@@ -5,11 +5,11 @@ use uuid::Uuid;
 
 use super::ControllerApis;
 use super::error_mapping::voter_change_code;
-use crate::common::format_address;
-use crate::metadata::Endpoint;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::raft_voters::Listener;
-use crate::quorum::{ReplicaDescription, ReplicaKey, VoterChangeError};
+use ottla_base::common::format_address;
+use ottla_metadata::Endpoint;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::raft_voters::Listener;
+use ottla_quorum::{ReplicaDescription, ReplicaKey, VoterChangeError};
 
 /// The longest host name that DNS allows.
 const HOST_BYTES_MAX: usize = 255;

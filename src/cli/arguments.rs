@@ -7,9 +7,9 @@ use std::str::FromStr;
 use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use super::failure::Failure;
-use super::topics::TopicList;
-use crate::config::may_be_secret;
+use ottla_base::common::Failure;
+use ottla_config::may_be_secret;
+use ottla_node::TopicList;
 
 /// A broker that speaks the Kafka wire protocol. Without arguments it serves localhost:9092 and
 /// keeps its data in ./data.

@@ -11,10 +11,10 @@ use bytes::{Buf, BufMut};
 use rustls::ClientConnection;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, sink};
 
-use super::failure::Failure;
-use crate::config::{SecurityProtocol, SslKeys};
-use crate::env::{Env, Stream};
-use crate::security::tls;
+use ottla_base::common::Failure;
+use ottla_base::env::{Env, Stream};
+use ottla_config::{SecurityProtocol, SslKeys};
+use ottla_security::tls;
 
 /// The limit for connecting and receiving both responses.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -3,10 +3,10 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
-use super::failure::Failure;
 use super::healthcheck::split_protocol;
-use crate::config::{BrokerConfig, SecurityProtocol};
-use crate::env::{Files, process};
+use ottla_base::common::Failure;
+use ottla_base::env::{Files, process};
+use ottla_config::{BrokerConfig, SecurityProtocol};
 
 /// The paths at which Apache's and Bitnami's images expect a mounted settings file. The last one is
 /// the image's own default.
@@ -93,7 +93,7 @@ pub(super) fn check_volumes(config: &BrokerConfig, files: &Files) -> Result<(), 
         let failure = Failure::runtime(format!(
             "user {user} may not write to the data directory: `{shown}` belongs to user {owner}"
         ));
-        let mounts = crate::env::container::mount_points(files);
+        let mounts = ottla_base::env::container::mount_points(files);
         let is_mounted = mounts.iter().any(|it| it.parent().is_some() && volume.starts_with(it));
         return Err(failure.at(dir).hint(match is_mounted {
             true => format!(

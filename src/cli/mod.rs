@@ -3,25 +3,21 @@
 //! Defaults and bounds of settings belong to `config`, and running the command to `program.rs`.
 
 mod arguments;
-mod failure;
 mod healthcheck;
 pub mod image;
 mod server_start;
-mod topics;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-pub use failure::Failure;
 pub use healthcheck::healthcheck;
-pub use topics::TopicSpec;
 
-use crate::common::Secret;
-use crate::config::{self, BrokerConfig, ConfigOrigin, ConfigWarnings, StartupSources};
-use crate::env::{Files, Random};
 use arguments::{Arguments, Invocation};
-use topics::TopicList;
+use ottla_base::common::{Failure, Secret};
+use ottla_base::env::{Files, Random};
+use ottla_config::{self as config, ConfigOrigin, ConfigWarnings, StartupSources};
+use ottla_node::{NodeOptions, TopicList, TopicSpec};
 
 const TOPICS_VARIABLE: &str = "OTTLA_TOPICS";
 
@@ -45,29 +41,6 @@ pub enum Command {
     },
     /// Print the help, version or settings on stdout and exit successfully.
     Show(String),
-}
-
-/// Everything that is needed to start a node, or with `ottla.brokers` a local cluster.
-#[derive(Debug)]
-pub struct NodeOptions {
-    pub config: BrokerConfig,
-    /// Warnings about the settings, to be logged once logging is set up.
-    pub notices: ConfigWarnings,
-    /// Topics to create before the node is ready.
-    pub topics: Vec<TopicSpec>,
-    /// Whether the data directory is temporary and must be removed at shutdown.
-    pub is_ephemeral: bool,
-    /// Whether the node runs in Ottla's container image.
-    pub is_image: bool,
-    /// Whether the node shares its process with another program.
-    pub is_embedded: bool,
-}
-
-impl NodeOptions {
-    /// The data directory, if it is to be removed at the end.
-    pub fn ephemeral_dir(&self) -> Option<PathBuf> {
-        self.is_ephemeral.then(|| PathBuf::from(&self.config.log.directories()[0]))
-    }
 }
 
 /// The parts of the process's environment that parsing depends on. Tests supply their own.

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use super::failure::Failure;
+use ottla_base::common::Failure;
 
 pub(super) const USAGE: &str =
     "kafka-server-start [-daemon] server.properties [--override property=value]*";

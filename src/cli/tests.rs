@@ -236,7 +236,7 @@ fn kafkas_start_script_takes_its_file_and_overrides_but_not_kafkas_variables() {
     for script in ["/bin/kafka-server-start.sh", "kafka-server-start", "ottla tools server-start"] {
         let line = format!("{script} /k/s.properties --override node.id=5 --override=port=1");
         let Ok(Command::Run(options)) = parse(line) else { panic!("{script}") };
-        let BrokerConfig { topics, node, ottla, .. } = options.config;
+        let config::BrokerConfig { topics, node, ottla, .. } = options.config;
         assert_eq!((topics.num_partitions, node.node_id, ottla.http_port), (3, 5, 1));
         assert_eq!(parse(script.to_owned()).unwrap_err().exit_code, 1);
         let daemon = parse(format!("{script} -daemon /k/s.properties"));

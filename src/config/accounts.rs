@@ -4,7 +4,7 @@ use super::broker::BrokerConfig;
 use super::error::ConfigError;
 use super::per_listener::mechanism_key;
 use super::static_config::{ConfigOrigin, StaticConfig};
-use crate::common::Secret;
+use ottla_base::common::Secret;
 
 /// The mechanisms that work with a password.
 pub(super) const PASSWORD_MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";

@@ -13,8 +13,8 @@ use super::listeners::Listeners;
 use super::per_listener::listener_key;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
-use crate::common::Secret;
-use crate::env::Files;
+use ottla_base::common::Secret;
+use ottla_base::env::Files;
 
 const CONFIG_DIRS: [&str; 3] =
     ["/bitnami/kafka/config", "/opt/bitnami/kafka/config", "/opt/bitnami/kafka/conf"];

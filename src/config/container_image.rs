@@ -16,8 +16,8 @@ use super::security_rules::STANDARD_AUTHORIZER;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
 use super::variables::{BITNAMI_PREFIX, derive_listeners, strip_quotes};
-use crate::common::{HostAndPort, Secret};
-use crate::env::{Files, container};
+use ottla_base::common::{HostAndPort, Secret};
+use ottla_base::env::{Files, container};
 
 /// The volume that Ottla's image declares, followed by the other images' default data directories.
 const DATA_DIRS: [&str; 4] =

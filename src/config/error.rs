@@ -1,6 +1,10 @@
 //! The error type of configuration parsing and validation.
 
+use std::fmt::Display;
+
+use super::broker_key;
 use super::static_config::ConfigOrigin;
+use ottla_base::common::Failure;
 
 /// An invalid broker, topic or group configuration.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
@@ -39,4 +43,29 @@ impl ConfigError {
             error => Self::WithOrigin { error: Box::new(error), origin: origin.clone() },
         }
     }
+}
+
+impl From<ConfigError> for Failure {
+    fn from(error: ConfigError) -> Self {
+        let usage = |message: &dyn Display, hint: Option<String>| {
+            hint.into_iter().fold(Self::usage(message), Self::hint)
+        };
+        match error {
+            ConfigError::WithOrigin { error, origin } => Self::from(*error).at(origin),
+            ConfigError::Rule { reason, hint } => usage(&reason, hint),
+            ConfigError::InvalidValue { .. } => usage(&error, value_hint(&error)),
+            other => Self::usage(other),
+        }
+    }
+}
+
+/// Describes the setting that has an invalid value, including its default.
+fn value_hint(error: &ConfigError) -> Option<String> {
+    let ConfigError::InvalidValue { name, .. } = error else { return None };
+    let key = broker_key(name)?;
+    let doc = key.doc.trim().trim_end_matches('.').replace("\n ", " ");
+    Some(match key.default_text().filter(|text| !text.is_empty()) {
+        Some(default) => format!("`{name}`: {doc}; the default is {default}"),
+        None => format!("`{name}`: {doc}"),
+    })
 }

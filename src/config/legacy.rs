@@ -13,7 +13,7 @@ use super::roles::BOOTSTRAP_SERVERS_KEY;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
 use super::variables::{BITNAMI_PREFIX, OTTLA_PREFIX, key_for_variable};
-use crate::env::Files;
+use ottla_base::env::Files;
 
 /// The directory of the quorum's log, inside the metadata directory.
 pub const METADATA_DIR_NAME: &str = "__ottla_metadata";

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use super::broker::NodeKeys;
 use super::error::ConfigError;
 use super::roles::is_wildcard;
-use crate::common::{HostAndPort, format_address};
+use ottla_base::common::{HostAndPort, format_address};
 
 /// A listener's security protocol. The discriminant is Kafka's id, as used in registration records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

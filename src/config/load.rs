@@ -13,7 +13,7 @@ use super::{
     container_image, encoding, known, legacy, local_cluster, properties, providers, roles,
     switches, variables,
 };
-use crate::env::{Files, SimFiles};
+use ottla_base::env::{Files, SimFiles};
 
 /// The variables whose words reach Kafka's JVM as options. A later one overrides an earlier one.
 const JAVA_OPTIONS_VARIABLES: [&str; 5] = [

@@ -13,7 +13,7 @@ use super::per_listener::{is_security_key, listener_key};
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::switches::{SASL_KEY, TLS_KEY};
 use super::table::RawConfig;
-use crate::env::Files;
+use ottla_base::env::Files;
 
 pub(super) const BROKERS_KEY: &str = "ottla.brokers";
 

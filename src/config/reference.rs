@@ -1,6 +1,7 @@
 //! Generates the reference in `docs/configuration.md` from the key tables, and tests that it is
 //! current.
 
+use crate::topic::UNUSED_TOPIC_KEYS;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::broker::{BrokerConfig, OttlaKeys};
@@ -9,22 +10,9 @@ use super::per_listener::{is_security_key, is_store_key};
 use super::providers::PROVIDERS_KEY;
 use super::topic::{self, TopicConfig};
 use super::{group, known};
-use crate::env::generated_docs::assert_current;
+use ottla_base::env::generated_docs::assert_current;
 
 const PAGE: &str = "docs/configuration.md";
-
-/// Topic keys that have a typed field but no reader, because there are no share groups and no remote
-/// storage. Their values are still validated and stored.
-pub(crate) const UNUSED_TOPIC_KEYS: &[&str] = &[
-    "errors.deadletterqueue.group.enable",
-    "local.retention.bytes",
-    "local.retention.ms",
-    "remote.copy.lag.bytes",
-    "remote.copy.lag.ms",
-    "remote.log.copy.disable",
-    "remote.log.delete.on.disable",
-    "remote.storage.enable",
-];
 
 /// At least this many keys must share a prefix for them to be abbreviated as `prefix.*`.
 const WILDCARD_KEYS_MIN: usize = 4;

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use super::broker::{BrokerConfig, NodeKeys};
 use super::error::ConfigError;
-use crate::common::{HostAndPort, format_address};
+use ottla_base::common::{HostAndPort, format_address};
 
 const VOTERS_KEY: &str = "controller.quorum.voters";
 pub(super) const BOOTSTRAP_SERVERS_KEY: &str = "controller.quorum.bootstrap.servers";

@@ -13,7 +13,7 @@ use super::listeners::{SecurityProtocol, parse_protocol_map};
 use super::per_listener::listener_key;
 use super::static_config::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
-use crate::common::Secret;
+use ottla_base::common::Secret;
 
 pub(super) const SASL_KEY: &str = "ottla.sasl";
 pub(super) const TLS_KEY: &str = "ottla.tls";

@@ -39,7 +39,7 @@ pub(crate) fn read_typed<T: FromConfigValue>(
 pub(crate) fn defaults<T>(read: fn(&dyn RawConfig) -> Result<T, ConfigError>) -> T {
     read(&StaticConfig::default()).unwrap_or_else(|error| {
         let place = concat!(file!(), ":", line!());
-        crate::common::broken_invariant(place, "the defaults are valid", &error.to_string())
+        ottla_base::common::broken_invariant(place, "the defaults are valid", &error.to_string())
     })
 }
 
@@ -67,26 +67,26 @@ macro_rules! config_keys {
         }
 
         impl $family {
-            pub const KEYS: &'static [$crate::config::ConfigKey] = &[
-                $($crate::config::table::row!(
+            pub const KEYS: &'static [$crate::ConfigKey] = &[
+                $($crate::table::row!(
                     $type, $name, $default, $validator, $dynamic, None, [$($internal)?], $($doc),+
                 ),)+
             ];
 
             /// Pairs of key name and field name.
-            #[cfg(test)]
-            pub(in $crate::config) const FIELDS: &'static [(&'static str, &'static str)] =
+            #[cfg(any(test, feature = "testing"))]
+            pub(crate) const FIELDS: &'static [(&'static str, &'static str)] =
                 &[$(($name, stringify!($field)),)+];
 
-            pub(in $crate::config) fn read(
-                raw: &dyn $crate::config::table::RawConfig,
-            ) -> Result<Self, $crate::config::ConfigError> {
+            pub(crate) fn read(
+                raw: &dyn $crate::table::RawConfig,
+            ) -> Result<Self, $crate::ConfigError> {
                 Ok(Self {
                     $($field: {
-                        const KEY: $crate::config::ConfigKey = $crate::config::table::row!(
+                        const KEY: $crate::ConfigKey = $crate::table::row!(
                             $type, $name, $default, $validator, $dynamic, None, [], $($doc),+
                         );
-                        $crate::config::table::read_typed(&KEY, raw)?
+                        $crate::table::read_typed(&KEY, raw)?
                     },)+
                 })
             }
@@ -100,14 +100,14 @@ macro_rules! row {
         $type:ty, $name:expr, $default:tt, $validator:expr, $dynamic:ident, $broker:expr,
         [$($internal:ident)?], $($doc:expr),+
     ) => {
-        $crate::config::ConfigKey {
+        $crate::ConfigKey {
             name: $name,
-            config_type: <$type as $crate::config::value::FromConfigValue>::TYPE,
-            default: $crate::config::table::default_value!($default),
-            validator: { use $crate::config::key::Validator::*; $validator },
-            update_mode: $crate::config::key::UpdateMode::$dynamic,
-            support: $crate::config::key::KeySupport::Honoured,
-            is_internal: $crate::config::table::is_internal!($($internal)?),
+            config_type: <$type as $crate::value::FromConfigValue>::TYPE,
+            default: $crate::table::default_value!($default),
+            validator: { use $crate::key::Validator::*; $validator },
+            update_mode: $crate::key::UpdateMode::$dynamic,
+            support: $crate::key::KeySupport::Honoured,
+            is_internal: $crate::table::is_internal!($($internal)?),
             broker_synonym: $broker,
             doc: concat!($($doc),+),
         }
@@ -116,13 +116,13 @@ macro_rules! row {
 
 macro_rules! default_value {
     (null) => {
-        $crate::config::key::DefaultValue::Null
+        $crate::key::DefaultValue::Null
     };
     (required) => {
-        $crate::config::key::DefaultValue::Required
+        $crate::key::DefaultValue::Required
     };
     ($text:literal) => {
-        $crate::config::key::DefaultValue::Text($text)
+        $crate::key::DefaultValue::Text($text)
     };
 }
 

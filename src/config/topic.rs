@@ -10,7 +10,21 @@ use super::key::ConfigKey;
 use super::stored::IgnoredSetting;
 use super::table::{RawConfig, read_typed, row};
 use super::value::{CleanupPolicy, CompressionType, TimestampType};
-use crate::common::BrokerId;
+use ottla_base::common::BrokerId;
+
+/// Topic keys that have a typed field but no reader, because there are no share groups and no remote
+/// storage. Their values are still validated and stored.
+#[cfg(any(test, feature = "testing"))]
+pub const UNUSED_TOPIC_KEYS: &[&str] = &[
+    "errors.deadletterqueue.group.enable",
+    "local.retention.bytes",
+    "local.retention.ms",
+    "remote.copy.lag.bytes",
+    "remote.copy.lag.ms",
+    "remote.log.copy.disable",
+    "remote.log.delete.on.disable",
+    "remote.storage.enable",
+];
 
 /// Declares [`TopicConfig`]. A row names its broker default in one of two ways:
 ///
@@ -44,8 +58,8 @@ macro_rules! topic_keys {
             ];
 
             /// Pairs of key name and field name.
-            #[cfg(test)]
-            pub(in crate::config) const FIELDS: &'static [(&'static str, &'static str)] =
+            #[cfg(any(test, feature = "testing"))]
+            pub(crate) const FIELDS: &'static [(&'static str, &'static str)] =
                 &[$(($name, stringify!($field)),)+];
 
             /// The broker keys that are defaults of topic keys.

@@ -1,7 +1,7 @@
 //! Converts validated values to the Rust types of config fields.
 
 use super::key::{ConfigType, ConfigValue};
-use crate::common::Secret;
+use ottla_base::common::Secret;
 
 /// A Rust type that a config field may have.
 pub trait FromConfigValue: Sized {

@@ -17,10 +17,10 @@ use super::request::{
     ReplaceConfigsParams,
 };
 use super::topic_name::check_topic_name;
-use crate::common::BrokerId;
-use crate::config::BrokerConfig;
-use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
-use crate::protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
+use ottla_base::common::BrokerId;
+use ottla_config::BrokerConfig;
+use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, Image};
+use ottla_protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
 
 /// An operation on one config key (Kafka's `AlterConfigOp.OpType`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,10 +8,10 @@ use super::error::{ControllerError, SizeLimitError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::partition_change::PartitionChangeBuilder;
 use super::request::{AlterPartitionParams, AlteredPartition, IsrChange};
-use crate::common::{BrokerId, LeaderEpoch};
-use crate::metadata::{Image, PartitionRegistration};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::records::metadata::MetadataRecord;
+use ottla_base::common::{BrokerId, LeaderEpoch};
+use ottla_metadata::{Image, PartitionRegistration};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::records::metadata::MetadataRecord;
 
 impl ControllerRequest for AlterPartitionParams {
     const IS_FROM_NODE: bool = true;

@@ -6,8 +6,8 @@ use super::error::{ControllerError, SizeLimitError};
 use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
 use super::partition_change::PartitionChangeBuilder;
 use super::request::AssignDirectoriesParams;
-use crate::machine::Decision;
-use crate::metadata::{Image, LOST_DIRECTORY_ID};
+use ottla_base::machine::Decision;
+use ottla_metadata::{Image, LOST_DIRECTORY_ID};
 
 impl ControllerRequest for AssignDirectoriesParams {
     const IS_FROM_NODE: bool = true;

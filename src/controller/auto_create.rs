@@ -1,9 +1,9 @@
 //! The settings of topics that the broker creates automatically on first use.
 
 use super::request::NewTopic;
-use crate::common::TopicName;
-use crate::config::BrokerConfig;
-use crate::metadata::{GROUP_TOPIC, TXN_TOPIC};
+use ottla_base::common::TopicName;
+use ottla_config::BrokerConfig;
+use ottla_metadata::{GROUP_TOPIC, TXN_TOPIC};
 
 impl NewTopic {
     /// Describes the topic `name` for automatic creation. Internal topics get their dedicated

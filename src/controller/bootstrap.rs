@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use super::request::RegisterBrokerParams;
 use super::security::security_feature_record;
-use crate::common::Offset;
-use crate::machine::{AppendMode, JournalBatch, Record};
-use crate::metadata::{
+use ottla_base::common::Offset;
+use ottla_base::machine::{AppendMode, JournalBatch, Record};
+use ottla_metadata::{
     BrokerRegistration, ConfigResourceType, FeatureRange, REPLICATION_FEATURE, SECURITY_FEATURE,
     TXN_FEATURE,
 };
-use crate::protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
+use ottla_protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
 /// A feature of Kafka 4.4 that this version supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

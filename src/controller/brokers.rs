@@ -12,11 +12,11 @@ use super::request::{
 };
 use super::security::TokenSoftState;
 use super::sessions::BrokerSessions;
-use crate::common::{BrokerId, Offset};
-use crate::env::Instant;
-use crate::machine::Decision;
-use crate::metadata::{BrokerRegistration, Image};
-use crate::protocol::records::metadata::{
+use ottla_base::common::{BrokerId, Offset};
+use ottla_base::env::Instant;
+use ottla_base::machine::Decision;
+use ottla_metadata::{BrokerRegistration, Image};
+use ottla_protocol::records::metadata::{
     BrokerRegistrationChangeRecord, FenceBrokerRecord, MetadataRecord, PartitionChangeRecord,
     UnfenceBrokerRecord, UnregisterBrokerRecord,
 };

@@ -6,9 +6,9 @@ use std::time::Duration;
 use super::config_rules::KafkaConfigRules;
 use super::error::ControllerError;
 use super::security::TokenConfig;
-use crate::common::BrokerId;
-use crate::config::{BrokerConfig, ConfigEntry};
-use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
+use ottla_base::common::BrokerId;
+use ottla_config::{BrokerConfig, ConfigEntry};
+use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, Image};
 
 /// The static settings that the controller's decisions depend on.
 pub struct ControllerConfig {

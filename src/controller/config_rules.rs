@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::config::{ConfigRules, ProposedConfigs};
 use super::error::{ControllerError, InvalidConfigError, InvalidRequestError};
-use crate::common::BrokerId;
-use crate::config::{
+use ottla_base::common::BrokerId;
+use ottla_config::{
     BrokerConfig, ConfigEntry, ConfigError, ConfigMap, ConfigType, DynamicScope, TopicConfig,
     broker_key, topic, validate_group_setting,
 };
-use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
+use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, Image};
 
 /// Validates configs against this node's configuration, as Kafka's controller does.
 pub struct KafkaConfigRules {

@@ -6,8 +6,8 @@ use super::error::{ControllerError, InvalidConfigError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::registration::{DIRECTORIES_MAX, check_count};
 use super::request::CordonDirectoriesParams;
-use crate::metadata::{Configs, Image};
-use crate::protocol::records::metadata::BrokerRegistrationChangeRecord;
+use ottla_metadata::{Configs, Image};
+use ottla_protocol::records::metadata::BrokerRegistrationChangeRecord;
 
 pub(super) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 

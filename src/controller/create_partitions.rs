@@ -11,10 +11,10 @@ use super::error::{
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::placement;
 use super::request::{CreatePartitionsParams, CreatePartitionsResult, NewPartitions};
-use crate::common::BrokerId;
-use crate::env::Random;
-use crate::metadata::{Image, TopicImage};
-use crate::protocol::records::metadata::MetadataRecord;
+use ottla_base::common::BrokerId;
+use ottla_base::env::Random;
+use ottla_metadata::{Image, TopicImage};
+use ottla_protocol::records::metadata::MetadataRecord;
 
 impl ControllerRequest for CreatePartitionsParams {
     type Response = Vec<CreatePartitionsResult>;

@@ -12,10 +12,10 @@ use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
 use super::topic_name::{self, Collisions};
 use super::{PartitionCountError, placement};
-use crate::common::{BrokerId, TopicId, TopicName};
-use crate::env::Random;
-use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image, METADATA_TOPIC};
-use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
+use ottla_base::common::{BrokerId, TopicId, TopicName};
+use ottla_base::env::Random;
+use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, Image, METADATA_TOPIC};
+use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 
 /// The most partitions that one request may add.
 pub const PARTITIONS_MAX: i64 = 10_000;

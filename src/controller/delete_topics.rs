@@ -6,9 +6,9 @@ use super::brokers::ControllerSoftState;
 use super::error::{ControllerError, InvalidRequestError, SizeLimitError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::{DeleteTopicResult, DeleteTopicsParams, TopicReference};
-use crate::common::{TopicId, TopicName};
-use crate::metadata::Image;
-use crate::protocol::records::metadata::RemoveTopicRecord;
+use ottla_base::common::{TopicId, TopicName};
+use ottla_metadata::Image;
+use ottla_protocol::records::metadata::RemoveTopicRecord;
 
 impl ControllerRequest for DeleteTopicsParams {
     type Response = Vec<DeleteTopicResult>;

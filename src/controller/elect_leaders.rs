@@ -11,9 +11,9 @@ use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::partition_change::PartitionChangeBuilder;
 use super::placement::is_active;
 use super::request::{ElectLeadersParams, PartitionResults};
-use crate::common::TopicName;
-use crate::metadata::{Image, LOST_DIRECTORY_ID, PartitionRegistration, TopicImage};
-use crate::protocol::records::metadata::PartitionChangeRecord;
+use ottla_base::common::TopicName;
+use ottla_metadata::{Image, LOST_DIRECTORY_ID, PartitionRegistration, TopicImage};
+use ottla_protocol::records::metadata::PartitionChangeRecord;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;

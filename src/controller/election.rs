@@ -8,9 +8,9 @@ use super::config::ConfigRules;
 use super::machine::ControllerContext;
 use super::partition_change::PartitionChangeBuilder;
 use super::placement::is_active;
-use crate::common::BrokerId;
-use crate::metadata::{Configs, Image, LOST_DIRECTORY_ID, PartitionRegistration, TopicImage};
-use crate::protocol::records::metadata::PartitionChangeRecord;
+use ottla_base::common::BrokerId;
+use ottla_metadata::{Configs, Image, LOST_DIRECTORY_ID, PartitionRegistration, TopicImage};
+use ottla_protocol::records::metadata::PartitionChangeRecord;
 
 /// Computes the partition changes that an event causes in `image`.
 pub(super) struct LeaderElection<'a> {

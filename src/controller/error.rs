@@ -1,7 +1,7 @@
 //! The controller's errors. Clients display the messages, so they match Kafka's.
 
-use crate::common::{BrokerId, TopicName};
-use crate::quota::QuotaExceeded;
+use ottla_base::common::{BrokerId, TopicName};
+use ottla_security::quota::QuotaExceeded;
 
 const REPLICATION_DISABLED: &str = "Replication is not enabled. When all nodes are upgraded, run \
     `kafka-features upgrade --feature ottla.replication.version=1`.";

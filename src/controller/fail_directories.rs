@@ -6,8 +6,8 @@ use super::brokers::{ControllerSoftState, check_broker_epoch};
 use super::error::ControllerError;
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::FailDirectoriesParams;
-use crate::metadata::Image;
-use crate::protocol::records::metadata::BrokerRegistrationChangeRecord;
+use ottla_metadata::Image;
+use ottla_protocol::records::metadata::BrokerRegistrationChangeRecord;
 
 impl ControllerRequest for FailDirectoriesParams {
     const IS_FROM_NODE: bool = true;

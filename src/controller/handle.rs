@@ -16,9 +16,9 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use super::config::ControllerConfig;
 use super::machine::{Controller, ControllerRequest};
-use crate::env::Env;
-use crate::machine::{Journal, Runtime, SubmitError};
-use crate::metadata::{Image, Publisher};
+use ottla_base::env::Env;
+use ottla_base::machine::{Journal, Runtime, SubmitError};
+use ottla_metadata::{Image, Publisher};
 
 /// Submits requests to the local controller. Clones share the same controller.
 #[derive(Clone)]

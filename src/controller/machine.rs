@@ -8,11 +8,13 @@ use super::brokers::ControllerSoftState;
 use super::config::ControllerConfig;
 use super::error::ControllerError;
 use super::request::ReadImageParams;
-use crate::common::BrokerId;
-use crate::env::Instant;
-use crate::machine::{Context, Decision, Machine, Position, ReplayEntry, Request, Ticket};
-use crate::metadata::Image;
-use crate::protocol::records::metadata::MetadataRecord;
+use ottla_base::common::BrokerId;
+use ottla_base::env::Instant;
+use ottla_base::machine::{
+    Context, Decision, Machine, Position, ReplayEntry, RequestHandler, Ticket,
+};
+use ottla_metadata::Image;
+use ottla_protocol::records::metadata::MetadataRecord;
 
 /// The controller's replicated state. Its image includes all appended records, so it may be ahead
 /// of the committed one.
@@ -23,7 +25,7 @@ pub struct Controller {
 
 pub(super) type ControllerContext<'a> = Context<'a, ControllerConfig>;
 
-/// A [`Request`] to the controller. These are never parked, so they simply return their response.
+/// A request to the controller. These are never parked, so they simply return their response.
 pub trait ControllerRequest {
     /// Whether only nodes cause the request. It is then decided before those of waiting clients.
     const IS_FROM_NODE: bool = false;
@@ -73,17 +75,17 @@ impl<T> ControllerResult<Result<T, ControllerError>> {
     }
 }
 
-impl<R: ControllerRequest> Request<Controller> for &R {
+impl<R: ControllerRequest> RequestHandler<&R> for Controller {
     type Response = R::Response;
 
     fn decide(
-        self,
-        controller: &Controller,
+        &self,
+        request: &R,
         soft: &mut ControllerSoftState,
         ticket: Ticket<R::Response>,
         cx: &ControllerContext<'_>,
-    ) -> Decision<Controller> {
-        let ControllerResult { records, response } = self.plan(&controller.image, soft, cx);
+    ) -> Decision<Self> {
+        let ControllerResult { records, response } = request.plan(&self.image, soft, cx);
         Decision::new(records, ticket, response)
     }
 }

@@ -3,9 +3,9 @@
 
 use uuid::Uuid;
 
-use crate::common::{BrokerId, TopicId};
-use crate::metadata::PartitionRegistration;
-use crate::protocol::records::metadata::PartitionChangeRecord;
+use ottla_base::common::{BrokerId, TopicId};
+use ottla_metadata::PartitionRegistration;
+use ottla_protocol::records::metadata::PartitionChangeRecord;
 
 /// The value of `PartitionChangeRecord.Leader` that keeps the current leader.
 const LEADER_UNCHANGED: i32 = -2;

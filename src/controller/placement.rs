@@ -6,10 +6,10 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::error::{PlacementError, ReplicaAssignmentError};
-use crate::common::{BrokerId, LeaderEpoch, TopicId};
-use crate::env::Random;
-use crate::metadata::{BrokerRegistration, Image, PartitionRegistration};
-use crate::protocol::records::metadata::MetadataRecord;
+use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
+use ottla_base::env::Random;
+use ottla_metadata::{BrokerRegistration, Image, PartitionRegistration};
+use ottla_protocol::records::metadata::MetadataRecord;
 
 /// Returns `count` lists of `replication_factor` brokers, for the partitions numbered from `start`.
 ///

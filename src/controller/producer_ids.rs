@@ -4,9 +4,9 @@ use super::brokers::{ControllerSoftState, check_broker_epoch};
 use super::error::{BrokerRequestError, ControllerError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::{AllocateProducerIdsParams, ProducerIdBlock};
-use crate::common::ProducerId;
-use crate::metadata::Image;
-use crate::protocol::records::metadata::ProducerIdsRecord;
+use ottla_base::common::ProducerId;
+use ottla_metadata::Image;
+use ottla_protocol::records::metadata::ProducerIdsRecord;
 
 /// The number of ids per block, as in Kafka.
 const PRODUCER_ID_BLOCK_SIZE: i32 = 1_000;

@@ -10,9 +10,9 @@ use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::partition_change::PartitionChangeBuilder;
 use super::placement::{default_directory, validate_manual_assignment};
 use super::request::{PartitionResults, ReassignPartitionsParams, Reassignment};
-use crate::common::{BrokerId, TopicName};
-use crate::metadata::{Image, TopicImage};
-use crate::protocol::records::metadata::MetadataRecord;
+use ottla_base::common::{BrokerId, TopicName};
+use ottla_metadata::{Image, TopicImage};
+use ottla_protocol::records::metadata::MetadataRecord;
 
 impl ControllerRequest for ReassignPartitionsParams {
     type Response = Result<Vec<PartitionResults>, ControllerError>;

@@ -14,11 +14,11 @@ use super::request::{
     UnregisterControllerParams,
 };
 use super::update_features::enable_replication;
-use crate::common::{BrokerId, format_uuid};
-use crate::metadata::{
+use ottla_base::common::{BrokerId, format_uuid};
+use ottla_metadata::{
     BrokerRegistration, ControllerRegistration, Endpoint, FeatureRange, Image, SECURITY_FEATURE,
 };
-use crate::protocol::records::metadata::{MetadataRecord, UnregisterControllerRecord};
+use ottla_protocol::records::metadata::{MetadataRecord, UnregisterControllerRecord};
 
 // Every node keeps all registrations in memory, and anyone who reaches a controller listener can
 // send one. With these bounds they take at most about 30 MB.

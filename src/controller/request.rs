@@ -3,10 +3,10 @@
 use uuid::Uuid;
 
 use super::error::ControllerError;
-use crate::common::{BrokerId, LeaderEpoch, ProducerId, TopicId, TopicName};
-use crate::config::ConfigEntry;
-use crate::metadata::{Endpoint, FeatureRange};
-use crate::quota::MutationQuota;
+use ottla_base::common::{BrokerId, LeaderEpoch, ProducerId, TopicId, TopicName};
+use ottla_config::ConfigEntry;
+use ottla_metadata::{Endpoint, FeatureRange};
+use ottla_security::quota::MutationQuota;
 
 /// Creates topics, each independently of the others. Source: CreateTopics (key 19).
 #[derive(Debug, Clone, Default)]

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::machine::ControllerContext;
 use super::placement::is_active;
-use crate::common::{BrokerId, Offset};
-use crate::env::Instant;
-use crate::metadata::{BrokerRegistration, Image};
+use ottla_base::common::{BrokerId, Offset};
+use ottla_base::env::Instant;
+use ottla_metadata::{BrokerRegistration, Image};
 
 /// How often per session timeout the controller looks at its clock while a session can expire. If
 /// it misses a whole such interval, it takes itself to have been paused.

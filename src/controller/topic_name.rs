@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::TopicNameError;
-use crate::common::TopicName;
-use crate::metadata::TopicsImage;
+use ottla_base::common::TopicName;
+use ottla_metadata::TopicsImage;
 
 /// The maximum length of a name. With "-" and a partition number appended, it must fit in a
 /// 255-byte file name.

@@ -8,11 +8,11 @@ use super::error::{ControllerError, FeatureLevelError, FeatureUpdateError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::registration::supports_controller_registration;
 use super::request::UpdateFeaturesParams;
-use crate::common::BrokerId;
-use crate::metadata::{
+use ottla_base::common::BrokerId;
+use ottla_metadata::{
     ConfigResourceType, FeatureRange, Image, REPLICATION_FEATURE, SECURITY_FEATURE,
 };
-use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
+use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
 /// Kafka 4.4's remaining features. They are at level 0, and setting them to 0 succeeds.
 const UNSUPPORTED_FEATURES: &[&str] = &["share.version", "streams.version"];

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
 
-use crate::common::BrokerId;
-use crate::machine::{Journal, Machine, Runtime};
-use crate::metadata::MetadataDelta;
+use ottla_base::common::BrokerId;
+use ottla_base::machine::{Journal, Machine, Runtime};
+use ottla_metadata::MetadataDelta;
 
 /// Returns the journal for a partition of the coordinator's topic, if this broker has a replica.
 pub type JournalProvider = Box<dyn Fn(i32) -> Option<Arc<dyn Journal>> + Send + Sync>;

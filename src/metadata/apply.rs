@@ -9,9 +9,9 @@ use super::image::{
     BrokerRegistration, ConfigResource, ConfigResourceType, ControllerRegistration, Endpoint,
     FeatureRange, Image, PartitionRegistration, ProducerIdsImage, TopicImage,
 };
-use crate::common::{BrokerId, LeaderEpoch, TopicId};
-use crate::machine::Position;
-use crate::protocol::records::metadata as records;
+use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
+use ottla_base::machine::Position;
+use ottla_protocol::records::metadata as records;
 use records::MetadataRecord;
 
 /// The value of `PartitionChangeRecord.Leader` that keeps the current leader.
@@ -23,7 +23,7 @@ impl Image {
     /// Applies the record at `position` of the metadata log and advances `end_offset`. Takes O(log
     /// n).
     pub fn apply(&mut self, record: &MetadataRecord, position: Position) {
-        crate::invariant!(
+        ottla_base::invariant!(
             position.0 >= self.end_offset,
             "{position:?} is before {}",
             self.end_offset
@@ -62,7 +62,10 @@ impl Image {
             MetadataRecord::PartitionChange(record) => {
                 let topic = self.topic_mut(record.topic_id, record.partition_id);
                 let partition = topic.partitions.get_mut(&record.partition_id);
-                crate::invariant!(partition.is_some(), "{record:?} is for an unknown partition");
+                ottla_base::invariant!(
+                    partition.is_some(),
+                    "{record:?} is for an unknown partition"
+                );
                 if let Some(partition) = partition {
                     apply_partition_change(Arc::make_mut(partition), record);
                 }
@@ -91,7 +94,7 @@ impl Image {
             | MetadataRecord::RemoveDelegationToken(_)
             | MetadataRecord::ClientQuota(_) => {
                 let is_applied = self.security.apply(record).is_some();
-                crate::invariant!(is_applied, "{record:?} has a value without a meaning");
+                ottla_base::invariant!(is_applied, "{record:?} has a value without a meaning");
             }
         }
     }
@@ -166,11 +169,14 @@ impl Image {
     fn add_topic(&mut self, record: &records::TopicRecord) {
         let id = TopicId(record.topic_id);
         let name: Arc<str> = record.name.clone();
-        crate::invariant!(
+        ottla_base::invariant!(
             !self.topics.ids_by_name.contains_key(&name),
             "topic {name} is created twice"
         );
-        crate::invariant!(!self.topics.by_id.contains_key(&id), "topic id {id} is already in use");
+        ottla_base::invariant!(
+            !self.topics.by_id.contains_key(&id),
+            "topic id {id} is already in use"
+        );
         let topic = TopicImage { name: name.clone(), id, partitions: Default::default() };
         self.topics.ids_by_name.insert(name, id);
         self.topics.by_id.insert(id, Arc::new(topic));
@@ -179,7 +185,7 @@ impl Image {
     /// Removes a topic together with its partitions and configs.
     fn remove_topic(&mut self, id: TopicId) {
         let topic = self.topics.by_id.remove(&id);
-        crate::invariant!(topic.is_some(), "cannot remove unknown topic {id}");
+        ottla_base::invariant!(topic.is_some(), "cannot remove unknown topic {id}");
         if let Some(topic) = topic {
             self.topics.ids_by_name.remove(&topic.name);
             self.configs.remove(&ConfigResource::topic(topic.name.clone()));
@@ -188,7 +194,7 @@ impl Image {
 
     fn apply_config(&mut self, record: &records::ConfigRecord) {
         let kind = ConfigResourceType::from_number(record.resource_type);
-        crate::invariant!(kind.is_some(), "unknown kind of resource {}", record.resource_type);
+        ottla_base::invariant!(kind.is_some(), "unknown kind of resource {}", record.resource_type);
         let Some(kind) = kind else { return };
         let resource = ConfigResource { kind, name: record.resource_name.clone() };
         let mut configs = self.configs.get(&resource).cloned().unwrap_or_default();
@@ -232,7 +238,7 @@ impl Image {
     fn broker_mut(&mut self, id: i32, epoch: i64) -> &mut BrokerRegistration {
         match self.brokers.get_mut(&BrokerId(id)) {
             Some(broker) if broker.epoch == epoch => Arc::make_mut(broker),
-            registration => crate::common::broken_invariant(
+            registration => ottla_base::common::broken_invariant(
                 concat!(file!(), ":", line!()),
                 "a record names a registered broker",
                 &format!("broker {id} with epoch {epoch}, found {registration:?}"),
@@ -243,7 +249,7 @@ impl Image {
     fn topic_mut(&mut self, id: Uuid, partition: i32) -> &mut TopicImage {
         match self.topics.by_id.get_mut(&TopicId(id)) {
             Some(topic) => Arc::make_mut(topic),
-            None => crate::common::broken_invariant(
+            None => ottla_base::common::broken_invariant(
                 concat!(file!(), ":", line!()),
                 "a record names a known topic",
                 &format!("partition {partition} of topic id {}", TopicId(id)),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use imbl::ordmap::DiffItem;
 
 use super::image::{ConfigResource, Image, PartitionRegistration, TopicImage};
-use crate::common::TopicId;
+use ottla_base::common::TopicId;
 
 /// The change from one image to a later one.
 #[derive(Debug, Clone)]

@@ -7,10 +7,10 @@ use imbl::OrdMap;
 use uuid::Uuid;
 
 use super::security::SecurityImage;
-use crate::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName, format_address};
+use ottla_base::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName, format_address};
 
 /// A resource's config overrides by key. Defaults are never stored here.
-pub type Configs = crate::config::ConfigMap;
+pub type Configs = ottla_config::ConfigMap;
 
 /// The state of the cluster after applying the metadata log up to `end_offset`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

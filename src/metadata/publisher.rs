@@ -8,9 +8,9 @@ use tokio::sync::watch;
 
 use super::delta::MetadataDelta;
 use super::image::Image;
-use crate::common::Offset;
-use crate::machine::{CommitSink, JournalEntry, JournalRecord, Record};
-use crate::protocol::records::metadata::MetadataRecord;
+use ottla_base::common::Offset;
+use ottla_base::machine::{CommitSink, JournalEntry, JournalRecord, Record};
+use ottla_protocol::records::metadata::MetadataRecord;
 
 /// Reacts to metadata changes. A subscriber is called under the publisher's lock, so it must not
 /// publish or block for long; slow work belongs in a separate task.
@@ -89,7 +89,7 @@ impl Publisher {
             if entry.position.0 < after.end_offset {
                 continue;
             }
-            crate::invariant!(
+            ottla_base::invariant!(
                 entry.position.0 == after.end_offset,
                 "gap in the metadata log: got {:?}, expected offset {}",
                 entry.position,
@@ -209,10 +209,10 @@ fn decode_record(
 
 /// Builds an image from `records`, starting at offset 0.
 #[cfg(test)]
-pub(crate) fn image_from_records(records: &[MetadataRecord]) -> Image {
+pub fn image_from_records(records: &[MetadataRecord]) -> Image {
     let mut image = Image::default();
     for (offset, record) in records.iter().enumerate() {
-        image.apply(record, crate::machine::Position(offset as Offset));
+        image.apply(record, ottla_base::machine::Position(offset as Offset));
     }
     image
 }

@@ -1,15 +1,12 @@
-//! Converts an image to snapshot records, and metadata records to and from journal records.
-
-use bytes::Bytes;
+//! Converts an image to snapshot records.
 
 use super::apply::NO_LEADER;
 use super::image::{
     BrokerRegistration, ControllerRegistration, Endpoint, FeatureRange, Image,
     PartitionRegistration, TopicImage,
 };
-use crate::common::BrokerId;
-use crate::machine::{JournalRecord, Record};
-use crate::protocol::records::metadata as records;
+use ottla_base::common::BrokerId;
+use ottla_protocol::records::metadata as records;
 use records::MetadataRecord;
 
 /// This feature's record comes first because it determines the versions of the other records.
@@ -142,25 +139,4 @@ impl PartitionRegistration {
 
 fn to_raw_ids(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.0).collect()
-}
-
-/// In the log a metadata record is a value without a key.
-impl Record for MetadataRecord {
-    fn encode(&self) -> JournalRecord {
-        match MetadataRecord::encode(self) {
-            Ok(value) => JournalRecord { key: None, value: Some(value) },
-            Err(error) => crate::common::broken_invariant(
-                concat!(file!(), ":", line!()),
-                "the controller limits the length of every string in a record",
-                // The record itself may hold a password.
-                &error.to_string(),
-            ),
-        }
-    }
-
-    /// An unknown type is an error: metadata that is not understood must not be served.
-    fn decode(record: &JournalRecord) -> Result<Option<Self>, String> {
-        let value = record.value.as_ref().map_or(&[] as &[u8], Bytes::as_ref);
-        MetadataRecord::decode(value).map(Some).map_err(|error| error.to_string())
-    }
 }

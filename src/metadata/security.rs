@@ -7,15 +7,15 @@ use imbl::OrdMap;
 use uuid::Uuid;
 
 use super::image::Image;
-use crate::protocol::records::metadata::{
+use ottla_protocol::records::metadata::{
     AccessControlEntryRecord, ClientQuotaRecord, DelegationTokenRecord, EntityData, MetadataRecord,
     UserScramCredentialRecord,
 };
-use crate::protocol::wire::SecretBytes;
-use crate::quota::{EntityType, QuotaEntity, QuotaKey, QuotaTable};
-use crate::security::acl::{AclBinding, AclSet, PatternType, Permission, ResourceType};
-use crate::security::sasl::{DelegationToken, ScramCredential, ScramMechanism};
-use crate::security::{AclOperation, Principal};
+use ottla_protocol::wire::SecretBytes;
+use ottla_security::acl::{AclBinding, AclSet, PatternType, Permission, ResourceType};
+use ottla_security::quota::{EntityType, QuotaEntity, QuotaKey, QuotaTable};
+use ottla_security::sasl::{DelegationToken, ScramCredential, ScramMechanism};
+use ottla_security::{AclOperation, Principal};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct SecurityImage {

@@ -4,12 +4,12 @@ use uuid::Uuid;
 
 use super::publisher::image_from_records;
 use super::*;
-use crate::machine::CommitSink;
-use crate::protocol::records::metadata::*;
-use crate::quota::{QuotaEntity, QuotaKey};
-use crate::security::acl::{AclBinding, PatternType, Permission, ResourceType};
-use crate::security::sasl::{DelegationToken, ScramCredential, ScramMechanism};
-use crate::security::{AclOperation, Principal};
+use ottla_base::machine::CommitSink;
+use ottla_protocol::records::metadata::*;
+use ottla_security::acl::{AclBinding, PatternType, Permission, ResourceType};
+use ottla_security::quota::{QuotaEntity, QuotaKey};
+use ottla_security::sasl::{DelegationToken, ScramCredential, ScramMechanism};
+use ottla_security::{AclOperation, Principal};
 
 fn entity() -> QuotaEntity {
     QuotaEntity::UserAndClientId { user: Some("ann".into()), client_id: None }

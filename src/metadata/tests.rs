@@ -9,9 +9,9 @@ use uuid::Uuid;
 
 use super::publisher::image_from_records;
 use super::*;
-use crate::common::{BrokerId, LeaderEpoch, TopicId};
-use crate::machine::{CommitSink, EntryKind, JournalEntry, JournalRecord, Position, Record};
-use crate::protocol::records::metadata as records;
+use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
+use ottla_base::machine::{CommitSink, EntryKind, JournalEntry, JournalRecord, Position, Record};
+use ottla_protocol::records::metadata as records;
 use records::MetadataRecord;
 
 pub(crate) fn broker(id: i32, epoch: i64) -> MetadataRecord {

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use crate::env::{Files, container};
+use ottla_base::env::{Files, container};
 
 /// Docker Desktop forwards the host's connections from the gateway of its virtual machine.
 const DOCKER_DESKTOP_HOST: Ipv4Addr = Ipv4Addr::new(192, 168, 65, 1);

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use super::peers::{PeerConnection, PeerError};
 use super::tls;
-use crate::common::HostAndPort;
-use crate::config::SecurityProtocol;
-use crate::env::{Env, Instant, Stream};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use crate::protocol::text::wire_str;
-use crate::security::sasl::{ClientLogin, ClientStep};
-use crate::security::tls::ListenerTls;
-use crate::telemetry::RateLimit;
+use ottla_base::common::HostAndPort;
+use ottla_base::env::{Env, Instant, Stream};
+use ottla_base::telemetry::RateLimit;
+use ottla_config::SecurityProtocol;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use ottla_protocol::text::wire_str;
+use ottla_security::sasl::{ClientLogin, ClientStep};
+use ottla_security::tls::ListenerTls;
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// A connection gets no new request after this share of its session's lifetime. It is replaced

@@ -2,10 +2,10 @@
 
 use bytes::{BufMut, BytesMut};
 
-use crate::protocol::api::ApiKey;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::response_schema;
-use crate::protocol::schema::{Field, FieldType, Schema};
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::response_schema;
+use ottla_protocol::schema::{Field, FieldType, Schema};
 
 /// Appends the body of a response whose lists are empty. It has `code` if it has a code of its own.
 pub fn write_error_response(key: ApiKey, version: i16, code: ErrorCode, out: &mut BytesMut) {
@@ -61,10 +61,10 @@ impl ErrorWriter<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::messages::{
+    use ottla_protocol::messages::{
         ConsumerGroupHeartbeatRequest, FetchRequest, JoinGroupRequest, MetadataRequest,
     };
-    use crate::protocol::peer::PeerRequest;
+    use ottla_protocol::peer::PeerRequest;
 
     fn check<R: PeerRequest>(is_expected: impl Fn(R::Response, i16) -> bool) {
         let spec = R::KEY.spec().unwrap();

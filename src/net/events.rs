@@ -7,9 +7,9 @@ use std::time::Duration;
 use tracing::{debug, error, info, warn};
 
 use super::limits::LimitKind;
-use crate::env::Instant;
-use crate::protocol::api::ApiKey;
-use crate::telemetry::{Event, Metrics, RateLimit};
+use ottla_base::env::Instant;
+use ottla_base::telemetry::{Event, Metrics, RateLimit};
+use ottla_protocol::api::ApiKey;
 
 /// A warning that a peer can trigger at will is logged at most once per interval.
 const WARN_INTERVAL: Duration = Duration::from_secs(5);

@@ -10,7 +10,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::memory::SMALL_BYTES;
-use crate::env::heap;
+use ottla_base::env::heap;
 
 /// The initial read size. It doubles while reads fill it, so that a busy client needs few system
 /// calls. The maximum stays below the size at which malloc switches from its heap to `mmap`.

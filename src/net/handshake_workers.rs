@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
 use super::pending_logins::PendingLogin;
-use crate::common::lock;
-use crate::env::{Env, Tasks};
+use ottla_base::common::lock;
+use ottla_base::env::{Env, Tasks};
 
 /// After this many jobs a worker queues again for a thread. Where the system allows no further
 /// threads, a flood would otherwise keep changes of the metadata from being applied.
@@ -94,7 +94,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::env::{Clock, Files, Net, Random};
+    use ottla_base::env::{Clock, Files, Net, Random};
 
     fn simulated_env() -> Env {
         let (random, clock) = (Random::seeded(1), Clock::simulated(0));

@@ -15,8 +15,8 @@ use tokio::sync::Notify;
 
 use super::ListenerInfo;
 use super::pending_logins::{Eviction, PendingLogins};
-use crate::common::{Quota, TokenBucket};
-use crate::env::Clock;
+use ottla_base::common::{Quota, TokenBucket};
+use ottla_base::env::Clock;
 
 /// Extra connections above the memory ceiling's limit, for the health check and local tools.
 const LOCAL_RESERVE: usize = 8;

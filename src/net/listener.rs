@@ -13,9 +13,9 @@ use super::events::{AcceptFailed, ConnectionAccepted, ConnectionRejected, create
 use super::limits::{ConnectionQuotas, ConnectionSlot, LimitKind};
 use super::pending_logins::PendingLogin;
 use super::{ListenerInfo, Service};
-use crate::env::{Files, Listener, Stream};
-use crate::quota::ConnectionRates;
-use crate::telemetry::Event as _;
+use ottla_base::env::{Files, Listener, Stream};
+use ottla_base::telemetry::Event as _;
+use ottla_security::quota::ConnectionRates;
 
 /// The pause after a failed accept. `EMFILE` clears when a connection closes.
 const ACCEPT_RETRY_BACKOFF: Duration = Duration::from_millis(20);

@@ -9,9 +9,9 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::{Mutex, Notify};
 
-use crate::common::lock;
-use crate::protocol::api::ApiKey;
-use crate::security::Principal;
+use ottla_base::common::lock;
+use ottla_protocol::api::ApiKey;
+use ottla_security::Principal;
 
 /// Charges up to this size never wait, so that large requests cannot delay small ones.
 pub const SMALL_BYTES: usize = 64 << 10;

@@ -16,10 +16,10 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use super::PeerConnector;
-use crate::common::lock;
-use crate::env::{Clock, Instant, Stream};
-use crate::protocol::peer::{PeerRequest, read_response, write_request};
-use crate::protocol::wire::{DecodeError, EncodeError};
+use ottla_base::common::lock;
+use ottla_base::env::{Clock, Instant, Stream};
+use ottla_protocol::peer::{PeerRequest, read_response, write_request};
+use ottla_protocol::wire::{DecodeError, EncodeError};
 
 /// No response between nodes comes near this. A larger size is the text of another protocol.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;

@@ -1,8 +1,8 @@
 //! A pool against a peer whose every byte the test writes.
 
 use super::*;
-use crate::env::{Env, Files, Listener, Net, Random, SimFiles, SimNet, Tasks};
-use crate::protocol::messages::{HeartbeatRequest, MetadataRequest};
+use ottla_base::env::{Env, Files, Listener, Net, Random, SimFiles, SimNet, Tasks};
+use ottla_protocol::messages::{HeartbeatRequest, MetadataRequest};
 
 const ADDRESS: &str = "127.0.0.1:9093";
 

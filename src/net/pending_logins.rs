@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::common::lock;
-use crate::env::{Clock, Instant};
+use ottla_base::common::lock;
+use ottla_base::env::{Clock, Instant};
 
 /// How long a connection is safe from being closed for the sake of a newer one.
 pub(super) const GRACE: Duration = Duration::from_secs(1);

@@ -9,8 +9,8 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, Bytes};
 use tokio::io::AsyncWrite;
 
-use crate::env::{FileSlice, Stream};
-use crate::protocol::wire::ResponseChunk;
+use ottla_base::env::{FileSlice, Stream};
+use ottla_protocol::wire::ResponseChunk;
 
 /// The number of slices per vectored write, well below the system's limit of 1 024.
 const SLICES_MAX: usize = 64;
@@ -275,7 +275,7 @@ mod tests {
     use tokio::io::AsyncReadExt;
 
     use super::*;
-    use crate::env::{DiskReaders, File, Files, OpenMode, Tasks};
+    use ottla_base::env::{DiskReaders, File, Files, OpenMode, Tasks};
 
     /// Drains the queue. Returns the bytes that the peer read and the result of the last write.
     async fn send(mut queue: ResponseQueue, pipe_bytes: usize) -> (Vec<u8>, io::Result<()>) {
@@ -338,7 +338,7 @@ mod tests {
     /// A socket that held the file's own pages would deliver what is written into them later.
     #[tokio::test]
     async fn copied_records_leave_no_pages_of_their_file_in_the_socket() {
-        let net = crate::env::Net::default();
+        let net = ottla_base::env::Net::default();
         let bound = net.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = bound.local_addr().unwrap().to_string();
         let listener = bound.listen().unwrap();

@@ -8,19 +8,19 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::error_response::write_error_response;
 use super::validation::{ValidatedRequest, validate_frame};
-use crate::common::quoted;
-use crate::config::BrokerConfig;
-use crate::env::{Clock, Instant};
-use crate::protocol::api::ApiKey;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::header::{RequestHeader, write_response_header};
-use crate::protocol::messages::{
+use ottla_base::common::quoted;
+use ottla_base::env::{Clock, Instant};
+use ottla_config::BrokerConfig;
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::header::{RequestHeader, write_response_header};
+use ottla_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use crate::protocol::text::{truncate_to_wire_limit, wire_str};
-use crate::protocol::wire::{EncodeError, WireRequest, WireResponse};
-use crate::security::sasl::{ListenerSasl, LoginSuccess, Mechanism, ServerExchange, ServerStep};
-use crate::security::{Principal, Session};
+use ottla_protocol::text::{truncate_to_wire_limit, wire_str};
+use ottla_protocol::wire::{EncodeError, WireRequest, WireResponse};
+use ottla_security::sasl::{ListenerSasl, LoginSuccess, Mechanism, ServerExchange, ServerStep};
+use ottla_security::{Principal, Session};
 
 const REAUTHENTICATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The requests of a login have no arrays, and the others are not decoded.

@@ -11,8 +11,8 @@ use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 
 use super::HandshakeWorkers;
 use super::pending_logins::PendingLogin;
-use crate::env::Stream;
-use crate::security::tls::{ListenerTls, server_name};
+use ottla_base::env::Stream;
+use ottla_security::tls::{ListenerTls, server_name};
 
 /// With more, the data behind a handshake's last message could overfill rustls's buffer.
 const READ_BYTES: usize = 4 << 10;

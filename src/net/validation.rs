@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 
-use crate::protocol::guard;
-use crate::protocol::header::RequestHeader;
+use ottla_protocol::guard;
+use ottla_protocol::header::RequestHeader;
 
 /// A request in which every length and count has been checked against the frame's size.
 pub struct ValidatedRequest {

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use super::NodeContext;
-use crate::metadata::{MetadataDelta, Publisher};
-use crate::security::Authorizer;
-use crate::security::acl::StandardAuthorizer;
+use ottla_metadata::{MetadataDelta, Publisher};
+use ottla_security::Authorizer;
+use ottla_security::acl::StandardAuthorizer;
 
 /// Returns `None` without `authorizer.class.name`.
 fn create(context: &NodeContext) -> Option<Arc<StandardAuthorizer>> {

@@ -18,15 +18,15 @@ use super::{
     NodeContext, NodeError, authorizer, client_quotas, dir_reports, gauges, membership,
     metadata_dir, settings,
 };
-use crate::broker::Broker;
-use crate::cluster::{self, BrokerLifecycle, ReplicaFetchers};
-use crate::controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
-use crate::env::{Instant, Tasks};
-use crate::metadata::{Endpoint, Image, MetadataDelta};
-use crate::quota::ClientQuotas;
-use crate::replica::{LogCleaner, Replicas, ReplicasConfig};
-use crate::storage::LogDir;
-use crate::telemetry::ScrapedMetric;
+use ottla_base::env::{Instant, Tasks};
+use ottla_base::telemetry::ScrapedMetric;
+use ottla_broker::Broker;
+use ottla_broker::cluster::{self, BrokerLifecycle, ReplicaFetchers};
+use ottla_controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
+use ottla_metadata::{Endpoint, Image, MetadataDelta};
+use ottla_replica::{LogCleaner, Replicas, ReplicasConfig};
+use ottla_security::quota::ClientQuotas;
+use ottla_storage::LogDir;
 
 /// A registered broker that follows the metadata.
 pub struct BrokerServer {
@@ -71,8 +71,8 @@ impl BrokerServer {
     ) -> Result<Self, NodeError> {
         let NodeContext { id, env, config, live_config, metrics, budget, security, .. } =
             &**context;
-        #[cfg(test)]
-        super::sim::cluster::observe(&link.cluster_id, metrics, &link.publisher, None);
+        #[cfg(any(test, feature = "testing"))]
+        crate::testing::observe(&link.cluster_id, metrics, &link.publisher, None);
         security.mark_caught_up();
         let authorizer = authorizer::for_broker(context, &link.committed);
         let quotas = client_quotas::for_broker(context, &link.committed);
@@ -88,8 +88,8 @@ impl BrokerServer {
         }
         let starts_alone = registration.is_caught_up;
         let (replicas, epoch) = load_and_register(context, &link, log_dirs, registration).await?;
-        #[cfg(test)]
-        super::sim::cluster::observe_replicas(&replicas);
+        #[cfg(any(test, feature = "testing"))]
+        crate::testing::observe_replicas(&replicas);
 
         let coordinators = Coordinators::new(context, live_config, &link, &replicas);
         if let Some(authorizer) = &authorizer {

@@ -8,12 +8,12 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use super::task_group::TaskGroup;
-use crate::broker::ConfigCheck;
-use crate::common::lock;
-use crate::config::{BrokerConfig, HTTP_LISTENER, SslKeys};
-use crate::env::{Env, Instant};
-use crate::security::tls::{ListenerTls, StoreDigest, StoreFiles, TlsError};
-use crate::telemetry::{Metrics, ScrapedMetric};
+use ottla_base::common::lock;
+use ottla_base::env::{Env, Instant};
+use ottla_base::telemetry::{Metrics, ScrapedMetric};
+use ottla_broker::ConfigCheck;
+use ottla_config::{BrokerConfig, HTTP_LISTENER, SslKeys};
+use ottla_security::tls::{ListenerTls, StoreDigest, StoreFiles, TlsError};
 
 /// Files are used once two looks have found them alike, so that none is caught half written.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use super::*;
-use crate::config::ConfigMap;
-use crate::node::testing::node_options;
-use crate::security::tls::tests::{
+use crate::testing::node_options;
+use ottla_config::ConfigMap;
+use ottla_security::tls::testing::{
     DAY_MS, TestCertificate, assert_outcome, handshake, mark_as_expired, set_hosts, simulated_env,
 };
 

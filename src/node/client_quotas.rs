@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::context::NodeContext;
-use crate::common::lock;
-use crate::config::BrokerConfig;
-use crate::env::Env;
-use crate::metadata::{MetadataDelta, Publisher};
-use crate::quota::{
+use ottla_base::common::lock;
+use ottla_base::env::Env;
+use ottla_config::BrokerConfig;
+use ottla_metadata::{MetadataDelta, Publisher};
+use ottla_security::quota::{
     AddressQuotas, ClientQuotas, ConnectionRates, QuotaEntity, QuotaKey, QuotaSettings, QuotaTable,
     Windows,
 };

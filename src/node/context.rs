@@ -8,14 +8,14 @@ use uuid::Uuid;
 
 use super::security::NodeSecurity;
 use super::{MemoryBudget, NodeError, client_quotas, descriptors, settings};
-use crate::broker::RequestCounters;
-use crate::common::BrokerId;
-use crate::config::BrokerConfig;
-use crate::env::{Env, Headroom};
-use crate::metadata::MetadataDelta;
-use crate::net::{ClusterSize, ConnectionQuotas, MemoryPool, PendingLogins};
-use crate::quota::ConnectionRates;
-use crate::telemetry::Metrics;
+use ottla_base::common::BrokerId;
+use ottla_base::env::{Env, Headroom};
+use ottla_base::telemetry::Metrics;
+use ottla_broker::RequestCounters;
+use ottla_config::BrokerConfig;
+use ottla_metadata::MetadataDelta;
+use ottla_net::{ClusterSize, ConnectionQuotas, MemoryPool, PendingLogins};
+use ottla_security::quota::ConnectionRates;
 
 /// What a node's broker and controller have in common.
 pub struct NodeContext {

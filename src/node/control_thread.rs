@@ -8,8 +8,8 @@ use tokio::sync::watch;
 use tracing::Span;
 
 use super::{Node, NodeError, RuntimeSettings, Runtimes, SHUTDOWN_GRACE};
-use crate::cli::NodeOptions;
-use crate::env::Env;
+use crate::NodeOptions;
+use ottla_base::env::Env;
 
 /// How a node is to end. A later variant overrides an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

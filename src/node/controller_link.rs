@@ -11,9 +11,9 @@ use super::controller_server::{abort_on_unreadable_record, client_for};
 use super::error::NodeError;
 use super::task_group::TaskGroup;
 use super::{NodeContext, membership};
-use crate::broker::ControllerApis;
-use crate::cluster::{self, ControllerClient, MetadataObserver};
-use crate::metadata::Publisher;
+use ottla_broker::ControllerApis;
+use ottla_broker::cluster::{self, ControllerClient, MetadataObserver};
+use ottla_metadata::Publisher;
 
 /// How often a broker that waits for the cluster's metadata says so.
 const CATCH_UP_ATTEMPT: Duration = Duration::from_secs(5);

@@ -15,23 +15,23 @@ use super::metadata_dir::{ImportRollback, MetadataDir};
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use super::task_group::TaskGroup;
 use super::{NodeContext, authorizer, client_quotas, gauges, membership, settings};
-use crate::broker::{ControllerApis, ControllerDispatcher};
-use crate::cluster::{self, ControllerClient, LocalController, RaftTransport};
-use crate::config::SecurityProtocol;
-use crate::controller::{
+use ottla_base::env::{FileLock, Instant};
+use ottla_base::machine::{JournalBatch, Runtime};
+use ottla_broker::cluster::{self, ControllerClient, LocalController, RaftTransport};
+use ottla_broker::{ControllerApis, ControllerDispatcher};
+use ottla_config::SecurityProtocol;
+use ottla_controller::{
     self, Controller, ControllerConfig, ControllerHandle, FEATURES, FeatureLevels, KRAFT_FEATURE,
     RegisterBrokerParams, RegisterControllerParams, SupportedFeature, bootstrap,
     default_feature_levels, encode_metadata_batch,
 };
-use crate::env::{FileLock, Instant};
-use crate::machine::{JournalBatch, Runtime};
-use crate::metadata::{Endpoint, Image, MetadataDelta, Publisher};
-use crate::net::PeerConnector;
-use crate::quorum::{
+use ottla_metadata::{Endpoint, Image, MetadataDelta, Publisher};
+use ottla_net::PeerConnector;
+use ottla_quorum::{
     Discovery, MemberConfig, Quorum, QuorumConfig, QuorumError, QuorumInbox, ReplicaKey,
     WalWriteMode, exit_on_fatal_error,
 };
-use crate::storage::LockedDir;
+use ottla_storage::LockedDir;
 
 /// The initial records of a new metadata log are split into batches of this size.
 const BOOTSTRAP_BATCH_RECORDS_MAX: usize = 500;
@@ -147,7 +147,7 @@ impl PendingController {
         let settings = ControllerConfig::new(config, own_broker.map(|broker| broker.id));
         let settings = Arc::new(ArcSwap::from_pointee(settings));
         let runtime =
-            controller::new_runtime(quorum.clone(), publisher.clone(), env.clone(), settings);
+            ottla_controller::new_runtime(quorum.clone(), publisher.clone(), env.clone(), settings);
         let runtime = Arc::new(runtime);
         let apis = Arc::new(ControllerApis {
             id: context.id,
@@ -162,8 +162,8 @@ impl PendingController {
             endpoints,
             request_counters: context.request_counters.clone(),
         });
-        #[cfg(test)]
-        super::sim::cluster::observe(
+        #[cfg(any(test, feature = "testing"))]
+        crate::testing::observe(
             &apis.cluster_id,
             &context.metrics,
             &apis.publisher,
@@ -280,7 +280,7 @@ pub fn abort_on_unreadable_record(publisher: &Publisher) -> impl Future<Output =
     async move {
         if let Ok(error) = failure.wait_for(Option::is_some).await {
             let error = error.as_ref().map(ToString::to_string).unwrap_or_default();
-            crate::common::broken_invariant("node", "metadata can be read", &error);
+            ottla_base::common::broken_invariant("node", "metadata can be read", &error);
         }
     }
 }

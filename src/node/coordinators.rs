@@ -7,19 +7,19 @@ use arc_swap::ArcSwap;
 use super::NodeContext;
 use super::controller_link::ControllerLink;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
-use crate::broker::{LocalMarkerWriter, MarkerChannel};
-use crate::cluster::{BrokerPeers, ProducerIdAllocator};
-use crate::common::BrokerId;
-use crate::config::{BrokerConfig, GroupKeys, TxnKeys};
-use crate::coordinator::JournalProvider;
-use crate::coordinator::group::{GroupCoordinator, GroupEffectHandler};
-use crate::coordinator::txn::{ProducerIdSource, TxnCoordinator};
-use crate::machine::Journal;
-use crate::metadata::{GROUP_TOPIC, TXN_TOPIC};
-use crate::net::PeerPool;
-use crate::protocol::batch::Compression;
-use crate::replica::{PartitionJournal, Replicas};
-use crate::telemetry::{Event as _, Metrics};
+use ottla_base::common::BrokerId;
+use ottla_base::machine::Journal;
+use ottla_base::telemetry::{Event as _, Metrics};
+use ottla_broker::cluster::{BrokerPeers, ProducerIdAllocator};
+use ottla_broker::{LocalMarkerWriter, MarkerChannel};
+use ottla_config::{BrokerConfig, GroupKeys, TxnKeys};
+use ottla_coordinator::JournalProvider;
+use ottla_coordinator::group::{GroupCoordinator, GroupEffectHandler};
+use ottla_coordinator::txn::{ProducerIdSource, TxnCoordinator};
+use ottla_metadata::{GROUP_TOPIC, TXN_TOPIC};
+use ottla_net::PeerPool;
+use ottla_protocol::batch::Compression;
+use ottla_replica::{PartitionJournal, Replicas};
 
 /// How many writes at once can ask the transaction coordinator on one other broker.
 const ENROLLMENT_CONNECTIONS_MAX: usize = 8;
@@ -129,26 +129,4 @@ fn journal_provider(
         let journal = PartitionJournal::new(replicas.writer.clone(), partition);
         Some(Arc::new(journal.with_compression(compression)) as Arc<dyn Journal>)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-    use crate::node::Node;
-    use crate::node::testing::TestHost;
-
-    #[test]
-    fn a_transactional_producer_is_served_before_any_find_coordinator_request() {
-        // InitProducerId v0 for the id "x", with a timeout of 4096 ms.
-        let request = b"\0\0\0\x11\0\x16\0\0\0\0\0\x01\xff\xff\0\x01x\0\0\x10\0";
-        let error_code = async |node: &Node| {
-            let mut stream = node.context.env.net.connect("127.0.0.1:9092").await.unwrap();
-            stream.write_all(request).await.unwrap();
-            // The length, the correlation id and the throttle time come first.
-            stream.read_exact(&mut [0; 12]).await.unwrap();
-            stream.read_i16().await.unwrap()
-        };
-        assert_eq!(TestHost::new().start(&[("log.dirs", "/a")], error_code, false), Ok(0));
-    }
 }

@@ -9,8 +9,8 @@
 //! quarters of the rest, because a closed segment can be reopened while a client without a
 //! descriptor is locked out. The nodes of a local cluster each get an equal part of the limit.
 
-use crate::config::BrokerConfig;
-use crate::env::descriptors;
+use ottla_base::env::descriptors;
+use ottla_config::BrokerConfig;
 
 /// An idle node has about thirty descriptors open. The rest are for HTTP and short-lived files.
 const RESERVED_PER_NODE: usize = 64;

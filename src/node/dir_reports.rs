@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::broker::Broker;
-use crate::cluster::{ControllerClient, ControllerClientError};
-use crate::common::BrokerId;
-use crate::controller::{
+use ottla_base::common::BrokerId;
+use ottla_broker::Broker;
+use ottla_broker::cluster::{ControllerClient, ControllerClientError};
+use ottla_controller::{
     AssignDirectoriesParams, CordonDirectoriesParams, FailDirectoriesParams, supports_cordons,
 };
-use crate::replica::{AssignDirsCallback, ReportFailedDirsCallback};
+use ottla_replica::{AssignDirsCallback, ReportFailedDirsCallback};
 
 /// A report that takes longer is given up, and made anew from the state at that time.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);

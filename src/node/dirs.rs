@@ -10,14 +10,14 @@ use super::error::NodeError;
 use super::import::ImportedMetadata;
 use super::metadata_dir::MetadataDir;
 use super::{NodeContext, descriptors, import, membership};
-use crate::common::BrokerId;
-use crate::config::{BrokerConfig, METADATA_DIR_NAME};
-use crate::env::{Env, Files};
-use crate::metadata::Image;
-use crate::protocol::records::metadata::MetadataRecord;
-use crate::quorum::Founding;
-use crate::replica::is_assigned_directory;
-use crate::storage::{LockedDir, LogDir, LogDirOptions, LogDirOwner, MetaProperties, StorageError};
+use ottla_base::common::BrokerId;
+use ottla_base::env::{Env, Files};
+use ottla_config::{BrokerConfig, METADATA_DIR_NAME};
+use ottla_metadata::Image;
+use ottla_protocol::records::metadata::MetadataRecord;
+use ottla_quorum::Founding;
+use ottla_replica::is_assigned_directory;
+use ottla_storage::{LockedDir, LogDir, LogDirOptions, LogDirOwner, MetaProperties, StorageError};
 
 /// The directories of `log.dirs`.
 pub struct LogDirs {
@@ -446,7 +446,3 @@ impl LockedDirs {
         self.open(context, false)
     }
 }
-
-#[cfg(test)]
-#[path = "dirs_tests.rs"]
-mod tests;

@@ -3,14 +3,14 @@
 use std::io;
 use std::path::Path;
 
-use crate::cli::Failure;
-use crate::cluster::ControllerClientError;
-use crate::machine::SubmitError;
-use crate::metadata::PublishError;
-use crate::quorum::QuorumError;
-use crate::security::sasl::SaslConfigError;
-use crate::security::tls::TlsError;
-use crate::storage::{LogDirError, StorageError};
+use ottla_base::common::Failure;
+use ottla_base::machine::SubmitError;
+use ottla_broker::cluster::ControllerClientError;
+use ottla_metadata::PublishError;
+use ottla_quorum::QuorumError;
+use ottla_security::sasl::SaslConfigError;
+use ottla_security::tls::TlsError;
+use ottla_storage::{LogDirError, StorageError};
 
 /// The reason why a node failed to start or to shut down cleanly.
 #[derive(Debug, thiserror::Error)]
@@ -69,7 +69,7 @@ pub enum NodeError {
     #[error("cannot create topic `{name}`: {reason}")]
     Topic { name: String, reason: String },
     #[error(transparent)]
-    Config(#[from] crate::config::ConfigError),
+    Config(#[from] ottla_config::ConfigError),
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error(transparent)]

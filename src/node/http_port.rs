@@ -17,17 +17,17 @@ use super::error::NodeError;
 use super::security::ImageCredentials;
 use super::startup::Servers;
 use super::{listeners, settings, switches};
-use crate::cluster::ControllerClient;
-use crate::common::Secret;
-use crate::config::{BrokerConfig, HTTP_LISTENER};
-use crate::env::{BoundSocket, Env, Listener};
 use crate::http;
-use crate::metadata::Image;
-use crate::security::acl::StandardAuthorizer;
-use crate::security::sasl::{ListenerSasl, check_password};
-use crate::security::tls::ListenerTls;
-use crate::security::{AclOperation, Authorizer, ClientIdentity, Principal, Resource};
-use crate::telemetry::Metrics;
+use ottla_base::common::Secret;
+use ottla_base::env::{BoundSocket, Env, Listener};
+use ottla_base::telemetry::Metrics;
+use ottla_broker::cluster::ControllerClient;
+use ottla_config::{BrokerConfig, HTTP_LISTENER};
+use ottla_metadata::Image;
+use ottla_security::acl::StandardAuthorizer;
+use ottla_security::sasl::{ListenerSasl, check_password};
+use ottla_security::tls::ListenerTls;
+use ottla_security::{AclOperation, Authorizer, ClientIdentity, Principal, Resource};
 
 /// Kubernetes gives a probe one second by default.
 const QUORUM_PROBE_TIMEOUT: Duration = Duration::from_millis(800);
@@ -217,30 +217,3 @@ impl http::HttpUsers for NodeUsers {
 #[cfg(test)]
 #[path = "http_port_tests.rs"]
 mod security_tests;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::{StartupSources, load};
-    use crate::node::testing::TestHost;
-
-    #[test]
-    fn only_the_default_port_falls_back_to_a_free_one() {
-        let scenario = async |node: &crate::node::Node| {
-            let reserve =
-                |config| HttpPort::reserve(&config, &node.context.env).map(Option::unwrap);
-            let [first, second] = [(); 2].map(|()| reserve(BrokerConfig::default()).unwrap());
-            assert_eq!(first.socket.address.port(), 9664);
-            assert_ne!(second.socket.address.port(), 9664);
-            let variables = vec![("KAFKA_OTTLA_HTTP_PORT".into(), "9664".into())];
-            let (explicit, _) =
-                load(&StartupSources { variables, ..StartupSources::default() }).unwrap();
-            let message = reserve(explicit).err().unwrap().into_failure().to_string();
-            assert!(
-                message.contains("`--http-port`") && !message.contains("`--port`"),
-                "{message}"
-            );
-        };
-        TestHost::new().start(&[("log.dirs", "/a")], scenario, false).unwrap();
-    }
-}

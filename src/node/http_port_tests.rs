@@ -5,9 +5,10 @@ use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::*;
-use crate::node::testing::{Settings, node_options};
-use crate::security::tls::tests::{TestCertificate, inline_keys, simulated_env};
-use crate::security::tls::{client_config, server_name};
+use crate::testing::{Settings, node_options};
+use ottla_base::machine::testing::on_virtual_time;
+use ottla_security::tls::testing::{TestCertificate, inline_keys, simulated_env};
+use ottla_security::tls::{client_config, server_name};
 
 const SASL: [(&str, &str); 3] = [
     ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
@@ -114,4 +115,18 @@ async fn https_is_served_beside_handshakes_that_stall() {
     env.files.write("/node.pem".as_ref(), renewed.key_store().as_bytes()).unwrap();
     env.clock.sleep(Duration::from_secs(5)).await;
     assert_eq!(https_status(&renewed).await, 200);
+}
+
+#[test]
+fn only_the_default_port_falls_back_to_a_free_one() {
+    on_virtual_time(async {
+        let env = simulated_env();
+        let reserve = |config| HttpPort::reserve(&config, &env).map(Option::unwrap);
+        let [first, second] = [(); 2].map(|()| reserve(BrokerConfig::default()).unwrap());
+        assert_eq!(first.socket.address.port(), 9664);
+        assert_ne!(second.socket.address.port(), 9664);
+        let explicit = node_options(&[("ottla.http.port", "9664")], "t").config;
+        let message = reserve(explicit).err().unwrap().into_failure().to_string();
+        assert!(message.contains("`--http-port`") && !message.contains("`--port`"), "{message}");
+    });
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::env::{Clock, Signals, TerminationSignal};
+use ottla_base::env::{Clock, Signals, TerminationSignal};
 
 /// Signals this close together count as one. A closing terminal and its shell each send one, and
 /// wrappers forward a signal that the whole process group has already received.
@@ -95,7 +95,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::env::TerminationSignal::{HangUp, Interrupt, Terminate};
+    use ottla_base::env::TerminationSignal::{HangUp, Interrupt, Terminate};
 
     const NOW_MS: i64 = 1_700_000_000_000;
 
@@ -128,7 +128,9 @@ mod tests {
             };
             let sender = async {
                 for (at_ms, signal) in &schedule {
-                    clock.sleep_until(crate::env::Instant(Duration::from_millis(*at_ms))).await;
+                    clock
+                        .sleep_until(ottla_base::env::Instant(Duration::from_millis(*at_ms)))
+                        .await;
                     send.send(*signal).unwrap();
                 }
                 std::future::pending::<()>().await;

@@ -8,10 +8,10 @@ use tokio::task::JoinHandle;
 use super::error::NodeError;
 use super::listeners::BoundListener;
 use super::{NodeContext, settings};
-use crate::config::EndPoint;
-use crate::env::Instant;
-use crate::net::{self, MemoryPool, Service, ShutdownSignal, WarningRateLimits};
-use crate::security::Authorizer;
+use ottla_base::env::Instant;
+use ottla_config::EndPoint;
+use ottla_net::{self as net, MemoryPool, Service, ShutdownSignal, WarningRateLimits};
+use ottla_security::Authorizer;
 
 /// Listeners that share their memory pools and close together.
 pub struct ListenerGroup {

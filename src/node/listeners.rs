@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use super::NodeContext;
 use super::error::NodeError;
-use crate::config::{BrokerConfig, EndPoint};
-use crate::env::{BoundSocket, Env};
-use crate::metadata::Endpoint;
-use crate::net::{AdvertisedHost, ListenerInfo, ListenerSecurity};
+use ottla_base::env::{BoundSocket, Env};
+use ottla_config::{BrokerConfig, EndPoint};
+use ottla_metadata::Endpoint;
+use ottla_net::{AdvertisedHost, ListenerInfo, ListenerSecurity};
 
 /// A listener whose port is bound but not yet listening.
 pub struct BoundListener {
@@ -167,7 +167,7 @@ fn resolvable_host_name(env: &Env) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::{Clock, Files, Net, Random, Tasks};
+    use ottla_base::env::{Clock, Files, Net, Random, Tasks};
 
     #[tokio::test]
     async fn the_wildcard_serves_both_families_and_shows_each_peer_in_its_own() {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::import::{ImportedMetadata, InitialVoters};
-use crate::common::HostAndPort;
-use crate::config::BrokerConfig;
-use crate::metadata::{Endpoint, Image, MetadataDelta};
-use crate::quorum::{Contact, Founding, VoterSource};
+use ottla_base::common::HostAndPort;
+use ottla_config::BrokerConfig;
+use ottla_metadata::{Endpoint, Image, MetadataDelta};
+use ottla_quorum::{Contact, Founding, VoterSource};
 
 /// As in Kafka, `controller.quorum.voters` takes precedence over the bootstrap servers.
 pub fn voter_source(config: &BrokerConfig) -> VoterSource {
@@ -23,7 +23,7 @@ pub fn voter_source(config: &BrokerConfig) -> VoterSource {
         };
     }
     let to_contact =
-        |voter: crate::config::Voter| Contact { node_id: Some(voter.id), address: voter.address };
+        |voter: ottla_config::Voter| Contact { node_id: Some(voter.id), address: voter.address };
     VoterSource::Static(voters.into_iter().map(to_contact).collect())
 }
 

@@ -1,9 +1,9 @@
 //! Which controllers found a cluster, and which addresses are reported as unreachable.
 
 use super::*;
-use crate::controller::FeatureLevels;
-use crate::node::import::InitialVoter;
-use crate::node::testing::{Settings, node_options};
+use crate::import::InitialVoter;
+use crate::testing::{Settings, node_options};
+use ottla_controller::FeatureLevels;
 
 const SERVERS: &str = "controller.quorum.bootstrap.servers";
 const THREE_VOTERS: (&str, &str) = ("controller.quorum.voters", "1@a:9093,2@b:9093,3@c:9093");

@@ -2,11 +2,11 @@
 //! other half is for requests, responses and the cleaner, whose limits shrink to fit.
 
 use super::NodeError;
-use crate::broker::{FetchMemoryLimit, PartitionMemoryLimit};
-use crate::config::{BrokerConfig, CleanerKeys, MEMORY_BYTES_MIN};
-use crate::env::{Env, Files, Headroom, container, heap};
-use crate::net::MemoryPool;
-use crate::replica::ReplicaMemoryLimits;
+use ottla_base::env::{Env, Files, Headroom, container, heap};
+use ottla_broker::{FetchMemoryLimit, PartitionMemoryLimit};
+use ottla_config::{BrokerConfig, CleanerKeys, MEMORY_BYTES_MIN};
+use ottla_net::MemoryPool;
+use ottla_replica::ReplicaMemoryLimits;
 
 /// The size of the frame pool unless `queued.max.request.bytes` is set.
 const FRAMES_BYTES_MAX: u64 = 256 << 20;
@@ -186,7 +186,7 @@ impl MemoryBudget {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{StartupSources, load};
+    use ottla_config::{StartupSources, load};
 
     #[test]
     fn a_low_ceiling_on_a_large_machine_has_fewer_threads_than_cores() {

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::error::NodeError;
-use crate::common::BrokerId;
-use crate::config::{BrokerConfig, METADATA_DIR_NAME};
-use crate::controller::{BrokerRequestError, ControllerError, FEATURES};
-use crate::env::{Env, Files};
-use crate::metadata::{BrokerRegistration, Image, Publisher};
-use crate::quorum::QuorumStorage;
-use crate::storage::{LockedDir, LogDirError, LogDirOwner, META_PROPERTIES, StorageError};
+use ottla_base::common::BrokerId;
+use ottla_base::env::{Env, Files};
+use ottla_config::{BrokerConfig, METADATA_DIR_NAME};
+use ottla_controller::{BrokerRequestError, ControllerError, FEATURES};
+use ottla_metadata::{BrokerRegistration, Image, Publisher};
+use ottla_quorum::QuorumStorage;
+use ottla_storage::{LockedDir, LogDirError, LogDirOwner, META_PROPERTIES, StorageError};
 
 /// The metadata directory, locked and read. Nothing is written before [`Self::create`].
 pub struct MetadataDir {

@@ -10,13 +10,13 @@ use tokio::sync::Notify;
 use super::coordinators::Coordinators;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use super::{NodeContext, settings};
-use crate::cluster::ReplicaFetchers;
-use crate::config::ReplicationKeys;
-use crate::coordinator::group::GroupCoordinator;
-use crate::coordinator::txn::TxnCoordinator;
-use crate::metadata::{MetadataDelta, MetadataSubscriber};
-use crate::replica::{LogCleaner, ReplicaLifecycle, Replicas};
-use crate::security::acl::StandardAuthorizer;
+use ottla_broker::cluster::ReplicaFetchers;
+use ottla_config::ReplicationKeys;
+use ottla_coordinator::group::GroupCoordinator;
+use ottla_coordinator::txn::TxnCoordinator;
+use ottla_metadata::{MetadataDelta, MetadataSubscriber};
+use ottla_replica::{LogCleaner, ReplicaLifecycle, Replicas};
+use ottla_security::acl::StandardAuthorizer;
 
 /// Applies each metadata change to the broker's configuration, replicas and coordinators.
 pub struct BrokerMetadataPublisher {

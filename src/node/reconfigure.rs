@@ -10,8 +10,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use super::settings;
-use crate::config::BrokerConfig;
-use crate::metadata::{Image, MetadataDelta};
+use ottla_config::BrokerConfig;
+use ottla_metadata::{Image, MetadataDelta};
 
 /// A component that must be notified when its settings change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,7 +97,7 @@ impl DynamicConfigPublisher {
     pub fn assert_all_subscribed(&self) {
         for component in Reconfigurable::ALL {
             let has_subscriber = self.subscribers.iter().any(|(other, _)| other == component);
-            crate::invariant!(has_subscriber, "{component:?} has no subscriber");
+            ottla_base::invariant!(has_subscriber, "{component:?} has no subscriber");
         }
     }
 
@@ -123,7 +123,7 @@ impl DynamicConfigPublisher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{
+    use ottla_config::{
         ConfigKey, ConfigMap, ConfigType, StartupSources, UpdateMode, Validator, honoured_keys,
         load,
     };

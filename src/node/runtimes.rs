@@ -7,8 +7,8 @@ use tokio::runtime::{Builder, Runtime};
 use tracing::Span;
 
 use super::MemoryBudget;
-use crate::config::BrokerConfig;
-use crate::env::{Env, Files, Net, Tasks};
+use ottla_base::env::{Env, Files, Net, Tasks};
+use ottla_config::BrokerConfig;
 
 /// The control thread gets as large a stack as a process's main thread.
 const CONTROL_STACK_BYTES: usize = 8 << 20;

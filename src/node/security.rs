@@ -6,14 +6,14 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 
 use super::certificates::Certificates;
 use super::{NodeError, settings, switches};
-use crate::broker::ConfigCheck;
-use crate::common::lock;
-use crate::config::{BrokerConfig, EndPoint, SecurityProtocol};
-use crate::env::Env;
-use crate::metadata::{Endpoint, Image, MetadataDelta, Publisher};
-use crate::net::{AddressRouter, HandshakeWorkers, ListenerSecurity, PeerConnector, SaslSettings};
-use crate::protocol::records::metadata::MetadataRecord;
-use crate::security::sasl::{
+use ottla_base::common::lock;
+use ottla_base::env::Env;
+use ottla_broker::ConfigCheck;
+use ottla_config::{BrokerConfig, EndPoint, SecurityProtocol};
+use ottla_metadata::{Endpoint, Image, MetadataDelta, Publisher};
+use ottla_net::{AddressRouter, HandshakeWorkers, ListenerSecurity, PeerConnector, SaslSettings};
+use ottla_protocol::records::metadata::MetadataRecord;
+use ottla_security::sasl::{
     ClientLogin, CredentialSource, DelegationToken, ListenerSasl, ScramCredential, ScramMechanism,
 };
 
@@ -196,9 +196,9 @@ fn router(metadata: Arc<NodeMetadata>, listener: String) -> AddressRouter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::ConfigMap;
-    use crate::env::{Clock, Files, Net, Random, SimFiles, SimNet, Tasks};
-    use crate::metadata::credential_record;
+    use ottla_base::env::{Clock, Files, Net, Random, SimFiles, SimNet, Tasks};
+    use ottla_config::ConfigMap;
+    use ottla_metadata::credential_record;
 
     const PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,APP:SASL_PLAINTEXT";
     const MECHANISM: ScramMechanism = ScramMechanism::Sha256;

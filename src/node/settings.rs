@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::{MemoryBudget, descriptors};
-use crate::common::{BrokerId, Quota};
-use crate::config::{BrokerConfig, ConfigMap};
-use crate::env::Net;
-use crate::metadata::{ConfigResource, Image, MetadataDelta};
-use crate::net::{ConnectionLimit, ConnectionLimits, ConnectionSettings, ListenerInfo};
-use crate::replica::{DirectorySettings, HousekeepingIntervals};
+use ottla_base::common::{BrokerId, Quota};
+use ottla_base::env::Net;
+use ottla_config::{BrokerConfig, ConfigMap};
+use ottla_metadata::{ConfigResource, Image, MetadataDelta};
+use ottla_net::{ConnectionLimit, ConnectionLimits, ConnectionSettings, ListenerInfo};
+use ottla_replica::{DirectorySettings, HousekeepingIntervals};
 
 /// A timeout that no connection will reach.
 const NO_IDLE_TIMEOUT: Duration = Duration::from_secs(i32::MAX as u64);
@@ -121,7 +121,7 @@ pub fn with_dynamic(config: &BrokerConfig, image: &Image) -> BrokerConfig {
 pub fn has_broker_config_change(delta: &MetadataDelta) -> bool {
     delta
         .changed_configs()
-        .any(|resource| resource.kind == crate::metadata::ConfigResourceType::Broker)
+        .any(|resource| resource.kind == ottla_metadata::ConfigResourceType::Broker)
 }
 
 /// Kafka splits the slots evenly over eight cache shards and leaves the remainder unused.

@@ -8,10 +8,10 @@ use super::error::NodeError;
 use super::listener_group::ListenerGroup;
 use super::listeners::{self, BoundListener};
 use super::{NodeContext, descriptors};
-use crate::broker::{Broker, Dispatcher};
-use crate::config::{BrokerConfig, EndPoint};
-use crate::env::Instant;
-use crate::security::Authorizer;
+use ottla_base::env::Instant;
+use ottla_broker::{Broker, Dispatcher};
+use ottla_config::{BrokerConfig, EndPoint};
+use ottla_security::Authorizer;
 
 /// The listeners for clients and other brokers.
 pub struct SocketServer {

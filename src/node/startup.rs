@@ -11,11 +11,11 @@ use super::error::NodeError;
 use super::listeners::{AdvertisedEndpoints, BoundListener};
 use super::metadata_dir::{check_features, warn_about_unenforced_acls};
 use super::{NodeContext, settings, topics};
-use crate::cli::TopicSpec;
-use crate::cluster::ControllerClient;
-use crate::common::format_uuid;
-use crate::metadata::Publisher;
-use crate::storage::MetaProperties;
+use crate::TopicSpec;
+use ottla_base::common::format_uuid;
+use ottla_broker::cluster::ControllerClient;
+use ottla_metadata::Publisher;
+use ottla_storage::MetaProperties;
 
 /// The parts of a node. At least one is there.
 pub struct Servers {

@@ -8,11 +8,11 @@ use std::sync::{Arc, OnceLock};
 use serde_json::{Value, json};
 
 use super::error::NodeError;
-use crate::common::Secret;
-use crate::config::{BrokerConfig, ClientAuth, format_property};
-use crate::env::Env;
-use crate::security::sasl::{CredentialSource, DelegationToken, ScramCredential, ScramMechanism};
-use crate::security::tls;
+use ottla_base::common::Secret;
+use ottla_base::env::Env;
+use ottla_config::{BrokerConfig, ClientAuth, format_property};
+use ottla_security::sasl::{CredentialSource, DelegationToken, ScramCredential, ScramMechanism};
+use ottla_security::tls;
 
 const JAVA_CLIENT_FILE: &str = "client.properties";
 const LIBRDKAFKA_FILE: &str = "librdkafka.properties";
@@ -159,7 +159,7 @@ impl CredentialSource for StaticUsers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{StartupSources, load};
+    use ottla_config::{StartupSources, load};
 
     fn config_of(text: &str) -> BrokerConfig {
         let file = Some(("server.properties".to_owned(), text.into()));

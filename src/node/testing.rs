@@ -1,81 +1,43 @@
-//! A simulated machine on which tests start, stop and kill a whole node. Its disk survives
-//! restarts.
+//! What tests need to start a node and to look into it.
 
-use std::time::Duration;
+use std::sync::{Arc, Weak};
 
-use super::Node;
-use crate::cli::NodeOptions;
-use crate::common::VerificationGuard;
-use crate::config::{self, StartupSources};
-use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNet, Tasks};
-use crate::protocol::batch::BatchBuilder;
-use crate::replica::{PartitionAppend, ProduceParams, ProduceResult};
+use crate::context::NodeContext;
+use crate::startup::Servers;
+use crate::{Node, NodeOptions};
+use ottla_base::env::SimProcess;
+use ottla_base::telemetry::Metrics;
+use ottla_broker::ControllerApis;
+use ottla_config::{self as config, StartupSources};
+use ottla_metadata::Publisher;
+use ottla_quorum::Quorum;
+use ottla_replica::Replicas;
 
-pub const NOW_MS: i64 = 1_700_000_000_000;
+pub use crate::authorizer::start as start_authorizer;
+pub use crate::http::QuorumHealth;
+pub use crate::http_port::probe_quorum;
+pub use crate::security::NodeSecurity;
+pub use crate::settings::housekeeping_intervals;
 
-#[derive(Clone)]
-pub struct TestHost {
-    pub disk: SimFiles,
-    pub files: Files,
-    start_count: u64,
-    /// The topic that each startup creates, in the syntax of `--topic`.
-    pub topic: &'static str,
+impl Node {
+    pub fn context(&self) -> &NodeContext {
+        &self.context
+    }
+
+    pub fn servers(&self) -> &Servers {
+        &self.servers
+    }
+
+    pub fn servers_mut(&mut self) -> &mut Servers {
+        &mut self.servers
+    }
+
+    pub fn controller_apis(&self) -> &Arc<ControllerApis> {
+        &self.servers.controller.as_ref().expect("a node with the controller role").apis
+    }
 }
 
 pub type Settings<'a> = &'a [(&'a str, &'a str)];
-
-impl TestHost {
-    pub fn new() -> Self {
-        let disk = SimFiles::default();
-        Self { files: Files::Sim(disk.clone()), disk, start_count: 0, topic: "t:4" }
-    }
-
-    /// Starts a node, runs `scenario` on it, and shuts it down or kills it. Returns the scenario's
-    /// result or the startup error.
-    pub fn start<T>(
-        &mut self,
-        settings: Settings<'_>,
-        scenario: impl AsyncFnOnce(&Node) -> T,
-        is_killed: bool,
-    ) -> Result<T, String> {
-        self.start_count += 1;
-        let random = Random::seeded(self.start_count);
-        let mut runtime = tokio::runtime::Builder::new_current_thread();
-        let runtime = runtime.enable_all().start_paused(true).build().expect("a runtime");
-        let disk = self.disk.clone();
-        let result = runtime.block_on(async {
-            let env = Env {
-                clock: Clock::simulated(NOW_MS),
-                files: self.files.clone(),
-                net: Net::Sim(SimNet::default()),
-                tasks: Tasks::simulated(Random::seeded(random.next_u64())),
-                random,
-            };
-            let run = async {
-                let node = Node::start(node_options(settings, self.topic), env).await;
-                let node = node.map_err(|error| error.to_string())?;
-                let result = scenario(&node).await;
-                if !is_killed {
-                    node.shut_down(Duration::from_secs(5)).await.expect("stopped in order");
-                }
-                Ok(result)
-            };
-            tokio::select! {
-                biased;
-                () = disk.power_lost() => Err("the power has gone".to_owned()),
-                result = run => result,
-            }
-        });
-        drop(runtime);
-        self.disk.kill();
-        result
-    }
-
-    pub fn startup_error(&mut self, settings: Settings<'_>) -> String {
-        let result = self.start(settings, async |_| (), false).err();
-        result.unwrap_or_else(|| panic!("startup should have failed: {settings:?}"))
-    }
-}
 
 pub fn node_options(settings: Settings<'_>, topic: &str) -> NodeOptions {
     let keys = [
@@ -101,31 +63,31 @@ pub fn node_options(settings: Settings<'_>, topic: &str) -> NodeOptions {
     }
 }
 
-pub async fn produce(node: &Node, partition: i32, count: usize) {
-    if count == 0 {
-        return;
-    }
-    let mut batch = BatchBuilder::new(0);
-    (0..count).for_each(|_| batch.push(NOW_MS, None, Some(b"value"), &[]));
-    let topic = node.broker().replicas.topics.by_name("t").expect("there");
-    let records = batch.build();
-    let append = PartitionAppend {
-        topic: Ok(topic),
-        partition,
-        records,
-        verification_guard: VerificationGuard::NotRequired,
-    };
-    let params = ProduceParams {
-        acks: -1,
-        timeout: Duration::from_secs(5),
-        version: 9,
-        internal_topics_allowed: false,
-        partitions: vec![append],
-        heavy_check_time: None,
-    };
-    let outcomes = match node.broker().replicas.writer.produce(params).await {
-        ProduceResult::Complete(outcomes) => outcomes,
-        ProduceResult::Delayed(wait) => wait.wait().await,
-    };
-    outcomes.into_iter().for_each(|outcome| outcome.result.expect("written"));
+/// A side of a starting node. The references are weak, so that being observed keeps nothing alive.
+pub struct NodeProbe {
+    pub cluster_id: Arc<str>,
+    pub metrics: Weak<Metrics>,
+    pub publisher: Weak<Publisher>,
+    /// Only the controller side has one.
+    pub quorum: Option<Weak<Quorum>>,
+}
+
+/// Shows one side of the calling node to the checks, if it runs in a simulated cluster.
+pub(crate) fn observe(
+    cluster_id: &Arc<str>,
+    metrics: &Arc<Metrics>,
+    publisher: &Arc<Publisher>,
+    quorum: Option<&Arc<Quorum>>,
+) {
+    SimProcess::expose(NodeProbe {
+        cluster_id: cluster_id.clone(),
+        metrics: Arc::downgrade(metrics),
+        publisher: Arc::downgrade(publisher),
+        quorum: quorum.map(Arc::downgrade),
+    });
+}
+
+/// Shows the calling broker's replicas to the checks, before any of them has a role.
+pub(crate) fn observe_replicas(replicas: &Arc<Replicas>) {
+    SimProcess::expose(Arc::downgrade(replicas));
 }

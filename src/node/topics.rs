@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use super::error::NodeError;
 use super::membership;
-use crate::broker::Broker;
-use crate::cli::TopicSpec;
-use crate::config::{BrokerConfig, TopicConfig};
-use crate::controller::{ControllerError, NewTopic, PlacementError, check_topic_name};
-use crate::metadata::Image;
-use crate::protocol::error::ErrorCode;
+use crate::TopicSpec;
+use ottla_broker::Broker;
+use ottla_config::{BrokerConfig, TopicConfig};
+use ottla_controller::{ControllerError, NewTopic, PlacementError, check_topic_name};
+use ottla_metadata::Image;
+use ottla_protocol::error::ErrorCode;
 
 /// How long the topics wait for a controller, should the active one fail just then.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(60);

@@ -13,7 +13,7 @@ use super::StrBytes;
 use super::schema::{Field, HasMessageSchema};
 use super::text::decode_lossy;
 use super::wire::{DecodeError, EncodeError, FieldError, ResponseRecords, SecretBytes, WireOutput};
-use crate::common::varint::{self, VarintError};
+use ottla_base::common::varint::{self, VarintError};
 
 /// The array length limit, as in Kafka 4.4.
 pub const ARRAY_ELEMENTS_MAX: usize = 1_000_000;

@@ -16,7 +16,7 @@ use super::wire::{
     self, DecodeError, EncodeError, FieldError, MessageCodec, ResponseChunk, ResponseChunks,
     ResponseRecords,
 };
-use crate::env::{FileSlice, Files, OpenMode};
+use ottla_base::env::{FileSlice, Files, OpenMode};
 
 /// The latest request and response versions that kafka-protocol implements for `key`.
 fn library_max_versions(key: ApiKey) -> (i16, i16) {

@@ -28,11 +28,11 @@ macro_rules! messages {
         $(#[$doc:meta])*
         struct $name:ident $($versions:literal flexible $flexible:literal)? { $($fields:tt)* }
     )+) => {$(
-        $crate::protocol::dsl::define_struct! { $(#[$doc])* $name { $($fields)* } }
-        $crate::protocol::dsl::describe! { own $name { $($fields)* } }
+        $crate::dsl::define_struct! { $(#[$doc])* $name { $($fields)* } }
+        $crate::dsl::describe! { own $name { $($fields)* } }
         $(
-            $crate::protocol::dsl::describe! { message $name $versions $flexible }
-            $crate::protocol::dsl::impl_message_codec! { $name }
+            $crate::dsl::describe! { message $name $versions $flexible }
+            $crate::dsl::impl_message_codec! { $name }
         )?
     )+};
 }
@@ -45,8 +45,8 @@ macro_rules! schemas {
         mod $module {
             use kafka_protocol::messages::$module::*;
             $(
-                $crate::protocol::dsl::describe! { library $name { $($fields)* } }
-                $($crate::protocol::dsl::describe! { message $name $versions $flexible })?
+                $crate::dsl::describe! { library $name { $($fields)* } }
+                $($crate::dsl::describe! { message $name $versions $flexible })?
             )+
         }
     };
@@ -61,29 +61,29 @@ macro_rules! define_struct {
         $(#[$doc])*
         #[derive(Debug, Clone, PartialEq)]
         pub struct $name {
-            $(pub $field: $crate::protocol::dsl::rust_type!($kind $(, null $null)?),)*
+            $(pub $field: $crate::dsl::rust_type!($kind $(, null $null)?),)*
         }
 
         impl Default for $name {
             fn default() -> Self {
                 Self {
-                    $($field: $crate::protocol::dsl::default_value!(
+                    $($field: $crate::dsl::default_value!(
                         $(null $null)? $(= $default)?
                     ),)*
                 }
             }
         }
 
-        impl $crate::protocol::codec::WireValue for $name {
+        impl $crate::codec::WireValue for $name {
             fn read(
                 bytes: &mut bytes::Bytes,
-                format: $crate::protocol::codec::WireFormat,
-            ) -> Result<Self, $crate::protocol::wire::DecodeError> {
-                use $crate::protocol::codec;
+                format: $crate::codec::WireFormat,
+            ) -> Result<Self, $crate::wire::DecodeError> {
+                use $crate::codec;
                 let mut this = Self::default();
                 let _fields = &mut this; // unused if the struct has no fields
                 $({
-                    const FIELD: &$crate::protocol::schema::Field = &$crate::protocol::dsl::field!(
+                    const FIELD: &$crate::schema::Field = &$crate::dsl::field!(
                         $field: $kind, $versions $(, null $null)? $(, tag $tag)?
                     );
                     if FIELD.is_untagged_in(format.version) {
@@ -93,7 +93,7 @@ macro_rules! define_struct {
                 if format.flexible {
                     codec::read_tagged_fields(bytes, |_tag, _value| {
                         $({
-                            const FIELD: &$crate::protocol::schema::Field = &$crate::protocol::dsl::field!(
+                            const FIELD: &$crate::schema::Field = &$crate::dsl::field!(
                                 $field: $kind, $versions $(, null $null)? $(, tag $tag)?
                             );
                             if FIELD.is_tagged_as(_tag, format.version) {
@@ -106,21 +106,21 @@ macro_rules! define_struct {
                 Ok(this)
             }
 
-            fn write<O: $crate::protocol::wire::WireOutput>(
+            fn write<O: $crate::wire::WireOutput>(
                 &self,
                 out: &mut O,
-                format: $crate::protocol::codec::WireFormat,
-            ) -> Result<(), $crate::protocol::wire::EncodeError> {
-                use $crate::protocol::codec;
+                format: $crate::codec::WireFormat,
+            ) -> Result<(), $crate::wire::EncodeError> {
+                use $crate::codec;
                 let mut _tagged = codec::TaggedFieldWriter::new();
                 $({
-                    const FIELD: &$crate::protocol::schema::Field = &$crate::protocol::dsl::field!(
+                    const FIELD: &$crate::schema::Field = &$crate::dsl::field!(
                         $field: $kind, $versions $(, null $null)? $(, tag $tag)?
                     );
                     if FIELD.is_untagged_in(format.version) {
                         codec::write_field(&self.$field, out, format, FIELD)?;
                     } else if FIELD.tag.is_some() && FIELD.versions.contains(format.version) {
-                        let default = $crate::protocol::dsl::default_value!(
+                        let default = $crate::dsl::default_value!(
                             $(null $null)? $(= $default)?
                         );
                         _tagged.write(&self.$field, default, format, FIELD)?;
@@ -134,17 +134,17 @@ macro_rules! define_struct {
 
             fn read_nullable(
                 bytes: &mut bytes::Bytes,
-                format: $crate::protocol::codec::WireFormat,
-            ) -> Result<Option<Self>, $crate::protocol::wire::DecodeError> {
-                $crate::protocol::codec::read_nullable_struct(bytes, format)
+                format: $crate::codec::WireFormat,
+            ) -> Result<Option<Self>, $crate::wire::DecodeError> {
+                $crate::codec::read_nullable_struct(bytes, format)
             }
 
-            fn write_nullable<O: $crate::protocol::wire::WireOutput>(
+            fn write_nullable<O: $crate::wire::WireOutput>(
                 value: Option<&Self>,
                 out: &mut O,
-                format: $crate::protocol::codec::WireFormat,
-            ) -> Result<(), $crate::protocol::wire::EncodeError> {
-                $crate::protocol::codec::write_nullable_struct(value, out, format)
+                format: $crate::codec::WireFormat,
+            ) -> Result<(), $crate::wire::EncodeError> {
+                $crate::codec::write_nullable_struct(value, out, format)
             }
         }
     };
@@ -153,20 +153,20 @@ macro_rules! define_struct {
 /// Implements `MessageCodec` for a top-level message.
 macro_rules! impl_message_codec {
     ($name:ident) => {
-        impl $crate::protocol::wire::MessageCodec for $name {
+        impl $crate::wire::MessageCodec for $name {
             fn decode(
                 bytes: &mut bytes::Bytes,
                 version: i16,
-            ) -> Result<Self, $crate::protocol::wire::DecodeError> {
-                $crate::protocol::codec::decode_message(bytes, version)
+            ) -> Result<Self, $crate::wire::DecodeError> {
+                $crate::codec::decode_message(bytes, version)
             }
 
-            fn encode<O: $crate::protocol::wire::WireOutput>(
+            fn encode<O: $crate::wire::WireOutput>(
                 &self,
                 out: &mut O,
                 version: i16,
-            ) -> Result<(), $crate::protocol::wire::EncodeError> {
-                $crate::protocol::codec::encode_message(self, out, version)
+            ) -> Result<(), $crate::wire::EncodeError> {
+                $crate::codec::encode_message(self, out, version)
             }
         }
     };
@@ -176,17 +176,17 @@ macro_rules! impl_message_codec {
 /// or for a top-level `message`.
 macro_rules! describe {
     (own $name:ident $fields:tt) => {
-        $crate::protocol::dsl::describe! { @struct $name $fields false }
+        $crate::dsl::describe! { @struct $name $fields false }
     };
     (library $name:ident $fields:tt) => {
-        $crate::protocol::dsl::describe! { @struct $name $fields true }
+        $crate::dsl::describe! { @struct $name $fields true }
     };
     (message $name:ident $versions:literal $flexible:literal) => {
-        impl $crate::protocol::schema::HasMessageSchema for $name {
-            const MESSAGE: $crate::protocol::schema::MessageSchema = $crate::protocol::schema::MessageSchema {
-                schema: &<$name as $crate::protocol::schema::HasSchema>::SCHEMA,
-                versions: $crate::protocol::schema::Versions::parse($versions),
-                flexible: $crate::protocol::schema::Versions::parse($flexible),
+        impl $crate::schema::HasMessageSchema for $name {
+            const MESSAGE: $crate::schema::MessageSchema = $crate::schema::MessageSchema {
+                schema: &<$name as $crate::schema::HasSchema>::SCHEMA,
+                versions: $crate::schema::Versions::parse($versions),
+                flexible: $crate::schema::Versions::parse($flexible),
             };
         }
     };
@@ -194,10 +194,10 @@ macro_rules! describe {
         $field:ident: $kind:tt, $versions:literal
             $(, null $null:literal)? $(, tag $tag:literal)? $(= $default:expr)?;
     )* } $uses_library_codec:literal) => {
-        impl $crate::protocol::schema::HasSchema for $name {
-            const SCHEMA: $crate::protocol::schema::Schema = $crate::protocol::schema::Schema {
+        impl $crate::schema::HasSchema for $name {
+            const SCHEMA: $crate::schema::Schema = $crate::schema::Schema {
                 name: stringify!($name),
-                fields: &[$($crate::protocol::dsl::field!(
+                fields: &[$($crate::dsl::field!(
                     $field: $kind, $versions $(, null $null)? $(, tag $tag)? $(= $default)?
                 ),)*],
                 decoded_bytes: size_of::<$name>(),
@@ -205,11 +205,11 @@ macro_rules! describe {
             };
         }
 
-        impl $crate::protocol::error_codes::ErrorCodes for $name {
+        impl $crate::error_codes::ErrorCodes for $name {
             #[inline]
             fn error_codes(&self, _version: i16, _visit: &mut impl FnMut(i16)) {
-                $(if const { $crate::protocol::schema::Versions::parse($versions) }.contains(_version) {
-                    $crate::protocol::error_codes::visit_field_error_codes!(
+                $(if const { $crate::schema::Versions::parse($versions) }.contains(_version) {
+                    $crate::error_codes::visit_field_error_codes!(
                         $field $kind, self.$field, _version, _visit
                     );
                 })*
@@ -218,27 +218,27 @@ macro_rules! describe {
     };
 }
 
-/// Expands to a [`Field`](crate::protocol::schema::Field).
+/// Expands to a [`Field`](crate::schema::Field).
 macro_rules! field {
     ($name:ident: $kind:tt, $versions:literal
         $(, null $null:literal)? $(, tag $tag:literal)? $(= $default:expr)?) => {
-        $crate::protocol::schema::Field {
+        $crate::schema::Field {
             name: stringify!($name),
-            kind: $crate::protocol::dsl::kind!($kind),
-            versions: $crate::protocol::schema::Versions::parse($versions),
-            nullable: $crate::protocol::schema::Versions::parse(
-                $crate::protocol::dsl::or!("none" $(, $null)?)
+            kind: $crate::dsl::kind!($kind),
+            versions: $crate::schema::Versions::parse($versions),
+            nullable: $crate::schema::Versions::parse(
+                $crate::dsl::or!("none" $(, $null)?)
             ),
-            tag: $crate::protocol::dsl::or!(None $(, Some($tag))?),
-            #[cfg(any(test, feature = "internals"))]
-            default: $crate::protocol::dsl::or!("" $(, stringify!($default))?),
+            tag: $crate::dsl::or!(None $(, Some($tag))?),
+            #[cfg(any(test, feature = "testing"))]
+            default: $crate::dsl::or!("" $(, stringify!($default))?),
         }
     };
 }
 
 /// Expands to the Rust type of a field, which is an `Option` if `null` follows the type.
 macro_rules! rust_type {
-    ($kind:tt, null $versions:literal) => { Option<$crate::protocol::dsl::rust_type!($kind)> };
+    ($kind:tt, null $versions:literal) => { Option<$crate::dsl::rust_type!($kind)> };
     (int8) => { i8 };
     (int16) => { i16 };
     (uint16) => { u16 };
@@ -246,67 +246,65 @@ macro_rules! rust_type {
     (int64) => { i64 };
     (float64) => { f64 };
     (uuid) => { uuid::Uuid };
-    (string) => { $crate::protocol::StrBytes };
+    (string) => { $crate::StrBytes };
     (text) => { std::sync::Arc<str> };
     (bytes) => { bytes::Bytes };
-    (secret) => { $crate::protocol::wire::SecretBytes };
+    (secret) => { $crate::wire::SecretBytes };
     (records) => { bytes::Bytes };
-    (stored) => { $crate::protocol::wire::ResponseRecords };
-    ([$element:ident]) => { Vec<$crate::protocol::dsl::rust_type!($element)> };
+    (stored) => { $crate::wire::ResponseRecords };
+    ([$element:ident]) => { Vec<$crate::dsl::rust_type!($element)> };
     ($name:ident) => { $name };
 }
 
-/// Expands to the [`FieldType`](crate::protocol::schema::FieldType) of a field.
+/// Expands to the [`FieldType`](crate::schema::FieldType) of a field.
 macro_rules! kind {
     (bool) => {
-        $crate::protocol::schema::FieldType::Bool
+        $crate::schema::FieldType::Bool
     };
     (int8) => {
-        $crate::protocol::schema::FieldType::Int8
+        $crate::schema::FieldType::Int8
     };
     (int16) => {
-        $crate::protocol::schema::FieldType::Int16
+        $crate::schema::FieldType::Int16
     };
     (uint16) => {
-        $crate::protocol::schema::FieldType::Uint16
+        $crate::schema::FieldType::Uint16
     };
     (int32) => {
-        $crate::protocol::schema::FieldType::Int32
+        $crate::schema::FieldType::Int32
     };
     (int64) => {
-        $crate::protocol::schema::FieldType::Int64
+        $crate::schema::FieldType::Int64
     };
     (float64) => {
-        $crate::protocol::schema::FieldType::Float64
+        $crate::schema::FieldType::Float64
     };
     (uuid) => {
-        $crate::protocol::schema::FieldType::Uuid
+        $crate::schema::FieldType::Uuid
     };
     (string) => {
-        $crate::protocol::schema::FieldType::String
+        $crate::schema::FieldType::String
     };
     (text) => {
-        $crate::protocol::schema::FieldType::String
+        $crate::schema::FieldType::String
     };
     (bytes) => {
-        $crate::protocol::schema::FieldType::Bytes
+        $crate::schema::FieldType::Bytes
     };
     (secret) => {
-        $crate::protocol::schema::FieldType::Bytes
+        $crate::schema::FieldType::Bytes
     };
     (records) => {
-        $crate::protocol::schema::FieldType::Records
+        $crate::schema::FieldType::Records
     };
     (stored) => {
-        $crate::protocol::schema::FieldType::Records
+        $crate::schema::FieldType::Records
     };
     ([$element:ident]) => {
-        $crate::protocol::schema::FieldType::Array(&$crate::protocol::dsl::kind!($element))
+        $crate::schema::FieldType::Array(&$crate::dsl::kind!($element))
     };
     ($name:ident) => {
-        $crate::protocol::schema::FieldType::Struct(
-            &<$name as $crate::protocol::schema::HasSchema>::SCHEMA,
-        )
+        $crate::schema::FieldType::Struct(&<$name as $crate::schema::HasSchema>::SCHEMA)
     };
 }
 

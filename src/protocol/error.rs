@@ -16,7 +16,7 @@ macro_rules! error_codes {
 
         impl ErrorCode {
             /// All codes in ascending order.
-            #[cfg(any(test, feature = "internals"))]
+            #[cfg(any(test, feature = "testing"))]
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
             /// Kafka's name of the code, as in its documentation.
@@ -27,7 +27,7 @@ macro_rules! error_codes {
             }
 
             /// Whether a client may send the same request again.
-            #[cfg(any(test, feature = "internals"))]
+            #[cfg(any(test, feature = "testing"))]
             pub const fn is_retriable(self) -> bool {
                 match self {
                     $(Self::$name => error_codes!(@is_retriable $($retriable)?),)*

@@ -36,7 +36,7 @@ macro_rules! visit_field_error_codes {
     ($field:ident [string], $($rest:tt)*) => {};
     ($field:ident [text], $($rest:tt)*) => {};
     ($field:ident [$element:ident], $value:expr, $version:ident, $visit:ident) => {
-        $crate::protocol::error_codes::ErrorCodes::error_codes(&$value, $version, $visit)
+        $crate::error_codes::ErrorCodes::error_codes(&$value, $version, $visit)
     };
     ($($other:tt)*) => {};
 }

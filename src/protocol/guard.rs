@@ -16,7 +16,7 @@ use super::messages;
 use super::schema::{Field, FieldType, MessageSchema, Schema};
 use super::text::replaced_bytes_max;
 use super::wire::FieldError;
-use crate::common::varint;
+use ottla_base::common::varint;
 
 /// The reason why a body is rejected. The caller logs one warning and closes the connection.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]

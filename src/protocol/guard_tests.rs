@@ -50,7 +50,7 @@ fn check_and_decode(key: ApiKey, version: i16, body: &[u8]) -> Result<usize, Gua
 
 fn encode_varint(value: u64) -> Vec<u8> {
     let mut out = Vec::new();
-    crate::common::varint::write_u64(&mut out, value);
+    ottla_base::common::varint::write_u64(&mut out, value);
     out
 }
 

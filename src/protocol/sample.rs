@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::schema::{Field, FieldType, MessageSchema, Schema};
-use crate::common::varint;
+use ottla_base::common::varint;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LengthKind {

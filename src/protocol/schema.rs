@@ -4,7 +4,7 @@
 //! The guard walks this table, and Ottla's codecs are generated from the same declarations. A
 //! compat test compares its JSON form with Kafka's schema files.
 
-#[cfg(any(test, feature = "internals"))]
+#[cfg(any(test, feature = "testing"))]
 pub use super::schema_json::to_json;
 
 /// An inclusive range of versions, which is empty if `first > last`.
@@ -102,7 +102,7 @@ pub struct Field {
     /// The tag of a tagged field. Untagged fields are encoded in declaration order.
     pub tag: Option<u32>,
     /// The default as Rust source text, or empty for the type's own default (0, false, "", []).
-    #[cfg(any(test, feature = "internals"))]
+    #[cfg(any(test, feature = "testing"))]
     pub default: &'static str,
 }
 

@@ -97,8 +97,8 @@ impl ByteBuf for LossyBody<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::messages::SyncGroupRequest;
-    use crate::protocol::wire::WireRequest;
+    use crate::messages::SyncGroupRequest;
+    use crate::wire::WireRequest;
 
     #[test]
     fn invalid_bytes_produce_the_same_replacements_as_in_java() {

@@ -5,8 +5,8 @@ use bytes::{Bytes, BytesMut};
 
 use super::api::ApiKey;
 use super::error_codes::ErrorCodes;
-use crate::common::is_same_secret;
-use crate::env::FileSlice;
+use ottla_base::common::is_same_secret;
+use ottla_base::env::FileSlice;
 
 /// The way in which a field is malformed.
 #[derive(Debug, Clone, Copy, thiserror::Error, PartialEq, Eq)]

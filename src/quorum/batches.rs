@@ -2,9 +2,9 @@
 
 use bytes::{Bytes, BytesMut};
 
-use crate::common::{LeaderEpoch, Offset};
-use crate::machine::{EntryKind, JournalBatch, JournalEntry, JournalRecord, Position};
-use crate::protocol::batch::{
+use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::machine::{EntryKind, JournalBatch, JournalEntry, JournalRecord, Position};
+use ottla_protocol::batch::{
     self, BatchBuilder, BatchError, BatchHeader, Compression, compute_crc,
 };
 

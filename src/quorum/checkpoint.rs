@@ -6,10 +6,10 @@
 
 use bytes::Bytes;
 
-use crate::common::{LeaderEpoch, Offset};
-use crate::machine::JournalRecord;
-use crate::protocol::batch::{self, BatchBuilder, BatchHeader, Compression, compute_crc};
-use crate::protocol::records::control::{SNAPSHOT_FOOTER, SNAPSHOT_HEADER, control_key};
+use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::machine::JournalRecord;
+use ottla_protocol::batch::{self, BatchBuilder, BatchHeader, Compression, compute_crc};
+use ottla_protocol::records::control::{SNAPSHOT_FOOTER, SNAPSHOT_HEADER, control_key};
 
 /// A new batch is started once the current one reaches this size.
 const BATCH_TARGET_BYTES: usize = 64 << 10;

@@ -28,7 +28,7 @@ use super::message::{
     SnapshotRequest, VersionRange,
 };
 use super::types::{LogId, Membership, RaftEntry};
-use crate::common::varint;
+use ottla_base::common::varint;
 
 /// The size limit of an address or a cluster id.
 pub(super) const TEXT_BYTES_MAX: usize = 1_024;

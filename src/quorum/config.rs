@@ -10,7 +10,7 @@ use super::inbox::QuorumInbox;
 use super::peers::QuorumTransport;
 use super::types::ReplicaKey;
 use super::writer::WalWriteMode;
-use crate::machine::JournalBatch;
+use ottla_base::machine::JournalBatch;
 
 /// Called at most once, when the quorum cannot continue. See [`super::exit_on_fatal_error`].
 pub type FatalErrorHandler = Arc<dyn Fn(&QuorumError) + Send + Sync>;

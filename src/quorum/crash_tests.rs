@@ -9,9 +9,9 @@ use proptest::test_runner::RngSeed;
 
 use super::tests::{RecordingSink, append_all, batch, config, numbered_values, with_bootstrap};
 use super::{Quorum, QuorumConfig, QuorumError, QuorumStorage, WalWriteMode};
-use crate::env::{Env, FileOp, Files, SimFiles};
-use crate::machine::testing::{on_virtual_time, simulated_env};
-use crate::machine::{Journal, NotReadyError};
+use ottla_base::env::{Env, FileOp, Files, SimFiles};
+use ottla_base::machine::testing::{on_virtual_time, simulated_env};
+use ottla_base::machine::{Journal, NotReadyError};
 
 pub(super) const DIR: &str = "/data/__ottla_metadata";
 const EIO: i32 = 5;

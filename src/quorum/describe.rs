@@ -5,8 +5,8 @@ use uuid::Uuid;
 
 use super::node::Quorum;
 use super::types::{ReplicaKey, is_voter};
-use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset, lock};
-use crate::env::Instant;
+use ottla_base::common::{NO_OFFSET, NO_TIMESTAMP, Offset, lock};
+use ottla_base::env::Instant;
 
 /// The leader as far as this member knows.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

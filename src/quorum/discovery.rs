@@ -20,8 +20,8 @@ use super::message::{HelloResponse, Message, Refusal, Request, Response, Sender}
 use super::peers::{CallError, CallOutcome, CallTarget, Peers};
 use super::storage::QuorumStorage;
 use super::types::ReplicaKey;
-use crate::common::{RetryBackoff, format_uuid, lock};
-use crate::env::{Env, Random};
+use ottla_base::common::{RetryBackoff, format_uuid, lock};
+use ottla_base::env::{Env, Random};
 
 const HELLO_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// Nodes that start together find each other sooner than this, and log nothing.

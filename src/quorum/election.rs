@@ -15,8 +15,8 @@ use super::network::LaterTerm;
 use super::peers::{CALL_TIMEOUT, CallOutcome, CallTarget};
 use super::promise::Stance;
 use super::types::{ReplicaKey, empty_snapshot, is_majority, is_voter, vote_for_nobody};
-use crate::common::RetryBackoff;
-use crate::env::Instant;
+use ottla_base::common::RetryBackoff;
+use ottla_base::env::Instant;
 
 /// Followers lose their leader at the same time, and wait up to this long so that one stands first.
 const JITTER_MAX: Duration = Duration::from_millis(100);

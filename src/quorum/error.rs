@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::env::Tasks;
+use ottla_base::env::Tasks;
 
 /// The reason why the quorum failed to start or has stopped. Every variant terminates the node and
 /// needs the operator's attention.

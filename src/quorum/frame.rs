@@ -23,7 +23,7 @@ use super::types::{
     LogId, Membership, Proposal, RaftEntry, ReplicaKey, SnapshotMeta, StoredMembership, Vote,
     log_id,
 };
-use crate::env::File;
+use ottla_base::env::File;
 
 /// The size of the length and CRC fields.
 const PREFIX_BYTES: usize = 8;

@@ -10,8 +10,8 @@ use tokio::sync::{Notify, watch};
 use super::batches;
 use super::lease::Lease;
 use super::types::{Proposal, Raft};
-use crate::common::Offset;
-use crate::machine::{AppendMode, JournalBatch, JournalError, Leadership, NotReadyError};
+use ottla_base::common::Offset;
+use ottla_base::machine::{AppendMode, JournalBatch, JournalError, Leadership, NotReadyError};
 
 /// The size limit of one batch, enough for 10,000 records of 800 bytes.
 pub(super) const BATCH_BYTES_MAX: usize = 8 << 20;
@@ -107,7 +107,7 @@ impl ProposalGate {
         expected: Offset,
         batch: &JournalBatch,
     ) -> Result<Offset, JournalError> {
-        crate::invariant!(
+        ottla_base::invariant!(
             batch.mode == AppendMode::Plain,
             "unexpected metadata append mode {:?}",
             batch.mode

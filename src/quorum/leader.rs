@@ -12,8 +12,8 @@ use super::message::{Message, Request, Response};
 use super::monitor::RaftStatus;
 use super::peers::{CALL_TIMEOUT, CallError, CallOutcome, CallTarget};
 use super::types::{has_sole_voter, is_majority, is_voter};
-use crate::common::lock;
-use crate::env::Instant;
+use ottla_base::common::lock;
+use ottla_base::env::Instant;
 
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// A leader resigns if its disk has been full for this long, or if one write takes this long.

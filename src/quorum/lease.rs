@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use super::message::HeartbeatResponse;
 use super::types::{LogId, Membership, ReplicaKey, is_majority, is_voter};
-use crate::env::{Clock, Instant};
+use ottla_base::env::{Clock, Instant};
 
 /// How long a leader relies on a promise, counted from when it asked. It is shorter than the
 /// promise, so that clocks may run at different speeds.

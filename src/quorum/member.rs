@@ -22,7 +22,7 @@ use super::responder::{IncomingSnapshot, LeaderHint, LeaderProbe};
 use super::state::CommittedState;
 use super::types::{Raft, ReplicaKey, StoredMembership};
 use super::writer::{WalWriter, WriteStall};
-use crate::env::Env;
+use ottla_base::env::Env;
 
 pub(super) struct Member {
     pub key: ReplicaKey,

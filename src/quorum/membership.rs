@@ -19,9 +19,9 @@ use super::monitor::RaftStatus;
 use super::node::Quorum;
 use super::peers::{CallTarget, is_usable_address};
 use super::types::{Membership, ReplicaKey, is_majority, is_voter};
-use crate::common::lock;
-use crate::env::Instant;
-use crate::machine::Leadership;
+use ottla_base::common::lock;
+use ottla_base::env::Instant;
+use ottla_base::machine::Leadership;
 
 /// The limit of voters and learners together.
 const MEMBERS_MAX: usize = 64;

@@ -14,8 +14,8 @@ use super::leader::{Leader, ResignReason};
 use super::member::Member;
 use super::types::{StoredMembership, Vote, is_voter, term_to_epoch};
 use super::wal::payload_bytes;
-use crate::common::lock;
-use crate::env::Instant;
+use ottla_base::common::lock;
+use ottla_base::env::Instant;
 
 /// A snapshot is taken once this many payload bytes have been appended since the last one.
 const SNAPSHOT_INTERVAL_BYTES: usize = 4 << 20;

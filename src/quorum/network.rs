@@ -27,7 +27,7 @@ use super::message::{AppendRequest, Refusal, Request, Response, SnapshotRequest}
 use super::peers::{CallError, CallTarget, Peers};
 use super::types::{ReplicaKey, TypeConfig, Vote, vote_for_nobody};
 use super::wal::payload_bytes;
-use crate::common::RetryBackoff;
+use ottla_base::common::RetryBackoff;
 
 /// The time that a follower has to sync a vote or a few entries.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -24,9 +24,9 @@ use super::storage::QuorumStorage;
 use super::types::{Raft, Vote, has_sole_voter};
 use super::wal;
 use super::writer::WriteStall;
-use crate::common::Offset;
-use crate::env::Env;
-use crate::machine::{
+use ottla_base::common::Offset;
+use ottla_base::env::Env;
+use ottla_base::machine::{
     Journal, JournalBatch, JournalEntry, JournalError, Leadership, NotReadyError,
 };
 
@@ -179,7 +179,7 @@ async fn start_raft(
 }
 
 /// Test access to internals that the `Journal` trait hides.
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl Quorum {
     pub fn key(&self) -> super::types::ReplicaKey {
         self.member.key
@@ -216,7 +216,10 @@ impl Quorum {
     pub(super) async fn trigger_snapshot(&self) -> Result<(), QuorumError> {
         self.member.raft.trigger().snapshot().await.map_err(QuorumError::raft)
     }
+}
 
+#[cfg(test)]
+impl Quorum {
     /// Encodes this log as if the node had saved `vote` and crashed before the election ended.
     pub(super) fn encode_log_with_vote(
         &self,

@@ -9,9 +9,9 @@ use bytes::Bytes;
 
 use super::checkpoint::CheckpointId;
 use super::node::Quorum;
-use crate::common::{Offset, lock};
-use crate::env::{Instant, OpenMode};
-use crate::protocol::batch::BatchHeader;
+use ottla_base::common::{Offset, lock};
+use ottla_base::env::{Instant, OpenMode};
+use ottla_protocol::batch::BatchHeader;
 
 /// As in Kafka, an observer is forgotten when it has not fetched for this long.
 const OBSERVER_TIMEOUT: Duration = Duration::from_secs(300);

@@ -13,8 +13,8 @@ use super::tests::{RecordingSink, panic_on_fatal};
 use super::types::{RaftStorageError, ReplicaKey, TypeConfig};
 use super::wal::{FILE_NAME, RaftLog, RecoveredWal};
 use super::writer::{WalFile, WalWriteMode, WalWriter, WriteStall};
-use crate::env::Files;
-use crate::machine::testing::simulated_env;
+use ottla_base::env::Files;
+use ottla_base::machine::testing::simulated_env;
 
 impl From<u64> for ReplicaKey {
     fn from(node_id: u64) -> Self {

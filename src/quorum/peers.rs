@@ -15,7 +15,7 @@ use super::codec::{self, DecodeError};
 use super::config::{MemberConfig, VoterSource};
 use super::message::{Message, Refusal, Request, Response, Sender, VersionRange};
 use super::types::{Membership, ReplicaKey};
-use crate::env::{Env, Instant};
+use ottla_base::env::{Env, Instant};
 
 /// The time limit of a call that is answered from memory.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_millis(500);

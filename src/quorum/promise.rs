@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use super::lease::Lease;
 use super::log_store::SharedRaftLog;
 use super::types::{ReplicaKey, Vote};
-use crate::env::{Clock, Instant};
+use ottla_base::env::{Clock, Instant};
 
 pub(super) const PROMISE: Duration = Duration::from_secs(1);
 /// For this long after a member begins to stand, candidates give way to each other so that they do

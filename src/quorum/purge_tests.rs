@@ -14,9 +14,9 @@ use super::types::{LogId, SnapshotMeta, StoredMembership, log_id};
 use super::wal::{self, RaftLog};
 use super::writer::WriteStall;
 use super::{CheckpointId, QuorumConfig, QuorumStorage, WalWriteMode};
-use crate::common::Offset;
-use crate::env::{Files, SimFiles};
-use crate::machine::testing::on_virtual_time;
+use ottla_base::common::Offset;
+use ottla_base::env::{Files, SimFiles};
+use ottla_base::machine::testing::on_virtual_time;
 
 /// Founds a log, whose last entry has the index 2, and opens it without Raft.
 fn new_store(disk: &SimFiles, write_mode: WalWriteMode) -> LogStore {

@@ -21,8 +21,8 @@ use super::promise::PROMISE;
 use super::types::{
     LogId, ReplicaKey, SnapshotMeta, Vote, empty_snapshot, has_sole_voter, is_voter,
 };
-use crate::common::lock;
-use crate::env::Instant;
+use ottla_base::common::lock;
+use ottla_base::env::Instant;
 
 /// How long a request waits for Raft to finish the previous one.
 const TURN_TIMEOUT: Duration = Duration::from_secs(1);

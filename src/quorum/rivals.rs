@@ -13,7 +13,7 @@ use super::member::Member;
 use super::message::Request;
 use super::peers::{CallError, CallOutcome, CallTarget};
 use super::types::has_sole_voter;
-use crate::common::RetryBackoff;
+use ottla_base::common::RetryBackoff;
 
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 

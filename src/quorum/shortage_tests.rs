@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::tests::{RecordingSink, append_all, config, numbered_values, with_bootstrap};
 use super::{Quorum, QuorumConfig, QuorumStorage, WalWriteMode};
-use crate::env::{Clock, Env, FileOp, Files, SimFiles};
-use crate::machine::testing::{on_virtual_time, simulated_env};
+use ottla_base::env::{Clock, Env, FileOp, Files, SimFiles};
+use ottla_base::machine::testing::{on_virtual_time, simulated_env};
 
 const DIR: &str = "/data/__ottla_metadata";
 

@@ -12,9 +12,9 @@ use super::batches;
 use super::checkpoint::CheckpointId;
 use super::types::{LogId, Proposal, ProposalResult, RaftEntry, StoredMembership};
 use super::wal;
-use crate::common::Offset;
-use crate::machine::{CommitSink, JournalEntry, JournalError, JournalRecord};
-use crate::protocol::batch::{BatchError, BatchHeader};
+use ottla_base::common::Offset;
+use ottla_base::machine::{CommitSink, JournalEntry, JournalError, JournalRecord};
+use ottla_protocol::batch::{BatchError, BatchHeader};
 
 /// While a long run of entries is applied, records are published whenever this many have built up.
 const PUBLISH_THRESHOLD_RECORDS: usize = 1_024;

@@ -19,8 +19,8 @@ use super::types::{
 };
 use super::wal::RaftLog;
 use super::writer::{WalFile, WalWriter};
-use crate::env::Files;
-use crate::machine::JournalRecord;
+use ottla_base::env::Files;
+use ottla_base::machine::JournalRecord;
 
 #[derive(Clone)]
 pub(super) struct StateMachineStore {

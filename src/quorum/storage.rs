@@ -17,9 +17,9 @@ use super::state_machine::{remove_stale_snapshots, restore_latest_snapshot};
 use super::types::{ReplicaKey, Vote, has_sole_voter};
 use super::wal::{self, LoadedWal};
 use super::writer::{WalFile, WalWriter, WriteStall};
-use crate::common::BrokerId;
-use crate::env::{Env, FileLock, Files};
-use crate::machine::CommitSink;
+use ottla_base::common::BrokerId;
+use ottla_base::env::{Env, FileLock, Files};
+use ottla_base::machine::CommitSink;
 
 const LOCK_FILE_NAME: &str = ".lock";
 

@@ -10,8 +10,8 @@ use super::state_machine::restore_latest_snapshot;
 use super::storage::lock_dir;
 use super::types::{LogId, ReplicaKey};
 use super::wal;
-use crate::env::{FileLock, Files};
-use crate::machine::CommitSink;
+use ottla_base::env::{FileLock, Files};
+use ottla_base::machine::CommitSink;
 
 /// A member's log up to its last entry, committed or not. The directory stays locked.
 pub struct StoredLog {
@@ -61,13 +61,13 @@ impl StoredLog {
     }
 
     /// Writes a log of `owner` with an entry for each of `batches`, none known to be committed.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub fn write_for_test(
         files: &Files,
         dir: &Path,
         owner: ReplicaKey,
         voters: &BTreeMap<ReplicaKey, String>,
-        batches: &[crate::machine::JournalBatch],
+        batches: &[ottla_base::machine::JournalBatch],
     ) {
         use openraft::{BasicNode, EntryPayload};
 

@@ -20,11 +20,12 @@ use super::{
     Discovery, Founding, MemberConfig, Quorum, QuorumConfig, QuorumError, QuorumInbox,
     QuorumStorage, QuorumTransport, VoterSource, WalWriteMode,
 };
-use crate::common::Offset;
-use crate::env::{Files, Instant};
-use crate::machine::testing::{on_virtual_time, simulated_env};
-use crate::machine::tests::{Adder, AdderRequest, assert_journal_contract};
-use crate::machine::{
+use ottla_base::common::Offset;
+use ottla_base::env::{Files, Instant};
+use ottla_base::machine::testing::adder::{Adder, AdderRequest};
+use ottla_base::machine::testing::assert_journal_contract;
+use ottla_base::machine::testing::{on_virtual_time, simulated_env};
+use ottla_base::machine::{
     AppendMode, CommitSink, Journal, JournalBatch, JournalEntry, JournalError, JournalRecord,
     NotReadyError, Runtime,
 };

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use openraft::{AsyncRuntime, BasicNode, OptionalSend, TokioRuntime};
 use uuid::Uuid;
 
-use crate::common::Offset;
-use crate::env::{Random, spawn_from_library};
+use ottla_base::common::Offset;
+use ottla_base::env::{Random, spawn_from_library};
 
 /// Identifies a quorum member. The directory id makes a node with a wiped disk a new member.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,7 +23,7 @@ pub struct ReplicaKey {
 impl fmt::Display for ReplicaKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "node {} with directory id ", self.node_id)?;
-        f.write_str(&crate::common::format_uuid(self.directory_id))
+        f.write_str(&ottla_base::common::format_uuid(self.directory_id))
     }
 }
 

@@ -14,7 +14,7 @@ use super::frame::{WalFrame, scan};
 use super::types::{
     LogId, Membership, Proposal, RaftEntry, ReplicaKey, SnapshotMeta, Vote, log_id,
 };
-use crate::env::Files;
+use ottla_base::env::Files;
 
 /// The name of the WAL file, which holds the entries, the vote and a pointer to the latest
 /// snapshot.

@@ -14,7 +14,7 @@ use super::error::QuorumError;
 use super::frame::WalFrame;
 use super::types::ReplicaKey;
 use super::wal::RecoveredWal;
-use crate::env::{Clock, File, FileLock, Files, OpenMode, Tasks, is_resource_shortage};
+use ottla_base::env::{Clock, File, FileLock, Files, OpenMode, Tasks, is_resource_shortage};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Shutdown gives up after finding the writer stalled this many times in a row.

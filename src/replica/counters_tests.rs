@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::replica::testing::*;
+use crate::testing::*;
 
 /// The broker's totals that are not zero.
 fn totals(node: &TestNode) -> String {
@@ -16,7 +16,7 @@ fn totals(node: &TestNode) -> String {
 fn batch_with_byte(position: usize, byte: u8) -> Bytes {
     let mut bytes = batch(&["a", "b"]).to_vec();
     bytes[position] = byte;
-    let crc = crate::protocol::batch::compute_crc(&bytes);
+    let crc = ottla_protocol::batch::compute_crc(&bytes);
     bytes[17..21].copy_from_slice(&crc.to_be_bytes());
     bytes.into()
 }

@@ -1,8 +1,8 @@
 //! The errors of this module, grouped by whether the client, a retry or the operator can fix them.
 
-use crate::common::{BrokerId, LeaderEpoch, Offset};
-use crate::protocol::batch::BatchError;
-use crate::storage::{DiskError, LogClientError, StorageError};
+use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
+use ottla_protocol::batch::BatchError;
+use ottla_storage::{DiskError, LogClientError, StorageError};
 
 /// Why an operation on a partition failed.
 #[derive(Debug, Clone, thiserror::Error)]

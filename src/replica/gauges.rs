@@ -10,8 +10,8 @@ use super::log_dirs::LogDirectories;
 use super::partition::PartitionStats;
 use super::replicas::Replicas;
 use super::topics::TopicTable;
-use crate::common::{BrokerId, Offset};
-use crate::telemetry::{Metrics, MetricsPage, ScrapedMetric};
+use ottla_base::common::{BrokerId, Offset};
+use ottla_base::telemetry::{Metrics, MetricsPage, ScrapedMetric};
 
 /// How long a transaction may exceed the maximum timeout before it counts as hanging (KIP-664).
 const LATE_TRANSACTION_PADDING_MS: i64 = 5 * 60 * 1_000;
@@ -130,10 +130,10 @@ fn report_partitions(topics: &TopicTable, page: &mut MetricsPage) {
 mod tests {
     use std::time::Duration;
 
-    use crate::common::{ProducerEpoch, ProducerId, VerificationGuard};
-    use crate::machine::{AppendMode, Journal, JournalBatch, JournalRecord};
-    use crate::replica::PartitionJournal;
-    use crate::replica::testing::*;
+    use crate::PartitionJournal;
+    use crate::testing::*;
+    use ottla_base::common::{ProducerEpoch, ProducerId, VerificationGuard};
+    use ottla_base::machine::{AppendMode, Journal, JournalBatch, JournalRecord};
 
     fn assert_metrics(node: &TestNode, suffixes: &[&str]) {
         let text = node.metrics.render();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::log_dirs::{DeletedFiles, LogDirectories};
 use super::partition::{FlushRound, FlushScope};
 use super::topics::{ReplicaLifecycle, TopicTable};
-use crate::env::{Env, Instant};
+use ottla_base::env::{Env, Instant};
 
 /// How often each housekeeping task runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

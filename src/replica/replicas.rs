@@ -12,12 +12,12 @@ use super::memory::ReplicaMemoryLimits;
 use super::produce::ReplicaWriter;
 use super::replication::{IsrManager, ReplicaFollower};
 use super::topics::{ReplicaLifecycle, TopicTable};
-use crate::common::BrokerId;
-use crate::config::TopicConfig;
-use crate::env::Env;
-use crate::metadata::Image;
-use crate::storage::{LogDir, StorageError};
-use crate::telemetry::Metrics;
+use ottla_base::common::BrokerId;
+use ottla_base::env::Env;
+use ottla_base::telemetry::Metrics;
+use ottla_config::TopicConfig;
+use ottla_metadata::Image;
+use ottla_storage::{LogDir, StorageError};
 
 /// The settings that [`Replicas::open`] needs.
 pub struct ReplicasConfig {

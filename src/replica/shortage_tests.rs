@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::partition::FlushScope;
 use super::produce::{PartitionJournal, ProduceResult};
-use crate::env::{FileOp, Files, SimFiles};
-use crate::machine::{AppendMode, Journal, JournalBatch, JournalRecord};
-use crate::replica::testing::*;
+use crate::testing::*;
+use ottla_base::env::{FileOp, Files, SimFiles};
+use ottla_base::machine::{AppendMode, Journal, JournalBatch, JournalRecord};
 
 const EMFILE: i32 = 24;
 const ENOMEM: i32 = 12;

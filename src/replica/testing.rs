@@ -15,20 +15,20 @@ use super::memory::ReplicaMemoryLimits;
 use super::partition::{FetchReader, FollowerFetch, IsolationLevel, Partition};
 use super::produce::{PartitionAppend, PartitionAppendResult, ProduceParams};
 use super::replicas::{Replicas, ReplicasConfig};
-use crate::common::{
+use ottla_base::common::{
     BrokerId, Offset, ProducerEpoch, ProducerId, Quota, TopicId, VerificationGuard,
 };
-use crate::config::{BrokerConfig, TopicConfig};
-use crate::env::{Clock, Env, Files, Net, Random, Tasks};
-use crate::machine::Position;
-use crate::metadata::{BrokerRegistration, Image, MetadataDelta};
-use crate::protocol::batch::{BatchBuilder, BatchError, BatchProducer};
-use crate::protocol::records::metadata::{
+use ottla_base::env::{Clock, Env, Files, Net, Random, Tasks};
+use ottla_base::machine::Position;
+use ottla_base::telemetry::Metrics;
+use ottla_config::{BrokerConfig, TopicConfig};
+use ottla_metadata::{BrokerRegistration, Image, MetadataDelta};
+use ottla_protocol::batch::{BatchBuilder, BatchError, BatchProducer};
+use ottla_protocol::records::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord,
     TopicRecord,
 };
-use crate::storage::{LogClientError, LogDir, LogDirOptions, LogDirOwner};
-use crate::telemetry::Metrics;
+use ottla_storage::{LogClientError, LogDir, LogDirOptions, LogDirOwner};
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
 pub const BROKER_EPOCH: i64 = 40;

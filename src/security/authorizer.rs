@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::acl::{CLUSTER_NAME, ResourceType, acl_enum};
 use super::session::Principal;
-use crate::protocol::api::ApiKey;
+use ottla_protocol::api::ApiKey;
 
 /// The object of a permission. The variants are those of [`ResourceType`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

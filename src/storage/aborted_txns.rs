@@ -14,7 +14,7 @@ use super::reindex::rebuild_aborted_txns;
 use super::sealed_segment::SealedSegment;
 use super::txn_index::AbortedTxn;
 use super::view::SegmentView;
-use crate::common::Offset;
+use ottla_base::common::Offset;
 
 /// The part of the active segment's in-memory indexes that the lookup needs.
 pub(super) struct ActiveAbortedTxns {
@@ -138,13 +138,13 @@ pub(super) fn collect_overlapping(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::ProducerId;
-    use crate::protocol::batch::batches;
-    use crate::storage::LogConfig;
-    use crate::storage::testing::{
+    use crate::LogConfig;
+    use crate::testing::{
         EPOCH, NOW, TestDisk, abort_marker_offsets, append, fill, marker, producer_batch,
         small_config,
     };
+    use ottla_base::common::ProducerId;
+    use ottla_protocol::batch::batches;
 
     #[test]
     fn an_aborted_transaction_is_listed_until_a_reader_is_past_it() {

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use super::error::{DiskError, IoContext};
 use super::file_names::FileKind;
 use super::segment_files::SegmentFiles;
-use crate::common::Offset;
-use crate::env::File;
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
+use ottla_base::common::Offset;
+use ottla_base::env::File;
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 
 /// The read-ahead size for headers, so that one read covers many small batches.
 const HEADER_WINDOW_BYTES: usize = 4 << 10;

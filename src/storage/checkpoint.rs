@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::common::{Offset, TopicPartition};
+use ottla_base::common::{Offset, TopicPartition};
 
 pub(super) const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
 pub(super) const LOG_START_FILE: &str = "log-start-offset-checkpoint";

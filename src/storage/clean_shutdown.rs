@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{DiskError, IoContext};
 use super::log_dir::read_if_exists;
-use crate::env::Files;
+use ottla_base::env::Files;
 
 pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 

@@ -3,8 +3,8 @@
 use super::error::DiskError;
 use super::log::{Log, parse_txn_marker};
 use super::segment::BatchParts;
-use crate::common::LeaderEpoch;
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
+use ottla_base::common::LeaderEpoch;
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 
 impl Log {
     /// Appends batches from another log unchanged, including offsets and leader epochs. A partial

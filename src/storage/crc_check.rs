@@ -13,9 +13,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::batch_reader::FileWindow;
-use crate::common::{Offset, lock};
-use crate::env::File;
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
+use ottla_base::common::{Offset, lock};
+use ottla_base::env::File;
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// The maximum number of ranges besides the prefix. Each stems from a reader starting mid-segment.
 const RANGES_MAX: usize = 32;
@@ -209,7 +209,7 @@ fn verify_batches(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Random;
+    use ottla_base::env::Random;
 
     const SIZE: u64 = 500;
 

@@ -12,8 +12,8 @@ use super::file_names::{DirName, parse_dir};
 use super::flush::FlushPlan;
 use super::log::Log;
 use super::log_dir::{LogDir, read_if_exists};
-use crate::common::{Offset, TopicPartition};
-use crate::env::DirEntry;
+use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::env::DirEntry;
 
 /// The checkpointed offsets of one log.
 #[derive(Debug, Clone, PartialEq, Eq)]

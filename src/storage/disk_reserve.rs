@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use super::error::DiskError;
-use crate::env::Files;
+use ottla_base::env::Files;
 
 /// Returns 32 MiB, capped at a tenth of the disk so that a small disk still accepts records.
 fn default_reserve_bytes(total_bytes: u64) -> u64 {
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn followers_use_half_the_reserve_and_leave_none_of_it_to_producers() {
-        let sim = crate::env::SimFiles::default();
+        let sim = ottla_base::env::SimFiles::default();
         let reserve = DiskReserve::new(&Files::Sim(sim.clone()), Path::new("/"), Some(1000));
         sim.set_free_bytes(900);
         assert!(reserve.charge_replicated(400, PathBuf::new).is_ok());
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_full_disk_recovers_only_with_a_clear_margin() {
-        let sim = crate::env::SimFiles::default();
+        let sim = ottla_base::env::SimFiles::default();
         let reserve = DiskReserve::new(&Files::Sim(sim.clone()), Path::new("/"), Some(1000));
         let charge = |free_bytes, size_bytes| {
             sim.set_free_bytes(free_bytes);

@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::common::{Offset, ProducerEpoch, ProducerId, TopicPartition};
-use crate::env::is_resource_shortage;
+use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TopicPartition};
+use ottla_base::env::is_resource_shortage;
 
 /// Any error of the storage layer.
 #[derive(Debug, thiserror::Error)]

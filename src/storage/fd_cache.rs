@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use super::segment_files::SegmentFiles;
-use crate::env::is_resource_shortage;
+use ottla_base::env::is_resource_shortage;
 
 /// Caching more open segments than this brings no speedup.
 const CACHED_SEGMENTS_MAX: usize = 4096;
@@ -141,9 +141,9 @@ fn sweep_ends(queue: &mut VecDeque<Weak<SegmentFiles>>, target: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::Offset;
-    use crate::env::Files;
-    use crate::storage::file_names::{FileKind, LogLocation};
+    use crate::file_names::{FileKind, LogLocation};
+    use ottla_base::common::Offset;
+    use ottla_base::env::Files;
 
     fn segments(count: Offset, open_max: usize) -> Vec<Arc<SegmentFiles>> {
         let files = Files::Sim(Default::default());

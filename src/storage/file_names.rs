@@ -6,7 +6,7 @@ use std::sync::{PoisonError, RwLock};
 
 use uuid::Uuid;
 
-use crate::common::{Offset, TopicPartition};
+use ottla_base::common::{Offset, TopicPartition};
 
 /// The longest file name that file systems accept.
 const NAME_BYTES_MAX: usize = 255;

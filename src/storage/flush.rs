@@ -14,8 +14,8 @@ use super::file_names::{
 use super::leader_epochs::LeaderEpochs;
 use super::log::Log;
 use super::segment_files::SegmentFiles;
-use crate::common::Offset;
-use crate::env::{File, Files, OpenMode, try_map_parallel};
+use ottla_base::common::Offset;
+use ottla_base::env::{File, Files, OpenMode, try_map_parallel};
 
 /// Files to sync, then temporary files to rename into place, then directories to sync.
 ///

@@ -13,9 +13,9 @@ use super::batch_reader::FileWindow;
 use super::error::{DiskError, IoContext};
 use super::file_names::{FileKind, TMP_SUFFIX, parse_segment_file};
 use super::log::LogDirContext;
-use crate::common::Offset;
-use crate::env::{File, Files, OpenMode};
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES};
+use ottla_base::common::Offset;
+use ottla_base::env::{File, Files, OpenMode};
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES};
 
 /// Lists the data files in a partition directory, ordered by base offset.
 fn list_segments(files: &Files, dir: &Path) -> Result<Vec<(Offset, PathBuf)>, DiskError> {
@@ -166,4 +166,14 @@ pub(super) fn copy_tail_to_stray(
         "records after an offset gap or in a format older than Kafka 0.11 moved to a stray file"
     );
     Ok(())
+}
+
+/// Builds a message in format 0 or 1 at offset 3, with `length` bytes after its length field.
+#[cfg(any(test, feature = "testing"))]
+pub fn legacy_message(magic: u8, length: u32) -> Vec<u8> {
+    let mut body = vec![0; length as usize - 4];
+    body[0] = magic;
+    let mut crc = flate2::Crc::new();
+    crc.update(&body);
+    [&3_i64.to_be_bytes()[..], &length.to_be_bytes(), &crc.sum().to_be_bytes(), &body].concat()
 }

@@ -10,7 +10,7 @@ use super::error::{DiskError, IoContext, LogDirError, StorageError};
 use super::file_names::future_dir_name;
 use super::log::{Log, LogConfig};
 use super::log_dir::LogDir;
-use crate::common::{Offset, TopicId, TopicPartition};
+use ottla_base::common::{Offset, TopicId, TopicPartition};
 
 impl LogDir {
     /// Creates an empty future log at `start_offset`. It is durable after [`LogDir::sync_entries`].

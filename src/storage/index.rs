@@ -10,7 +10,7 @@
 use std::path::Path;
 
 use super::error::{DiskError, IoContext};
-use crate::env::{Files, OpenMode};
+use ottla_base::env::{Files, OpenMode};
 
 /// An active index is written to its file in chunks of this many entries.
 const WRITE_CHUNK_ENTRIES: usize = 512;

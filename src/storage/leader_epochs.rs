@@ -3,7 +3,7 @@
 //! It is stored in `leader-epoch-checkpoint`, with `epoch start_offset` rows.
 
 use super::checkpoint::{self, MalformedFileError};
-use crate::common::{LeaderEpoch, NO_OFFSET, Offset};
+use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset};
 
 /// The leader epochs of one log. Epochs and start offsets are both strictly ascending.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub struct LeaderEpochs {
 }
 
 impl LeaderEpochs {
-    #[cfg(any(test, feature = "internals"))]
+    #[cfg(any(test, feature = "testing"))]
     pub fn entries(&self) -> &[(LeaderEpoch, Offset)] {
         &self.entries
     }

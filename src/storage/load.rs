@@ -22,8 +22,8 @@ use super::sealed_segment::SealedSegment;
 use super::segment::{ActiveSegment, SegmentIndexes};
 use super::segment_files::SegmentFiles;
 use super::startup_cleanup::{ListedSegment, PartitionDirListing, clean_up_and_list};
-use crate::common::Offset;
-use crate::env::OpenMode;
+use ottla_base::common::Offset;
+use ottla_base::env::OpenMode;
 
 /// The inputs for opening or creating one log.
 pub(super) struct LogLoader {

@@ -23,8 +23,8 @@ use super::load::LogLoader;
 use super::log::{Log, LogConfig};
 use super::log_dir::{DeletedLog, FAILURE_MARKER, LogDir, read_if_exists};
 use super::partition_metadata::{decode_partition_metadata, is_torn_partition_metadata};
-use crate::common::{Offset, TopicId, TopicPartition};
-use crate::env::{DirEntry, Files, try_map_parallel};
+use ottla_base::common::{Offset, TopicId, TopicPartition};
+use ottla_base::env::{DirEntry, Files, try_map_parallel};
 
 /// The arguments of [`LogDir::load`].
 pub struct LoadLogsParams<'a> {

@@ -13,8 +13,8 @@ use super::foreign_records;
 use super::load_dir::list_partition_dirs;
 use super::log_dir::{LogDirOwner, META_PROPERTIES, check_owner, read_if_exists};
 use super::meta_properties::MetaProperties;
-use crate::common::TopicPartition;
-use crate::env::{FileLock, Files};
+use ottla_base::common::TopicPartition;
+use ottla_base::env::{FileLock, Files};
 
 pub const LOCK_FILE: &str = ".lock";
 /// The entries, apart from hidden files, that a directory without `meta.properties` may contain.

@@ -22,9 +22,9 @@ use super::sealed_segment::SealedSegment;
 use super::segment::{ActiveSegment, BatchBounds, BatchParts, SEGMENT_BYTES_MAX};
 use super::segment_files::SegmentFiles;
 use super::set_aside::SetAsideSegment;
-use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset, VerificationGuard};
-use crate::env::{Files, OpenMode, Random};
-use crate::protocol::batch::{BatchHeader, CheckedBatch, EndTxnMarker, HEADER_BYTES, records};
+use ottla_base::common::{LeaderEpoch, NO_TIMESTAMP, Offset, VerificationGuard};
+use ottla_base::env::{Files, OpenMode, Random};
+use ottla_protocol::batch::{BatchHeader, CheckedBatch, EndTxnMarker, HEADER_BYTES, records};
 
 /// The topic settings that affect storage. Changes apply to open logs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -310,7 +310,10 @@ impl Log {
         let header_bytes = batch.patched_header(base_offset, leader_epoch, append_time);
         let max_timestamp = append_time.unwrap_or(batch.max_timestamp);
         let header = BatchHeader { base_offset, leader_epoch, max_timestamp, ..batch.header };
-        crate::invariant!(header.last_offset() >= base_offset, "negative offset delta: {header:?}");
+        ottla_base::invariant!(
+            header.last_offset() >= base_offset,
+            "negative offset delta: {header:?}"
+        );
         let size_bytes = batch.bytes.len();
         let config = self.config.load();
         let segment_bytes = config.segment_bytes as usize;

@@ -25,8 +25,8 @@ use super::locked_dir::{self, LockedDir};
 use super::log::{Log, LogConfig, LogDirContext};
 use super::meta_properties::MetaProperties;
 use super::partition_metadata::encode_partition_metadata;
-use crate::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid};
-use crate::env::{FileLock, Files, Random};
+use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid};
+use ottla_base::env::{FileLock, Files, Random};
 
 /// The file that tells the next startup that this directory had an I/O failure.
 pub(super) const FAILURE_MARKER: &str = ".ottla_failed";
@@ -83,7 +83,6 @@ impl LogDir {
     ///
     /// # Errors
     /// The errors of both.
-    #[cfg(any(test, feature = "internals"))]
     pub fn open(
         files: &Files,
         random: &Random,

@@ -6,7 +6,7 @@
 use uuid::Uuid;
 
 use super::checkpoint::MalformedFileError;
-use crate::common::{BrokerId, format_uuid, parse_uuid};
+use ottla_base::common::{BrokerId, format_uuid, parse_uuid};
 
 /// The content of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]

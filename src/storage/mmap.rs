@@ -1,9 +1,10 @@
 //! Read-only memory mapping of sealed indexes. This is the only `unsafe` code in the module.
+#![expect(unsafe_code, reason = "mapping a file is unsafe")]
 
 use std::io;
 use std::ops::Deref;
 
-use crate::env::File;
+use ottla_base::env::File;
 
 /// The bytes of a sealed index.
 pub(super) enum MappedIndex {

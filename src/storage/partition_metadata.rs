@@ -1,7 +1,7 @@
 //! `partition.metadata`, which stores the topic id of a partition directory.
 
 use super::checkpoint::MalformedFileError;
-use crate::common::TopicId;
+use ottla_base::common::TopicId;
 
 pub(super) fn encode_partition_metadata(topic_id: TopicId) -> String {
     format!("version: 0\ntopic_id: {topic_id}")

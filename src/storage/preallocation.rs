@@ -73,9 +73,9 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Files;
-    use crate::storage::segment_files::SegmentFiles;
-    use crate::storage::testing::*;
+    use crate::segment_files::SegmentFiles;
+    use crate::testing::*;
+    use ottla_base::env::Files;
 
     const SEGMENT_BYTES: u64 = 4 << 20;
 
@@ -125,7 +125,7 @@ mod tests {
             disk.sim.set_free_bytes(segments * SEGMENT_BYTES * FREE_SPACE_DIVISOR);
             let dir = disk.open().unwrap();
             let write_records = |index| {
-                let name = crate::common::TopicPartition::new("t", index);
+                let name = ottla_base::common::TopicPartition::new("t", index);
                 let mut log = dir.create_log(&name, topic_id(), disk.config.clone(), NOW).unwrap();
                 fill(&mut log, 3);
                 log

@@ -12,7 +12,7 @@ use super::producer_snapshot;
 use super::producer_state::{BATCHES_RETAINED, ProducerTable};
 use super::reindex::replay_batch;
 use super::segment_files::SegmentFiles;
-use crate::common::{NO_OFFSET, Offset};
+use ottla_base::common::{NO_OFFSET, Offset};
 
 /// How many offset index entries before a snapshot are searched for recent batches. They span at
 /// least as many batches, and at least 256 KiB at the default index interval.

@@ -8,7 +8,7 @@
 use bytes::{Buf, BufMut};
 
 use super::producer_state::{BatchMetadata, ProducerEntry};
-use crate::common::{NO_OFFSET, ProducerEpoch, ProducerId};
+use ottla_base::common::{NO_OFFSET, ProducerEpoch, ProducerId};
 
 const VERSION: i16 = 1;
 const PREFIX_BYTES: usize = 2 + 4;

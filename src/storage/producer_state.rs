@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 
 use super::error::LogClientError;
-use crate::common::{
+use ottla_base::common::{
     LeaderEpoch, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, VerificationGuard,
 };
-use crate::protocol::batch::{BatchHeader, EndTxnMarker};
+use ottla_protocol::batch::{BatchHeader, EndTxnMarker};
 
 /// The number of batches per producer retained for duplicate detection (five may be in flight).
 pub(super) const BATCHES_RETAINED: usize = 5;

@@ -18,8 +18,8 @@ use super::log::Log;
 use super::segment::PositionHint;
 use super::segment_files::SegmentFiles;
 use super::view::{LogView, SegmentView};
-use crate::common::Offset;
-use crate::env::{File, FileSlice};
+use ottla_base::common::Offset;
+use ottla_base::env::{File, FileSlice};
 
 /// The size limit of a read that must be copied into memory, unless its first batch is larger.
 const COPIED_BYTES_MAX: usize = 64 << 10;

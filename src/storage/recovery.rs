@@ -19,7 +19,7 @@ use super::producer_replay::rebuild_producers;
 use super::sealed_segment::SealedSegment;
 use super::segment::{ActiveSegment, BatchBounds};
 use super::startup_cleanup::PartitionDirListing;
-use crate::common::Offset;
+use ottla_base::common::Offset;
 
 /// The bytes that follow the last valid batch of a recovered segment.
 #[derive(Clone, Copy, PartialEq, Eq)]

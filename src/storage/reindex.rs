@@ -14,8 +14,8 @@ use super::producer_state::ProducerTable;
 use super::segment::{ActiveSegment, BatchBounds};
 use super::segment_files::SegmentFiles;
 use super::txn_index::{self, AbortedTxn};
-use crate::env::Files;
-use crate::protocol::batch::BatchHeader;
+use ottla_base::env::Files;
+use ottla_protocol::batch::BatchHeader;
 
 /// A segment whose indexes were rebuilt in memory.
 pub(super) struct ReindexedSegment {

@@ -8,7 +8,7 @@ use super::file_names::FileKind;
 use super::index::{self, OffsetEntry, TimeEntry, last_entry, lookup};
 use super::segment::{MaxTimestamp, previous_relative_offset, step_back};
 use super::segment_files::SegmentFiles;
-use crate::common::{NO_TIMESTAMP, Offset};
+use ottla_base::common::{NO_TIMESTAMP, Offset};
 
 /// A segment that no longer changes.
 #[derive(Debug)]

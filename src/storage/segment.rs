@@ -14,9 +14,9 @@ use super::log_dir::read_if_exists;
 use super::producer_state::CompletedTxn;
 use super::segment_files::SegmentFiles;
 use super::txn_index::{self, AbortedTxn};
-use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset};
-use crate::env::Files;
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
+use ottla_base::common::{NO_OFFSET, NO_TIMESTAMP, Offset};
+use ottla_base::env::Files;
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// Positions in a segment are 31 bits (Kafka's `.index` format).
 pub(super) const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
@@ -198,7 +198,7 @@ impl ActiveSegment {
     ) -> Result<(), DiskError> {
         let position = u64::from(self.size_bytes);
         let size = (HEADER_BYTES + parts.body.len()) as u64;
-        crate::invariant!(position + size <= SEGMENT_BYTES_MAX, "the log must roll first");
+        ottla_base::invariant!(position + size <= SEGMENT_BYTES_MAX, "the log must roll first");
         let file = self.file.open_log()?;
         if let Err(source) = file.write_all_at(&[parts.header, parts.body], position) {
             // If this fails too, the partial bytes still lie past `size_bytes`.

@@ -14,8 +14,8 @@ use super::file_names::{CUT_SUFFIX, DELETED_SUFFIX, FileKind, LogLocation, segme
 use super::flush::FlushPlan;
 use super::mmap::MappedIndex;
 use super::txn_index::{self, AbortedTxn};
-use crate::common::Offset;
-use crate::env::{File, Files, OpenMode, too_many_open_files};
+use ottla_base::common::Offset;
+use ottla_base::env::{File, Files, OpenMode, too_many_open_files};
 
 /// The files of one segment. Readers hold a reference, so they can continue while the log rolls,
 /// deletes the segment or is renamed.

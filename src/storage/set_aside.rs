@@ -9,7 +9,7 @@ use super::file_names::{CUT_SUFFIX, parse_segment_file};
 use super::log::Log;
 use super::segment_files::SegmentFiles;
 use super::truncation::DeletedSegments;
-use crate::common::Offset;
+use ottla_base::common::Offset;
 
 /// A segment whose files are named like `<base offset>.log.<end offset>_<last epoch>.cut`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,9 +108,9 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::{LeaderEpoch, VerificationGuard};
-    use crate::storage::LogDir;
-    use crate::storage::testing::{NOW, TestDisk, batch, contents, fill, row, small_config};
+    use crate::LogDir;
+    use crate::testing::{NOW, TestDisk, batch, contents, fill, row, small_config};
+    use ottla_base::common::{LeaderEpoch, VerificationGuard};
 
     /// A flushed log with the segments 0, 5 and 10, of five records each.
     fn three_segments(disk: &TestDisk) -> (LogDir, Log) {

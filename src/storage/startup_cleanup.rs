@@ -13,9 +13,9 @@ use super::file_names::{
     TMP_SUFFIX, parse_segment_file,
 };
 use super::set_aside::SetAsideSegment;
-use crate::common::Offset;
-use crate::env::{Files, OpenMode};
-use crate::protocol::batch::BatchHeader;
+use ottla_base::common::Offset;
+use ottla_base::env::{Files, OpenMode};
+use ottla_protocol::batch::BatchHeader;
 
 /// The read-ahead size for batch headers.
 const WINDOW_BYTES: usize = 64 << 10;

@@ -11,11 +11,11 @@ use super::load_dir::LoadLogsResult;
 use super::{
     CheckpointRow, LoadLogsParams, Log, LogConfig, LogDir, LogDirOptions, LogDirOwner, StorageError,
 };
-use crate::common::{
+use ottla_base::common::{
     BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition, TxnEnd,
 };
-use crate::env::{Files, Random, SimFiles};
-use crate::protocol::batch::{
+use ottla_base::env::{Files, Random, SimFiles};
+use ottla_protocol::batch::{
     BatchBuilder, BatchProducer, CheckedBatch, EndTxnMarker, batches, records,
 };
 
@@ -139,7 +139,7 @@ pub(super) fn txn_end(id: i64, epoch: i16, marker: EndTxnMarker) -> TxnEnd {
 }
 
 pub(super) fn append(log: &mut Log, batch: &CheckedBatch) -> Result<Offset, StorageError> {
-    log.append(batch, crate::common::VerificationGuard::NotRequired, EPOCH, NOW, None)
+    log.append(batch, ottla_base::common::VerificationGuard::NotRequired, EPOCH, NOW, None)
         .map(|appended| appended.base_offset)
 }
 
@@ -190,13 +190,4 @@ pub(super) fn decode_records(bytes: &Bytes) -> Vec<(Offset, String)> {
         }
     }
     decoded
-}
-
-/// Builds a message in format 0 or 1 at offset 3, with `length` bytes after its length field.
-pub(crate) fn legacy_message(magic: u8, length: u32) -> Vec<u8> {
-    let mut body = vec![0; length as usize - 4];
-    body[0] = magic;
-    let mut crc = flate2::Crc::new();
-    crc.update(&body);
-    [&3_i64.to_be_bytes()[..], &length.to_be_bytes(), &crc.sum().to_be_bytes(), &body].concat()
 }

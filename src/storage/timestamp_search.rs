@@ -10,8 +10,8 @@ use super::log::Log;
 use super::segment::MaxTimestamp;
 use super::segment_files::SegmentFiles;
 use super::view::{LogView, SegmentView};
-use crate::common::{LeaderEpoch, Offset};
-use crate::protocol::batch::{BatchHeader, RecordScanner};
+use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_protocol::batch::{BatchHeader, RecordScanner};
 
 /// The result of a timestamp search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -14,8 +14,8 @@ use super::reindex::{read_producers_at_base, rebuild_indexes};
 use super::sealed_segment::SealedSegment;
 use super::segment::{ActiveSegment, SegmentIndexes};
 use super::segment_files::SegmentFiles;
-use crate::common::Offset;
-use crate::env::OpenMode;
+use ottla_base::common::Offset;
+use ottla_base::env::OpenMode;
 
 /// The properties of a segment that retention decides on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

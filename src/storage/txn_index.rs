@@ -10,8 +10,8 @@ use bytes::{Buf, BufMut};
 
 use super::error::{DiskError, IoContext};
 use super::producer_state::CompletedTxn;
-use crate::common::{Offset, ProducerId};
-use crate::env::{Files, OpenMode};
+use ottla_base::common::{Offset, ProducerId};
+use ottla_base::env::{Files, OpenMode};
 
 const VERSION: i16 = 0;
 pub const ENTRY_BYTES: usize = 34;

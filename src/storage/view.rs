@@ -6,7 +6,7 @@ use super::error::DiskError;
 use super::log::Log;
 use super::sealed_segment::SealedSegment;
 use super::segment_files::SegmentFiles;
-use crate::common::Offset;
+use ottla_base::common::Offset;
 
 /// The segments of a log at one point in time.
 #[derive(Clone)]

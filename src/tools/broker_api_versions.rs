@@ -10,8 +10,8 @@ use super::admin::{Admin, Bootstrap, Node, RequestTarget};
 use super::client::properties::ClientProperties;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Options};
 use super::{Output, ToolError, ToolResult, java};
-use crate::protocol::api::ApiKey;
-use crate::protocol::error::ErrorCode;
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error::ErrorCode;
 
 const ABOUT: &str = "Prints the versions of each API that each broker serves.";
 

@@ -6,7 +6,7 @@ use kafka_protocol::messages::DescribeClusterRequest;
 use super::admin::{Admin, Bootstrap, RequestTarget};
 use super::columns::{Columns, width};
 use super::{Exception, Output, ToolError, ToolResult, argparse, broker_api_versions};
-use crate::protocol::error::ErrorCode;
+use ottla_protocol::error::ErrorCode;
 
 /// Shows the id and the nodes of a cluster, and unregisters nodes.
 #[derive(Parser)]

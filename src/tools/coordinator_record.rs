@@ -3,8 +3,8 @@
 
 use bytes::{Buf, Bytes};
 
-use crate::protocol::records::{RecordSchemas, json};
-use crate::protocol::wire::{DecodeError, FieldError};
+use ottla_protocol::records::{RecordSchemas, json};
+use ottla_protocol::wire::{DecodeError, FieldError};
 
 /// Looks up the key and value schemas of a record type.
 pub type SchemaTable = fn(i16) -> Option<RecordSchemas>;

@@ -14,8 +14,8 @@ use kafka_protocol::messages::{
 use super::admin::{Admin, RequestTarget, str_bytes};
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, optional};
 use super::{Exception, Output, ToolError, ToolResult, java};
-use crate::security::Principal;
-use crate::security::sasl::DelegationToken;
+use ottla_security::Principal;
+use ottla_security::sasl::DelegationToken;
 
 const ABOUT: &str = "Creates, renews, expires and describes delegation tokens.";
 const OWNER: &str = "owner-principal";

@@ -12,7 +12,7 @@ use super::admin::{Admin, RequestTarget, single_result, topic_name};
 use super::client::properties::read_text;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, value};
 use super::{Exception, Output, ToolError, ToolResult, java};
-use crate::common::{Offset, TopicPartition};
+use ottla_base::common::{Offset, TopicPartition};
 
 const ABOUT: &str = "Deletes the records of partitions before given offsets.";
 const OPTIONS: &[OptionSpec] = &[

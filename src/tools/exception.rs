@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use crate::protocol::error::ErrorCode;
+use ottla_protocol::error::ErrorCode;
 
 /// Displays as Java's `toString()`; `message` is its `getMessage()`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

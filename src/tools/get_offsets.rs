@@ -6,7 +6,7 @@ use super::admin::{Admin, Bootstrap, EARLIEST, LATEST};
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::topic_filter::TopicFilter;
 use super::{Output, ToolError, ToolResult, java};
-use crate::common::{NO_OFFSET, TopicPartition};
+use ottla_base::common::{NO_OFFSET, TopicPartition};
 
 const ABOUT: &str = "Prints TOPIC:PARTITION:OFFSET for the start or end of partitions, or a time.";
 

@@ -3,8 +3,8 @@
 use std::fmt::{Debug, Display, LowerExp};
 
 use super::Exception;
-use crate::common::TopicPartition;
-pub use crate::coordinator::java_hash as string_hash;
+use ottla_base::common::TopicPartition;
+pub use ottla_coordinator::java_hash as string_hash;
 
 /// `TopicPartition.hashCode()`.
 pub fn partition_hash(partition: &TopicPartition) -> i32 {

@@ -7,8 +7,8 @@ use super::client::properties::{ClientProperties, read_text};
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::reassign::duplicates;
 use super::{Exception, Output, ToolError, ToolResult, java};
-use crate::common::TopicPartition;
-use crate::protocol::error::ErrorCode;
+use ottla_base::common::TopicPartition;
+use ottla_protocol::error::ErrorCode;
 
 const ABOUT: &str = "Elects the leaders of partitions.";
 const OPTIONS: &[OptionSpec] = &[

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::admin::Admin;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::{Exception, Output, ToolError, ToolResult, java};
-use crate::common::TopicPartition;
+use ottla_base::common::TopicPartition;
 
 const ABOUT: &str = "Shows what the log directories of brokers hold.";
 const OPTIONS: &[OptionSpec] = &[

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Output, ToolError, ToolResult, argparse};
-use crate::storage::{LOCK_FILE, META_PROPERTIES, MetaProperties};
+use ottla_storage::{LOCK_FILE, META_PROPERTIES, MetaProperties};
 
 /// Stops the Ottla brokers of this machine or container. The variable SIGNAL names another signal
 /// than TERM.

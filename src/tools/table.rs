@@ -1,7 +1,7 @@
 //! Every script of Kafka's `bin/`, Ottla's own `kafka-rebalance`, and what happens when it is called.
 
 use super::{Output, ToolResult};
-use crate::protocol::api::ApiKey;
+use ottla_protocol::api::ApiKey;
 
 pub struct Tool {
     /// The name of the script, without `.sh`.

@@ -1,22 +1,22 @@
 //! Authorization of the APIs for discovery and cluster administration.
 
 use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
-use crate::broker::handlers::{alter_partition_reassignments, elect_leaders, find_coordinator};
-use crate::protocol::messages::alter_replica_log_dirs_response::{
+use crate::handlers::{alter_partition_reassignments, elect_leaders, find_coordinator};
+use ottla_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
-use crate::protocol::messages::find_coordinator_response::Coordinator;
-use crate::protocol::messages::reassignments::{
+use ottla_protocol::messages::find_coordinator_response::Coordinator;
+use ottla_protocol::messages::reassignments::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
-use crate::protocol::messages::{
+use ottla_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, ApiVersionsRequest, BrokerId,
     DescribeClusterRequest, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest,
     ElectLeadersRequest, FindCoordinatorRequest, ListPartitionReassignmentsRequest,
     UpdateFeaturesRequest,
 };
-use crate::security::AclOperation::{Alter, ClusterAction, Describe};
-use crate::security::Resource::{Cluster, Group, TransactionalId};
+use ottla_security::AclOperation::{Alter, ClusterAction, Describe};
+use ottla_security::Resource::{Cluster, Group, TransactionalId};
 
 /// Clients send ApiVersions before they authenticate, so it needs no permission.
 impl Authorize for ApiVersionsRequest {

@@ -1,17 +1,17 @@
 //! Authorization of the APIs that describe or change configs.
 
 use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
-use crate::metadata::ConfigResourceType;
-use crate::protocol::messages::describe_configs::{
+use ottla_metadata::ConfigResourceType;
+use ottla_protocol::messages::describe_configs::{
     StreamedDescribeConfigsRequest, StreamedDescribeConfigsResponse,
 };
-use crate::protocol::messages::describe_configs_response::DescribeConfigsResult;
-use crate::protocol::messages::{
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
+use ottla_protocol::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
     alter_configs_response, incremental_alter_configs_response,
 };
-use crate::security::AclOperation::{AlterConfigs, ClusterAction, DescribeConfigs};
-use crate::security::Resource;
+use ottla_security::AclOperation::{AlterConfigs, ClusterAction, DescribeConfigs};
+use ottla_security::Resource;
 
 impl Authorize for StreamedDescribeConfigsRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {

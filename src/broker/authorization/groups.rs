@@ -3,18 +3,18 @@
 use std::collections::HashSet;
 
 use super::{AccessContext, AccessDecision, Authorize, take_denied};
-use crate::broker::convert::wire_str;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
-use crate::protocol::messages::delete_groups::DeletableGroupResult;
-use crate::protocol::messages::describe_groups_response::DescribedGroup;
-use crate::protocol::messages::{
+use crate::convert::wire_str;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
+use ottla_protocol::messages::delete_groups::DeletableGroupResult;
+use ottla_protocol::messages::describe_groups_response::DescribedGroup;
+use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DeleteGroupsRequest,
     DescribeGroupsRequest, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
     ListGroupsRequest, SyncGroupRequest,
 };
-use crate::security::AclOperation::{Delete, Describe, Read};
-use crate::security::Resource::{Cluster, Group, Topic};
+use ottla_security::AclOperation::{Delete, Describe, Read};
+use ottla_security::Resource::{Cluster, Group, Topic};
 
 const HIDDEN_TOPICS_MESSAGE: &str =
     "The group has described topic(s) that the client is not authorized to describe.";

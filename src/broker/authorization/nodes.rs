@@ -1,19 +1,19 @@
 //! Authorization of the APIs that nodes send to each other, and of those that add or remove nodes.
 
 use super::{AccessContext, AccessDecision, Authorize, denial_message};
-use crate::broker::handlers::Call;
-use crate::broker::handlers::fetch_metadata::MetadataFetchRequest;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{
+use crate::handlers::Call;
+use crate::handlers::fetch_metadata::MetadataFetchRequest;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{
     AddRaftVoterRequest, AllocateProducerIdsRequest, AlterPartitionRequest,
     AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest,
     ControllerRegistrationRequest, EnvelopeRequest, FetchSnapshotRequest, OttlaQuorumRequest,
     RemoveRaftVoterRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
     UpdateRaftVoterRequest,
 };
-use crate::security::AclOperation::{Alter, ClusterAction};
-use crate::security::Authorizer;
-use crate::security::Resource::Cluster;
+use ottla_security::AclOperation::{Alter, ClusterAction};
+use ottla_security::Authorizer;
+use ottla_security::Resource::Cluster;
 
 /// Each request needs one operation on the cluster. A field after it takes the error's message.
 macro_rules! cluster_rules {

@@ -2,27 +2,27 @@
 //! each topic.
 
 use super::{AccessContext, AccessDecision, Authorize, take_denied};
-use crate::broker::convert::wire_str;
-use crate::broker::duplicates::merge_topics;
-use crate::broker::handlers::offset_fetch;
-use crate::common::NO_OFFSET;
-use crate::protocol::messages::offset_delete_response::{
+use crate::convert::wire_str;
+use crate::duplicates::merge_topics;
+use crate::handlers::offset_fetch;
+use ottla_base::common::NO_OFFSET;
+use ottla_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use crate::protocol::messages::offsets::{
+use ottla_protocol::messages::offsets::{
     OffsetCommitRequestTopic, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
     OffsetFetchRequestGroup, OffsetFetchResponseGroup, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopics,
 };
-use crate::protocol::messages::transactions::{
+use ottla_protocol::messages::transactions::{
     TxnOffsetCommitRequestTopic, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use crate::protocol::messages::{
+use ottla_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetFetchRequest,
     OffsetFetchResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
-use crate::security::AclOperation::{Delete, Describe, Read, Write};
-use crate::security::Resource::{Group, Topic, TransactionalId};
+use ottla_security::AclOperation::{Delete, Describe, Read, Write};
+use ottla_security::Resource::{Group, Topic, TransactionalId};
 
 impl Authorize for OffsetCommitRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {

@@ -1,28 +1,28 @@
 //! Authorization of the APIs that write, read or inspect a partition's log.
 
 use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
-use crate::broker::duplicates::merge_partitions;
-use crate::broker::handlers::{fetch, produce};
-use crate::common::NO_OFFSET;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::delete_records_response::{
+use crate::duplicates::merge_partitions;
+use crate::handlers::{fetch, produce};
+use ottla_base::common::NO_OFFSET;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
-use crate::protocol::messages::describe_producers_response::{PartitionResponse, TopicResponse};
-use crate::protocol::messages::list_offsets::{
+use ottla_protocol::messages::describe_producers_response::{PartitionResponse, TopicResponse};
+use ottla_protocol::messages::list_offsets::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use crate::protocol::messages::offset_for_leader_epoch_response::{
+use ottla_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
-use crate::protocol::messages::produce::TopicProduceResponse;
-use crate::protocol::messages::{
+use ottla_protocol::messages::produce::TopicProduceResponse;
+use ottla_protocol::messages::{
     DeleteRecordsRequest, DescribeProducersRequest, FetchRequest, ListOffsetsRequest,
     OffsetForLeaderEpochRequest, ProduceRequest,
 };
-use crate::replica::{FetchPartition, FetchResult, FetchedPartition, ReplicaClientError, TopicRef};
-use crate::security::AclOperation::{ClusterAction, Delete, Describe, Read, Write};
-use crate::security::Resource::{Cluster, Topic, TransactionalId};
+use ottla_replica::{FetchPartition, FetchResult, FetchedPartition, ReplicaClientError, TopicRef};
+use ottla_security::AclOperation::{ClusterAction, Delete, Describe, Read, Write};
+use ottla_security::Resource::{Cluster, Topic, TransactionalId};
 
 impl Authorize for ProduceRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {

@@ -4,24 +4,24 @@
 use std::collections::BTreeSet;
 
 use super::{AccessContext, AccessDecision, Authorize, denial_message};
-use crate::broker::convert::wire_str;
-use crate::broker::handlers::create_delegation_token::token_owner;
-use crate::protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
-use crate::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
-use crate::protocol::messages::create_acls_response::AclCreationResult;
-use crate::protocol::messages::delete_acls_response::DeleteAclsFilterResult;
-use crate::protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
-use crate::protocol::messages::{
+use crate::convert::wire_str;
+use crate::handlers::create_delegation_token::token_owner;
+use ottla_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
+use ottla_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
+use ottla_protocol::messages::create_acls_response::AclCreationResult;
+use ottla_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
+use ottla_protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
+use ottla_protocol::messages::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
     CreateDelegationTokenRequest, DeleteAclsRequest, DescribeAclsRequest,
     DescribeClientQuotasRequest, DescribeDelegationTokenRequest,
     DescribeUserScramCredentialsRequest, ExpireDelegationTokenRequest, RenewDelegationTokenRequest,
     SaslAuthenticateRequest, SaslHandshakeRequest,
 };
-use crate::security::AclOperation::{
+use ottla_security::AclOperation::{
     Alter, AlterConfigs, CreateTokens, Describe, DescribeConfigs, DescribeTokens,
 };
-use crate::security::Resource::{Cluster, DelegationToken, User};
+use ottla_security::Resource::{Cluster, DelegationToken, User};
 
 macro_rules! open_rules {
     ($($request:ident),*) => {$(

@@ -5,23 +5,23 @@ use std::collections::HashSet;
 use uuid::Uuid;
 
 use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
-use crate::broker::convert::wire_str;
-use crate::broker::handlers::{describe_topic_partitions, metadata};
-use crate::controller::ControllerError;
-use crate::metadata::{Image, is_internal_topic};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
-use crate::protocol::messages::create_topics_response::CreatableTopicResult;
-use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
-use crate::protocol::messages::describe_topic_partitions_request::TopicRequest;
-use crate::protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponseTopic;
-use crate::protocol::messages::metadata_response::MetadataResponseTopic;
-use crate::protocol::messages::{
+use crate::convert::wire_str;
+use crate::handlers::{describe_topic_partitions, metadata};
+use ottla_controller::ControllerError;
+use ottla_metadata::{Image, is_internal_topic};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
+use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
+use ottla_protocol::messages::describe_topic_partitions_request::TopicRequest;
+use ottla_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponseTopic;
+use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
     DescribeTopicPartitionsRequest, MetadataRequest, TopicName,
 };
-use crate::security::AclOperation::{Alter, Create, Delete, Describe, DescribeConfigs};
-use crate::security::Resource::{Cluster, Topic};
+use ottla_security::AclOperation::{Alter, Create, Delete, Describe, DescribeConfigs};
+use ottla_security::Resource::{Cluster, Topic};
 
 impl Authorize for MetadataRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {

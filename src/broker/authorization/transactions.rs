@@ -3,15 +3,15 @@
 use std::collections::HashSet;
 
 use super::{AccessContext, AccessDecision, Authorize, take_denied};
-use crate::broker::handlers::{add_partitions_to_txn, write_txn_markers};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::describe_transactions_response::TransactionState;
-use crate::protocol::messages::{
+use crate::handlers::{add_partitions_to_txn, write_txn_markers};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::describe_transactions_response::TransactionState;
+use ottla_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DescribeTransactionsRequest, EndTxnRequest,
     InitProducerIdRequest, ListTransactionsRequest, WriteTxnMarkersRequest,
 };
-use crate::security::AclOperation::{Alter, ClusterAction, Describe, IdempotentWrite, Read, Write};
-use crate::security::Resource::{Cluster, Group, Topic, TransactionalId};
+use ottla_security::AclOperation::{Alter, ClusterAction, Describe, IdempotentWrite, Read, Write};
+use ottla_security::Resource::{Cluster, Group, Topic, TransactionalId};
 
 impl Authorize for InitProducerIdRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {

@@ -2,13 +2,13 @@
 //! (KIP-98). Clients with transaction version 2 leave that to TxnOffsetCommit.
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::arc_str;
-use crate::broker::error_mapping;
-use crate::common::TopicPartition;
-use crate::coordinator::txn::{AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion};
-use crate::metadata::GROUP_TOPIC;
-use crate::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use crate::Broker;
+use crate::convert::arc_str;
+use crate::error_mapping;
+use ottla_base::common::TopicPartition;
+use ottla_coordinator::txn::{AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion};
+use ottla_metadata::GROUP_TOPIC;
+use ottla_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 pub struct Api;
 

@@ -4,24 +4,24 @@
 use std::collections::BTreeSet;
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::arc_str;
-use crate::broker::duplicates::dedup_partitions;
-use crate::broker::error_mapping;
-use crate::common::TopicPartition;
-use crate::coordinator::txn::{
+use crate::Broker;
+use crate::convert::arc_str;
+use crate::duplicates::dedup_partitions;
+use crate::error_mapping;
+use ottla_base::common::TopicPartition;
+use ottla_coordinator::txn::{
     AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion, TxnCoordinatorError,
     VerifyPartitionsParams,
 };
-use crate::metadata::{Image, is_internal_topic};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::add_partitions_to_txn_request::{
+use ottla_metadata::{Image, is_internal_topic};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
-use crate::protocol::messages::add_partitions_to_txn_response::{
+use ottla_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
-use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use ottla_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 /// Earlier versions are sent by producers.
 pub const FIRST_BROKER_VERSION: i16 = 4;

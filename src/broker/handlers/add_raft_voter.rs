@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use super::{Call, Handler};
-use crate::broker::ControllerApis;
-use crate::broker::convert::wire_str;
-use crate::broker::forwarding::ForwardedHandler;
-use crate::broker::voters::{VoterRejection, check_voter, quorum_address};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
-use crate::quorum::ReplicaKey;
+use crate::ControllerApis;
+use crate::convert::wire_str;
+use crate::forwarding::ForwardedHandler;
+use crate::voters::{VoterRejection, check_voter, quorum_address};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
+use ottla_quorum::ReplicaKey;
 
 pub struct Api;
 

@@ -1,10 +1,10 @@
 //! AllocateProducerIds (key 67): gives a broker a block of producer ids (KIP-730).
 
 use super::{Call, Handler};
-use crate::broker::{ControllerApis, error_mapping};
-use crate::common::BrokerId;
-use crate::controller::AllocateProducerIdsParams;
-use crate::protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
+use crate::{ControllerApis, error_mapping};
+use ottla_base::common::BrokerId;
+use ottla_controller::AllocateProducerIdsParams;
+use ottla_protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 
 pub struct Api;
 

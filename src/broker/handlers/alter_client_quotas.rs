@@ -8,16 +8,16 @@ use std::time::Duration;
 
 use super::security_requests::{Outcome, submit};
 use super::{Call, Handler};
-use crate::broker::ControllerApis;
-use crate::broker::convert::{arc_str, optional_arc_str, optional_wire_str, wire_str};
-use crate::broker::forwarding::ForwardedHandler;
-use crate::controller::security::{AlterQuotasParams, QuotaAlteration, RawQuotaEntity};
-use crate::env::Env;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::alter_client_quotas_request as request;
-use crate::protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
-use crate::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
-use crate::quota::EntityType;
+use crate::ControllerApis;
+use crate::convert::{arc_str, optional_arc_str, optional_wire_str, wire_str};
+use crate::forwarding::ForwardedHandler;
+use ottla_base::env::Env;
+use ottla_controller::security::{AlterQuotasParams, QuotaAlteration, RawQuotaEntity};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::alter_client_quotas_request as request;
+use ottla_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
+use ottla_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
+use ottla_security::quota::EntityType;
 
 /// How long a request waits for the resolver in all. Names that are left then count as unknown.
 const RESOLUTION_WAIT_MAX: Duration = Duration::from_secs(10);

@@ -2,15 +2,15 @@
 
 use super::incremental_alter_configs::{ResourceOrder, rejections_on_broker};
 use super::{Call, Handler};
-use crate::broker::convert::wire_str;
-use crate::broker::forwarding::{ForwardedHandler, forward};
-use crate::broker::{Broker, ControllerApis, error_mapping};
-use crate::controller::{AlterConfigResult, NewConfigs, ReplaceConfigsParams};
-use crate::metadata::ConfigResourceType;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::alter_configs_request::AlterConfigsResource;
-use crate::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
-use crate::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
+use crate::convert::wire_str;
+use crate::forwarding::{ForwardedHandler, forward};
+use crate::{Broker, ControllerApis, error_mapping};
+use ottla_controller::{AlterConfigResult, NewConfigs, ReplaceConfigsParams};
+use ottla_metadata::ConfigResourceType;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::alter_configs_request::AlterConfigsResource;
+use ottla_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
+use ottla_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 pub struct Api;
 

@@ -2,12 +2,12 @@
 //! members' broker epochs (KIP-903).
 
 use super::{Call, Handler};
-use crate::broker::{ControllerApis, error_mapping};
-use crate::common::{BrokerId, LeaderEpoch, TopicId};
-use crate::controller::{AlterPartitionParams, AlteredPartition, IsrChange};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::alter_partition::{PartitionData, PartitionResponse, TopicResponse};
-use crate::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
+use crate::{ControllerApis, error_mapping};
+use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
+use ottla_controller::{AlterPartitionParams, AlteredPartition, IsrChange};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::alter_partition::{PartitionData, PartitionResponse, TopicResponse};
+use ottla_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 
 pub struct Api;
 

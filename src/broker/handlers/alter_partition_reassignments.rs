@@ -2,18 +2,18 @@
 //! (KIP-455). v1 can forbid a change of the replication factor (KIP-860).
 
 use super::{Call, Handler};
-use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::forwarding::{ForwardedHandler, forward};
-use crate::broker::partition_memory::PartitionMemoryError;
-use crate::broker::{Broker, ControllerApis, error_mapping};
-use crate::common::BrokerId;
-use crate::controller::{PartitionResults, ReassignPartitionsParams, Reassignment};
-use crate::protocol::StrBytes;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::reassignments::{
+use crate::convert::{arc_str, wire_str};
+use crate::forwarding::{ForwardedHandler, forward};
+use crate::partition_memory::PartitionMemoryError;
+use crate::{Broker, ControllerApis, error_mapping};
+use ottla_base::common::BrokerId;
+use ottla_controller::{PartitionResults, ReassignPartitionsParams, Reassignment};
+use ottla_protocol::StrBytes;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::reassignments::{
     ReassignablePartition, ReassignablePartitionResponse, ReassignableTopicResponse,
 };
-use crate::protocol::messages::{
+use ottla_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
 };
 

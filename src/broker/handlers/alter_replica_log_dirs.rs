@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::error_mapping;
-use crate::common::TopicPartition;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::alter_replica_log_dirs_response::{
+use crate::Broker;
+use crate::error_mapping;
+use ottla_base::common::TopicPartition;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
-use crate::protocol::messages::{
+use ottla_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
 };
 

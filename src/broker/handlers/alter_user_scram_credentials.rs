@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use super::security_requests::{Outcome, submit};
 use super::{Call, Handler};
-use crate::broker::ControllerApis;
-use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::forwarding::ForwardedHandler;
-use crate::controller::security::{AlterCredentialsParams, CredentialAlteration, NewCredential};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
-use crate::protocol::messages::{
+use crate::ControllerApis;
+use crate::convert::{arc_str, wire_str};
+use crate::forwarding::ForwardedHandler;
+use ottla_controller::security::{AlterCredentialsParams, CredentialAlteration, NewCredential};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
+use ottla_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
 };
-use crate::protocol::wire::SecretBytes;
+use ottla_protocol::wire::SecretBytes;
 
 type AlterCall = Call<AlterUserScramCredentialsRequest>;
 

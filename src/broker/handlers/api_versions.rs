@@ -3,16 +3,16 @@
 //! client expects to reach (KIP-1242).
 
 use super::{Call, Handler};
-use crate::broker::Role;
-use crate::broker::convert::wire_str;
-use crate::controller::FEATURES;
-use crate::metadata::{Image, REPLICATION_FEATURE, SECURITY_FEATURE};
-use crate::protocol::api::{self, ApiKey};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::api_versions::{
+use crate::Role;
+use crate::convert::wire_str;
+use ottla_controller::FEATURES;
+use ottla_metadata::{Image, REPLICATION_FEATURE, SECURITY_FEATURE};
+use ottla_protocol::api::{self, ApiKey};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::api_versions::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 pub struct Api;
 

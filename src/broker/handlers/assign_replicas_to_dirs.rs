@@ -2,15 +2,15 @@
 //! (KIP-858).
 
 use super::{Call, Handler};
-use crate::broker::{ControllerApis, Role, error_mapping};
-use crate::common::{BrokerId, TopicId};
-use crate::controller::AssignDirectoriesParams;
-use crate::metadata::Image;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::assign_replicas_to_dirs::{
+use crate::{ControllerApis, Role, error_mapping};
+use ottla_base::common::{BrokerId, TopicId};
+use ottla_controller::AssignDirectoriesParams;
+use ottla_metadata::Image;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::assign_replicas_to_dirs::{
     DirectoryData, DirectoryResponse, PartitionResponse, TopicResponse,
 };
-use crate::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
+use ottla_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
 /// The most assignments in one decision. A larger request takes several.
 const ASSIGNMENTS_MAX: usize = 2_000;

@@ -2,14 +2,14 @@
 //! (KIP-631). v1 adds failed log directories (KIP-858), v2 cordoned ones (KIP-1066).
 
 use super::{Call, Handler};
-use crate::broker::ControllerApis;
-use crate::broker::error_mapping::node_result;
-use crate::common::BrokerId;
-use crate::controller::{
+use crate::ControllerApis;
+use crate::error_mapping::node_result;
+use ottla_base::common::BrokerId;
+use ottla_controller::{
     BrokerHeartbeatParams, BrokerHeartbeatResult, CordonDirectoriesParams, FailDirectoriesParams,
 };
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 pub struct Api;
 

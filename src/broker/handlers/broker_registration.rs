@@ -2,12 +2,12 @@
 //! show that it has caught up (KIP-631). v2 adds log directories, v3 the previous epoch (KIP-966).
 
 use super::{Call, Handler};
-use crate::broker::convert::{to_endpoint, to_feature_range};
-use crate::broker::{ControllerApis, error_mapping};
-use crate::common::BrokerId;
-use crate::controller::RegisterBrokerParams;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
+use crate::convert::{to_endpoint, to_feature_range};
+use crate::{ControllerApis, error_mapping};
+use ottla_base::common::BrokerId;
+use ottla_controller::RegisterBrokerParams;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 
 pub struct Api;
 

@@ -2,18 +2,18 @@
 //! (KIP-848). v1 adds each member's protocol (KIP-1099).
 
 use super::{Call, Handler, RepeatLimitedItem};
-use crate::broker::Broker;
-use crate::broker::convert::{
+use crate::Broker;
+use crate::convert::{
     GROUP_OPERATIONS, arc_str, authorized_operations, optional_wire_str, wire_str,
 };
-use crate::broker::error_mapping;
-use crate::coordinator::group::GroupError;
-use crate::coordinator::group::consumer::{
+use crate::error_mapping;
+use ottla_coordinator::group::GroupError;
+use ottla_coordinator::group::consumer::{
     AssignedTopic, ConsumerGroupDescription, ConsumerMemberDescription,
 };
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::consumer_group_describe_response::{self as wire, DescribedGroup};
-use crate::protocol::messages::{
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::consumer_group_describe_response::{self as wire, DescribedGroup};
+use ottla_protocol::messages::{
     self, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId,
 };
 

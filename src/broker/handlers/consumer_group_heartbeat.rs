@@ -3,16 +3,16 @@
 //! ids (KIP-1082).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::{arc_str, optional_arc_str, wire_str};
-use crate::broker::error_mapping;
-use crate::common::TopicId;
-use crate::coordinator::group::consumer::{
+use crate::Broker;
+use crate::convert::{arc_str, optional_arc_str, wire_str};
+use crate::error_mapping;
+use ottla_base::common::TopicId;
+use ottla_coordinator::group::consumer::{
     Assignment, ConsumerHeartbeatParams, ConsumerHeartbeatResult,
 };
-use crate::coordinator::group::{GroupError, RetriableGroupError};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{
+use ottla_coordinator::group::{GroupError, RetriableGroupError};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     consumer_group_heartbeat_response as wire,
 };

@@ -2,12 +2,12 @@
 //! supports (KIP-919).
 
 use super::{Call, Handler};
-use crate::broker::convert::{to_endpoint, to_feature_range};
-use crate::broker::{ControllerApis, error_mapping};
-use crate::common::BrokerId;
-use crate::controller::RegisterControllerParams;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{ControllerRegistrationRequest, ControllerRegistrationResponse};
+use crate::convert::{to_endpoint, to_feature_range};
+use crate::{ControllerApis, error_mapping};
+use ottla_base::common::BrokerId;
+use ottla_controller::RegisterControllerParams;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{ControllerRegistrationRequest, ControllerRegistrationResponse};
 
 pub struct Api;
 

@@ -2,16 +2,16 @@
 
 use super::security_requests::{Outcome, submit};
 use super::{Call, Handler};
-use crate::broker::convert::arc_str;
-use crate::broker::forwarding::ForwardedHandler;
-use crate::broker::{ControllerApis, Role};
-use crate::controller::security::{AclError, CreateAclsParams};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::create_acls_request::AclCreation;
-use crate::protocol::messages::create_acls_response::AclCreationResult;
-use crate::protocol::messages::{CreateAclsRequest, CreateAclsResponse};
-use crate::security::AclOperation;
-use crate::security::acl::{
+use crate::convert::arc_str;
+use crate::forwarding::ForwardedHandler;
+use crate::{ControllerApis, Role};
+use ottla_controller::security::{AclError, CreateAclsParams};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::create_acls_request::AclCreation;
+use ottla_protocol::messages::create_acls_response::AclCreationResult;
+use ottla_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
+use ottla_security::AclOperation;
+use ottla_security::acl::{
     ANY_CODE, AclBinding, PatternFilter, PatternType, Permission, ResourceType,
 };
 

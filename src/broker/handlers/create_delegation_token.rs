@@ -3,13 +3,13 @@
 
 use super::security_requests::submit_change;
 use super::{Call, ErrorResponder, Handler};
-use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::forwarding::{ForwardedHandler, forward};
-use crate::broker::{Broker, ControllerApis};
-use crate::controller::security::{CreateTokenParams, SecurityChange};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
-use crate::security::Principal;
+use crate::convert::{arc_str, wire_str};
+use crate::forwarding::{ForwardedHandler, forward};
+use crate::{Broker, ControllerApis};
+use ottla_controller::security::{CreateTokenParams, SecurityChange};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
+use ottla_security::Principal;
 
 /// The timestamps of a token request that fails before it reaches the controller.
 pub(super) const ERROR_TIMESTAMP: i64 = -1;

@@ -1,21 +1,21 @@
 //! CreatePartitions (key 37): adds partitions to existing topics (KIP-195).
 
 use super::{Call, Handler};
-use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::duplicates::any_occurs_once;
-use crate::broker::error_mapping;
-use crate::broker::forwarding::{ForwardedHandler, forward};
-use crate::broker::partition_memory::PartitionMemoryError;
-use crate::broker::throttling::throttle_time_ms;
-use crate::broker::{Broker, ControllerApis};
-use crate::common::BrokerId;
-use crate::controller::{
+use crate::convert::{arc_str, wire_str};
+use crate::duplicates::any_occurs_once;
+use crate::error_mapping;
+use crate::forwarding::{ForwardedHandler, forward};
+use crate::partition_memory::PartitionMemoryError;
+use crate::throttling::throttle_time_ms;
+use crate::{Broker, ControllerApis};
+use ottla_base::common::BrokerId;
+use ottla_controller::{
     ControllerError, CreatePartitionsParams, CreatePartitionsResult, NewPartitions,
 };
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
-use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use ottla_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 
 /// The first version that knows THROTTLING_QUOTA_EXCEEDED (KIP-599).
 const STRICT_QUOTA_VERSION: i16 = 3;

@@ -2,23 +2,23 @@
 //! the topic's configs (KIP-525), v7 its id (KIP-516).
 
 use super::{Call, Handler};
-use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::duplicates::any_occurs_once;
-use crate::broker::error_mapping;
-use crate::broker::forwarding::{ForwardedHandler, forward};
-use crate::broker::partition_memory::PartitionMemoryError;
-use crate::broker::throttling::throttle_time_ms;
-use crate::broker::{Broker, ControllerApis};
-use crate::common;
-use crate::config::ConfigEntry;
-use crate::controller::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
-use crate::metadata::METADATA_TOPIC;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use crate::protocol::messages::create_topics_response::{
+use crate::convert::{arc_str, wire_str};
+use crate::duplicates::any_occurs_once;
+use crate::error_mapping;
+use crate::forwarding::{ForwardedHandler, forward};
+use crate::partition_memory::PartitionMemoryError;
+use crate::throttling::throttle_time_ms;
+use crate::{Broker, ControllerApis};
+use ottla_base::common;
+use ottla_config::ConfigEntry;
+use ottla_controller::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
+use ottla_metadata::METADATA_TOPIC;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult,
 };
-use crate::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
+use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 
 /// The first version that knows THROTTLING_QUOTA_EXCEEDED (KIP-599).
 pub const STRICT_QUOTA_VERSION: i16 = 6;

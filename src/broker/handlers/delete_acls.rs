@@ -3,18 +3,18 @@
 use super::create_acls::check_authorizer;
 use super::security_requests::{Outcome, submit};
 use super::{Call, Handler};
-use crate::broker::ControllerApis;
-use crate::broker::convert::{optional_arc_str, wire_str};
-use crate::broker::forwarding::ForwardedHandler;
-use crate::controller::security::{AclError, DeleteAclsParams};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::delete_acls_request::DeleteAclsFilter;
-use crate::protocol::messages::delete_acls_response::{
+use crate::ControllerApis;
+use crate::convert::{optional_arc_str, wire_str};
+use crate::forwarding::ForwardedHandler;
+use ottla_controller::security::{AclError, DeleteAclsParams};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use ottla_protocol::messages::delete_acls_response::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl,
 };
-use crate::protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
-use crate::security::AclOperation;
-use crate::security::acl::{
+use ottla_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
+use ottla_security::AclOperation;
+use ottla_security::acl::{
     ANY_CODE, AclBinding, AclFilter, PatternFilter, Permission, ResourceType,
 };
 

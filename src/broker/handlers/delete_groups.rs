@@ -2,11 +2,11 @@
 //! (KIP-1331).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::error_mapping;
-use crate::protocol::messages::delete_groups::DeletableGroupResult;
-use crate::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
+use crate::Broker;
+use crate::convert::{arc_str, wire_str};
+use crate::error_mapping;
+use ottla_protocol::messages::delete_groups::DeletableGroupResult;
+use ottla_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 pub struct Api;
 

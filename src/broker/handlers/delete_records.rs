@@ -4,17 +4,17 @@
 use std::time::Duration;
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::duplicates::dedup_partitions;
-use crate::broker::error_mapping;
-use crate::common::RetryBackoff;
-use crate::env::Instant;
-use crate::metadata;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::delete_records_response::{
+use crate::Broker;
+use crate::duplicates::dedup_partitions;
+use crate::error_mapping;
+use ottla_base::common::RetryBackoff;
+use ottla_base::env::Instant;
+use ottla_metadata as metadata;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
-use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+use ottla_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 /// The low watermark that Kafka reports with an error.
 const NO_LOW_WATERMARK: i64 = -1;

@@ -2,17 +2,17 @@
 //! message.
 
 use super::{Call, Handler};
-use crate::broker::ControllerApis;
-use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::duplicates::any_occurs_once;
-use crate::broker::error_mapping;
-use crate::broker::forwarding::ForwardedHandler;
-use crate::broker::throttling::throttle_time_ms;
-use crate::common::TopicId;
-use crate::controller::{ControllerError, DeleteTopicResult, DeleteTopicsParams, TopicReference};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
-use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
+use crate::ControllerApis;
+use crate::convert::{arc_str, wire_str};
+use crate::duplicates::any_occurs_once;
+use crate::error_mapping;
+use crate::forwarding::ForwardedHandler;
+use crate::throttling::throttle_time_ms;
+use ottla_base::common::TopicId;
+use ottla_controller::{ControllerError, DeleteTopicResult, DeleteTopicsParams, TopicReference};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
+use ottla_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 
 /// The first version that knows THROTTLING_QUOTA_EXCEEDED (KIP-599).
 const STRICT_QUOTA_VERSION: i16 = 5;

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use super::delete_acls::parse_filter;
 use super::{Call, Handler};
-use crate::broker::Role;
-use crate::broker::convert::wire_str;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::delete_acls_request::DeleteAclsFilter;
-use crate::protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
-use crate::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
-use crate::security::acl::{AclFilter, AclSet};
+use crate::Role;
+use crate::convert::wire_str;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use ottla_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+use ottla_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
+use ottla_security::acl::{AclFilter, AclSet};
 
 pub struct Api;
 

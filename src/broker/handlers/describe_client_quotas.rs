@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 
 use super::security_requests::Outcome;
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::{arc_str, optional_wire_str, wire_str};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::describe_client_quotas_request::ComponentData;
-use crate::protocol::messages::describe_client_quotas_response::{
-    EntityData, EntryData, ValueData,
-};
-use crate::protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
-use crate::quota::{EntityName, EntityType, QuotaEntity, QuotaValues};
+use crate::Broker;
+use crate::convert::{arc_str, optional_wire_str, wire_str};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::describe_client_quotas_request::ComponentData;
+use ottla_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
+use ottla_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
+use ottla_security::quota::{EntityName, EntityType, QuotaEntity, QuotaValues};
 
 const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;

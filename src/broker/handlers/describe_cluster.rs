@@ -5,18 +5,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Call, Handler};
-use crate::broker::convert::{
-    CLUSTER_OPERATIONS, authorized_operations, optional_wire_str, wire_str,
-};
-use crate::broker::{Broker, ControllerApis, Role, voters};
-use crate::common;
-use crate::controller::METADATA_FEATURE;
-use crate::metadata::Endpoint;
-use crate::net::ListenerInfo;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use crate::protocol::messages::endpoint_type::{BROKERS, CONTROLLERS};
-use crate::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
+use crate::convert::{CLUSTER_OPERATIONS, authorized_operations, optional_wire_str, wire_str};
+use crate::{Broker, ControllerApis, Role, voters};
+use ottla_base::common;
+use ottla_controller::METADATA_FEATURE;
+use ottla_metadata::Endpoint;
+use ottla_net::ListenerInfo;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use ottla_protocol::messages::endpoint_type::{BROKERS, CONTROLLERS};
+use ottla_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
 /// The first metadata version (3.7-IV0) in which controllers register their endpoints.
 const CONTROLLER_REGISTRATION_VERSION: i16 = 15;

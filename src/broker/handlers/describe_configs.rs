@@ -2,21 +2,21 @@
 //! (KIP-226), v3 types and documentation (KIP-569).
 
 use super::{Call, Handler, RepeatLimitedItem};
-use crate::broker::convert::wire_str;
-use crate::broker::{Role, loggers};
-use crate::config::{self, ConfigEntry};
-use crate::metadata::{ConfigResource, ConfigResourceType, Configs};
-use crate::protocol::StrBytes;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::DescribeConfigsRequest;
-use crate::protocol::messages::describe_configs::{
+use crate::convert::wire_str;
+use crate::{Role, loggers};
+use ottla_base::telemetry::loggers::global;
+use ottla_config::{self as config, ConfigEntry};
+use ottla_metadata::{ConfigResource, ConfigResourceType, Configs};
+use ottla_protocol::StrBytes;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::DescribeConfigsRequest;
+use ottla_protocol::messages::describe_configs::{
     StreamedDescribeConfigsRequest, StreamedDescribeConfigsResponse,
 };
-use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use crate::protocol::messages::describe_configs_response::{
+use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use crate::telemetry::loggers::global;
 
 /// The `config_source` of a client-metrics subscription's configs.
 const CLIENT_METRICS_SOURCE: i8 = 7;
@@ -103,7 +103,7 @@ fn describe_topic(
     name: &str,
     keys: &[&str],
 ) -> Result<Vec<ConfigEntry>, CodeAndMessage> {
-    if let Err(error) = crate::controller::check_topic_name(name) {
+    if let Err(error) = ottla_controller::check_topic_name(name) {
         return Err((ErrorCode::InvalidTopicException, error.to_string()));
     }
     let image = role.image();

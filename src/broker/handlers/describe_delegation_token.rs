@@ -5,15 +5,15 @@ use std::collections::HashSet;
 
 use super::create_delegation_token::to_principal;
 use super::{Call, ErrorResponder, Handler};
-use crate::broker::Role;
-use crate::broker::convert::wire_str;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::describe_delegation_token_response::{
+use crate::Role;
+use crate::convert::wire_str;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
-use crate::protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
-use crate::security::Principal;
-use crate::security::sasl::{DelegationToken, token_hmac};
+use ottla_protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
+use ottla_security::Principal;
+use ottla_security::sasl::{DelegationToken, token_hmac};
 
 pub struct Api;
 

@@ -2,17 +2,17 @@
 //! group is reported as Dead, since v6 also with GROUP_ID_NOT_FOUND (KIP-1043).
 
 use super::{Call, Handler, RepeatLimitedItem};
-use crate::broker::Broker;
-use crate::broker::convert::{
+use crate::Broker;
+use crate::convert::{
     GROUP_OPERATIONS, arc_str, authorized_operations, optional_wire_str, wire_str,
 };
-use crate::broker::error_mapping;
-use crate::coordinator::group::{
+use crate::error_mapping;
+use ottla_coordinator::group::{
     ClassicGroupDescription, ClassicGroupState, ClassicMemberDescription, GroupClientError,
     GroupError, GroupId,
 };
-use crate::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
-use crate::protocol::messages::{self, DescribeGroupsRequest, DescribeGroupsResponse};
+use ottla_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
+use ottla_protocol::messages::{self, DescribeGroupsRequest, DescribeGroupsResponse};
 
 pub struct Api;
 

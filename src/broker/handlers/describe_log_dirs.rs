@@ -4,16 +4,16 @@
 use std::collections::HashSet;
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::wire_str;
-use crate::common::TopicPartition;
-use crate::controller::supports_cordons;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::describe_log_dirs::{
+use crate::Broker;
+use crate::convert::wire_str;
+use ottla_base::common::TopicPartition;
+use ottla_controller::supports_cordons;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use crate::replica::{LogDescription, LogDirDescription};
+use ottla_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use ottla_replica::{LogDescription, LogDirDescription};
 
 pub struct Api;
 

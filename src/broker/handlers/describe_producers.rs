@@ -2,17 +2,17 @@
 //! (KIP-664).
 
 use super::{Call, Handler, RepeatLimitedItem};
-use crate::broker::Broker;
-use crate::broker::convert::wire_str;
-use crate::broker::error_mapping;
-use crate::common::NO_OFFSET;
-use crate::controller::{ControllerError, check_topic_name};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::describe_producers_response::{
+use crate::Broker;
+use crate::convert::wire_str;
+use crate::error_mapping;
+use ottla_base::common::NO_OFFSET;
+use ottla_controller::{ControllerError, check_topic_name};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
 };
-use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
-use crate::storage::ProducerEntry;
+use ottla_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
+use ottla_storage::ProducerEntry;
 
 pub struct Api;
 

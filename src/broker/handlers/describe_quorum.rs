@@ -5,19 +5,19 @@
 use uuid::Uuid;
 
 use super::{Call, Handler};
-use crate::broker::convert::wire_str;
-use crate::broker::forwarding::ForwardedHandler;
-use crate::broker::{ControllerApis, error_mapping, voters};
-use crate::common::{NO_OFFSET, Offset};
-use crate::controller::ControllerError;
-use crate::metadata::METADATA_TOPIC;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::describe_quorum_request::TopicData as RequestedTopic;
-use crate::protocol::messages::describe_quorum_response::{
+use crate::convert::wire_str;
+use crate::forwarding::ForwardedHandler;
+use crate::{ControllerApis, error_mapping, voters};
+use ottla_base::common::{NO_OFFSET, Offset};
+use ottla_controller::ControllerError;
+use ottla_metadata::METADATA_TOPIC;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::describe_quorum_request::TopicData as RequestedTopic;
+use ottla_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
-use crate::protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
-use crate::quorum::{QuorumDescription, ReplicaDescription};
+use ottla_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
+use ottla_quorum::{QuorumDescription, ReplicaDescription};
 
 pub struct Api;
 

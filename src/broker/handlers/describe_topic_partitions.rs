@@ -4,19 +4,19 @@
 use std::collections::BTreeSet;
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::{TOPIC_OPERATIONS, wire_str};
-use crate::common;
-use crate::controller::check_topic_name;
-use crate::metadata::{self, Image, PartitionRegistration};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::describe_topic_partitions_request::{
+use crate::Broker;
+use crate::convert::{TOPIC_OPERATIONS, wire_str};
+use ottla_base::common;
+use ottla_controller::check_topic_name;
+use ottla_metadata::{self as metadata, Image, PartitionRegistration};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::describe_topic_partitions_request::{
     Cursor as RequestCursor, TopicRequest,
 };
-use crate::protocol::messages::describe_topic_partitions_response::{
+use ottla_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
-use crate::protocol::messages::{
+use ottla_protocol::messages::{
     BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
 };
 
@@ -198,8 +198,8 @@ impl PageBuilder<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::Position;
-    use crate::protocol::records::metadata::{PartitionRecord, TopicRecord};
+    use ottla_base::machine::Position;
+    use ottla_protocol::records::metadata::{PartitionRecord, TopicRecord};
 
     /// An image that holds topic `a` with two partitions.
     fn image() -> Image {

@@ -1,12 +1,12 @@
 //! DescribeTransactions (key 65): describes the current state of transactional ids (KIP-664).
 
 use super::{Call, Handler, RepeatLimitedItem};
-use crate::broker::Broker;
-use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::error_mapping;
-use crate::coordinator::txn::{TxnDescription, partitions_by_topic};
-use crate::protocol::messages::describe_transactions_response::{TopicData, TransactionState};
-use crate::protocol::messages::{
+use crate::Broker;
+use crate::convert::{arc_str, wire_str};
+use crate::error_mapping;
+use ottla_coordinator::txn::{TxnDescription, partitions_by_topic};
+use ottla_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
+use ottla_protocol::messages::{
     self, DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId,
 };
 

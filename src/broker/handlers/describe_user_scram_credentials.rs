@@ -4,17 +4,17 @@
 use indexmap::IndexMap;
 
 use super::{Call, Handler};
-use crate::broker::Role;
-use crate::broker::convert::wire_str;
-use crate::metadata::Image;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::describe_user_scram_credentials_response::{
+use crate::Role;
+use crate::convert::wire_str;
+use ottla_metadata::Image;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
 };
-use crate::protocol::messages::{
+use ottla_protocol::messages::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
-use crate::security::sasl::ScramMechanism;
+use ottla_security::sasl::ScramMechanism;
 
 pub struct Api;
 

@@ -1,14 +1,14 @@
 //! ElectLeaders (key 43): elects preferred leaders (KIP-183). v1 adds unclean elections (KIP-460).
 
 use super::{Call, Handler};
-use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::forwarding::ForwardedHandler;
-use crate::broker::{ControllerApis, error_mapping};
-use crate::controller::{ElectLeadersParams, PartitionResults};
-use crate::protocol::StrBytes;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::elect_leaders::{PartitionResult, ReplicaElectionResult};
-use crate::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+use crate::convert::{arc_str, wire_str};
+use crate::forwarding::ForwardedHandler;
+use crate::{ControllerApis, error_mapping};
+use ottla_controller::{ElectLeadersParams, PartitionResults};
+use ottla_protocol::StrBytes;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::elect_leaders::{PartitionResult, ReplicaElectionResult};
+use ottla_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
 pub struct Api;
 

@@ -2,11 +2,11 @@
 //! (KIP-890).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::arc_str;
-use crate::broker::error_mapping;
-use crate::coordinator::txn::{EndTxnParams, ProducerIdAndEpoch, TransactionVersion};
-use crate::protocol::messages::{self, EndTxnRequest, EndTxnResponse};
+use crate::Broker;
+use crate::convert::arc_str;
+use crate::error_mapping;
+use ottla_coordinator::txn::{EndTxnParams, ProducerIdAndEpoch, TransactionVersion};
+use ottla_protocol::messages::{self, EndTxnRequest, EndTxnResponse};
 
 pub struct Api;
 

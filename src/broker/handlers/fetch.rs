@@ -8,20 +8,20 @@
 use std::time::Duration;
 
 use super::Call;
-use crate::broker::convert::wire_str;
-use crate::broker::error_mapping;
-use crate::broker::fetch_memory::FetchPermit;
-use crate::broker::leader_hints::LeaderHints;
-use crate::broker::{Broker, FetchMemoryLimit};
-use crate::common::{BrokerId, LeaderEpoch, TopicId};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::fetch::{
+use crate::convert::wire_str;
+use crate::error_mapping;
+use crate::fetch_memory::FetchPermit;
+use crate::leader_hints::LeaderHints;
+use crate::{Broker, FetchMemoryLimit};
+use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchTopic, FetchableTopicResponse, LeaderIdAndEpoch,
     NodeEndpoint, PartitionData,
 };
-use crate::protocol::messages::{FetchRequest, FetchResponse};
-use crate::protocol::wire::ResponseRecords;
-use crate::replica::{
+use ottla_protocol::messages::{FetchRequest, FetchResponse};
+use ottla_protocol::wire::ResponseRecords;
+use ottla_replica::{
     FetchParams, FetchPartition, FetchReader, FetchResult, FetchSessionParams, FetchedPartition,
     FollowerFetch, IsolationLevel, LogReadInfo, ParkingParams, ReplicaClientError, ReplicaError,
     SessionTicket, TopicRef,

@@ -10,20 +10,20 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{Call, Handler};
-use crate::broker::convert::wire_str;
-use crate::broker::voters::leader_hint;
-use crate::broker::{ControllerApis, Role};
-use crate::common::BrokerId;
-use crate::metadata::{METADATA_TOPIC, METADATA_TOPIC_ID};
-use crate::protocol::api::ApiKey;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::fetch::{
+use crate::convert::wire_str;
+use crate::voters::leader_hint;
+use crate::{ControllerApis, Role};
+use ottla_base::common::BrokerId;
+use ottla_metadata::{METADATA_TOPIC, METADATA_TOPIC_ID};
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::fetch::{
     FetchPartition, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
     SnapshotId,
 };
-use crate::protocol::messages::{FetchRequest, FetchResponse};
-use crate::protocol::wire::{DecodeError, ResponseRecords, WireRequest};
-use crate::quorum::MetadataFetchParams;
+use ottla_protocol::messages::{FetchRequest, FetchResponse};
+use ottla_protocol::wire::{DecodeError, ResponseRecords, WireRequest};
+use ottla_quorum::MetadataFetchParams;
 
 /// The most bytes of the log or of a snapshot in one response, apart from a larger first batch.
 pub const RESPONSE_BYTES_MAX: i32 = 1 << 20;

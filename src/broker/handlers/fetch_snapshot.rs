@@ -3,17 +3,17 @@
 
 use super::fetch_metadata::RESPONSE_BYTES_MAX;
 use super::{Call, Handler};
-use crate::broker::convert::wire_str;
-use crate::broker::voters::leader_hint;
-use crate::broker::{ControllerApis, error_mapping};
-use crate::metadata::METADATA_TOPIC;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::fetch_snapshot::{
+use crate::convert::wire_str;
+use crate::voters::leader_hint;
+use crate::{ControllerApis, error_mapping};
+use ottla_metadata::METADATA_TOPIC;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::fetch_snapshot::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionSnapshot, PartitionSnapshotResponse,
     TopicSnapshotResponse,
 };
-use crate::protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse};
-use crate::quorum::CheckpointId;
+use ottla_protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse};
+use ottla_quorum::CheckpointId;
 
 pub struct Api;
 

@@ -2,15 +2,15 @@
 //! batches keys (KIP-699); v6 adds share groups (KIP-932).
 
 use super::{Call, Handler};
-use crate::broker::auto_create;
-use crate::broker::convert::wire_str;
-use crate::broker::{Broker, Role};
-use crate::common::BrokerId;
-use crate::metadata::{GROUP_TOPIC, TXN_TOPIC};
-use crate::protocol::StrBytes;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::find_coordinator_response::Coordinator;
-use crate::protocol::messages::{self, FindCoordinatorRequest, FindCoordinatorResponse};
+use crate::auto_create;
+use crate::convert::wire_str;
+use crate::{Broker, Role};
+use ottla_base::common::BrokerId;
+use ottla_metadata::{GROUP_TOPIC, TXN_TOPIC};
+use ottla_protocol::StrBytes;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::find_coordinator_response::Coordinator;
+use ottla_protocol::messages::{self, FindCoordinatorRequest, FindCoordinatorResponse};
 
 pub const KEY_TYPE_GROUP: i8 = 0;
 pub const KEY_TYPE_TRANSACTION: i8 = 1;

@@ -1,11 +1,11 @@
 //! Heartbeat (key 12): keeps a classic member in its group. v3 adds instance ids (KIP-345).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::{arc_str, optional_arc_str};
-use crate::broker::error_mapping;
-use crate::coordinator::group::HeartbeatParams;
-use crate::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
+use crate::Broker;
+use crate::convert::{arc_str, optional_arc_str};
+use crate::error_mapping;
+use ottla_coordinator::group::HeartbeatParams;
+use ottla_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 pub struct Api;
 

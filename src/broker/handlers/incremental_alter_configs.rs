@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Call, Handler};
-use crate::broker::convert::wire_str;
-use crate::broker::forwarding::{ForwardedHandler, forward};
-use crate::broker::{Broker, ControllerApis, error_mapping, loggers};
-use crate::common::BrokerId;
-use crate::config::BrokerConfig;
-use crate::controller::{
+use crate::convert::wire_str;
+use crate::forwarding::{ForwardedHandler, forward};
+use crate::{Broker, ControllerApis, error_mapping, loggers};
+use ottla_base::common::BrokerId;
+use ottla_base::telemetry::loggers::global;
+use ottla_config::BrokerConfig;
+use ottla_controller::{
     AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, ControllerError,
     InvalidRequestError,
 };
-use crate::metadata::ConfigResourceType;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
-use crate::protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
-use crate::protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
-use crate::telemetry::loggers::global;
+use ottla_metadata::ConfigResourceType;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
+use ottla_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
+use ottla_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
 const LOGGER: i8 = ConfigResourceType::BrokerLogger as i8;
 

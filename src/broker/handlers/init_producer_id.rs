@@ -2,14 +2,14 @@
 //! producer's next epoch (KIP-98). v3 adds the previous id and epoch (KIP-360).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::auto_create;
-use crate::broker::convert::arc_str;
-use crate::broker::error_mapping;
-use crate::coordinator::txn::{InitProducerIdParams, ProducerIdAndEpoch};
-use crate::metadata::TXN_TOPIC;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
+use crate::Broker;
+use crate::auto_create;
+use crate::convert::arc_str;
+use crate::error_mapping;
+use ottla_coordinator::txn::{InitProducerIdParams, ProducerIdAndEpoch};
+use ottla_metadata::TXN_TOPIC;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
 pub struct Api;
 

@@ -3,12 +3,12 @@
 //! (KIP-814).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::{arc_str, optional_arc_str, optional_wire_str, wire_str};
-use crate::broker::error_mapping;
-use crate::coordinator::group::{JoinGroupError, JoinParams, JoinProtocol, JoinResult};
-use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
-use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
+use crate::Broker;
+use crate::convert::{arc_str, optional_arc_str, optional_wire_str, wire_str};
+use crate::error_mapping;
+use ottla_coordinator::group::{JoinGroupError, JoinParams, JoinProtocol, JoinResult};
+use ottla_protocol::messages::join_group_response::JoinGroupResponseMember;
+use ottla_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 pub struct Api;
 

@@ -2,12 +2,12 @@
 //! error is the top-level one; later versions name several, each with its own (KIP-345).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::{arc_str, optional_arc_str, optional_wire_str, wire_str};
-use crate::broker::error_mapping;
-use crate::coordinator::group::{LeaveParams, LeavingMember, MemberLeaveResult};
-use crate::protocol::messages::leave_group_response::MemberResponse;
-use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
+use crate::Broker;
+use crate::convert::{arc_str, optional_arc_str, optional_wire_str, wire_str};
+use crate::error_mapping;
+use ottla_coordinator::group::{LeaveParams, LeavingMember, MemberLeaveResult};
+use ottla_protocol::messages::leave_group_response::MemberResponse;
+use ottla_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
 pub struct Api;
 

@@ -2,12 +2,12 @@
 //! client-metrics subscriptions (KIP-714), v1 any resource type (KIP-1142).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::wire_str;
-use crate::metadata::{ConfigResourceType, Image};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::list_config_resources_response::ConfigResource;
-use crate::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
+use crate::Broker;
+use crate::convert::wire_str;
+use ottla_metadata::{ConfigResourceType, Image};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::list_config_resources_response::ConfigResource;
+use ottla_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 /// The resource types in the order of Kafka's response.
 const KINDS: &[ConfigResourceType] = &[

@@ -2,12 +2,12 @@
 //! (KIP-518), v5 by type (KIP-848).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::wire_str;
-use crate::broker::error_mapping;
-use crate::coordinator::group::ListGroupsParams;
-use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
+use crate::Broker;
+use crate::convert::wire_str;
+use crate::error_mapping;
+use ottla_coordinator::group::ListGroupsParams;
+use ottla_protocol::messages::list_groups_response::ListedGroup;
+use ottla_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
 
 pub struct Api;
 
@@ -15,7 +15,7 @@ impl Handler for Api {
     type Request = ListGroupsRequest;
 
     async fn handle(broker: &Broker, call: &Call<ListGroupsRequest>) -> ListGroupsResponse {
-        let names = |filter: &[crate::protocol::StrBytes]| {
+        let names = |filter: &[ottla_protocol::StrBytes]| {
             filter.iter().map(ToString::to_string).collect::<Vec<String>>()
         };
         let states = names(&call.request.states_filter);

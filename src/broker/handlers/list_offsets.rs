@@ -4,16 +4,16 @@
 use std::collections::HashSet;
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::current_epoch;
-use crate::broker::duplicates::dedup_partitions;
-use crate::broker::error_mapping;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::list_offsets::{
+use crate::Broker;
+use crate::convert::current_epoch;
+use crate::duplicates::dedup_partitions;
+use crate::error_mapping;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use crate::replica::{IsolationLevel, ListOffsetParams, ListedOffset, OffsetRequester, OffsetSpec};
+use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use ottla_replica::{IsolationLevel, ListOffsetParams, ListedOffset, OffsetRequester, OffsetSpec};
 
 pub struct Api;
 

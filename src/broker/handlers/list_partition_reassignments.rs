@@ -1,17 +1,17 @@
 //! ListPartitionReassignments (key 46): lists the reassignments in progress (KIP-455).
 
 use super::{Call, Handler, RepeatLimitedItem};
-use crate::broker::convert::wire_str;
-use crate::broker::forwarding::ForwardedHandler;
-use crate::broker::{ControllerApis, error_mapping};
-use crate::common::BrokerId;
-use crate::controller::ReadImageParams;
-use crate::metadata::TopicImage;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::reassignments::{
+use crate::convert::wire_str;
+use crate::forwarding::ForwardedHandler;
+use crate::{ControllerApis, error_mapping};
+use ottla_base::common::BrokerId;
+use ottla_controller::ReadImageParams;
+use ottla_metadata::TopicImage;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::reassignments::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
-use crate::protocol::messages::{
+use ottla_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 

@@ -4,15 +4,15 @@
 use std::collections::HashSet;
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::wire_str;
-use crate::broker::error_mapping;
-use crate::common::ProducerId;
-use crate::coordinator::txn::{TxnFilter, TxnListing, TxnState};
-use crate::protocol::StrBytes;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::list_transactions_response::TransactionState;
-use crate::protocol::messages::{
+use crate::Broker;
+use crate::convert::wire_str;
+use crate::error_mapping;
+use ottla_base::common::ProducerId;
+use ottla_coordinator::txn::{TxnFilter, TxnListing, TxnState};
+use ottla_protocol::StrBytes;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::list_transactions_response::TransactionState;
+use ottla_protocol::messages::{
     self, ListTransactionsRequest, ListTransactionsResponse, TransactionalId,
 };
 

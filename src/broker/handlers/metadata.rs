@@ -7,19 +7,19 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::{Call, Handler};
-use crate::broker::convert::{
+use crate::convert::{
     AUTHORIZED_OPERATIONS_OMITTED, CLUSTER_OPERATIONS, TOPIC_OPERATIONS, arc_str,
     authorized_operations, optional_wire_str, wire_str,
 };
-use crate::broker::{Broker, Role, auto_create};
-use crate::common::TopicId;
-use crate::metadata::{self, Image, PartitionRegistration, TopicImage};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::metadata_response::{
+use crate::{Broker, Role, auto_create};
+use ottla_base::common::TopicId;
+use ottla_metadata::{self as metadata, Image, PartitionRegistration, TopicImage};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use crate::protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
+use ottla_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 
 pub struct Api;
 
@@ -150,12 +150,12 @@ fn describe_partition(
     image: &Image,
     options: &ResponseOptions<'_>,
 ) -> MetadataResponsePartition {
-    let is_reachable = |id: &crate::common::BrokerId| {
+    let is_reachable = |id: &ottla_base::common::BrokerId| {
         image.broker(*id).is_some_and(|node| {
             !node.is_fenced && listener_endpoint(node, options.listener).is_some()
         })
     };
-    let ids = |ids: &[crate::common::BrokerId]| {
+    let ids = |ids: &[ottla_base::common::BrokerId]| {
         // v0 lists only reachable replicas.
         let listed = ids.iter().filter(|id| options.version > 0 || is_reachable(id));
         listed.map(|id| BrokerId(id.0)).collect::<Vec<_>>()

@@ -87,14 +87,14 @@ use super::authorization::Authorize;
 use super::dispatch::refuse;
 use super::forwarding::Forwarding;
 use super::{Broker, ControllerApis, Dispatcher};
-use crate::controller::Recipient;
-use crate::net::{AdvertisedHost, IncomingRequest, ListenerInfo, RequestProgress};
-use crate::protocol::api::ApiKey;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::header::RequestHeader;
-use crate::protocol::messages::EnvelopeResponse;
-use crate::protocol::wire::WireRequest;
-use crate::security::Session;
+use ottla_controller::Recipient;
+use ottla_net::{AdvertisedHost, IncomingRequest, ListenerInfo, RequestProgress};
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::header::RequestHeader;
+use ottla_protocol::messages::EnvelopeResponse;
+use ottla_protocol::wire::WireRequest;
+use ottla_security::Session;
 
 pub type ResponseOf<R> = <R as WireRequest>::Response;
 

@@ -2,17 +2,17 @@
 //! (KIP-345), v10 topic ids (KIP-848).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::{arc_str, optional_arc_str, wire_str};
-use crate::broker::error_mapping;
-use crate::common::TopicId;
-use crate::coordinator::group::{
+use crate::Broker;
+use crate::convert::{arc_str, optional_arc_str, wire_str};
+use crate::error_mapping;
+use ottla_base::common::TopicId;
+use ottla_coordinator::group::{
     OffsetCommitParams, OffsetCommitPartition, OffsetCommitTopic, OffsetTopicResult,
 };
-use crate::protocol::messages::offsets::{
+use ottla_protocol::messages::offsets::{
     OffsetCommitRequestTopic, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 pub struct Api;
 

@@ -2,14 +2,14 @@
 //! (KIP-496).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::error_mapping;
-use crate::coordinator::group::{OffsetDeleteParams, OffsetTopicResult};
-use crate::protocol::messages::offset_delete_response::{
+use crate::Broker;
+use crate::convert::{arc_str, wire_str};
+use crate::error_mapping;
+use ottla_coordinator::group::{OffsetDeleteParams, OffsetTopicResult};
+use ottla_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use crate::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
+use ottla_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
 
 pub struct Api;
 

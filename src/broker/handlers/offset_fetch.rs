@@ -2,20 +2,20 @@
 //! offsets only (KIP-447), v8 several groups (KIP-709), v10 topics by id (KIP-848).
 
 use super::{Call, Handler, RepeatLimitedItem};
-use crate::broker::Broker;
-use crate::broker::convert::{arc_str, optional_arc_str, wire_str};
-use crate::broker::error_mapping;
-use crate::common::TopicId;
-use crate::coordinator::group::{
+use crate::Broker;
+use crate::convert::{arc_str, optional_arc_str, wire_str};
+use crate::error_mapping;
+use ottla_base::common::TopicId;
+use ottla_coordinator::group::{
     FetchedOffset, FetchedTopicOffsets, GroupError, OffsetFetchParams, OffsetFetchTopic,
 };
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::offsets::{
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::offsets::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchResponseGroup,
     OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
     OffsetFetchResponseTopics,
 };
-use crate::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use ottla_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
 /// Earlier versions name a single group.
 pub const FIRST_BATCHED_VERSION: i16 = 8;

@@ -2,16 +2,16 @@
 //! detect truncation (KIP-320).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::current_epoch;
-use crate::broker::error_mapping;
-use crate::common::{LeaderEpoch, NO_OFFSET};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
-use crate::protocol::messages::offset_for_leader_epoch_response::{
+use crate::Broker;
+use crate::convert::current_epoch;
+use crate::error_mapping;
+use ottla_base::common::{LeaderEpoch, NO_OFFSET};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
+use ottla_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
-use crate::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use ottla_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 pub struct Api;
 

@@ -8,28 +8,28 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::Call;
-use crate::broker::Broker;
-use crate::broker::authorization::Amendment;
-use crate::broker::convert::{arc_str, wire_str};
-use crate::broker::dispatch::encode_response;
-use crate::broker::error_mapping::{self, PartitionProduceError};
-use crate::broker::leader_hints::LeaderHints;
-use crate::broker::throttling::mute_after;
-use crate::broker::txn_enrollment::{
+use crate::Broker;
+use crate::authorization::Amendment;
+use crate::convert::{arc_str, wire_str};
+use crate::dispatch::encode_response;
+use crate::error_mapping::{self, PartitionProduceError};
+use crate::leader_hints::LeaderHints;
+use crate::throttling::mute_after;
+use crate::txn_enrollment::{
     EnrollmentTarget, PartitionEnrollment, TransactionalWriter, enroll_partitions,
 };
-use crate::common::{NO_OFFSET, TopicId, VerificationGuard};
-use crate::coordinator::txn::ProducerIdAndEpoch;
-use crate::net::{CloseReason, Reply, RequestProgress};
-use crate::protocol::StrBytes;
-use crate::protocol::batch::BatchHeader;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::produce::{
+use ottla_base::common::{NO_OFFSET, TopicId, VerificationGuard};
+use ottla_coordinator::txn::ProducerIdAndEpoch;
+use ottla_net::{CloseReason, Reply, RequestProgress};
+use ottla_protocol::StrBytes;
+use ottla_protocol::batch::BatchHeader;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     TopicProduceData, TopicProduceResponse,
 };
-use crate::protocol::messages::{ProduceRequest, ProduceResponse};
-use crate::replica::{
+use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
+use ottla_replica::{
     PartitionAppend, PartitionAppendResult, ProduceParams, ProduceResult, ReplicaClientError,
     ReplicaError, RetriableReplicaError,
 };
@@ -221,7 +221,7 @@ fn find_topic(
     broker: &Broker,
     data: &TopicProduceData,
     version: i16,
-) -> Result<Arc<crate::replica::Topic>, ReplicaError> {
+) -> Result<Arc<ottla_replica::Topic>, ReplicaError> {
     if version >= 13 {
         let topic = broker.replicas.topics.by_id(TopicId(data.topic_id));
         topic.ok_or_else(|| ReplicaClientError::UnknownTopicId.into())

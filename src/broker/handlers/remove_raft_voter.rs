@@ -2,13 +2,13 @@
 //! (KIP-853).
 
 use super::{Call, Handler};
-use crate::broker::ControllerApis;
-use crate::broker::convert::wire_str;
-use crate::broker::forwarding::ForwardedHandler;
-use crate::broker::voters::{VoterRejection, check_voter};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
-use crate::quorum::ReplicaKey;
+use crate::ControllerApis;
+use crate::convert::wire_str;
+use crate::forwarding::ForwardedHandler;
+use crate::voters::{VoterRejection, check_voter};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use ottla_quorum::ReplicaKey;
 
 pub struct Api;
 

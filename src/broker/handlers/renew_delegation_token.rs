@@ -3,12 +3,12 @@
 use super::create_delegation_token::ERROR_TIMESTAMP;
 use super::security_requests::submit;
 use super::{Call, ErrorResponder, Handler};
-use crate::broker::ControllerApis;
-use crate::broker::forwarding::ForwardedHandler;
-use crate::controller::security::RenewTokenParams;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
-use crate::protocol::wire::SecretBytes;
+use crate::ControllerApis;
+use crate::forwarding::ForwardedHandler;
+use ottla_controller::security::RenewTokenParams;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
+use ottla_protocol::wire::SecretBytes;
 
 type TokenCall = Call<RenewDelegationTokenRequest>;
 

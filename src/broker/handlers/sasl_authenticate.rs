@@ -1,10 +1,10 @@
 //! SaslAuthenticate (key 36) on a connection that has no login to make. `net` serves it during one.
 
 use super::{Call, Handler};
-use crate::broker::Role;
-use crate::protocol::StrBytes;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use crate::Role;
+use ottla_protocol::StrBytes;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
 pub struct Api;
 

@@ -1,9 +1,9 @@
 //! SaslHandshake (key 17) on a connection that has no login to make. `net` serves it during one.
 
 use super::{Call, Handler};
-use crate::broker::Role;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
+use crate::Role;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 pub struct Api;
 

@@ -1,10 +1,10 @@
 //! What the handlers for ACLs, SCRAM credentials, delegation tokens and client quotas share.
 
-use crate::broker::convert::wire_str;
-use crate::broker::{ControllerApis, error_mapping};
-use crate::controller::security::{SecurityChange, SecurityError, SecurityRequest};
-use crate::protocol::StrBytes;
-use crate::protocol::error::ErrorCode;
+use crate::convert::wire_str;
+use crate::{ControllerApis, error_mapping};
+use ottla_controller::security::{SecurityChange, SecurityError, SecurityRequest};
+use ottla_protocol::StrBytes;
+use ottla_protocol::error::ErrorCode;
 
 /// Without a [`SecurityError`], UNSUPPORTED_VERSION comes only from forwarding.
 const OLD_CONTROLLER: &str =

@@ -2,11 +2,11 @@
 //! receives its part. v5 adds the protocol type and name, which must match the group's (KIP-559).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::{arc_str, optional_arc_str, optional_wire_str};
-use crate::broker::error_mapping;
-use crate::coordinator::group::{GroupClientError, SyncParams};
-use crate::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
+use crate::Broker;
+use crate::convert::{arc_str, optional_arc_str, optional_wire_str};
+use crate::error_mapping;
+use ottla_coordinator::group::{GroupClientError, SyncParams};
+use ottla_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 pub struct Api;
 

@@ -3,24 +3,24 @@
 //! v6 has topic ids (KIP-1319).
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::{arc_str, optional_arc_str, wire_str};
-use crate::broker::error_mapping;
-use crate::broker::txn_enrollment::{
+use crate::Broker;
+use crate::convert::{arc_str, optional_arc_str, wire_str};
+use crate::error_mapping;
+use crate::txn_enrollment::{
     EnrollmentTarget, PartitionEnrollment, TransactionalWriter, enroll_partitions,
 };
-use crate::common::{ProducerEpoch, ProducerId, TopicId};
-use crate::coordinator::group::{
+use ottla_base::common::{ProducerEpoch, ProducerId, TopicId};
+use ottla_coordinator::group::{
     OffsetCommitParams, OffsetCommitPartition, OffsetCommitTopic, OffsetTopicResult,
     OffsetTransaction,
 };
-use crate::coordinator::txn::{ProducerIdAndEpoch, RetriableTxnError, TxnCoordinatorError};
-use crate::metadata::GROUP_TOPIC;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::transactions::{
+use ottla_coordinator::txn::{ProducerIdAndEpoch, RetriableTxnError, TxnCoordinatorError};
+use ottla_metadata::GROUP_TOPIC;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::transactions::{
     TxnOffsetCommitRequestTopic, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use crate::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use ottla_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 pub struct Api;
 

@@ -1,13 +1,13 @@
 //! UnregisterBroker (key 64): removes a broker that is gone for good from the cluster (KIP-631).
 
 use super::{Call, Handler};
-use crate::broker::convert::wire_str;
-use crate::broker::forwarding::ForwardedHandler;
-use crate::broker::{ControllerApis, error_mapping};
-use crate::common::BrokerId;
-use crate::controller::UnregisterBrokerParams;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use crate::convert::wire_str;
+use crate::forwarding::ForwardedHandler;
+use crate::{ControllerApis, error_mapping};
+use ottla_base::common::BrokerId;
+use ottla_controller::UnregisterBrokerParams;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 pub struct Api;
 

@@ -1,13 +1,13 @@
 //! UnregisterController (key 94): removes the registration of a controller that is gone for good.
 
 use super::{Call, Handler};
-use crate::broker::convert::wire_str;
-use crate::broker::forwarding::ForwardedHandler;
-use crate::broker::{ControllerApis, error_mapping};
-use crate::common::BrokerId;
-use crate::controller::UnregisterControllerParams;
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
+use crate::convert::wire_str;
+use crate::forwarding::ForwardedHandler;
+use crate::{ControllerApis, error_mapping};
+use ottla_base::common::BrokerId;
+use ottla_controller::UnregisterControllerParams;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 
 pub struct Api;
 

@@ -2,16 +2,16 @@
 //! upgrade types and `validate_only` (KIP-778); v2 drops the per-feature results.
 
 use super::{Call, Handler};
-use crate::broker::ControllerApis;
-use crate::broker::convert::wire_str;
-use crate::broker::error_mapping;
-use crate::broker::forwarding::ForwardedHandler;
-use crate::common::BrokerId;
-use crate::controller::{FeatureUpdate, UpdateFeaturesParams};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::update_features_request::FeatureUpdateKey;
-use crate::protocol::messages::update_features_response::UpdatableFeatureResult;
-use crate::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+use crate::ControllerApis;
+use crate::convert::wire_str;
+use crate::error_mapping;
+use crate::forwarding::ForwardedHandler;
+use ottla_base::common::BrokerId;
+use ottla_controller::{FeatureUpdate, UpdateFeaturesParams};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
+use ottla_protocol::messages::update_features_response::UpdatableFeatureResult;
+use ottla_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 pub struct Api;
 

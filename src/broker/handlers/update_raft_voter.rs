@@ -3,13 +3,13 @@
 use std::cmp::Ordering;
 
 use super::{Call, Handler};
-use crate::broker::convert::wire_str;
-use crate::broker::voters::{check_voter, leader_hint, quorum_address};
-use crate::broker::{ControllerApis, error_mapping};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::raft_voters::CurrentLeader;
-use crate::protocol::messages::{UpdateRaftVoterRequest, UpdateRaftVoterResponse};
-use crate::quorum::ReplicaKey;
+use crate::convert::wire_str;
+use crate::voters::{check_voter, leader_hint, quorum_address};
+use crate::{ControllerApis, error_mapping};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::raft_voters::CurrentLeader;
+use ottla_protocol::messages::{UpdateRaftVoterRequest, UpdateRaftVoterResponse};
+use ottla_quorum::ReplicaKey;
 
 pub struct Api;
 

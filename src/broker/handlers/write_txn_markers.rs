@@ -5,15 +5,15 @@
 use std::collections::BTreeMap;
 
 use super::{Call, Handler};
-use crate::broker::Broker;
-use crate::broker::convert::{arc_str, wire_str};
-use crate::common::{ProducerEpoch, ProducerId, TopicName, TopicPartition, TxnEnd};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::transactions::{
+use crate::Broker;
+use crate::convert::{arc_str, wire_str};
+use ottla_base::common::{ProducerEpoch, ProducerId, TopicName, TopicPartition, TxnEnd};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::transactions::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
     WritableTxnMarkerTopicResult,
 };
-use crate::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use ottla_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 pub struct Api;
 

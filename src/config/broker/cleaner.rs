@@ -1,6 +1,6 @@
 //! Broker keys of the log cleaner. Topic keys control when and how far each log is compacted.
 
-use crate::config::table::config_keys;
+use crate::table::config_keys;
 
 config_keys! {
     /// The log cleaner's threads, memory and throttle.

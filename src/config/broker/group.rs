@@ -1,7 +1,7 @@
 //! Broker keys of groups and their committed offsets.
 
-use crate::config::table::config_keys;
-use crate::config::value::MigrationPolicy;
+use crate::table::config_keys;
+use crate::value::MigrationPolicy;
 
 config_keys! {
     /// Settings of classic groups, consumer groups (KIP-848) and `__consumer_offsets`.
@@ -96,7 +96,7 @@ const ASSIGNOR_CLASSES: [(&str, &str); 2] = [
 
 impl GroupKeys {
     /// Replaces the class names of built-in assignors with their short names.
-    pub(in crate::config) fn normalize_assignor_names(&mut self) {
+    pub(crate) fn normalize_assignor_names(&mut self) {
         for assignor in &mut self.consumer_assignors {
             if let Some((_, name)) = ASSIGNOR_CLASSES.iter().find(|(class, _)| class == assignor) {
                 *assignor = (*name).to_owned();

@@ -3,7 +3,7 @@
 //! Defaults for topic keys are declared in `config/topic.rs`, unless the broker key has a different
 //! unit or no default.
 
-use crate::config::table::config_keys;
+use crate::table::config_keys;
 
 config_keys! {
     /// `log.*` keys that are not simply defaults of topic keys.
@@ -92,21 +92,21 @@ impl LogKeys {
         if self.cordoned_dirs == ["*"] { self.directories() } else { &self.cordoned_dirs }
     }
 
-    pub(in crate::config) fn topic_flush_ms(&self) -> i64 {
+    pub(crate) fn topic_flush_ms(&self) -> i64 {
         self.flush_interval_ms.unwrap_or(self.flush_scheduler_interval_ms)
     }
 
-    pub(in crate::config) fn topic_retention_ms(&self) -> i64 {
+    pub(crate) fn topic_retention_ms(&self) -> i64 {
         let minutes = self.retention_minutes.map(|minutes| i64::from(minutes) * MINUTE_MS);
         let hours = i64::from(self.retention_hours) * HOUR_MS;
         self.retention_ms.or(minutes).unwrap_or(hours).max(-1)
     }
 
-    pub(in crate::config) fn topic_segment_ms(&self) -> i64 {
+    pub(crate) fn topic_segment_ms(&self) -> i64 {
         self.roll_ms.unwrap_or(i64::from(self.roll_hours) * HOUR_MS)
     }
 
-    pub(in crate::config) fn topic_segment_jitter_ms(&self) -> i64 {
+    pub(crate) fn topic_segment_jitter_ms(&self) -> i64 {
         self.roll_jitter_ms.unwrap_or(i64::from(self.roll_jitter_hours) * HOUR_MS)
     }
 }

@@ -73,12 +73,12 @@ pub struct BrokerConfig {
     pub topic_defaults: TopicConfig,
     /// The parsed and validated listeners.
     pub listeners: Listeners,
-    pub(in crate::config) layers: ConfigLayers,
+    pub(crate) layers: ConfigLayers,
 }
 
 /// A broker's raw values by source, in descending order of precedence.
 #[derive(Clone, Default, PartialEq)]
-pub(in crate::config) struct ConfigLayers {
+pub(crate) struct ConfigLayers {
     pub per_broker: Arc<ConfigMap>,
     pub cluster: Arc<ConfigMap>,
     pub statics: Arc<StaticConfig>,
@@ -155,8 +155,8 @@ pub fn honoured_keys() -> impl Iterator<Item = &'static ConfigKey> {
 }
 
 /// The key name and field name of each honoured broker and topic key.
-#[cfg(test)]
-pub(crate) fn key_fields() -> impl Iterator<Item = (&'static str, &'static str)> {
+#[cfg(any(test, feature = "testing"))]
+pub fn key_fields() -> impl Iterator<Item = (&'static str, &'static str)> {
     let families = [
         NodeKeys::FIELDS,
         NetworkKeys::FIELDS,
@@ -340,17 +340,17 @@ impl BrokerConfig {
     }
 
     /// The configured text of a broker key, without falling back to the table's default.
-    pub(in crate::config) fn raw_value(&self, name: &str) -> Option<&str> {
+    pub(crate) fn raw_value(&self, name: &str) -> Option<&str> {
         self.layers.raw_value(name)
     }
 
     /// The effective value of any broker key, including those without a typed field.
-    pub(in crate::config) fn broker_value(&self, name: &str) -> Option<ConfigValue> {
+    pub(crate) fn broker_value(&self, name: &str) -> Option<ConfigValue> {
         let key = known::broker_key(name)?;
         key.parse(self.raw_value(name).or(key.default_text())?).ok()
     }
 
-    pub(in crate::config) fn int_value(&self, name: &str) -> Option<i64> {
+    pub(crate) fn int_value(&self, name: &str) -> Option<i64> {
         match self.broker_value(name) {
             Some(ConfigValue::Int(value)) => Some(value),
             _ => None,
@@ -358,7 +358,7 @@ impl BrokerConfig {
     }
 
     /// The listener's override of an integer key, or else the broker's value.
-    pub(in crate::config) fn listener_int_value(&self, listener: &str, name: &str) -> Option<i64> {
+    pub(crate) fn listener_int_value(&self, listener: &str, name: &str) -> Option<i64> {
         self.listener_override(listener, name).or_else(|| self.int_value(name))
     }
 
@@ -422,7 +422,7 @@ impl Default for BrokerConfig {
         statics.apply_ottla_defaults();
         match Self::from_statics(statics) {
             Ok(config) => config,
-            Err(error) => crate::common::broken_invariant(
+            Err(error) => ottla_base::common::broken_invariant(
                 concat!(file!(), ":", line!()),
                 "the default configuration is valid",
                 &error.to_string(),

@@ -1,7 +1,7 @@
 //! Broker keys of sockets, connections and requests.
 
-use crate::config::ConfigError;
-use crate::config::table::config_keys;
+use crate::ConfigError;
+use crate::table::config_keys;
 
 config_keys! {
     /// Limits of listeners and connections.

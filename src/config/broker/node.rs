@@ -1,6 +1,6 @@
 //! Broker keys of the node's identity and listeners.
 
-use crate::config::table::config_keys;
+use crate::table::config_keys;
 
 config_keys! {
     /// The node's identity, roles, listeners and quorum. `Listeners` holds the parsed listeners.

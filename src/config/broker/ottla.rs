@@ -1,7 +1,7 @@
 //! Ottla's own keys. DescribeConfigs lists them only when they are set.
 
-use crate::common::Secret;
-use crate::config::table::config_keys;
+use crate::table::config_keys;
+use ottla_base::common::Secret;
 
 config_keys! {
     /// Settings that have no equivalent in Kafka.

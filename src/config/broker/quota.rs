@@ -1,6 +1,6 @@
 //! Broker keys of quotas. The quotas of users, clients and addresses are in the metadata log.
 
-use crate::config::table::config_keys;
+use crate::table::config_keys;
 
 config_keys! {
     /// How rates are measured, and the broker's own limit on new connections.

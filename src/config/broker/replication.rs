@@ -1,6 +1,6 @@
 //! Broker keys of replication between brokers.
 
-use crate::config::table::config_keys;
+use crate::table::config_keys;
 
 config_keys! {
     /// How followers fetch, when they count as in sync, and where leaders should be.

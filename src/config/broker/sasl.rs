@@ -1,8 +1,8 @@
 //! Broker keys of SASL.
 
-use crate::common::Secret;
-use crate::config::table::config_keys;
-use crate::config::value::ClassName;
+use crate::table::config_keys;
+use crate::value::ClassName;
+use ottla_base::common::Secret;
 
 config_keys! {
     /// The mechanisms and logins of SASL. `BrokerConfig::listener_sasl` gives one listener's.

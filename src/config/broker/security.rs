@@ -1,7 +1,7 @@
 //! Broker keys of access control and delegation tokens.
 
-use crate::common::Secret;
-use crate::config::table::config_keys;
+use crate::table::config_keys;
+use ottla_base::common::Secret;
 
 config_keys! {
     /// The authorizer, delegation tokens and failed logins.

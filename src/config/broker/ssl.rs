@@ -1,8 +1,8 @@
 //! Broker keys of TLS.
 
-use crate::common::Secret;
-use crate::config::table::{config_keys, defaults};
-use crate::config::value::ClientAuth;
+use crate::table::{config_keys, defaults};
+use crate::value::ClientAuth;
+use ottla_base::common::Secret;
 
 config_keys! {
     /// The stores and rules of TLS. `BrokerConfig::listener_ssl` gives those of one listener.

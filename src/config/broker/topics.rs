@@ -1,6 +1,6 @@
 //! Broker keys of topic management. Per-topic settings are in `config/topic.rs`.
 
-use crate::config::table::config_keys;
+use crate::table::config_keys;
 
 config_keys! {
     /// Settings of topic creation, topic deletion and replica checkpoints.

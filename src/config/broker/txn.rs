@@ -1,6 +1,6 @@
 //! Broker keys of transactions and their coordinator.
 
-use crate::config::table::config_keys;
+use crate::table::config_keys;
 
 config_keys! {
     /// Settings of transactions (KIP-98, KIP-890) and `__transaction_state`.

@@ -28,18 +28,18 @@ macro_rules! untyped_keys {
             $(, $flag:ident $($reason:literal)?)?;)+
     ) => {
         #[doc = $doc]
-        pub(super) const $table: &[$crate::config::ConfigKey] = &[
-            $($crate::config::ConfigKey {
+        pub(super) const $table: &[$crate::ConfigKey] = &[
+            $($crate::ConfigKey {
                 name: $name,
-                config_type: $crate::config::ConfigType::$kind,
-                default: $crate::config::table::default_value!($default),
+                config_type: $crate::ConfigType::$kind,
+                default: $crate::table::default_value!($default),
                 validator: {
-                    use $crate::config::key::Validator::*;
+                    use $crate::key::Validator::*;
                     $validator
                 },
-                update_mode: $crate::config::UpdateMode::$dynamic,
-                support: $crate::config::known::key_support!($support $($flag $($reason)?)?),
-                is_internal: $crate::config::table::is_internal!($($flag)?),
+                update_mode: $crate::UpdateMode::$dynamic,
+                support: $crate::known::key_support!($support $($flag $($reason)?)?),
+                is_internal: $crate::table::is_internal!($($flag)?),
                 broker_synonym: None,
                 doc: $doc,
             },)+
@@ -49,13 +49,13 @@ macro_rules! untyped_keys {
 
 macro_rules! key_support {
     ($support:ident) => {
-        $crate::config::KeySupport::$support
+        $crate::KeySupport::$support
     };
     ($support:ident internal) => {
-        $crate::config::KeySupport::$support
+        $crate::KeySupport::$support
     };
     ($support:ident rejected $reason:literal) => {
-        $crate::config::KeySupport::Rejected($reason)
+        $crate::KeySupport::Rejected($reason)
     };
 }
 

@@ -1,8 +1,8 @@
 //! Tests of the settings that apply in the container image.
 
 use super::startup::environment;
-use crate::config::{BrokerConfig, ConfigError, ConfigWarnings, StartupSources, load};
-use crate::env::Files;
+use crate::{BrokerConfig, ConfigError, ConfigWarnings, StartupSources, load};
+use ottla_base::env::Files;
 
 pub(super) type Pairs<'a> = &'a [(&'a str, &'a str)];
 

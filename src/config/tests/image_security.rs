@@ -1,9 +1,9 @@
 //! Tests of the ways in which users of the vendors' images turn on SASL and TLS.
 
 use super::container_image::{Pairs, load_in_image};
-use crate::common::Secret;
-use crate::config::accounts::Account;
-use crate::config::{BrokerConfig, ClientAuth, ConfigWarnings, SecurityProtocol};
+use crate::accounts::Account;
+use crate::{BrokerConfig, ClientAuth, ConfigWarnings, SecurityProtocol};
+use ottla_base::common::Secret;
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 

@@ -2,8 +2,8 @@
 
 use super::roles::format_listeners;
 use super::startup::{environment, file};
-use crate::config::*;
-use crate::env::Files;
+use crate::*;
+use ottla_base::env::Files;
 
 pub(super) fn nodes_of(sources: &StartupSources) -> Vec<BrokerConfig> {
     let (config, _) = load(sources).unwrap();

@@ -1,8 +1,8 @@
 //! Tests of the settings of a node among several.
 
 use super::startup::file;
-use crate::config::*;
-use crate::env::Files;
+use crate::*;
+use ottla_base::env::Files;
 
 const VOTERS: &str = "controller.quorum.voters=1@a:1,2@b:2,3@c:3";
 

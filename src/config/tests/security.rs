@@ -1,7 +1,7 @@
 //! Tests of the settings of TLS, SASL and the authorizer.
 
 use super::startup::{environment, file};
-use crate::config::*;
+use crate::*;
 
 /// A node with one listener for each protocol. Nodes reach each other without security.
 const LISTENERS: &str = "listeners=PLAINTEXT://h:1,SSL://h:2,APP://h:3,SASL_SSL://h:4;\

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use super::startup::{environment, file};
-use crate::config::known::broker_keys;
-use crate::config::*;
+use crate::known::broker_keys;
+use crate::*;
 
 fn raw_file(content: impl Into<Vec<u8>>) -> StartupSources {
     StartupSources {

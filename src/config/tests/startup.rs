@@ -1,6 +1,6 @@
 //! Tests of static settings: precedence, listeners, and the rules that fail startup.
 
-use crate::config::*;
+use crate::*;
 
 /// Sources with a properties file, in which `;` stands for a line break.
 pub(super) fn file(text: &str) -> StartupSources {

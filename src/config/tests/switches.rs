@@ -2,8 +2,8 @@
 
 use super::local_cluster::nodes_of;
 use super::startup::{environment, file};
-use crate::config::SecurityProtocol::{SaslPlaintext, SaslSsl, Ssl};
-use crate::config::*;
+use crate::SecurityProtocol::{SaslPlaintext, SaslSsl, Ssl};
+use crate::*;
 
 fn protocols(config: &BrokerConfig) -> Vec<SecurityProtocol> {
     config.listeners.in_use().map(|(_, protocol)| protocol).collect()

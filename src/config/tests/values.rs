@@ -1,6 +1,6 @@
 //! Tests that topic, group and dynamic broker values are validated with Kafka's rules and messages.
 
-use crate::config::*;
+use crate::*;
 
 const OK: &str = "ok";
 

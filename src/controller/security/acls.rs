@@ -6,13 +6,13 @@ use uuid::Uuid;
 
 use super::error::{AclError, SecurityError};
 use super::{ITEMS_MAX, ItemResult, SecurityRequest, check_item_count};
-use crate::controller::bootstrap::METADATA_FEATURE;
-use crate::controller::brokers::ControllerSoftState;
-use crate::controller::machine::{ControllerContext, ControllerResult};
-use crate::env::Random;
-use crate::metadata::{Image, acl_record};
-use crate::protocol::records::metadata::RemoveAccessControlEntryRecord;
-use crate::security::acl::{
+use crate::bootstrap::METADATA_FEATURE;
+use crate::brokers::ControllerSoftState;
+use crate::machine::{ControllerContext, ControllerResult};
+use ottla_base::env::Random;
+use ottla_metadata::{Image, acl_record};
+use ottla_protocol::records::metadata::RemoveAccessControlEntryRecord;
+use ottla_security::acl::{
     AclBinding, AclFilter, AclSet, CLUSTER_NAME, PatternFilter, ResourceType, is_valid_network,
 };
 

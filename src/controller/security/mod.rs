@@ -21,9 +21,9 @@ pub use tokens::{CreateTokenParams, ExpireTokenParams, RenewTokenParams, TokenCo
 use super::brokers::ControllerSoftState;
 use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
 use super::update_features::find_node_without;
-use crate::machine::Decision;
-use crate::metadata::{Image, SECURITY_FEATURE};
-use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
+use ottla_base::machine::Decision;
+use ottla_metadata::{Image, SECURITY_FEATURE};
+use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
 /// The most items in one request, which is also Kafka's limit for its records.
 const ITEMS_MAX: usize = Decision::<Controller>::RECORDS_MAX;

@@ -7,11 +7,11 @@ use indexmap::IndexMap;
 
 use super::error::{QuotaError, SecurityError};
 use super::{ItemResult, SecurityRequest, check_item_count};
-use crate::controller::brokers::ControllerSoftState;
-use crate::controller::machine::{ControllerContext, ControllerResult};
-use crate::metadata::{Image, quota_record};
-use crate::protocol::records::metadata::MetadataRecord;
-use crate::quota::{EntityName, EntityType, QuotaEntity, QuotaKey};
+use crate::brokers::ControllerSoftState;
+use crate::machine::{ControllerContext, ControllerResult};
+use ottla_metadata::{Image, quota_record};
+use ottla_protocol::records::metadata::MetadataRecord;
+use ottla_security::quota::{EntityName, EntityType, QuotaEntity, QuotaKey};
 
 /// The parts of an entity by the names of their types, as a client sent them.
 pub type RawQuotaEntity = BTreeMap<Arc<str>, EntityName>;

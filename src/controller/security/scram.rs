@@ -6,13 +6,13 @@ use indexmap::IndexMap;
 
 use super::error::{ScramError, SecurityError};
 use super::{ItemResult, SecurityRequest, check_item_count};
-use crate::controller::bootstrap::METADATA_FEATURE;
-use crate::controller::brokers::ControllerSoftState;
-use crate::controller::machine::{ControllerContext, ControllerResult};
-use crate::metadata::{Image, credential_record};
-use crate::protocol::records::metadata::{MetadataRecord, RemoveUserScramCredentialRecord};
-use crate::protocol::wire::SecretBytes;
-use crate::security::sasl::{ScramCredential, ScramMechanism};
+use crate::bootstrap::METADATA_FEATURE;
+use crate::brokers::ControllerSoftState;
+use crate::machine::{ControllerContext, ControllerResult};
+use ottla_metadata::{Image, credential_record};
+use ottla_protocol::records::metadata::{MetadataRecord, RemoveUserScramCredentialRecord};
+use ottla_protocol::wire::SecretBytes;
+use ottla_security::sasl::{ScramCredential, ScramMechanism};
 
 /// The metadata version 3.5-IV2, which added the records of SCRAM credentials.
 pub const SCRAM_METADATA_VERSION: i16 = 11;

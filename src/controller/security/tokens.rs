@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use super::error::{SecurityError, TokenError};
 use super::{ITEMS_MAX, SecurityRequest};
-use crate::common::{Secret, format_uuid, is_same_secret};
-use crate::config::BrokerConfig;
-use crate::controller::bootstrap::METADATA_FEATURE;
-use crate::controller::brokers::ControllerSoftState;
-use crate::controller::machine::{ControllerContext, ControllerResult};
-use crate::env::{Instant, Random};
-use crate::metadata::{Image, token_record};
-use crate::protocol::records::metadata::{MetadataRecord, RemoveDelegationTokenRecord};
-use crate::protocol::wire::SecretBytes;
-use crate::security::Principal;
-use crate::security::sasl::{DelegationToken, token_hmac};
+use crate::bootstrap::METADATA_FEATURE;
+use crate::brokers::ControllerSoftState;
+use crate::machine::{ControllerContext, ControllerResult};
+use ottla_base::common::{Secret, format_uuid, is_same_secret};
+use ottla_base::env::{Instant, Random};
+use ottla_config::BrokerConfig;
+use ottla_metadata::{Image, token_record};
+use ottla_protocol::records::metadata::{MetadataRecord, RemoveDelegationTokenRecord};
+use ottla_protocol::wire::SecretBytes;
+use ottla_security::Principal;
+use ottla_security::sasl::{DelegationToken, token_hmac};
 
 /// The metadata version 3.6-IV2, which added the records of delegation tokens.
 const TOKENS_METADATA_VERSION: i16 = 14;

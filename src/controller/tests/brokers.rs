@@ -192,7 +192,7 @@ fn a_leaving_broker_waits_neither_for_other_leaving_ones_nor_for_one_without_hea
 fn the_steady_reports_of_a_broker_do_not_look_at_the_partitions() {
     let mut fixture = with_topics(ControllerFixture::new(3));
     // Whoever looked would find that the fenced broker 1 still leads.
-    fixture.replay(&[crate::controller::brokers::fence_record(fixture.broker(1))]);
+    fixture.replay(&[crate::brokers::fence_record(fixture.broker(1))]);
     let heartbeat = fixture.heartbeat(2);
     let failure = FailDirectoriesParams {
         broker: heartbeat.id,
@@ -281,7 +281,7 @@ fn producer_ids_come_in_blocks_of_a_thousand() {
     assert_eq!(code_and_message(&fixture.submit(stale)).0, 77);
     let unknown = AllocateProducerIdsParams { broker: BrokerId(9), broker_epoch: 0 };
     assert_eq!(code_and_message(&fixture.submit(unknown)).0, 77);
-    let record = crate::protocol::records::metadata::ProducerIdsRecord {
+    let record = ottla_protocol::records::metadata::ProducerIdsRecord {
         broker_id: 1,
         broker_epoch: 0,
         next_producer_id: i64::MAX - 10,

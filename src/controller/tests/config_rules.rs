@@ -1,8 +1,8 @@
 //! The controller with the real rules of the `config` module.
 
 use super::*;
-use crate::config::BrokerConfig;
-use crate::protocol::records::metadata::ConfigRecord;
+use ottla_config::BrokerConfig;
+use ottla_protocol::records::metadata::ConfigRecord;
 
 const TAGS: &str = "streams.rack.aware.assignment.tags";
 

@@ -1,7 +1,7 @@
 //! UpdateFeatures, compared with the responses of Kafka 4.4.0.
 
 use super::*;
-use crate::metadata::FeatureRange;
+use ottla_metadata::FeatureRange;
 
 const UP: i8 = 1;
 const DOWN: i8 = 2;

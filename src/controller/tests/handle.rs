@@ -6,9 +6,9 @@ use arc_swap::ArcSwap;
 
 use super::super::machine::ControllerResult;
 use super::*;
-use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
-use crate::machine::{CommitSink, Journal, Runtime, SubmitError};
-use crate::metadata::Publisher;
+use ottla_base::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
+use ottla_base::machine::{CommitSink, Journal, Runtime, SubmitError};
+use ottla_metadata::Publisher;
 
 struct HandleFixture {
     journal: Arc<MemoryJournal>,
@@ -88,8 +88,8 @@ fn a_new_leadership_starts_from_the_committed_image() {
         fixture.journal.become_leader(2);
         assert_eq!(lost.await, Err(SubmitError::Interrupted));
         let mut state = fixture.runtime.state();
-        let is_leading = |state: &crate::machine::RuntimeState| {
-            *state == crate::machine::RuntimeState::Leading { epoch: 2 }
+        let is_leading = |state: &ottla_base::machine::RuntimeState| {
+            *state == ottla_base::machine::RuntimeState::Leading { epoch: 2 }
         };
         state.wait_for(is_leading).await.unwrap();
         let check = CreateTopicsParams { validate_only: true, ..fixture.create_request("lost") };
@@ -146,7 +146,7 @@ fn the_driver_waits_for_its_turn() {
         }
         assert!(!state.has_changed().unwrap());
         drop(turn);
-        let leading = crate::machine::RuntimeState::Leading { epoch: 2 };
+        let leading = ottla_base::machine::RuntimeState::Leading { epoch: 2 };
         state.wait_for(|state| *state == leading).await.unwrap();
     });
 }

@@ -23,15 +23,15 @@ use super::brokers::ControllerSoftState;
 use super::config::{ConfigRules, ProposedConfigs};
 use super::machine::ControllerContext;
 use super::*;
-use crate::common::{BrokerId, Offset};
-use crate::config::{ConfigEntry, ConfigSource};
-use crate::env::Instant;
-use crate::machine::testing::Mailbox;
-use crate::machine::{Context, Decision, Machine, Position, ReplayEntry, Request};
-use crate::metadata::{
+use ottla_base::common::{BrokerId, Offset};
+use ottla_base::env::Instant;
+use ottla_base::machine::testing::Mailbox;
+use ottla_base::machine::{Context, Decision, Machine, Position, ReplayEntry, RequestHandler};
+use ottla_config::{ConfigEntry, ConfigSource};
+use ottla_metadata::{
     BrokerRegistration, ConfigResource, ConfigResourceType, Configs, Endpoint, Image,
 };
-use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
+use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
 /// Drives a controller directly, with a clock that the test sets.
 pub(super) struct ControllerFixture {
@@ -104,7 +104,7 @@ impl ControllerFixture {
         let mut mailbox = Mailbox::default();
         let ticket = mailbox.new_ticket();
         let decision =
-            self.with_context(|controller, soft, cx| request.decide(controller, soft, ticket, cx));
+            self.with_context(|controller, soft, cx| controller.decide(request, soft, ticket, cx));
         self.replay(&decision.records);
         mailbox.deliver(decision.responses);
         let response = mailbox.take(ticket).expect("the controller responds immediately");

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
-use crate::controller::placement::place_replicas;
-use crate::env::Random;
+use crate::placement::place_replicas;
+use ottla_base::env::Random;
 
 /// How many partitions each of the brokers 1 to 3 leads.
 fn leader_counts(fixture: &ControllerFixture) -> [usize; 3] {
@@ -58,7 +58,7 @@ fn a_sole_replica_goes_to_no_broker_that_is_fenced_or_leaving() {
 fn without_the_feature_a_second_replica_is_refused_with_the_remedy() {
     let mut fixture = ControllerFixture::new(3);
     fixture.create_topic("replicated", 1, 2);
-    fixture.set_feature(crate::metadata::REPLICATION_FEATURE, 0);
+    fixture.set_feature(ottla_metadata::REPLICATION_FEATURE, 0);
     fixture.config.default_replication_factor = 3;
     let by_number = "time(s): Replication is not enabled. When all nodes are upgraded, run";
     let by_assignment = "needs a second replica. Replication is not enabled.";

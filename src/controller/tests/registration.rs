@@ -1,7 +1,7 @@
 //! The registration of brokers and controllers.
 
 use super::*;
-use crate::metadata::FeatureRange;
+use ottla_metadata::FeatureRange;
 
 fn with_dirs(id: i32, dirs: impl IntoIterator<Item = u128>) -> RegisterBrokerParams {
     let log_dirs = dirs.into_iter().map(Uuid::from_u128).collect();
@@ -118,6 +118,6 @@ fn a_report_about_directories_is_bounded_and_written_once() {
     let cordon =
         |count| CordonDirectoriesParams { broker, broker_epoch, cordoned_dirs: vec![dir; count] };
     assert_eq!([1, 1, 257].map(|count| fixture.decide(&cordon(count)).1.len()), [1, 0, 0]);
-    let replicas = vec![(crate::common::TopicId::NONE, 0, dir); 10_001];
+    let replicas = vec![(ottla_base::common::TopicId::NONE, 0, dir); 10_001];
     assert!(fixture.submit(AssignDirectoriesParams { broker, broker_epoch, replicas }).is_err());
 }

@@ -1,9 +1,9 @@
 //! ISR changes, elections and reassignments of replicated partitions.
 
 use super::*;
-use crate::common::LeaderEpoch;
-use crate::metadata::{LOST_DIRECTORY_ID, PartitionRegistration, REPLICATION_FEATURE};
-use crate::protocol::error::ErrorCode;
+use ottla_base::common::LeaderEpoch;
+use ottla_metadata::{LOST_DIRECTORY_ID, PartitionRegistration, REPLICATION_FEATURE};
+use ottla_protocol::error::ErrorCode;
 
 fn ids(numbers: &[i32]) -> Vec<BrokerId> {
     numbers.iter().copied().map(BrokerId).collect()

@@ -1,15 +1,15 @@
 //! ACLs, SCRAM credentials and client quotas, and what protects the nodes from their records.
 
 use super::*;
-use crate::controller::security::*;
-use crate::metadata::SECURITY_FEATURE;
-use crate::protocol::wire::SecretBytes;
-use crate::quota::{QuotaEntity, QuotaKey};
-use crate::security::AclOperation;
-use crate::security::acl::{
+use crate::security::*;
+use ottla_metadata::SECURITY_FEATURE;
+use ottla_protocol::wire::SecretBytes;
+use ottla_security::AclOperation;
+use ottla_security::acl::{
     AclBinding, AclFilter, PatternFilter, PatternType, Permission, ResourceType,
 };
-use crate::security::sasl::{ScramCredential, ScramMechanism};
+use ottla_security::quota::{QuotaEntity, QuotaKey};
+use ottla_security::sasl::{ScramCredential, ScramMechanism};
 
 impl ControllerFixture {
     pub(super) fn with_newest_metadata() -> Self {
@@ -281,7 +281,7 @@ fn nodes_of_an_earlier_release_and_the_new_records_keep_each_other_out() {
 fn a_cluster_that_is_formatted_with_users_begins_at_the_security_level() {
     let credential =
         ScramCredential::from_salted_password(ScramMechanism::Sha256, b"key", vec![], 4096);
-    let users = [crate::metadata::credential_record("ann", ScramMechanism::Sha256, &credential)];
+    let users = [ottla_metadata::credential_record("ann", ScramMechanism::Sha256, &credential)];
     let mut fixture = ControllerFixture::new(0);
     fixture.replay(&bootstrap(Some(&registration(1, 1)), 1, &default_feature_levels(), &users));
     assert_eq!(fixture.image().feature_level(SECURITY_FEATURE), 1);

@@ -1,10 +1,10 @@
 //! Delegation tokens, which here are valid for 10 seconds at a time and for 25 in all.
 
 use super::*;
-use crate::common::Secret;
-use crate::controller::security::*;
-use crate::protocol::wire::SecretBytes;
-use crate::security::Principal;
+use crate::security::*;
+use ottla_base::common::Secret;
+use ottla_protocol::wire::SecretBytes;
+use ottla_security::Principal;
 
 fn fixture() -> ControllerFixture {
     let mut fixture = ControllerFixture::new(0);

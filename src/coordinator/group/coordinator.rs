@@ -12,7 +12,7 @@ use super::consumer::{
     ConsumerGroupDescription, ConsumerHeartbeatParams, ConsumerHeartbeatResult,
     DescribeConsumerGroup, JOIN_EPOCH, StoreResolvedRegexes, resolve_regexes, validate_heartbeat,
 };
-use super::decider::DeletionProgress;
+use super::decider::{DeletionProgress, GroupResponse};
 use super::delete::DeleteGroup;
 use super::describe::{DescribeClassicGroup, ListShardGroups};
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
@@ -25,14 +25,14 @@ use super::types::{
     JoinResult, LeaveParams, ListGroupsParams, MemberLeaveResult, OffsetTopicResult, SyncParams,
     SyncResult,
 };
-use crate::common::{BrokerId, TopicName};
-use crate::config::{GroupKeys, IgnoredSetting, ignored_group_settings};
-use crate::coordinator::hash::partition_for;
-use crate::coordinator::shards::{JournalProvider, ShardMap, Shards};
-use crate::env::{Env, Headroom};
-use crate::machine::{Journal, NotReadyError, Request, Runtime, SubmitError};
-use crate::metadata::{ConfigResourceType, GROUP_TOPIC, Image, MetadataDelta, MetadataSubscriber};
-use crate::security::{AclOperation, Authorizer, ClientIdentity, Resource};
+use crate::hash::partition_for;
+use crate::shards::{JournalProvider, ShardMap, Shards};
+use ottla_base::common::{BrokerId, TopicName};
+use ottla_base::env::{Env, Headroom};
+use ottla_base::machine::{Journal, NotReadyError, RequestHandler, Runtime, SubmitError};
+use ottla_config::{GroupKeys, IgnoredSetting, ignored_group_settings};
+use ottla_metadata::{ConfigResourceType, GROUP_TOPIC, Image, MetadataDelta, MetadataSubscriber};
+use ottla_security::{AclOperation, Authorizer, ClientIdentity, Resource};
 
 /// Receives each [`GroupEffect`] after the decision that produced it is committed.
 pub type GroupEffectHandler = Arc<dyn Fn(GroupEffect) + Send + Sync>;
@@ -110,20 +110,26 @@ impl GroupCoordinator {
     /// Submits `request` to the shard that owns `group_id`. The decision is made before this
     /// returns. The future resolves to the response, which is often a `Result` itself, or fails if
     /// the shard cannot respond. Dropping the future abandons the response but not the decision.
-    pub(super) fn submit<R: Request<GroupMachine>>(
+    pub(super) fn submit<R>(
         &self,
         group_id: &str,
         request: R,
-    ) -> impl Future<Output = Result<R::Response, GroupError>> + Send + use<R> {
+    ) -> impl Future<Output = Result<GroupResponse<R>, GroupError>> + Send + use<R>
+    where
+        GroupMachine: RequestHandler<R>,
+    {
         self.submit_to_partition(self.coordinator_partition(group_id), request)
     }
 
     /// Like [`Self::submit`], for a given partition of `__consumer_offsets`.
-    pub(super) fn submit_to_partition<R: Request<GroupMachine>>(
+    pub(super) fn submit_to_partition<R>(
         &self,
         partition: i32,
         request: R,
-    ) -> impl Future<Output = Result<R::Response, GroupError>> + Send + use<R> {
+    ) -> impl Future<Output = Result<GroupResponse<R>, GroupError>> + Send + use<R>
+    where
+        GroupMachine: RequestHandler<R>,
+    {
         let pending = self.shard_for_partition(partition).map(|shard| shard.submit(request));
         async move {
             match pending?.await {

@@ -12,15 +12,15 @@ use super::record::GroupRecord;
 use super::state::GroupMachine;
 use super::timers::GroupTimers;
 use super::types::GroupId;
-use crate::common::Offset;
-use crate::config::GroupKeys;
-use crate::machine::{Decision, JournalBatch, Request, Ticket};
-use crate::metadata::Image;
+use ottla_base::common::Offset;
+use ottla_base::machine::{Decision, JournalBatch, RequestHandler, Ticket};
+use ottla_config::GroupKeys;
+use ottla_metadata::Image;
 
 /// A request whose own decision always produces its response.
 ///
-/// JoinGroup and SyncGroup may be parked until a later decision, so they implement [`Request`]
-/// directly.
+/// JoinGroup and SyncGroup may be parked until a later decision, so they have a [`RequestHandler`]
+/// of their own.
 pub trait GroupRequest {
     type Response: Send + 'static;
 
@@ -29,18 +29,20 @@ pub trait GroupRequest {
     fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response;
 }
 
-impl<R: GroupRequest> Request<GroupMachine> for R {
+pub type GroupResponse<R> = <GroupMachine as RequestHandler<R>>::Response;
+
+impl<R: GroupRequest> RequestHandler<R> for GroupMachine {
     type Response = R::Response;
 
     fn decide(
-        self,
-        machine: &GroupMachine,
+        &self,
+        request: R,
         soft: &mut GroupSoftState,
         ticket: Ticket<R::Response>,
         cx: &GroupContext<'_>,
-    ) -> Decision<GroupMachine> {
-        let mut decider = GroupDecider::new(machine, &mut soft.timers, &mut soft.topic_watches, cx);
-        let response = self.handle(&mut decider, &mut soft.classic_groups);
+    ) -> Decision<Self> {
+        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.topic_watches, cx);
+        let response = request.handle(&mut decider, &mut soft.classic_groups);
         decider.decision.respond(ticket, response);
         decider.decision
     }

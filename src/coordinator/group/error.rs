@@ -2,9 +2,9 @@
 
 use super::consumer::ConsumerGroupError;
 use super::types::GroupId;
-use crate::common::TopicId;
-use crate::coordinator::txn::TxnCoordinatorError;
-use crate::machine::JournalProducerError;
+use crate::txn::TxnCoordinatorError;
+use ottla_base::common::TopicId;
+use ottla_base::machine::JournalProducerError;
 
 /// Why the group coordinator rejected a request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::machine::GroupEffect;
 use super::types::{GroupId, MemberId};
-use crate::common::truncate_chars;
-use crate::telemetry::{Event, Metrics};
+use ottla_base::common::truncate_chars;
+use ottla_base::telemetry::{Event, Metrics};
 
 /// Client-supplied strings are truncated to this length in the log. Kafka's clients apply the same
 /// limit to their reasons.

@@ -14,11 +14,11 @@ use super::record::GroupRecord;
 use super::state::{GroupMachine, StoredGroup};
 use super::timers::{GroupTimer, GroupTimers, TimerFired};
 use super::types::GroupId;
-use crate::config::GroupKeys;
-use crate::env::Instant;
-use crate::machine::{Context, Decision, Machine, Position, ReplayEntry};
-use crate::metadata::Image;
-use crate::security::ClientIdentity;
+use ottla_base::env::Instant;
+use ottla_base::machine::{Context, Decision, Machine, Position, ReplayEntry};
+use ottla_config::GroupKeys;
+use ottla_metadata::Image;
+use ottla_security::ClientIdentity;
 
 /// The maximum number of expired timers handled in one round; the next round follows immediately.
 const EXPIRED_TIMERS_MAX: usize = 256;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::machine::GroupSoftState;
 use super::state::{GroupMachine, StoredGroup};
 use super::types::{CLASSIC_TYPE, CONSUMER_TYPE, ClassicGroupState, GroupId};
-use crate::machine::{NotReadyError, Runtime, SubmitError};
-use crate::telemetry::{MetricsPage, ScrapedMetric};
+use ottla_base::machine::{NotReadyError, Runtime, SubmitError};
+use ottla_base::telemetry::{MetricsPage, ScrapedMetric};
 
 const CLASSIC_STATES: [&str; 5] =
     ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Dead"];

@@ -1,7 +1,7 @@
 //! The group coordinator: classic groups, consumer groups (KIP-848) and committed offsets.
 //!
 //! A group id hashes to a partition of `__consumer_offsets`. Each such partition on this broker has
-//! a *shard*: a [`Runtime`](crate::machine::Runtime) that runs a
+//! a *shard*: a [`Runtime`](ottla_base::machine::Runtime) that runs a
 //! [`GroupMachine`](state::GroupMachine) and uses the partition's log as its journal.
 //!
 //! # The path of a heartbeat

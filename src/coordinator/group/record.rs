@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::consumer::ConsumerChange;
 use super::state::{CommittedOffset, GroupMetadata, MemberMetadata, OffsetKey};
 use super::types::{GroupId, MemberId};
-use crate::common::{NO_TIMESTAMP, TopicId};
-use crate::coordinator::expect_encoded;
-use crate::machine::{JournalRecord, Record};
-use crate::protocol::records::group as stored;
+use crate::expect_encoded;
+use ottla_base::common::{NO_TIMESTAMP, TopicId};
+use ottla_base::machine::{JournalRecord, Record};
+use ottla_protocol::records::group as stored;
 
 /// One change to the replicated state. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]

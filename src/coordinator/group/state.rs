@@ -13,9 +13,9 @@ use super::types::{
     OffsetFetchTopic,
 };
 use super::unsupported::UnsupportedGroup;
-use crate::common::{NO_OFFSET, Offset, ProducerId, TopicId, TopicName};
-use crate::machine::{EntryKind, Position, ReplayEntry};
-use crate::protocol::records::group::UnsupportedGroupRecord;
+use ottla_base::common::{NO_OFFSET, Offset, ProducerId, TopicId, TopicName};
+use ottla_base::machine::{EntryKind, Position, ReplayEntry};
+use ottla_protocol::records::group::UnsupportedGroupRecord;
 
 /// The durable state of one shard: committed offsets, consumer groups, and the last completed
 /// generation of each classic group. A classic rebalance in progress is soft state, as in Kafka.

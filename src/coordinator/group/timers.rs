@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::types::{GroupId, MemberId};
-use crate::env::Instant;
+use ottla_base::env::Instant;
 
 /// Identifies a timer. Arming it again replaces its deadline.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::error::GroupError;
-use crate::common::{Offset, ProducerEpoch, ProducerId, TopicId, TopicName, VerificationGuard};
+use ottla_base::common::{
+    Offset, ProducerEpoch, ProducerId, TopicId, TopicName, VerificationGuard,
+};
 
 pub type GroupId = Arc<str>;
 /// Identifies a member within its group. It is empty until the member has been given an id.

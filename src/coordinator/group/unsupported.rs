@@ -6,7 +6,7 @@ use imbl::OrdSet;
 
 use super::record::GroupRecord;
 use super::types::GroupId;
-use crate::protocol::records::group::{UnsupportedGroupRecord, UnsupportedGroupType};
+use ottla_protocol::records::group::{UnsupportedGroupRecord, UnsupportedGroupType};
 
 /// A share or streams group, tracked only by the keys of its records.
 #[derive(Debug, Clone)]

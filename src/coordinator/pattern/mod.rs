@@ -89,7 +89,7 @@ pub fn check_subscription_pattern(pattern: &str) -> Result<(), PatternError> {
 }
 
 /// Fuzz target: every pattern that RE2/J's rules accept must translate to valid `regex` syntax.
-#[cfg(any(test, feature = "internals"))]
+#[cfg(any(test, feature = "testing"))]
 pub fn fuzz(data: &[u8]) {
     // A pattern this short cannot reach the nesting limit, so `TooDeep` would mean a syntax error.
     let pattern = String::from_utf8_lossy(&data[..data.len().min(200)]);

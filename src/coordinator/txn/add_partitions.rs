@@ -5,7 +5,7 @@ use super::error::TxnError;
 use super::machine::{TxnDecider, TxnRequest};
 use super::state::TxnMetadata;
 use super::types::{AddPartitionsParams, TxnState, VerifyPartitionsParams};
-use crate::common::TopicPartition;
+use ottla_base::common::TopicPartition;
 
 impl TxnRequest for AddPartitionsParams {
     type Response = Result<(), TxnError>;

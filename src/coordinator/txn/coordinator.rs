@@ -17,13 +17,13 @@ use super::types::{
     AddPartitionsParams, EndTxnParams, InitProducerIdParams, ProducerIdAndEpoch, TxnDescription,
     TxnFilter, TxnListing, VerifyPartitionsParams,
 };
-use crate::common::{BrokerId, ProducerId, TopicPartition, TransactionalId};
-use crate::config::TxnKeys;
-use crate::coordinator::hash::partition_for;
-use crate::coordinator::shards::{JournalProvider, Shards};
-use crate::env::Env;
-use crate::machine::{Journal, NotReadyError, Runtime, SubmitError};
-use crate::metadata::{Image, MetadataDelta, MetadataSubscriber, TXN_FEATURE, TXN_TOPIC};
+use crate::hash::partition_for;
+use crate::shards::{JournalProvider, Shards};
+use ottla_base::common::{BrokerId, ProducerId, TopicPartition, TransactionalId};
+use ottla_base::env::Env;
+use ottla_base::machine::{Journal, NotReadyError, Runtime, SubmitError};
+use ottla_config::TxnKeys;
+use ottla_metadata::{Image, MetadataDelta, MetadataSubscriber, TXN_FEATURE, TXN_TOPIC};
 
 /// Allocates an unused producer id, or returns `None` if none is available right now.
 pub type ProducerIdSource =

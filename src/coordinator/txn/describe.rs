@@ -4,7 +4,7 @@ use super::error::TxnError;
 use super::machine::{TxnDecider, TxnRequest};
 use super::state::TxnMetadata;
 use super::types::{TxnDescription, TxnFilter, TxnListing};
-use crate::common::TransactionalId;
+use ottla_base::common::TransactionalId;
 
 pub(super) struct DescribeTxnParams {
     pub transactional_id: TransactionalId,

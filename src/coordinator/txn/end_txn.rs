@@ -6,8 +6,8 @@ use super::error::TxnError;
 use super::machine::{TxnAttempt, TxnDecider, TxnRequest};
 use super::state::TxnMetadata;
 use super::types::{EndTxnParams, ProducerIdAndEpoch, TransactionVersion, TxnState};
-use crate::common::{ProducerEpoch, ProducerId, TransactionalId};
-use crate::machine::Position;
+use ottla_base::common::{ProducerEpoch, ProducerId, TransactionalId};
+use ottla_base::machine::Position;
 
 /// How to handle a valid EndTxn of transaction version 2.
 enum EndTxnAction {

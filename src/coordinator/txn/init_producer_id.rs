@@ -8,8 +8,8 @@ use super::error::TxnError;
 use super::machine::{TxnAttempt, TxnDecider, TxnRequest};
 use super::state::TxnMetadata;
 use super::types::{InitProducerIdParams, ProducerIdAndEpoch, TxnState};
-use crate::common::{NO_TIMESTAMP, ProducerEpoch};
-use crate::config::TxnKeys;
+use ottla_base::common::{NO_TIMESTAMP, ProducerEpoch};
+use ottla_config::TxnKeys;
 
 impl TxnRequest for InitProducerIdParams {
     type Response = Result<TxnAttempt<ProducerIdAndEpoch>, TxnError>;

@@ -12,12 +12,12 @@ use super::record::TxnRecord;
 use super::state::{TxnMachine, TxnMetadata};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{ProducerIdAndEpoch, TransactionVersion, TxnMarkers};
-use crate::common::{ProducerEpoch, TransactionalId};
-use crate::config::TxnKeys;
-use crate::env::Instant;
-use crate::machine::{
-    Context, Decision, JournalBatch, Machine, Position, ReplayEntry, Request, Ticket,
+use ottla_base::common::{ProducerEpoch, TransactionalId};
+use ottla_base::env::Instant;
+use ottla_base::machine::{
+    Context, Decision, JournalBatch, Machine, Position, ReplayEntry, RequestHandler, Ticket,
 };
+use ottla_config::TxnKeys;
 
 /// The inputs of a decision other than the transaction state.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub struct TxnInputs {
     pub transaction_version: AtomicI16,
 }
 
-/// A [`Request`] to a transaction shard. These are never parked, so they simply return their
+/// A request to a transaction shard. These are never parked, so they simply return their
 /// response.
 pub trait TxnRequest {
     type Response: Send + 'static;
@@ -41,18 +41,18 @@ pub trait TxnRequest {
     fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response;
 }
 
-impl<R: TxnRequest> Request<TxnMachine> for R {
+impl<R: TxnRequest> RequestHandler<R> for TxnMachine {
     type Response = R::Response;
 
     fn decide(
-        self,
-        state: &TxnMachine,
+        &self,
+        request: R,
         soft: &mut TxnSoftState,
         ticket: Ticket<R::Response>,
         cx: &TxnContext<'_>,
-    ) -> Decision<TxnMachine> {
-        let mut decider = TxnDecider::new(state, soft, cx);
-        let response = self.handle(&mut decider);
+    ) -> Decision<Self> {
+        let mut decider = TxnDecider::new(self, soft, cx);
+        let response = request.handle(&mut decider);
         decider.decision.respond(ticket, response);
         decider.decision
     }

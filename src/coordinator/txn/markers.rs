@@ -14,9 +14,9 @@ use tokio::sync::Notify;
 use super::coordinator::{TxnCoordinator, TxnCoordinatorInner};
 use super::end_txn::MarkersWritten;
 use super::types::TxnMarkers;
-use crate::common::{TopicPartition, TransactionalId};
-use crate::machine::{Position, RuntimeState};
-use crate::metadata::Image;
+use ottla_base::common::{TopicPartition, TransactionalId};
+use ottla_base::machine::{Position, RuntimeState};
+use ottla_metadata::Image;
 
 /// The delay before the first retry. It doubles up to [`RETRY_BACKOFF_MAX`], because a partition
 /// may be unavailable for a long time with many transactions waiting for it.

@@ -6,10 +6,10 @@ use imbl::OrdSet;
 
 use super::state::TxnMetadata;
 use super::types::{ProducerIdAndEpoch, TransactionVersion, TxnState, partitions_by_topic};
-use crate::common::{ProducerId, TopicPartition, TransactionalId};
-use crate::coordinator::expect_encoded;
-use crate::machine::{JournalRecord, Record};
-use crate::protocol::records::txn as stored;
+use crate::expect_encoded;
+use ottla_base::common::{ProducerId, TopicPartition, TransactionalId};
+use ottla_base::machine::{JournalRecord, Record};
+use ottla_protocol::records::txn as stored;
 
 /// An update of one transactional id. A `value` of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,8 +6,10 @@ use imbl::{OrdMap, OrdSet};
 
 use super::record::TxnRecord;
 use super::types::{ProducerIdAndEpoch, TransactionVersion, TxnState};
-use crate::common::{NO_TIMESTAMP, ProducerEpoch, ProducerId, TopicPartition, TransactionalId};
-use crate::machine::Position;
+use ottla_base::common::{
+    NO_TIMESTAMP, ProducerEpoch, ProducerId, TopicPartition, TransactionalId,
+};
+use ottla_base::machine::Position;
 
 /// The transactional ids of one partition, each with its latest transaction.
 #[derive(Debug, Clone, Default)]

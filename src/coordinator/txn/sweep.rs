@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::machine::TxnDecider;
 use super::state::TxnMetadata;
 use super::types::TxnState;
-use crate::common::TransactionalId;
-use crate::config::TxnKeys;
-use crate::env::Instant;
+use ottla_base::common::TransactionalId;
+use ottla_base::env::Instant;
+use ottla_config::TxnKeys;
 
 /// The most transactional ids that one decision examines.
 const IDS_PER_STEP_MAX: usize = 1_000;

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use imbl::OrdSet;
 use regex::Regex;
 
-use crate::common::{ProducerEpoch, ProducerId, TopicName, TopicPartition, TransactionalId};
-use crate::coordinator::pattern::{Alphabet, PatternError, compile};
-use crate::machine::Position;
+use crate::pattern::{Alphabet, PatternError, compile};
+use ottla_base::common::{ProducerEpoch, ProducerId, TopicName, TopicPartition, TransactionalId};
+use ottla_base::machine::Position;
 
 /// Identifies one incarnation of a producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

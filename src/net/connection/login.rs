@@ -11,18 +11,18 @@ use bytes::Bytes;
 use tokio::io::AsyncWriteExt;
 
 use super::{Connection, DisconnectReason, PROBATION};
-use crate::net::events::{LoginFailed, LoginSucceeded};
-use crate::net::frames::FrameSizeError;
-use crate::net::pending_logins::PendingLogin;
-use crate::net::sasl::{self, FrameRole, LoginRejection, LoginStep, SaslAuthenticator};
-use crate::net::tls::{self, HandshakeError};
-use crate::net::validation::ValidatedRequest;
-use crate::net::{CloseReason, HandshakeWorkers, Reply, RequestProgress, SaslSettings, Service};
-use crate::protocol::wire::ResponseChunk;
-use crate::security::Session;
-use crate::security::sasl::SaslConfigError;
-use crate::security::tls::ListenerTls;
-use crate::telemetry::Event as _;
+use crate::events::{LoginFailed, LoginSucceeded};
+use crate::frames::FrameSizeError;
+use crate::pending_logins::PendingLogin;
+use crate::sasl::{self, FrameRole, LoginRejection, LoginStep, SaslAuthenticator};
+use crate::tls::{self, HandshakeError};
+use crate::validation::ValidatedRequest;
+use crate::{CloseReason, HandshakeWorkers, Reply, RequestProgress, SaslSettings, Service};
+use ottla_base::telemetry::Event as _;
+use ottla_protocol::wire::ResponseChunk;
+use ottla_security::Session;
+use ottla_security::sasl::SaslConfigError;
+use ottla_security::tls::ListenerTls;
 
 /// The time for the TLS handshake and the SASL login together. Java's client gives up as soon.
 pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);

@@ -30,11 +30,11 @@ use super::validation::{InvalidFrameError, ValidatedRequest, validate_frame};
 use super::{
     CloseReason, IncomingRequest, ListenerInfo, Reply, RequestProgress, Service, ShutdownSignal,
 };
-use crate::env::{Env, Instant, Stream};
-use crate::protocol::api::ApiKey;
-use crate::protocol::wire::ResponseChunk;
-use crate::security::{Authorizer, Session};
-use crate::telemetry::{Event as _, Metrics};
+use ottla_base::env::{Env, Instant, Stream};
+use ottla_base::telemetry::{Event as _, Metrics};
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::wire::ResponseChunk;
+use ottla_security::{Authorizer, Session};
 use polling::{BoxedTimer, ConnectionEvent, FrameReservation, timer_at};
 
 pub use login::ListenerSecurity;

@@ -7,12 +7,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use super::{Connection, DisconnectReason, InputState, NetworkContext};
-use crate::env::{Instant, Stream};
-use crate::net::frames::FrameBuffer;
-use crate::net::memory::MemoryCharge;
-use crate::net::response_queue::ResponseQueue;
-use crate::net::validation::InvalidFrameError;
-use crate::net::{Reply, RequestProgress, Service};
+use crate::frames::FrameBuffer;
+use crate::memory::MemoryCharge;
+use crate::response_queue::ResponseQueue;
+use crate::validation::InvalidFrameError;
+use crate::{Reply, RequestProgress, Service};
+use ottla_base::env::{Instant, Stream};
 
 /// The most that one drain of the socket reads. The default receive buffer is smaller.
 const DRAIN_BYTES_MAX: usize = 8 << 20;

@@ -8,8 +8,8 @@ use tokio::sync::oneshot;
 
 use super::Connection;
 use super::polling::timer_at;
-use crate::net::{FORWARDING_CLIENT_ID, Service, is_node_client_id};
-use crate::protocol::header::RequestHeader;
+use crate::{FORWARDING_CLIENT_ID, Service, is_node_client_id};
+use ottla_protocol::header::RequestHeader;
 
 /// Whether a request claims to be a node's own, which no client has caused.
 pub(super) fn is_own_request(header: &RequestHeader) -> bool {

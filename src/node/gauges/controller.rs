@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use crate::broker::ControllerApis;
-use crate::machine::Journal as _;
-use crate::metadata::{Image, MetadataDelta, PartitionRegistration};
-use crate::quorum::ReplicaDescription;
-use crate::telemetry::{Metrics, MetricsPage, ScrapedMetric};
+use ottla_base::machine::Journal as _;
+use ottla_base::telemetry::{Metrics, MetricsPage, ScrapedMetric};
+use ottla_broker::ControllerApis;
+use ottla_metadata::{Image, MetadataDelta, PartitionRegistration};
+use ottla_quorum::ReplicaDescription;
 
 /// The values of Kafka's `BrokerRegistrationState` metric.
 const FENCED: u8 = 10;
@@ -107,7 +107,7 @@ fn measure_quorum(page: &mut MetricsPage, apis: &ControllerApis) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::BrokerId;
+    use ottla_base::common::BrokerId;
 
     #[test]
     fn an_election_is_unclean_if_another_replica_may_have_more_records() {

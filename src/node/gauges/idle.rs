@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::telemetry::{MetricsPage, ScrapedMetric};
+use ottla_base::telemetry::{MetricsPage, ScrapedMetric};
 
 /// As in Kafka, the recent ratio covers at least this long, however frequent the scrapes are.
 const WINDOW: Duration = Duration::from_secs(30);
@@ -53,7 +53,7 @@ fn idle_share(busy: Duration, total: Duration) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::Metrics;
+    use ottla_base::telemetry::Metrics;
 
     #[test]
     fn one_ratio_follows_the_recent_load_and_the_other_all_time() {

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use super::idle::IdleTracker;
-use crate::env::{Env, Files, descriptors};
-use crate::telemetry::{Metrics, MetricsPage, ScrapedMetric};
+use ottla_base::env::{Env, Files, descriptors};
+use ottla_base::telemetry::{Metrics, MetricsPage, ScrapedMetric};
 
 /// The unit of times in `/proc` (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;

@@ -7,11 +7,11 @@ use std::path::PathBuf;
 
 use uuid::Uuid;
 
-use crate::common::{BrokerId, TopicPartition};
-use crate::metadata::LOST_DIRECTORY_ID;
-use crate::protocol::records::metadata::MetadataRecord;
-use crate::replica::is_assigned_directory;
-use crate::storage::LogDirSummary;
+use ottla_base::common::{BrokerId, TopicPartition};
+use ottla_metadata::LOST_DIRECTORY_ID;
+use ottla_protocol::records::metadata::MetadataRecord;
+use ottla_replica::is_assigned_directory;
+use ottla_storage::LogDirSummary;
 
 /// Assigns the replicas of `node` to the lost directory if their logs are in none of `dirs` and
 /// their directory is unknown. Does nothing if all registered directories are present.
@@ -59,7 +59,7 @@ pub fn mark_lost_replicas(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::records::metadata::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
+    use ottla_protocol::records::metadata::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
 
     fn records(log_dirs: Vec<Uuid>) -> Vec<MetadataRecord> {
         let topic_id = Uuid::from_u128(1000);

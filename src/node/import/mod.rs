@@ -25,12 +25,12 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::error::NodeError;
-use crate::common::BrokerId;
-use crate::config::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
-use crate::controller::FeatureLevels;
-use crate::env::Files;
-use crate::protocol::records::metadata::MetadataRecord;
-use crate::storage::LogDirSummary;
+use ottla_base::common::BrokerId;
+use ottla_base::env::Files;
+use ottla_config::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
+use ottla_controller::FeatureLevels;
+use ottla_protocol::records::metadata::MetadataRecord;
+use ottla_storage::LogDirSummary;
 
 pub use lost_replicas::mark_lost_replicas;
 #[cfg(test)]

@@ -4,13 +4,13 @@ use bytes::Bytes;
 
 use super::voters::KafkaQuorum;
 use super::{CLUSTER_ADVICE, ImportedMetadata};
-use crate::common::{BrokerId, Offset};
-use crate::controller::security::security_feature_record;
-use crate::controller::{FEATURES, FeatureLevels, METADATA_FEATURE};
-use crate::metadata::{ConfigResourceType, Image, is_understood};
-use crate::protocol::batch::{self, BatchHeader, compute_crc, records};
-use crate::protocol::records::metadata::{KafkaOnlyRecord, MetadataRecord};
-use crate::protocol::wire::DecodeError;
+use ottla_base::common::{BrokerId, Offset};
+use ottla_controller::security::security_feature_record;
+use ottla_controller::{FEATURES, FeatureLevels, METADATA_FEATURE};
+use ottla_metadata::{ConfigResourceType, Image, is_understood};
+use ottla_protocol::batch::{self, BatchHeader, compute_crc, records};
+use ottla_protocol::records::metadata::{KafkaOnlyRecord, MetadataRecord};
+use ottla_protocol::wire::DecodeError;
 
 /// The topic config that moves old records to tiered storage.
 const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";

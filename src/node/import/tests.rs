@@ -1,15 +1,15 @@
 //! Tests of which Kafka metadata is imported, and of the reasons given when it is rejected.
 
 use super::*;
-use crate::common::Offset;
-use crate::env::SimFiles;
-use crate::machine::Record;
-use crate::protocol::batch::BatchBuilder;
-use crate::protocol::records::control::{
+use ottla_base::common::Offset;
+use ottla_base::env::SimFiles;
+use ottla_base::machine::Record;
+use ottla_protocol::batch::BatchBuilder;
+use ottla_protocol::records::control::{
     self, KRaftVersionRecord, LeaderChangeMessage, Voter, VoterKey, VotersRecord,
 };
-use crate::protocol::records::metadata::*;
-use crate::protocol::wire::MessageCodec;
+use ottla_protocol::records::metadata::*;
+use ottla_protocol::wire::MessageCodec;
 
 fn broker(id: i32) -> Vec<u8> {
     let record = RegisterBrokerRecord { broker_id: id, ..Default::default() };

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use serde::Deserialize;
 use uuid::Uuid;
 
-use crate::common::{BrokerId, format_address};
-use crate::protocol::records::control::{
+use ottla_base::common::{BrokerId, format_address};
+use ottla_protocol::records::control::{
     self, KRaftVersionRecord, LeaderChangeMessage, Voter, VotersRecord,
 };
-use crate::protocol::wire::{DecodeError, MessageCodec};
+use ottla_protocol::wire::{DecodeError, MessageCodec};
 
 /// The first voters of a cluster, as chosen by the options of `kafka-storage format`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,10 +16,10 @@ use std::sync::Arc;
 
 use super::http_port::HttpPort;
 use super::{HTTP_GRACE, MemoryBudget, NodeError, switches};
-use crate::cli::NodeOptions;
-use crate::config::BrokerConfig;
-use crate::env::Env;
+use crate::NodeOptions;
 use crate::http::HttpServer;
+use ottla_base::env::Env;
+use ottla_config::BrokerConfig;
 
 pub use nodes::{LocalNodes, NodeActionError};
 use ports::ReservedPorts;

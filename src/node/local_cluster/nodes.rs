@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use serde::Serialize;
 use tokio::sync::{Barrier, watch};
 
-use crate::cli::{NodeOptions, TopicSpec};
-use crate::cluster::ControllerClient;
-use crate::config::{BrokerConfig, ConfigWarnings};
-use crate::env::Env;
-use crate::metadata::Image;
-use crate::node::{ControlThread, Node, NodeError, StopMode, StopSignal};
-use crate::telemetry::Metrics;
+use crate::{ControlThread, Node, NodeError, StopMode, StopSignal};
+use crate::{NodeOptions, TopicSpec};
+use ottla_base::env::Env;
+use ottla_base::telemetry::Metrics;
+use ottla_broker::cluster::ControllerClient;
+use ottla_config::{BrokerConfig, ConfigWarnings};
+use ottla_metadata::Image;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]

@@ -6,9 +6,9 @@
 
 use std::net::SocketAddr;
 
-use crate::config::{BrokerConfig, LOCAL_PEER_HOST, LocalNodePorts};
-use crate::env::{BoundSocket, Env};
-use crate::node::{NodeError, listeners};
+use crate::{NodeError, listeners};
+use ottla_base::env::{BoundSocket, Env};
+use ottla_config::{BrokerConfig, LOCAL_PEER_HOST, LocalNodePorts};
 
 /// The ports of all nodes, in the order of their ids.
 #[derive(Default)]

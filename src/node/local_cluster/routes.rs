@@ -5,13 +5,13 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::nodes::{LocalNodes, NodeActionError, NodeState};
-use crate::config::BrokerConfig;
+use crate::StopMode;
 use crate::http::{
     ActionFuture, ActionOutcome, Health, HttpRoutes, NodeAction, NodeControl, NodeRoutes,
 };
-use crate::node::StopMode;
-use crate::node::http_port::probe_quorum;
-use crate::telemetry::merge_node_pages;
+use crate::http_port::probe_quorum;
+use ottla_base::telemetry::merge_node_pages;
+use ottla_config::BrokerConfig;
 
 pub fn new(nodes: &Arc<LocalNodes>, config: &BrokerConfig) -> HttpRoutes {
     let (measured, probed, counted) = (nodes.clone(), nodes.clone(), nodes.clone());

@@ -5,7 +5,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::check::CheckedBatch;
 use super::header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, compute_crc};
 use super::{Codec, RecordHeader};
-use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, TxnEnd, varint};
+use ottla_base::common::{
+    LeaderEpoch, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, TxnEnd, varint,
+};
 
 /// The header fields that identify an idempotent or transactional producer (KIP-98).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use super::{
     BatchError, BatchHeader, Codec, Compression, HEADER_BYTES, InvalidBatchError,
     LOG_OVERHEAD_BYTES, RecordError, RecordErrorKind, RecordErrors, TimestampType, compute_crc,
 };
-use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset};
+use ottla_base::common::{LeaderEpoch, NO_TIMESTAMP, Offset};
 
 /// The size of the smallest record in the oldest format. A smaller batch length is garbage.
 const RECORD_BYTES_MIN: i32 = 14;
@@ -71,7 +71,6 @@ pub struct BatchRules {
     pub codec: Option<Codec>,
 }
 
-#[cfg(any(test, feature = "internals"))]
 impl BatchRules {
     /// The rules of a topic with default settings.
     pub fn defaults(now_ms: i64) -> Self {
@@ -169,7 +168,6 @@ impl CheckBudget {
 ///
 /// # Errors
 /// The same as [`check_with_budget`], except for `BudgetExceeded`.
-#[cfg(any(test, feature = "internals"))]
 pub fn check(batch: &Bytes, rules: &BatchRules) -> Result<CheckedBatch, BatchError> {
     check_with_budget(batch, rules, &mut CheckBudget::PER_REQUEST.with_unlimited_work())
 }

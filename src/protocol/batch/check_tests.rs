@@ -1,8 +1,8 @@
 //! Table-driven and property tests of batch validation.
 
 use super::*;
-use crate::common::{ProducerEpoch, ProducerId};
-use crate::protocol::batch::{BatchBuilder, BatchProducer, RecordHeader, records};
+use crate::batch::{BatchBuilder, BatchProducer, RecordHeader, records};
+use ottla_base::common::{ProducerEpoch, ProducerId};
 use proptest::prelude::*;
 
 const NOW_MS: i64 = 1_700_000_000_000;
@@ -250,7 +250,7 @@ proptest! {
                 .map(|(k, v)| RecordHeader { key: k.clone().into(), value: v.clone().map(Into::into) })
                 .collect();
             builder.push(*timestamp, key.as_deref(), value.as_deref(), &headers);
-            expected.push(crate::protocol::batch::Record {
+            expected.push(crate::batch::Record {
                 offset: 100 + index as i64,
                 timestamp: *timestamp,
                 key: key.clone().map(Into::into),

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::Compression::{Gzip, Lz4, Snappy, Zstd};
 use super::*;
-use crate::protocol::batch::Codec;
+use crate::batch::Codec;
 
 const CODECS: [Compression; 4] = [Gzip, Snappy, Lz4, Zstd];
 const TEXT: &[u8] = b"one two three, one two three, one two three, one two three";

@@ -1,7 +1,7 @@
 //! The fixed 61-byte header of a record batch.
 
 use super::{BatchError, Compression};
-use crate::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 /// Size of the header of a v2 batch.
 pub const HEADER_BYTES: usize = 61;
@@ -233,7 +233,7 @@ fn field_at<const N: usize>(bytes: &[u8; HEADER_BYTES], position: usize) -> [u8;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::batch::BatchBuilder;
+    use crate::batch::BatchBuilder;
     use proptest::prelude::*;
 
     #[test]

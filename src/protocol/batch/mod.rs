@@ -32,7 +32,6 @@ mod scan;
 mod walk;
 
 pub use builder::{BatchBuilder, BatchProducer, EndTxnMarker};
-#[cfg(any(test, feature = "internals"))]
 pub use check::check;
 pub use check::{
     BatchRules, CheckBudget, CheckedBatch, check_with_budget, extract_single_batch,

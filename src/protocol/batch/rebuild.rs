@@ -12,7 +12,7 @@ use super::builder::assemble;
 use super::codec::CHUNK_BYTES;
 use super::header::DELETE_HORIZON;
 use super::{BatchError, BatchHeader, Codec, HEADER_BYTES, RecordScanner, RecordStamp};
-use crate::common::{NO_TIMESTAMP, varint};
+use ottla_base::common::{NO_TIMESTAMP, varint};
 
 /// The attribute bits that hold the codec id.
 const CODEC_MASK: i16 = 7;
@@ -211,8 +211,8 @@ mod tests {
     #[test]
     fn an_emptied_batch_keeps_its_producer_and_its_last_sequence() {
         let producer = super::super::BatchProducer {
-            id: crate::common::ProducerId(7),
-            epoch: crate::common::ProducerEpoch(2),
+            id: ottla_base::common::ProducerId(7),
+            epoch: ottla_base::common::ProducerEpoch(2),
             base_sequence: 40,
             transactional: true,
         };

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::walk::StreamSource;
 use super::{BatchError, BatchHeader, Compression, HEADER_BYTES, InvalidBatchError, TimestampType};
-use crate::common::{Offset, varint};
+use ottla_base::common::{Offset, varint};
 
 /// A record as a consumer sees it. Null and empty are distinct in keys, values and header values.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use super::walk::{
     ByteSource, RecordParseError, StreamSource, read_length, read_varint, read_varlong,
 };
 use super::{BatchError, BatchHeader, HEADER_BYTES, TimestampType};
-use crate::common::Offset;
+use ottla_base::common::Offset;
 
 /// The offset and timestamp of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! The check that Kafka makes while it parses DescribeAcls, CreateAcls and DeleteAcls.
 
 use super::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
-use crate::protocol::wire::DecodeError;
+use crate::wire::DecodeError;
 
 /// The code of UNKNOWN among resource types, pattern types, operations and permissions alike. Other
 /// codes without a meaning get an error in the response instead.

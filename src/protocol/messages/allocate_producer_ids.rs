@@ -1,6 +1,6 @@
 //! AllocateProducerIds (key 67), with which a broker obtains a block of producer ids (KIP-730).
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct AllocateProducerIdsRequest "0" flexible "0+" {

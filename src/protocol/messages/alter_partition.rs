@@ -1,6 +1,6 @@
 //! AlterPartition (key 56), with which a partition's leader changes its ISR (KIP-497).
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct AlterPartitionRequest "2-3" flexible "0+" {

@@ -1,6 +1,6 @@
 //! ApiVersions (key 18). kafka-protocol supports it only up to version 4.
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct ApiVersionsRequest "0-5" flexible "3+" {

@@ -1,7 +1,7 @@
 //! AssignReplicasToDirs (key 73), with which a broker reports the log directory of its replicas
 //! (KIP-858).
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct AssignReplicasToDirsRequest "0" flexible "0+" {

@@ -1,6 +1,6 @@
 //! DeleteGroups (key 42). kafka-protocol supports it only up to version 2.
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct DeleteGroupsRequest "0-3" flexible "2+" {

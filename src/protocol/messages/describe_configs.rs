@@ -6,12 +6,12 @@ use kafka_protocol::protocol::Encodable;
 
 use super::DescribeConfigsRequest;
 use super::describe_configs_response::DescribeConfigsResult;
-use crate::common::varint;
-use crate::protocol::api::ApiKey;
-use crate::protocol::error_codes::ErrorCodes;
-use crate::protocol::wire::{
+use crate::api::ApiKey;
+use crate::error_codes::ErrorCodes;
+use crate::wire::{
     DecodeError, EncodeError, ResponseChunks, WireOutput, WireRequest, WireResponse,
 };
+use ottla_base::common::varint;
 
 const FIRST_FLEXIBLE_VERSION: i16 = 4;
 
@@ -92,7 +92,7 @@ impl WireResponse for StreamedDescribeConfigsResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::messages::DescribeConfigsResponse;
+    use crate::messages::DescribeConfigsResponse;
 
     #[test]
     fn the_streamed_encoding_matches_the_regular_one() {

@@ -1,6 +1,6 @@
 //! DescribeLogDirs (key 35). kafka-protocol supports it only up to version 4.
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct DescribeLogDirsRequest "1-5" flexible "2+" {

@@ -1,6 +1,6 @@
 //! ElectLeaders (key 43).
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct ElectLeadersRequest "0-2" flexible "2+" {

@@ -1,7 +1,7 @@
 //! Envelope (key 58), in which a broker forwards a client's request to the active controller
 //! (KIP-590).
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     /// `request_data` is the client's frame with its header but without its size.

@@ -1,6 +1,6 @@
 //! Fetch (key 1). This is a hot path, so large record sets go into the response without a copy.
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct FetchRequest "4-18" flexible "12+" {

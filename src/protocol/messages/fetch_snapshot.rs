@@ -1,6 +1,6 @@
 //! FetchSnapshot (key 59), with which a broker downloads a checkpoint of the metadata (KIP-630).
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct FetchSnapshotRequest "0-1" flexible "0+" {

@@ -1,6 +1,6 @@
 //! ListOffsets (key 2). kafka-protocol supports it only up to version 10.
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct ListOffsetsRequest "1-11" flexible "6+" {

@@ -77,7 +77,7 @@ macro_rules! api_messages {
         $(api_messages! { @$codec $key, $request, $response $(in $module)? $(where $check)? })*
 
         /// The request schema of `key`, or `None` if the API is not supported.
-        pub(crate) const fn request_schema(key: ApiKey) -> Option<&'static MessageSchema> {
+        pub const fn request_schema(key: ApiKey) -> Option<&'static MessageSchema> {
             match key {
                 $(ApiKey::$key => Some(&<$request as HasMessageSchema>::MESSAGE),)*
                 _ => None,
@@ -85,7 +85,7 @@ macro_rules! api_messages {
         }
 
         /// The response schema of `key`, or `None` if the API is not supported.
-        pub(crate) const fn response_schema(key: ApiKey) -> Option<&'static MessageSchema> {
+        pub const fn response_schema(key: ApiKey) -> Option<&'static MessageSchema> {
             match key {
                 $(ApiKey::$key => Some(&<$response as HasMessageSchema>::MESSAGE),)*
                 _ => None,
@@ -93,7 +93,7 @@ macro_rules! api_messages {
         }
 
         /// Decodes a request of `key` and drops it.
-        #[cfg(any(test, feature = "internals"))]
+        #[cfg(any(test, feature = "testing"))]
         pub(crate) fn decode_any(
             key: ApiKey,
             body: &mut Bytes,
@@ -106,7 +106,7 @@ macro_rules! api_messages {
         }
 
         /// The schemas of all supported requests and responses.
-        #[cfg(any(test, feature = "internals"))]
+        #[cfg(any(test, feature = "testing"))]
         pub(crate) const MESSAGES: &[&MessageSchema] = &[$(
             &<$request as HasMessageSchema>::MESSAGE,
             &<$response as HasMessageSchema>::MESSAGE,

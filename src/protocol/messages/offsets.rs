@@ -1,7 +1,7 @@
 //! OffsetCommit and OffsetFetch (keys 8 and 9). kafka-protocol supports them only up to version 9,
 //! which has no topic ids.
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct OffsetCommitRequest "2-10" flexible "8+" {

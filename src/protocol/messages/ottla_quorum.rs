@@ -1,7 +1,7 @@
 //! OttlaQuorum, the private API in which controllers exchange the messages of their quorum. Only
 //! the `quorum` module understands their content, and negotiates its version.
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct OttlaQuorumRequest "0" flexible "0+" {

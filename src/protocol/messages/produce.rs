@@ -1,6 +1,6 @@
 //! Produce (key 0). This is a hot path, so records are decoded as slices of the request frame.
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct ProduceRequest "3-13" flexible "9+" {

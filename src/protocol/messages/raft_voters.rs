@@ -1,7 +1,7 @@
 //! The messages that change the voters of the quorum: AddRaftVoter (key 80), RemoveRaftVoter (81)
 //! and UpdateRaftVoter (82). See KIP-853.
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct AddRaftVoterRequest "0-1" flexible "0+" {

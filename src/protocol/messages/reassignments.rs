@@ -1,6 +1,6 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (keys 45 and 46).
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct AlterPartitionReassignmentsRequest "0-1" flexible "0+" {

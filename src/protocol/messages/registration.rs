@@ -2,7 +2,7 @@
 //! BrokerHeartbeat (63), UnregisterBroker (64), ControllerRegistration (70) and
 //! UnregisterController (94). See KIP-631 and KIP-919.
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct BrokerRegistrationRequest "0-4" flexible "0+" {

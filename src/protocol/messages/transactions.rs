@@ -1,7 +1,7 @@
 //! WriteTxnMarkers and TxnOffsetCommit (keys 27 and 28). kafka-protocol supports them only up to
 //! versions 1 and 5, which lack the transaction version (KIP-1228) and topic ids (KIP-1319).
 
-use crate::protocol::dsl::messages;
+use crate::dsl::messages;
 
 messages! {
     struct WriteTxnMarkersRequest "1-2" flexible "1+" {

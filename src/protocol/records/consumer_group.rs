@@ -4,12 +4,12 @@ use bytes::Bytes;
 
 use super::RecordSchemas;
 use super::group::{encode_with_prefix, split_prefix};
-use crate::common::varint;
-use crate::protocol::codec::{self, WireFormat, WireValue};
-use crate::protocol::dsl::{describe, messages};
-#[cfg(any(test, feature = "internals"))]
-use crate::protocol::schema::{HasMessageSchema, MessageSchema};
-use crate::protocol::wire::{DecodeError, EncodeError, MessageCodec, WireOutput};
+use crate::codec::{self, WireFormat, WireValue};
+use crate::dsl::{describe, messages};
+#[cfg(any(test, feature = "testing"))]
+use crate::schema::{HasMessageSchema, MessageSchema};
+use crate::wire::{DecodeError, EncodeError, MessageCodec, WireOutput};
+use ottla_base::common::varint;
 
 /// Declares each record type by its id, variant, key and value. All of them use version 0.
 macro_rules! consumer_group_records {
@@ -62,7 +62,7 @@ macro_rules! consumer_group_records {
         }
 
         /// The schemas of the records above.
-        #[cfg(any(test, feature = "internals"))]
+        #[cfg(any(test, feature = "testing"))]
         pub(crate) const MESSAGES: &[&MessageSchema] = &[$(&$key::MESSAGE, &$value::MESSAGE,)*];
 
         pub(super) fn schemas_for_type(kind: i16) -> Option<RecordSchemas> {

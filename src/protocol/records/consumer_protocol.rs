@@ -4,10 +4,10 @@
 use bytes::Bytes;
 
 use super::group::{encode_with_prefix, split_prefix};
-use crate::protocol::dsl::messages;
-#[cfg(any(test, feature = "internals"))]
-use crate::protocol::schema::{HasMessageSchema, MessageSchema};
-use crate::protocol::wire::{DecodeError, EncodeError, MessageCodec};
+use crate::dsl::messages;
+#[cfg(any(test, feature = "testing"))]
+use crate::schema::{HasMessageSchema, MessageSchema};
+use crate::wire::{DecodeError, EncodeError, MessageCodec};
 
 const LATEST_VERSION: i16 = 3;
 
@@ -43,7 +43,7 @@ impl ConsumerProtocolAssignment {
 }
 
 /// The schemas of the messages below.
-#[cfg(any(test, feature = "internals"))]
+#[cfg(any(test, feature = "testing"))]
 pub(crate) const MESSAGES: &[&MessageSchema] =
     &[&ConsumerProtocolSubscription::MESSAGE, &ConsumerProtocolAssignment::MESSAGE];
 

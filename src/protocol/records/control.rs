@@ -1,9 +1,9 @@
 //! The control records of Kafka's metadata log and its snapshots. A key is a version and the
 //! record's type, two bytes each; a value begins with its version.
 
-use crate::protocol::dsl::messages;
-#[cfg(any(test, feature = "internals"))]
-use crate::protocol::schema::{HasMessageSchema, MessageSchema};
+use crate::dsl::messages;
+#[cfg(any(test, feature = "testing"))]
+use crate::schema::{HasMessageSchema, MessageSchema};
 
 pub const LEADER_CHANGE: i16 = 2;
 pub const SNAPSHOT_HEADER: i16 = 3;
@@ -23,7 +23,7 @@ pub fn control_type(key: &[u8]) -> Option<i16> {
 }
 
 /// The schemas of the records below.
-#[cfg(any(test, feature = "internals"))]
+#[cfg(any(test, feature = "testing"))]
 pub(crate) const MESSAGES: &[&MessageSchema] = &[
     &LeaderChangeMessage::MESSAGE,
     &SnapshotHeaderRecord::MESSAGE,

@@ -7,11 +7,11 @@ use bytes::{Bytes, BytesMut};
 
 use super::RecordSchemas;
 use super::consumer_group::{self, ConsumerGroupRecord};
-use crate::protocol::codec::{WireFormat, WireValue};
-use crate::protocol::dsl::messages;
-#[cfg(any(test, feature = "internals"))]
-use crate::protocol::schema::{HasMessageSchema, MessageSchema};
-use crate::protocol::wire::{DecodeError, EncodeError, MessageCodec};
+use crate::codec::{WireFormat, WireValue};
+use crate::dsl::messages;
+#[cfg(any(test, feature = "testing"))]
+use crate::schema::{HasMessageSchema, MessageSchema};
+use crate::wire::{DecodeError, EncodeError, MessageCodec};
 
 /// The record types, which prefix each key.
 const LEGACY_OFFSET_COMMIT: i16 = 0;
@@ -205,7 +205,7 @@ impl From<LegacyOffsetCommitValue> for OffsetCommitValue {
 }
 
 /// The schemas of the records above.
-#[cfg(any(test, feature = "internals"))]
+#[cfg(any(test, feature = "testing"))]
 pub(crate) const MESSAGES: &[&MessageSchema] = &[
     &OffsetCommitKey::MESSAGE,
     &OffsetCommitValue::MESSAGE,

@@ -10,10 +10,10 @@ use uuid::Uuid;
 use super::consumer_protocol::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use super::group::split_prefix;
 use super::metadata;
-use crate::common::format_uuid;
-use crate::protocol::codec::{self, WireFormat, WireValue};
-use crate::protocol::schema::{Field, FieldType, HasMessageSchema, MessageSchema, Schema};
-use crate::protocol::wire::{DecodeError, FieldError};
+use crate::codec::{self, WireFormat, WireValue};
+use crate::schema::{Field, FieldType, HasMessageSchema, MessageSchema, Schema};
+use crate::wire::{DecodeError, FieldError};
+use ottla_base::common::format_uuid;
 
 type JsonResult = Result<String, DecodeError>;
 
@@ -160,7 +160,7 @@ fn format_java_double(number: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::records::metadata::{ClientQuotaRecord, EntityData, MetadataRecord};
+    use crate::records::metadata::{ClientQuotaRecord, EntityData, MetadataRecord};
 
     fn quota() -> Bytes {
         let entity = vec![EntityData { entity_type: "user".into(), entity_name: None }];

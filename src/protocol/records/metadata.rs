@@ -3,11 +3,12 @@
 
 use bytes::{Bytes, BytesMut};
 
-use crate::common::varint;
-use crate::protocol::codec;
-use crate::protocol::dsl::messages;
-use crate::protocol::schema::{HasMessageSchema, MessageSchema};
-use crate::protocol::wire::{DecodeError, EncodeError, MessageCodec};
+use crate::codec;
+use crate::dsl::messages;
+use crate::schema::{HasMessageSchema, MessageSchema};
+use crate::wire::{DecodeError, EncodeError, MessageCodec};
+use ottla_base::common::varint;
+use ottla_base::machine::{JournalRecord, Record};
 
 /// The only frame version that Kafka has defined so far.
 const FRAME_VERSION: u32 = 1;
@@ -15,7 +16,7 @@ const FRAME_VERSION: u32 = 1;
 macro_rules! metadata_records {
     ($(
         $(#[$doc:meta])*
-        $enum_name:ident $(, encode if $encode_cfg:ident)? {$(
+        $enum_name:ident $([encode if $encode_cfg:meta])? {$(
             $id:literal $variant:ident $record:ident $version:literal;
         )*}
     )+) => {
@@ -69,7 +70,7 @@ macro_rules! metadata_records {
         )+
 
         /// The schemas of the records above.
-        #[cfg(any(test, feature = "internals"))]
+        #[cfg(any(test, feature = "testing"))]
         pub(crate) const MESSAGES: &[&MessageSchema] = &[$($(&$record::MESSAGE,)*)+];
 
         /// The schema of the record type `id`.
@@ -133,7 +134,7 @@ metadata_records! {
 
     /// A metadata record that Kafka writes but Ottla's controller does not. Together with
     /// [`MetadataRecord`] this covers all record types of Kafka 4.4.
-    KafkaOnlyRecord, encode if test {
+    KafkaOnlyRecord [encode if any(test, feature = "testing")] {
         21 ZkMigrationState          ZkMigrationStateRecord          0;
         23 BeginTransaction          BeginTransactionRecord          0;
         24 EndTransaction            EndTransactionRecord            0;
@@ -373,6 +374,27 @@ messages! {
     /// A controller was permanently removed from the cluster.
     struct UnregisterControllerRecord "0" flexible "0+" {
         controller_id: int32, "0+";
+    }
+}
+
+/// In the log a metadata record is a value without a key.
+impl Record for MetadataRecord {
+    fn encode(&self) -> JournalRecord {
+        match MetadataRecord::encode(self) {
+            Ok(value) => JournalRecord { key: None, value: Some(value) },
+            Err(error) => ottla_base::common::broken_invariant(
+                concat!(file!(), ":", line!()),
+                "the controller limits the length of every string in a record",
+                // The record itself may hold a password.
+                &error.to_string(),
+            ),
+        }
+    }
+
+    /// An unknown type is an error: metadata that is not understood must not be served.
+    fn decode(record: &JournalRecord) -> Result<Option<Self>, String> {
+        let value = record.value.as_ref().map_or(&[] as &[u8], Bytes::as_ref);
+        MetadataRecord::decode(value).map(Some).map_err(|error| error.to_string())
     }
 }
 

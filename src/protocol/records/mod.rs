@@ -13,7 +13,6 @@ pub mod consumer_group;
 pub mod consumer_protocol;
 pub mod control;
 pub mod group;
-#[cfg(feature = "tools")]
 pub mod json;
 #[cfg(test)]
 mod kafka_tests;

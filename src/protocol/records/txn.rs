@@ -5,10 +5,10 @@ use bytes::Bytes;
 
 use super::RecordSchemas;
 use super::group::{encode_with_prefix, split_prefix};
-use crate::protocol::dsl::messages;
-#[cfg(any(test, feature = "internals"))]
-use crate::protocol::schema::{HasMessageSchema, MessageSchema};
-use crate::protocol::wire::{DecodeError, EncodeError, MessageCodec};
+use crate::dsl::messages;
+#[cfg(any(test, feature = "testing"))]
+use crate::schema::{HasMessageSchema, MessageSchema};
+use crate::wire::{DecodeError, EncodeError, MessageCodec};
 
 /// The only record type in this topic.
 const TRANSACTION: i16 = 0;
@@ -62,7 +62,7 @@ impl TransactionRecord {
 }
 
 /// The schemas of the records above.
-#[cfg(any(test, feature = "internals"))]
+#[cfg(any(test, feature = "testing"))]
 pub(crate) const MESSAGES: &[&MessageSchema] =
     &[&TransactionLogKey::MESSAGE, &TransactionLogValue::MESSAGE];
 

@@ -1,6 +1,6 @@
 //! Schemas of DescribeAcls, CreateAcls and DeleteAcls.
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     describe_acls_request:

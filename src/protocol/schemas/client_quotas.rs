@@ -1,6 +1,6 @@
 //! Schemas of DescribeClientQuotas and AlterClientQuotas.
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     describe_client_quotas_request:

@@ -1,6 +1,6 @@
 //! Schemas of the APIs that describe the cluster: brokers, topics, coordinators and the quorum.
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     metadata_request:

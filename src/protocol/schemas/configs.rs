@@ -1,6 +1,6 @@
 //! Schemas of the APIs that list, describe and alter configs.
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     describe_configs_request:

@@ -1,6 +1,6 @@
 //! Schemas of the consumer group APIs (KIP-848).
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     consumer_group_heartbeat_request:

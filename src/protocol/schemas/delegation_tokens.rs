@@ -1,6 +1,6 @@
 //! Schemas of the APIs that create, renew, expire and describe delegation tokens.
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     create_delegation_token_request:

@@ -1,6 +1,6 @@
 //! Schemas of UpdateFeatures.
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     update_features_request:

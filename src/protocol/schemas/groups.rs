@@ -1,6 +1,6 @@
 //! Schemas of the classic group APIs.
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     join_group_request:

@@ -1,6 +1,6 @@
 //! Schemas of AlterReplicaLogDirs.
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     alter_replica_log_dirs_request:

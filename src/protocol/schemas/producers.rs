@@ -1,6 +1,6 @@
 //! Schemas of InitProducerId, OffsetForLeaderEpoch and DescribeProducers.
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     init_producer_id_request:

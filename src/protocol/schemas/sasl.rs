@@ -1,6 +1,6 @@
 //! Schemas of SaslHandshake and SaslAuthenticate.
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     sasl_handshake_request:

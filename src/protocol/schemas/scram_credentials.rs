@@ -1,6 +1,6 @@
 //! Schemas of DescribeUserScramCredentials and AlterUserScramCredentials.
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     describe_user_scram_credentials_request:

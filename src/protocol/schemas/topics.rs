@@ -1,6 +1,6 @@
 //! Schemas of CreateTopics, DeleteTopics, CreatePartitions and DeleteRecords.
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     create_topics_request:

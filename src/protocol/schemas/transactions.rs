@@ -1,6 +1,6 @@
 //! Schemas of the transaction APIs.
 
-use crate::protocol::dsl::schemas;
+use crate::dsl::schemas;
 
 schemas! {
     add_partitions_to_txn_request:

@@ -1,9 +1,9 @@
 //! What becomes of a voter whose log has lost its end.
 
 use super::*;
-use crate::machine::testing::on_virtual_time;
-use crate::quorum::frame::{WalFrame, scan};
-use crate::quorum::{LOG_FILE_NAME, wal};
+use crate::frame::{WalFrame, scan};
+use crate::{LOG_FILE_NAME, wal};
+use ottla_base::machine::testing::on_virtual_time;
 
 /// The size of a running member's log without the commit hints at its end, which are not synced.
 fn size_without_hints(content: Vec<u8>) -> usize {

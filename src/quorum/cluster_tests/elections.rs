@@ -3,8 +3,8 @@
 use std::task::Poll;
 
 use super::*;
-use crate::machine::NotReadyError;
-use crate::machine::testing::on_virtual_time;
+use ottla_base::machine::NotReadyError;
+use ottla_base::machine::testing::on_virtual_time;
 
 /// Moves the clock while no task runs, as happens to a process that is suspended.
 async fn suspend_all(duration: Duration) {

@@ -1,9 +1,9 @@
 //! Who founds a cluster, who waits, and how a node with an empty disk gets into one.
 
 use super::*;
-use crate::machine::testing::on_virtual_time;
-use crate::quorum::LOG_FILE_NAME;
-use crate::quorum::frame::{WalFrame, scan};
+use crate::LOG_FILE_NAME;
+use crate::frame::{WalFrame, scan};
+use ottla_base::machine::testing::on_virtual_time;
 
 /// Whether the log has the frame that makes a release with only one voter refuse it.
 fn is_marked(cluster: &mut TestCluster, id: i32) -> bool {

@@ -1,8 +1,8 @@
 //! Learners, the operator's changes of the voters, and members that move.
 
 use super::*;
-use crate::machine::testing::on_virtual_time;
-use crate::quorum::VoterChangeError;
+use crate::VoterChangeError;
+use ottla_base::machine::testing::on_virtual_time;
 
 async fn dynamic_cluster(seed: u64) -> TestCluster {
     TestCluster::of_three(seed, bootstrap_servers(&[1, 2, 3], false)).await
@@ -208,7 +208,7 @@ fn a_removal_whose_last_entry_reached_only_the_removed_voter_ends_in_a_leader() 
             cluster.kill(id).await;
         }
         for (id, files, dir, content) in without_last_entry {
-            files.write_atomic(&dir.join(crate::quorum::LOG_FILE_NAME), &content).expect("written");
+            files.write_atomic(&dir.join(crate::LOG_FILE_NAME), &content).expect("written");
             cluster.start(id);
         }
         cluster.start(4);

@@ -3,17 +3,15 @@
 use openraft::EntryPayload;
 
 use super::*;
-use crate::machine::testing::on_virtual_time;
-use crate::quorum::codec::{DecodeError, MessageBody};
-use crate::quorum::inbox::InvalidMessage;
-use crate::quorum::message::{
+use crate::codec::{DecodeError, MessageBody};
+use crate::inbox::InvalidMessage;
+use crate::message::{
     AppendRequest, HeartbeatResponse, HelloResponse, Message, Refusal, Response, Sender,
     SnapshotRequest, VersionRange,
 };
-use crate::quorum::types::{
-    Membership, Proposal, RaftEntry, SnapshotMeta, StoredMembership, log_id,
-};
-use crate::quorum::{batches, fuzz};
+use crate::types::{Membership, Proposal, RaftEntry, SnapshotMeta, StoredMembership, log_id};
+use crate::{batches, fuzz};
+use ottla_base::machine::testing::on_virtual_time;
 
 const KEY: ReplicaKey = ReplicaKey { node_id: 4, directory_id: Uuid::from_u128(5) };
 

@@ -26,10 +26,10 @@ use super::{
     Contact, Founding, MemberConfig, Quorum, QuorumConfig, QuorumError, QuorumInbox, QuorumStorage,
     QuorumTransport, ReplicaKey, VoterSource, WalWriteMode, codec,
 };
-use crate::common::lock;
-use crate::env::{Clock, Env, Files, Instant, Random, SimFiles};
-use crate::machine::Journal;
-use crate::machine::testing::simulated_env;
+use ottla_base::common::lock;
+use ottla_base::env::{Clock, Env, Files, Instant, Random, SimFiles};
+use ottla_base::machine::Journal;
+use ottla_base::machine::testing::simulated_env;
 
 const DIR: &str = "/data/__ottla_metadata";
 const REPLACEMENT_DELAY: Duration = Duration::from_secs(9);

@@ -5,12 +5,12 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
 
 use super::*;
-use crate::common::Offset;
-use crate::machine::testing::on_virtual_time;
-use crate::quorum::network::{LaterTerm, QuorumNetwork};
-use crate::quorum::observers::NotLeader;
-use crate::quorum::types::Vote;
-use crate::quorum::{FetchSnapshotError, MetadataFetchParams, decode_batches, decode_checkpoint};
+use crate::network::{LaterTerm, QuorumNetwork};
+use crate::observers::NotLeader;
+use crate::types::Vote;
+use crate::{FetchSnapshotError, MetadataFetchParams, decode_batches, decode_checkpoint};
+use ottla_base::common::Offset;
+use ottla_base::machine::testing::on_virtual_time;
 
 fn fetch_from(offset: Offset) -> MetadataFetchParams {
     MetadataFetchParams { replica_id: 7, offset, bytes_max: 1 << 20, wait_max: ms(500) }
@@ -130,8 +130,8 @@ fn only_a_log_with_readers_retains_much_behind_its_snapshot() {
 #[test]
 fn what_is_retained_behind_a_snapshot_is_bounded_in_bytes() {
     let sizes = || (1..=10).map(|index| (index, 100));
-    assert_eq!(crate::quorum::wal::last_index_in_excess(sizes(), 8, 300), Some(5));
-    assert_eq!(crate::quorum::wal::last_index_in_excess(sizes(), 8, 800), None);
+    assert_eq!(crate::wal::last_index_in_excess(sizes(), 8, 300), Some(5));
+    assert_eq!(crate::wal::last_index_in_excess(sizes(), 8, 800), None);
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn a_broker_below_the_log_start_downloads_the_snapshot() {
         };
         assert!(matches!(end, FetchSnapshotError::PositionOutOfRange), "{end}");
         assert_eq!(decode_checkpoint(&file.into()).map(|records| records.len()), Ok(3));
-        let other = crate::quorum::CheckpointId { end_offset: 2, ..id };
+        let other = crate::CheckpointId { end_offset: 2, ..id };
         let missing = leader.fetch_snapshot(other, 0, 100).await;
         assert!(matches!(missing, Err(FetchSnapshotError::NotFound)), "{missing:?}");
     });
@@ -210,8 +210,7 @@ fn a_follower_that_is_restored_from_a_backup_catches_up() {
         let mut cluster = TestCluster::of_three_static(1).await;
         cluster.converge().await;
         let member = cluster.quorum(3).member.clone();
-        let (files, path) =
-            (member.env.files.clone(), member.dir.join(crate::quorum::LOG_FILE_NAME));
+        let (files, path) = (member.env.files.clone(), member.dir.join(crate::LOG_FILE_NAME));
         drop(member);
         let backup = files.read(&path).expect("read");
         cluster.commit().await;

@@ -17,15 +17,15 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::common::{Offset, TopicId, TopicPartition, lock};
-use crate::config::CleanerKeys;
-use crate::env::{Env, Instant};
-use crate::replica::log_dirs::{LogDirectories, ManagedLogDir};
-use crate::replica::partition::{FlushScope, Partition};
-use crate::replica::replicas::Replicas;
-use crate::replica::topics::TopicTable;
-use crate::storage::{CleanBounds, CleanStats, CleanView, CleanableRange, DiskError};
-use crate::telemetry::{Metrics, RateLimit};
+use crate::log_dirs::{LogDirectories, ManagedLogDir};
+use crate::partition::{FlushScope, Partition};
+use crate::replicas::Replicas;
+use crate::topics::TopicTable;
+use ottla_base::common::{Offset, TopicId, TopicPartition, lock};
+use ottla_base::env::{Env, Instant};
+use ottla_base::telemetry::{Metrics, RateLimit};
+use ottla_config::CleanerKeys;
+use ottla_storage::{CleanBounds, CleanStats, CleanView, CleanableRange, DiskError};
 
 /// Limits a warning that every pass could repeat to one line per interval.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{LogCleaner, LogToClean};
-use crate::common::lock;
-use crate::replica::log_dirs::DeletedFiles;
-use crate::replica::partition::Partition;
-use crate::storage::{
+use crate::log_dirs::DeletedFiles;
+use crate::partition::Partition;
+use ottla_base::common::lock;
+use ottla_storage::{
     CleanError, CleanLimits, CleanStats, CleanedSegment, CleanerHooks, DiskError, clean,
 };
 

@@ -1,10 +1,10 @@
 //! Tests of log selection, checkpoints and error handling in the cleaner.
 
 use super::*;
-use crate::config::BrokerConfig;
-use crate::protocol::batch::{BatchBuilder, records};
-use crate::replica::testing::*;
-use crate::replica::{FollowerStep, PendingTruncation, Truncation};
+use crate::testing::*;
+use crate::{FollowerStep, PendingTruncation, Truncation};
+use ottla_config::BrokerConfig;
+use ottla_protocol::batch::{BatchBuilder, records};
 
 fn default_settings() -> CleanerKeys {
     BrokerConfig::default().cleaner
@@ -41,12 +41,12 @@ fn flush(node: &TestNode) {
 
 /// The offsets of all records in a partition.
 fn offsets(node: &TestNode, partition: i32) -> Vec<Offset> {
-    let collect_offsets = |log: &crate::storage::Log| {
+    let collect_offsets = |log: &ottla_storage::Log| {
         let mut offsets = Vec::new();
         let mut next = log.start_offset();
         while next < log.end_offset() {
             let bytes = log.read(next, log.end_offset(), 1 << 20, true).unwrap().read().unwrap();
-            for batch in crate::protocol::batch::batches(&bytes) {
+            for batch in ottla_protocol::batch::batches(&bytes) {
                 let (header, batch) = batch.unwrap();
                 next = header.next_offset();
                 offsets.extend(records(&batch).map(|record| record.unwrap().offset));
@@ -131,21 +131,21 @@ async fn a_corrupt_log_is_marked_uncleanable_and_others_are_still_cleaned() {
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_defers_cleaning_and_a_failed_disk_goes_offline() {
     let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
-    let crate::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
+    let ottla_base::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
     let cleaner = node.manual_cleaner();
     node.replicas.log_dirs.write_checkpoints();
     let before = offsets(&node, 1);
-    sim.inject_fault(crate::env::FileOp::Write, 0, 28);
+    sim.inject_fault(ottla_base::env::FileOp::Write, 0, 28);
     assert!(!cleaner.clean_filthiest(0));
     assert!(node.failed_dirs.lock().unwrap().is_empty());
     assert_eq!(offsets(&node, 1), before);
     assert!(cleaner.clean_filthiest(0) && cleaner.clean_filthiest(0));
     assert_eq!(offsets(&node, 1), [9, 10, 11]);
     let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
-    let crate::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
+    let ottla_base::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
     let cleaner = node.manual_cleaner();
     node.replicas.log_dirs.write_checkpoints();
-    sim.inject_fault(crate::env::FileOp::Sync, 0, 5);
+    sim.inject_fault(ottla_base::env::FileOp::Sync, 0, 5);
     assert!(!cleaner.clean_filthiest(0));
     assert_eq!(*node.failed_dirs.lock().unwrap(), [true]);
 }

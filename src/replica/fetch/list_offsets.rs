@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::ReplicaReader;
-use crate::common::LeaderEpoch;
-use crate::replica::error::ReplicaError;
-use crate::replica::partition::{ListedOffset, OffsetRequester, OffsetSpec, Partition};
+use crate::error::ReplicaError;
+use crate::partition::{ListedOffset, OffsetRequester, OffsetSpec, Partition};
+use ottla_base::common::LeaderEpoch;
 
 /// One partition of a ListOffsets request.
 pub struct ListOffsetParams {

@@ -23,16 +23,16 @@ use std::sync::Arc;
 
 use prometheus::IntGauge;
 
-use crate::common::{LeaderEpoch, Offset};
-use crate::env::{Clock, DiskReaders, Env};
-use crate::replica::error::{ReplicaError, RetriableReplicaError};
-use crate::replica::log_dirs::LogDirectories;
-use crate::replica::memory::ReplicaMemoryLimits;
-use crate::replica::partition::Partition;
-use crate::replica::replication::{IsrManager, ReplicationThrottle};
-use crate::replica::topics::{TopicRef, TopicTable};
-use crate::storage::DiskError;
-use crate::telemetry::Metrics;
+use crate::error::{ReplicaError, RetriableReplicaError};
+use crate::log_dirs::LogDirectories;
+use crate::memory::ReplicaMemoryLimits;
+use crate::partition::Partition;
+use crate::replication::{IsrManager, ReplicationThrottle};
+use crate::topics::{TopicRef, TopicTable};
+use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::env::{Clock, DiskReaders, Env};
+use ottla_base::telemetry::Metrics;
+use ottla_storage::DiskError;
 
 pub use list_offsets::ListOffsetParams;
 pub use parking::ParkingParams;

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use super::planner::FetchPartition;
 use super::session::{CachedPartition, FetchSession};
-use crate::common::{BrokerId, Offset, lock};
-use crate::env::Instant;
-use crate::replica::partition::{FetchWaiter, ParkingPosition, ReturnedTickets};
-use crate::replica::topics::TopicRef;
+use crate::partition::{FetchWaiter, ParkingPosition, ReturnedTickets};
+use crate::topics::TopicRef;
+use ottla_base::common::{BrokerId, Offset, lock};
+use ottla_base::env::Instant;
 
 /// How many partitions one fetch unparks ahead of their time, so that no fetch has to read all.
 const EARLY_PARTITIONS_MAX: usize = 8;

@@ -3,9 +3,9 @@
 use uuid::Uuid;
 
 use super::*;
-use crate::protocol::records::metadata::{MetadataRecord, TopicRecord};
-use crate::replica::fetch::{FetchParams, FetchSessionParams};
-use crate::replica::testing::{TestNode, batch, partition_change, partition_record};
+use crate::fetch::{FetchParams, FetchSessionParams};
+use crate::testing::{TestNode, batch, partition_change, partition_record};
+use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
 
 const PARTITIONS: i32 = 20;
 const MAX_WAIT: Duration = Duration::from_millis(500);

@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use super::ReplicaReader;
 use super::parking::ParkedPartitions;
-use crate::common::{LeaderEpoch, Offset};
-use crate::env::Instant;
-use crate::replica::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
-use crate::replica::gauges::GaugeGuard;
-use crate::replica::partition::{
+use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
+use crate::gauges::GaugeGuard;
+use crate::partition::{
     FetchReader, FetchWaiter, FollowerFetch, IsolationLevel, LogReadInfo, Partition,
     PartitionReadParams, retry_if_segment_deleted,
 };
-use crate::replica::topics::TopicRef;
+use crate::topics::TopicRef;
+use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::env::Instant;
 
 /// The parameters of a Fetch request, including the partitions implied by its session.
 pub struct FetchParams {

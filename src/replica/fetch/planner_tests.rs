@@ -1,9 +1,9 @@
 //! Tests of Fetch: KIP-74 limits (C011), offsets in empty responses (C013), long polls (C014).
 
 use super::*;
-use crate::replica::partition::READ_ATTEMPTS_MAX;
-use crate::replica::testing::*;
-use crate::storage::DiskError;
+use crate::partition::READ_ATTEMPTS_MAX;
+use crate::testing::*;
+use ottla_storage::DiskError;
 
 /// The label and the number of fetched bytes of each partition.
 fn summarize_fetch(result: &FetchResult) -> Vec<(&'static str, usize)> {

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use super::ReplicaReader;
 use super::planner::{FetchResult, FetchedPartition};
-use crate::env::{DiskReaders, FileSlice};
-use crate::protocol::wire::ResponseRecords;
-use crate::replica::error::{ReplicaError, RetriableReplicaError};
-use crate::replica::partition::LogReadInfo;
-use crate::storage::{DiskError, LogSlices};
+use crate::error::{ReplicaError, RetriableReplicaError};
+use crate::partition::LogReadInfo;
+use ottla_base::env::{DiskReaders, FileSlice};
+use ottla_protocol::wire::ResponseRecords;
+use ottla_storage::{DiskError, LogSlices};
 
 /// Smaller slices are copied, which is cheaper than sending another chunk from a file.
 const SENDFILE_BYTES_MIN: usize = 16 << 10;

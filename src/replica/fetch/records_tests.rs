@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use super::*;
-use crate::common::Offset;
-use crate::env::Files;
-use crate::protocol::batch::{batches, records};
-use crate::replica::fetch::planner::FetchParams;
-use crate::replica::testing::*;
-use crate::storage::LogDirOptions;
+use crate::fetch::planner::FetchParams;
+use crate::testing::*;
+use ottla_base::common::Offset;
+use ottla_base::env::Files;
+use ottla_protocol::batch::{batches, records};
+use ottla_storage::LogDirOptions;
 
 /// The limit for the whole node, however many responses are unsent.
 const HELD_BYTES_MAX: usize = 16 << 20;

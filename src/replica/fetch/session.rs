@@ -12,11 +12,11 @@ use prometheus::IntCounter;
 
 use super::parking::{ParkedPartition, ParkedPartitions, ParkingParams};
 use super::planner::{FetchPartition, FetchResult, FetchedPartition};
-use crate::common::{Offset, TopicId, TopicName, lock};
-use crate::env::{Instant, Random};
-use crate::replica::error::{ReplicaClientError, ReplicaError};
-use crate::replica::partition::ReturnedTickets;
-use crate::replica::topics::TopicRef;
+use crate::error::{ReplicaClientError, ReplicaError};
+use crate::partition::ReturnedTickets;
+use crate::topics::TopicRef;
+use ottla_base::common::{Offset, TopicId, TopicName, lock};
+use ottla_base::env::{Instant, Random};
 
 /// A session that is unused for this long can be evicted by any new session. An active session that
 /// is older than this can be evicted by a more valuable one. Kafka calls it

@@ -1,11 +1,11 @@
 //! Tests of incremental fetch sessions (KIP-227, C016).
 
 use super::*;
-use crate::replica::error::ReplicaError;
-use crate::replica::partition::LogReadInfo;
+use crate::error::ReplicaError;
+use crate::partition::LogReadInfo;
 
 fn sessions(slots: usize) -> FetchSessionCache {
-    let evicted = crate::telemetry::Metrics::new().fetch_sessions_evicted;
+    let evicted = ottla_base::telemetry::Metrics::new().fetch_sessions_evicted;
     FetchSessionCache::new(slots, Random::seeded(7), evicted)
 }
 

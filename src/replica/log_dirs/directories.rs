@@ -17,12 +17,12 @@ use uuid::Uuid;
 use super::directory::{DeletedFiles, ManagedLogDir};
 use super::flusher::{FlushFailureCallback, FlushTimer, Flusher, PendingFlush, flush_together};
 use super::load::LoadedDirectories;
-use crate::common::{Quota, TopicId, TopicPartition};
-use crate::env::{DiskSpace, Env, Instant};
-use crate::replica::partition::{FlushScope, LogDescription, Partition, SharedLogConfig};
-use crate::replica::topics::TopicTable;
-use crate::storage::{CheckpointOffsets, DiskError, Log, StorageError};
-use crate::telemetry::{Metrics, RateLimit};
+use crate::partition::{FlushScope, LogDescription, Partition, SharedLogConfig};
+use crate::topics::TopicTable;
+use ottla_base::common::{Quota, TopicId, TopicPartition};
+use ottla_base::env::{DiskSpace, Env, Instant};
+use ottla_base::telemetry::{Metrics, RateLimit};
+use ottla_storage::{CheckpointOffsets, DiskError, Log, StorageError};
 
 /// The directory index of a replica whose log may be in a directory that is missing or offline.
 pub(super) const NO_DIR: usize = usize::MAX;
@@ -80,7 +80,7 @@ pub struct LogDirectories {
 
 /// Lookup, settings and placement.
 impl LogDirectories {
-    pub(in crate::replica) fn new(
+    pub(crate) fn new(
         env: &Env,
         metrics: &Arc<Metrics>,
         topics: &Arc<TopicTable>,
@@ -111,17 +111,17 @@ impl LogDirectories {
     }
 
     /// The directories that were opened at startup, including those that have failed since.
-    pub(in crate::replica) fn opened(&self) -> &[ManagedLogDir] {
+    pub(crate) fn opened(&self) -> &[ManagedLogDir] {
         &self.dirs
     }
 
     /// Returns `None` for [`NO_DIR`].
-    pub(in crate::replica) fn get(&self, dir_index: usize) -> Option<&ManagedLogDir> {
+    pub(crate) fn get(&self, dir_index: usize) -> Option<&ManagedLogDir> {
         self.dirs.get(dir_index)
     }
 
     /// The absolute paths of the configured directories that could not be opened or loaded.
-    pub(in crate::replica) fn unopened_paths(&self) -> &[String] {
+    pub(crate) fn unopened_paths(&self) -> &[String] {
         &self.unopened_paths
     }
 
@@ -129,14 +129,14 @@ impl LogDirectories {
         self.dirs.iter().position(|dir| dir.id() == id)
     }
 
-    pub(in crate::replica) fn directory_ids_where(
+    pub(crate) fn directory_ids_where(
         &self,
         predicate: impl Fn(&ManagedLogDir) -> bool,
     ) -> Vec<Uuid> {
         self.dirs.iter().filter(|dir| predicate(dir)).map(ManagedLogDir::id).collect()
     }
 
-    pub(in crate::replica) fn settings(&self) -> Arc<DirectorySettings> {
+    pub(crate) fn settings(&self) -> Arc<DirectorySettings> {
         self.settings.load_full()
     }
 
@@ -170,7 +170,7 @@ impl LogDirectories {
     }
 
     /// Wakes the `ReplicaMover`, which may have a move to run or something to report.
-    pub(in crate::replica) fn notify_placement_changed(&self) {
+    pub(crate) fn notify_placement_changed(&self) {
         self.placement_changed.notify_one();
     }
 
@@ -220,7 +220,7 @@ impl LogDirectories {
 /// Failure handling.
 impl LogDirectories {
     /// Also true for [`NO_DIR`].
-    pub(in crate::replica) fn is_offline(&self, dir_index: usize) -> bool {
+    pub(crate) fn is_offline(&self, dir_index: usize) -> bool {
         self.get(dir_index).is_none_or(ManagedLogDir::is_offline)
     }
 
@@ -230,7 +230,7 @@ impl LogDirectories {
 
     /// Handles an error of background work. A disk failure takes the directory offline, and any
     /// other error is logged.
-    pub(in crate::replica) fn handle_dir_error(&self, dir_index: usize, error: &DiskError) {
+    pub(crate) fn handle_dir_error(&self, dir_index: usize, error: &DiskError) {
         if error.fails_directory() {
             self.take_offline(dir_index, &error.to_string());
         } else if let Some(suppressed) = self.transient_warnings.try_acquire(self.env.clock.now().0)
@@ -241,18 +241,14 @@ impl LogDirectories {
     }
 
     /// Takes the directory offline if `error` is a disk failure, and ignores any other error.
-    pub(in crate::replica) fn take_offline_if_failed(
-        &self,
-        dir_index: usize,
-        error: &StorageError,
-    ) {
+    pub(crate) fn take_offline_if_failed(&self, dir_index: usize, error: &StorageError) {
         if let Some(failure) = disk_failure(error) {
             self.take_offline(dir_index, &failure);
         }
     }
 
     /// Takes a directory offline. Its partitions return storage errors from now on.
-    pub(in crate::replica) fn take_offline(&self, dir_index: usize, error: &str) {
+    pub(crate) fn take_offline(&self, dir_index: usize, error: &str) {
         let Some(dir) = self.get(dir_index) else { return };
         if !dir.mark_offline() {
             return;
@@ -268,7 +264,7 @@ impl LogDirectories {
     }
 
     /// Makes every partition drop the logs that it has in offline directories.
-    pub(in crate::replica) fn drop_offline_logs(&self) {
+    pub(crate) fn drop_offline_logs(&self) {
         for dir_index in (0..self.dirs.len()).filter(|index| self.is_offline(*index)) {
             self.drop_logs_in(dir_index);
         }
@@ -291,7 +287,7 @@ pub(super) fn disk_failure(error: &StorageError) -> Option<String> {
 impl LogDirectories {
     /// Creates a partition directory with an empty log. Returns `None` if the disk is full or has
     /// failed.
-    pub(in crate::replica) fn create_log(
+    pub(crate) fn create_log(
         &self,
         dir_index: usize,
         name: &TopicPartition,
@@ -307,12 +303,7 @@ impl LogDirectories {
     }
 
     /// Renames the log's directory for deletion and schedules the removal of its files.
-    pub(in crate::replica) fn delete_log(
-        &self,
-        dir_index: usize,
-        name: &TopicPartition,
-        log: &Log,
-    ) {
+    pub(crate) fn delete_log(&self, dir_index: usize, name: &TopicPartition, log: &Log) {
         let storage = self.dirs[dir_index].storage();
         match storage.delete_log(name, log) {
             Ok(deleted) => {
@@ -335,12 +326,7 @@ impl LogDirectories {
         self.mark_entries_unsynced();
     }
 
-    pub(in crate::replica) fn schedule_removal(
-        &self,
-        dir_index: usize,
-        delay_ms: i64,
-        files: DeletedFiles,
-    ) {
+    pub(crate) fn schedule_removal(&self, dir_index: usize, delay_ms: i64, files: DeletedFiles) {
         let delay = Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0));
         self.dirs[dir_index].schedule_removal(self.env.clock.deadline_in(delay), files);
         self.removal_scheduled.notify_one();
@@ -348,13 +334,13 @@ impl LogDirectories {
 
     /// Sleeps until `deadline` at the latest. Returns early when a removal is due or a new one is
     /// scheduled.
-    pub(in crate::replica) async fn wait_for_removals(&self, deadline: Instant) {
+    pub(crate) async fn wait_for_removals(&self, deadline: Instant) {
         let deadline =
             self.dirs.iter().filter_map(ManagedLogDir::next_removal).fold(deadline, Ord::min);
         self.env.clock.timeout_at(deadline, self.removal_scheduled.notified()).await;
     }
 
-    pub(in crate::replica) fn remove_due_files(&self) {
+    pub(crate) fn remove_due_files(&self) {
         let now = self.env.clock.now();
         for (dir_index, dir) in self.dirs.iter().enumerate() {
             dir.remove_due_files(now, |error| self.handle_dir_error(dir_index, error));
@@ -369,7 +355,7 @@ impl LogDirectories {
     }
 
     /// Runs [`Self::sync_entries`] in the background, if there is anything to sync.
-    pub(in crate::replica) fn schedule_entry_sync(self: &Arc<Self>) {
+    pub(crate) fn schedule_entry_sync(self: &Arc<Self>) {
         if self.has_unsynced_entries.swap(false, Ordering::AcqRel) {
             let log_dirs = self.clone();
             drop(self.env.tasks.spawn_blocking(move || log_dirs.sync_entries()));
@@ -377,7 +363,7 @@ impl LogDirectories {
     }
 
     /// Makes the creation and renaming of partition directories durable.
-    pub(in crate::replica) fn sync_entries(&self) {
+    pub(crate) fn sync_entries(&self) {
         for (dir_index, dir) in self.dirs.iter().enumerate() {
             if let Err(error) = dir.storage().sync_entries() {
                 self.handle_dir_error(dir_index, &error);
@@ -387,7 +373,7 @@ impl LogDirectories {
 
     /// Checkpoints the start offset, high watermark and recovery point of every log. Returns
     /// whether that succeeded in all directories that are online.
-    pub(in crate::replica) fn write_checkpoints(&self) -> bool {
+    pub(crate) fn write_checkpoints(&self) -> bool {
         let mut is_complete = true;
         let partitions = self.topics.local_partitions();
         for (dir_index, dir) in self.dirs.iter().enumerate().filter(|(_, dir)| !dir.is_offline()) {
@@ -415,11 +401,7 @@ impl LogDirectories {
     }
 
     /// Queues the partition with the flusher of its directory.
-    pub(in crate::replica) fn schedule_flush(
-        self: &Arc<Self>,
-        partition: &Arc<Partition>,
-        scope: FlushScope,
-    ) {
+    pub(crate) fn schedule_flush(self: &Arc<Self>, partition: &Arc<Partition>, scope: FlushScope) {
         let Some(dir) = self.get(partition.dir_index()) else { return };
         let start = || Flusher::start(&self.env, self.flush_failure_callback(), self.flush_timer());
         dir.flusher_or_init(start).schedule(partition, scope);
@@ -460,7 +442,7 @@ impl LogDirectories {
     }
 
     /// The callback holds a weak reference, because `self` owns the flushers.
-    pub(in crate::replica) fn flush_failure_callback(self: &Arc<Self>) -> FlushFailureCallback {
+    pub(crate) fn flush_failure_callback(self: &Arc<Self>) -> FlushFailureCallback {
         let log_dirs = Arc::downgrade(self);
         Box::new(move |partition: &Arc<Partition>, error: &DiskError| {
             if let Some(log_dirs) = log_dirs.upgrade() {

@@ -7,10 +7,10 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::flusher::Flusher;
-use crate::common::lock;
-use crate::env::Instant;
-use crate::metadata::LOST_DIRECTORY_ID;
-use crate::storage::{DeletedLog, DeletedSegments, DiskError, LogDir};
+use ottla_base::common::lock;
+use ottla_base::env::Instant;
+use ottla_metadata::LOST_DIRECTORY_ID;
+use ottla_storage::{DeletedLog, DeletedSegments, DiskError, LogDir};
 
 /// Kafka reserves the directory ids below this value (`DirectoryId`).
 const RESERVED_DIRECTORY_IDS: u128 = 100;

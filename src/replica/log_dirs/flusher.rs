@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::common::{TopicId, lock};
-use crate::env::{Clock, Env, Files, Instant};
-use crate::replica::partition::{FlushScope, Partition};
-use crate::storage::{DiskError, FlushPlan, run_flush_plans};
-use crate::telemetry::Metrics;
+use crate::partition::{FlushScope, Partition};
+use ottla_base::common::{TopicId, lock};
+use ottla_base::env::{Clock, Env, Files, Instant};
+use ottla_base::telemetry::Metrics;
+use ottla_storage::{DiskError, FlushPlan, run_flush_plans};
 
 /// The delay before a flush is retried after a full disk or another resource shortage.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);

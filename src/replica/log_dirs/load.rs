@@ -8,12 +8,12 @@ use uuid::Uuid;
 
 use super::directory::{DeletedFiles, ManagedLogDir, is_assigned_directory};
 use super::unclaimed::{LogsByPartition, UnclaimedLog, UnclaimedLogs};
-use crate::common::{BrokerId, TopicPartition, format_uuid};
-use crate::config::TopicConfig;
-use crate::env::Env;
-use crate::metadata::{Image, LOST_DIRECTORY_ID};
-use crate::replica::replicas::ReplicasConfig;
-use crate::storage::{LoadLogsParams, LoadedLog, LogConfig, LogDir, StorageError};
+use crate::replicas::ReplicasConfig;
+use ottla_base::common::{BrokerId, TopicPartition, format_uuid};
+use ottla_base::env::Env;
+use ottla_config::TopicConfig;
+use ottla_metadata::{Image, LOST_DIRECTORY_ID};
+use ottla_storage::{LoadLogsParams, LoadedLog, LogConfig, LogDir, StorageError};
 
 /// The state of the log directories after loading.
 pub struct LoadedDirectories {

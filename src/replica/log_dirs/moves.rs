@@ -17,13 +17,13 @@ use uuid::Uuid;
 
 use super::directories::{LogDirectories, disk_failure};
 use super::directory::{DeletedFiles, ManagedLogDir};
-use crate::common::{TokenBucket, TopicId, TopicPartition, lock};
-use crate::env::Env;
-use crate::metadata::LOST_DIRECTORY_ID;
-use crate::replica::error::{ReplicaClientError, ReplicaError};
-use crate::replica::partition::{MoveError, Partition};
-use crate::replica::topics::TopicTable;
-use crate::storage::{CheckpointOffsets, LogDir, StorageError};
+use crate::error::{ReplicaClientError, ReplicaError};
+use crate::partition::{MoveError, Partition};
+use crate::topics::TopicTable;
+use ottla_base::common::{TokenBucket, TopicId, TopicPartition, lock};
+use ottla_base::env::Env;
+use ottla_metadata::LOST_DIRECTORY_ID;
+use ottla_storage::{CheckpointOffsets, LogDir, StorageError};
 
 /// A topic id, a partition index, and the id of the directory that holds the local replica.
 pub type DirAssignment = (TopicId, i32, Uuid);
@@ -74,11 +74,7 @@ pub struct ReplicaMover {
 }
 
 impl ReplicaMover {
-    pub(in crate::replica) fn new(
-        env: &Env,
-        topics: &Arc<TopicTable>,
-        log_dirs: &Arc<LogDirectories>,
-    ) -> Self {
+    pub(crate) fn new(env: &Env, topics: &Arc<TopicTable>, log_dirs: &Arc<LogDirectories>) -> Self {
         Self {
             env: env.clone(),
             topics: topics.clone(),
@@ -88,7 +84,7 @@ impl ReplicaMover {
     }
 
     /// Checks that the partition may be moved to `path`, and returns that directory's index.
-    pub(in crate::replica) fn resolve_target(
+    pub(crate) fn resolve_target(
         &self,
         name: &TopicPartition,
         path: &str,
@@ -113,7 +109,7 @@ impl ReplicaMover {
 
     /// Creates the future log, which [`Self::run`] then fills. This cancels a move of the partition
     /// to another directory. Calls for one partition must not overlap.
-    pub(in crate::replica) fn start_move(
+    pub(crate) fn start_move(
         &self,
         partition: &Partition,
         dir_index: usize,

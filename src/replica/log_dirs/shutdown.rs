@@ -1,8 +1,8 @@
 //! The clean shutdown of the log directories, which lets the next startup skip recovery.
 
 use super::directories::LogDirectories;
-use crate::common::{Offset, TopicPartition};
-use crate::storage::{CheckpointRow, DiskError, FlushPlan, Log};
+use ottla_base::common::{Offset, TopicPartition};
+use ottla_storage::{CheckpointRow, DiskError, FlushPlan, Log};
 
 /// Collects closed logs, so that each directory can flush all of its logs together.
 pub struct CleanShutdown<'a> {

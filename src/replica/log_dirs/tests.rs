@@ -7,14 +7,14 @@ use uuid::Uuid;
 use super::directories::DirectorySettings;
 use super::load::initial_log_config;
 use super::moves::{AssignDirsCallback, MoveProgress, ReportFailedDirsCallback};
-use crate::common::{Offset, TopicPartition};
-use crate::config::TopicConfig;
-use crate::env::{FileOp, Files, SimFiles};
-use crate::metadata::{Image, LOST_DIRECTORY_ID};
-use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
-use crate::replica::partition::{FollowerStep, LogDescription, Partition, Truncation};
-use crate::replica::replication::PendingTruncation;
-use crate::replica::testing::*;
+use crate::partition::{FollowerStep, LogDescription, Partition, Truncation};
+use crate::replication::PendingTruncation;
+use crate::testing::*;
+use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::env::{FileOp, Files, SimFiles};
+use ottla_config::TopicConfig;
+use ottla_metadata::{Image, LOST_DIRECTORY_ID};
+use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
 
 const DIRS: [&str; 2] = ["/a", "/b"];
 
@@ -71,9 +71,9 @@ fn values(partition: &Partition) -> Vec<String> {
         .unwrap();
     let mut rest = bytes;
     let mut values = Vec::new();
-    while let Ok(header) = crate::protocol::batch::BatchHeader::parse(&rest) {
+    while let Ok(header) = ottla_protocol::batch::BatchHeader::parse(&rest) {
         let batch = rest.split_to(header.size_bytes());
-        for record in crate::protocol::batch::records(&batch) {
+        for record in ottla_protocol::batch::records(&batch) {
             values.push(String::from_utf8_lossy(&record.unwrap().value.unwrap()).into_owned());
         }
     }
@@ -378,7 +378,7 @@ async fn a_replica_stays_damaged_across_restarts_until_it_is_repaired() {
 
 fn topic_record() -> MetadataRecord {
     let topic_id = Uuid::from_u128(1);
-    let record = crate::protocol::records::metadata::TopicRecord { name: "t".into(), topic_id };
+    let record = ottla_protocol::records::metadata::TopicRecord { name: "t".into(), topic_id };
     MetadataRecord::Topic(record)
 }
 

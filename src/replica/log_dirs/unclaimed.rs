@@ -19,10 +19,10 @@ use uuid::Uuid;
 use super::directories::{LogDirectories, NO_DIR};
 use super::directory::{ManagedLogDir, is_assigned_directory};
 use super::shutdown::CleanShutdown;
-use crate::common::{Offset, TopicId, TopicPartition};
-use crate::protocol::batch::BatchHeader;
-use crate::replica::partition::{FutureLog, PartitionLogs};
-use crate::storage::{Log, LogConfig};
+use crate::partition::{FutureLog, PartitionLogs};
+use ottla_base::common::{Offset, TopicId, TopicPartition};
+use ottla_protocol::batch::BatchHeader;
+use ottla_storage::{Log, LogConfig};
 
 /// A log that was loaded at startup and does not belong to a replica yet.
 pub(super) struct UnclaimedLog {

@@ -10,12 +10,14 @@ use super::Partition;
 use super::maintenance::FlushScope;
 use super::state::{PartitionState, flushes_every_append};
 use super::waiters::{WaitCondition, WaiterRegistration};
-use crate::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerEpoch, ProducerId, VerificationGuard};
-use crate::config::TopicConfig;
-use crate::env::Clock;
-use crate::protocol::batch::CheckedBatch;
-use crate::replica::error::{ReplicaError, RetriableReplicaError};
-use crate::storage::{Log, LogAppendInfo, StorageError, VerificationEntry};
+use crate::error::{ReplicaError, RetriableReplicaError};
+use ottla_base::common::{
+    LeaderEpoch, NO_OFFSET, Offset, ProducerEpoch, ProducerId, VerificationGuard,
+};
+use ottla_base::env::Clock;
+use ottla_config::TopicConfig;
+use ottla_protocol::batch::CheckedBatch;
+use ottla_storage::{Log, LogAppendInfo, StorageError, VerificationEntry};
 
 /// Where a batch comes from, which determines how the log validates it.
 #[derive(Clone, Copy)]
@@ -102,7 +104,7 @@ impl Partition {
     /// Call this through `ReplicaWriter::append`, which schedules the flush and handles disk
     /// failures.
     #[inline]
-    pub(in crate::replica) fn append(
+    pub(crate) fn append(
         self: &Arc<Self>,
         params: &AppendParams<'_>,
         notify: &mut Option<Arc<Notify>>,
@@ -136,17 +138,14 @@ impl Partition {
 
     /// Runs the leadership and ISR checks of [`Partition::append`] without writing. Returns the log
     /// start offset.
-    pub(in crate::replica) fn check_writable(
-        &self,
-        acks: RequiredAcks,
-    ) -> Result<Offset, AppendError> {
+    pub(crate) fn check_writable(&self, acks: RequiredAcks) -> Result<Offset, AppendError> {
         let config = self.config();
         self.with_state(|state, _| Ok(writable_log(state, acks, None, &config)?.start_offset()))
     }
 
     /// Returns the guard for a transactional batch. `next_guard` is only called if the producer has
     /// no open transaction in this partition.
-    pub(in crate::replica) fn begin_verification(
+    pub(crate) fn begin_verification(
         &self,
         batch: VerificationParams,
         clock: &Clock,

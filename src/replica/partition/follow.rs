@@ -12,9 +12,9 @@ use super::Partition;
 use super::maintenance::FlushScope;
 use super::state::PartitionState;
 use super::waiters::{WaitCondition, WaiterRegistration};
-use crate::common::{LeaderEpoch, Offset};
-use crate::metadata::is_internal_topic;
-use crate::storage::{DeletedSegments, DiskError, Log};
+use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_metadata::is_internal_topic;
+use ottla_storage::{DeletedSegments, DiskError, Log};
 
 /// Where a follower's log ends, and whom it follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,7 +82,7 @@ pub struct ReplicatedAppend {
 }
 
 impl Partition {
-    pub(in crate::replica) fn next_follower_step(&self) -> FollowerStep {
+    pub(crate) fn next_follower_step(&self) -> FollowerStep {
         let config = self.config();
         self.with_state(|state, _| {
             if state.resigned_for_space_at.is_some() && !state.log().is_some_and(Log::is_disk_full)
@@ -123,7 +123,7 @@ impl Partition {
     }
 
     /// Completes when [`FollowerStep::Flush`] is done, or when the role or the log has changed.
-    pub(in crate::replica) async fn wait_for_flush(self: &Arc<Self>) {
+    pub(crate) async fn wait_for_flush(self: &Arc<Self>) {
         let notify = Arc::new(Notify::new());
         let registration = self.with_state(|state, _| {
             let end_offset = state.log()?.end_offset();
@@ -136,7 +136,7 @@ impl Partition {
         }
     }
 
-    pub(in crate::replica) fn append_replicated(
+    pub(crate) fn append_replicated(
         &self,
         position: FetchPosition,
         records: &LeaderRecords<'_>,
@@ -177,11 +177,7 @@ impl Partition {
     }
 
     /// The first half of [`Partition::truncate`], after which the checkpoints must be written.
-    pub(in crate::replica) fn prepare_truncation(
-        &self,
-        position: FetchPosition,
-        truncation: Truncation,
-    ) {
+    pub(crate) fn prepare_truncation(&self, position: FetchPosition, truncation: Truncation) {
         self.with_state(|state, _| {
             let Some(log) = log_at(state, position) else { return };
             let offset = cut_offset(log, truncation);
@@ -193,7 +189,7 @@ impl Partition {
     }
 
     /// Cuts the log. Blocks on the disk.
-    pub(in crate::replica) fn truncate(
+    pub(crate) fn truncate(
         &self,
         position: FetchPosition,
         truncation: Truncation,
@@ -237,7 +233,7 @@ impl Partition {
     }
 
     /// See [`Log::take_restored_segments`].
-    pub(in crate::replica) fn take_restored_segments(&self) -> DeletedSegments {
+    pub(crate) fn take_restored_segments(&self) -> DeletedSegments {
         self.with_state(|state, _| {
             state.log_mut().map(Log::take_restored_segments).unwrap_or_default()
         })
@@ -245,7 +241,7 @@ impl Partition {
 
     /// If this replica is damaged, the offset from which a restart has to fetch it again. That is
     /// the largest offset if the log is merely too short, so that no progress is thrown away.
-    pub(in crate::replica) fn damage_mark(&self) -> Option<Offset> {
+    pub(crate) fn damage_mark(&self) -> Option<Offset> {
         self.with_state(|state, _| {
             let offset = state.damaged_from()?;
             let needs_cut = state.log().is_some_and(|log| offset < log.end_offset());
@@ -255,7 +251,7 @@ impl Partition {
 
     /// Notes that the records at `offset` are corrupt, if another replica in sync can take over and
     /// has them. Returns whether that is so.
-    pub(in crate::replica) fn give_up_corrupt_records(&self, offset: Offset) -> bool {
+    pub(crate) fn give_up_corrupt_records(&self, offset: Offset) -> bool {
         self.with_state(|state, wakeups| {
             let has_other_copy = state.role().isr().iter().any(|id| *id != self.broker_id);
             let Some(log) = state.log().filter(|_| has_other_copy) else { return false };

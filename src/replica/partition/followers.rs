@@ -9,9 +9,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::parking::ParkingTicket;
-use crate::common::{BrokerId, NO_OFFSET, Offset};
-use crate::env::Instant;
-use crate::metadata::PartitionRegistration;
+use ottla_base::common::{BrokerId, NO_OFFSET, Offset};
+use ottla_base::env::Instant;
+use ottla_metadata::PartitionRegistration;
 
 /// How long the high watermark waits for a follower that keeps up but has not reached it yet.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(1);

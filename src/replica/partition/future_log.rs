@@ -7,10 +7,10 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::Partition;
-use crate::common::Offset;
-use crate::env::Files;
-use crate::replica::error::ReplicaError;
-use crate::storage::{DiskError, Log, ReadPlan, StorageError};
+use crate::error::ReplicaError;
+use ottla_base::common::Offset;
+use ottla_base::env::Files;
+use ottla_storage::{DiskError, Log, ReadPlan, StorageError};
 
 /// The most that is copied under the lock during the swap. A larger backlog postpones the swap.
 const FINAL_COPY_BYTES_MAX: usize = 1 << 20;
@@ -105,12 +105,12 @@ pub struct ReplicaDirPlacement {
 }
 
 impl Partition {
-    pub(in crate::replica) fn is_moving(&self) -> bool {
+    pub(crate) fn is_moving(&self) -> bool {
         self.with_state(|state, _| state.future().is_some())
     }
 
     /// Returns `None` if the controller does not need to know the replica's directory.
-    pub(in crate::replica) fn placement(&self) -> Option<ReplicaDirPlacement> {
+    pub(crate) fn placement(&self) -> Option<ReplicaDirPlacement> {
         self.with_state(|state, _| {
             let future = state.future().filter(|future| future.has_caught_up);
             state.needs_dir_assignment().then(|| ReplicaDirPlacement {
@@ -122,7 +122,7 @@ impl Partition {
     }
 
     /// Cancels a move to any directory other than `dir_index`, and returns its future log.
-    pub(in crate::replica) fn cancel_move_unless_to(
+    pub(crate) fn cancel_move_unless_to(
         &self,
         dir_index: usize,
     ) -> Result<Option<FutureLog>, ReplicaError> {
@@ -134,13 +134,13 @@ impl Partition {
         })
     }
 
-    pub(in crate::replica) fn cancel_move(&self) -> Option<FutureLog> {
+    pub(crate) fn cancel_move(&self) -> Option<FutureLog> {
         self.with_state(|state, _| state.take_future())
     }
 
     /// Starts a move, unless the log is already in `dir_index` or is moving. `create_log` is called
     /// under the lock, with the log start offset.
-    pub(in crate::replica) fn start_move(
+    pub(crate) fn start_move(
         &self,
         dir_index: usize,
         create_log: impl FnOnce(Offset) -> Result<Log, ReplicaError>,
@@ -156,7 +156,7 @@ impl Partition {
 
     /// Reads the next batches that the future log lacks. The chunk is empty if it has caught up,
     /// and `None` if there is no move.
-    pub(in crate::replica) fn read_for_future(
+    pub(crate) fn read_for_future(
         &self,
         bytes_max: usize,
         now_ms: i64,
@@ -174,7 +174,7 @@ impl Partition {
         }))
     }
 
-    pub(in crate::replica) fn append_to_future(
+    pub(crate) fn append_to_future(
         &self,
         chunk: &FutureLogChunk,
         now_ms: i64,
@@ -189,7 +189,7 @@ impl Partition {
 
     /// Marks the future log as caught up and flushes it. Returns `None` if the move was cancelled
     /// or restarted since `empty_chunk` was read.
-    pub(in crate::replica) fn flush_caught_up_future(
+    pub(crate) fn flush_caught_up_future(
         &self,
         empty_chunk: &FutureLogChunk,
         files: &Files,
@@ -219,7 +219,7 @@ impl Partition {
     /// Copies the last batches, calls `rename_dirs` with both logs, and makes the future log the
     /// current one, all under the lock. Returns `None` if too much remains to be copied or if there
     /// is no move.
-    pub(in crate::replica) fn promote_future<T>(
+    pub(crate) fn promote_future<T>(
         &self,
         now_ms: i64,
         rename_dirs: impl FnOnce(&Log, &FutureLog) -> Result<T, MoveError>,

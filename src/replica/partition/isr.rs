@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::Partition;
 use super::followers::IsrStep;
-use crate::common::{BrokerId, LeaderEpoch, TopicId};
-use crate::env::Instant;
-use crate::metadata::is_internal_topic;
+use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
+use ottla_base::env::Instant;
+use ottla_metadata::is_internal_topic;
 
 /// How long a leader that has resigned for lack of space does not fetch. It must do so in the end,
 /// because DeleteRecords reaches it in no other way.
@@ -41,7 +41,7 @@ pub enum IsrWork {
 }
 
 impl Partition {
-    pub(in crate::replica) fn next_isr_work(&self, now: Instant) -> IsrWork {
+    pub(crate) fn next_isr_work(&self, now: Instant) -> IsrWork {
         self.with_state(|state, wakeups| {
             let leader_epoch = state.role().leader_epoch;
             let Some(followers) = state.followers_mut() else { return IsrWork::Settled };
@@ -64,11 +64,7 @@ impl Partition {
         })
     }
 
-    pub(in crate::replica) fn complete_proposal(
-        &self,
-        partition_epoch: i32,
-        outcome: ProposalOutcome,
-    ) {
+    pub(crate) fn complete_proposal(&self, partition_epoch: i32, outcome: ProposalOutcome) {
         self.with_state(|state, _| {
             let followers = state.followers_mut();
             match (followers.filter(|it| it.partition_epoch() == partition_epoch), outcome) {
@@ -80,7 +76,7 @@ impl Partition {
     }
 
     /// Proposes an ISR without the members that have lagged since before `cutoff`. Returns those.
-    pub(in crate::replica) fn shrink_isr(&self, cutoff: Instant, now: Instant) -> Vec<BrokerId> {
+    pub(crate) fn shrink_isr(&self, cutoff: Instant, now: Instant) -> Vec<BrokerId> {
         self.with_state(|state, _| {
             let end_offset = state.log().map(|log| log.end_offset());
             let leader = state.followers_mut().zip(end_offset);
@@ -92,7 +88,7 @@ impl Partition {
     /// whether it did. The others must have every record, and be enough to commit on their own.
     /// Internal topics stay, because they may use the reserve. This also ends the pause after an
     /// earlier resignation.
-    pub(in crate::replica) fn resign_if_disk_full(&self, now: Instant) -> bool {
+    pub(crate) fn resign_if_disk_full(&self, now: Instant) -> bool {
         let config = self.config();
         self.with_state(|state, _| {
             state.resigned_for_space_at.take_if(|at| *at + RESIGNATION_PAUSE <= now);
@@ -113,7 +109,7 @@ impl Partition {
         })
     }
 
-    pub(in crate::replica) fn forgive_lags(&self, now: Instant) {
+    pub(crate) fn forgive_lags(&self, now: Instant) {
         self.with_state(|state, _| state.followers_mut().map(|it| it.forgive_lags(now)));
     }
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::Partition;
 use super::state::{flushes_every_append, last_stable_offset};
-use crate::common::Offset;
-use crate::config::TopicConfig;
-use crate::env::Instant;
-use crate::storage::{
+use ottla_base::common::Offset;
+use ottla_base::env::Instant;
+use ottla_config::TopicConfig;
+use ottla_storage::{
     CheckpointRow, CleanView, CleanedSegment, DeletedSegments, DiskError, FlushPlan, Log,
     SegmentInfo, StorageError,
 };
@@ -30,7 +30,7 @@ pub struct FlushRound {
 /// Flushing. A flush is planned and completed under the lock, and runs without it.
 impl Partition {
     /// Whether the leader has records that cannot be committed until they are flushed.
-    pub(in crate::replica) fn is_waiting_for_flush(&self) -> bool {
+    pub(crate) fn is_waiting_for_flush(&self) -> bool {
         let config = self.config();
         self.with_state(|state, _| {
             let has_unflushed =
@@ -40,20 +40,17 @@ impl Partition {
     }
 
     /// Returns whether `flush.ms` requires a flush in this round, and restarts its timer if so.
-    pub(in crate::replica) fn take_flush_by_age(&self, round: FlushRound) -> bool {
+    pub(crate) fn take_flush_by_age(&self, round: FlushRound) -> bool {
         let interval = Duration::from_millis(self.config().flush_ms.max(0) as u64);
         self.with_state(|state, _| state.take_flush_by_age(round, interval))
     }
 
     /// Returns `None` if there is nothing to flush.
-    pub(in crate::replica) fn plan_flush(
-        &self,
-        scope: FlushScope,
-    ) -> Result<Option<FlushPlan>, DiskError> {
+    pub(crate) fn plan_flush(&self, scope: FlushScope) -> Result<Option<FlushPlan>, DiskError> {
         self.with_state(|state, _| state.plan_flush(scope))
     }
 
-    pub(in crate::replica) fn complete_flush(&self, plan: &FlushPlan) {
+    pub(crate) fn complete_flush(&self, plan: &FlushPlan) {
         self.with_state(|state, wakeups| {
             if let Some(log) = state.log_mut() {
                 log.complete_flush(plan);
@@ -62,7 +59,7 @@ impl Partition {
         });
     }
 
-    pub(in crate::replica) fn abort_flush(&self, plan: &FlushPlan) {
+    pub(crate) fn abort_flush(&self, plan: &FlushPlan) {
         self.with_state(|state, _| {
             if let Some(log) = state.log_mut() {
                 log.abort_flush(plan);
@@ -73,17 +70,17 @@ impl Partition {
 
 /// Compaction. It is suspended while the log is offline or is moving to another directory.
 impl Partition {
-    pub(in crate::replica) fn is_cleanable(&self) -> bool {
+    pub(crate) fn is_cleanable(&self) -> bool {
         self.config().is_compacted() && self.with_state(|state, _| state.cleanable_log().is_some())
     }
 
     /// The offset from which records have been fetched anew since the last call, if there is one.
-    pub(in crate::replica) fn take_lowest_cut(&self) -> Option<Offset> {
+    pub(crate) fn take_lowest_cut(&self) -> Option<Offset> {
         self.with_state(|state, _| state.take_lowest_cut())
     }
 
     /// A snapshot of the segments, and the last stable offset.
-    pub(in crate::replica) fn clean_view(&self) -> Option<(CleanView, Offset)> {
+    pub(crate) fn clean_view(&self) -> Option<(CleanView, Offset)> {
         self.with_state(|state, _| {
             let high_watermark = state.high_watermark();
             let log = state.cleanable_log()?;
@@ -92,7 +89,7 @@ impl Partition {
     }
 
     /// Swaps in a cleaned segment. Returns the replaced segments, or `None` if nothing was swapped.
-    pub(in crate::replica) fn swap_in_cleaned(
+    pub(crate) fn swap_in_cleaned(
         &self,
         cleaned: &CleanedSegment,
     ) -> Result<Option<DeletedSegments>, DiskError> {
@@ -105,7 +102,7 @@ impl Partition {
 /// Checkpoints and retention.
 impl Partition {
     /// The checkpoint entry for the current or the future log, whichever is in this directory.
-    pub(in crate::replica) fn checkpoint_row(&self, dir_index: usize) -> Option<CheckpointRow> {
+    pub(crate) fn checkpoint_row(&self, dir_index: usize) -> Option<CheckpointRow> {
         self.with_state(|state, _| {
             let log = match state.future().filter(|future| future.dir_index() == dir_index) {
                 Some(future) => future.log(),
@@ -115,7 +112,7 @@ impl Partition {
         })
     }
 
-    pub(in crate::replica) fn expire_producers(&self, now_ms: i64) {
+    pub(crate) fn expire_producers(&self, now_ms: i64) {
         self.with_state(|state, _| {
             if let Some(log) = state.log_mut() {
                 log.expire_producers(now_ms);
@@ -124,10 +121,7 @@ impl Partition {
     }
 
     /// Deletes the segments that are past retention. The caller removes their files.
-    pub(in crate::replica) fn delete_old_segments(
-        &self,
-        now_ms: i64,
-    ) -> Result<DeletedSegments, StorageError> {
+    pub(crate) fn delete_old_segments(&self, now_ms: i64) -> Result<DeletedSegments, StorageError> {
         let config = self.config();
         self.with_state(|state, _| {
             let high_watermark = state.high_watermark();

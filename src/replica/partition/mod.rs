@@ -27,7 +27,7 @@ mod offsets;
 mod parking;
 mod read;
 mod role;
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 mod snapshot;
 mod state;
 mod stats;
@@ -41,12 +41,14 @@ use tokio::sync::watch;
 
 use self::state::PartitionState;
 use self::waiters::PendingWakeups;
-use crate::common::{BrokerId, LeaderEpoch, NO_OFFSET, Offset, TopicId, TopicName, TopicPartition};
-use crate::config::TopicConfig;
-use crate::env::Instant;
-use crate::machine::Leadership;
-use crate::replica::error::ReplicaError;
-use crate::storage::{Log, LogConfig};
+use crate::error::ReplicaError;
+use ottla_base::common::{
+    BrokerId, LeaderEpoch, NO_OFFSET, Offset, TopicId, TopicName, TopicPartition,
+};
+use ottla_base::env::Instant;
+use ottla_base::machine::Leadership;
+use ottla_config::TopicConfig;
+use ottla_storage::{Log, LogConfig};
 
 pub use append::VerificationParams;
 pub(super) use append::{
@@ -65,7 +67,7 @@ pub(super) use read::READ_ATTEMPTS_MAX;
 pub use read::{FetchReader, FollowerFetch, IsolationLevel, LogReadInfo};
 pub(super) use read::{FetchWaiter, PartitionReadParams, retry_if_segment_deleted};
 pub(super) use role::ReplicaRole;
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 pub use snapshot::{ReplicaChange, ReplicaSnapshot};
 pub use stats::LogDescription;
 pub(super) use stats::PartitionStats;
@@ -124,7 +126,7 @@ pub struct ClosedPartition {
 
 impl Partition {
     /// Creates a replica that has no leader until [`Partition::apply_role`] is called.
-    pub(in crate::replica) fn new(
+    pub(crate) fn new(
         name: TopicPartition,
         topic_id: TopicId,
         broker_id: BrokerId,
@@ -157,7 +159,7 @@ impl Partition {
         self.with_state(|state, _| state.role().leader_epoch)
     }
 
-    pub(in crate::replica) fn dir_index(&self) -> usize {
+    pub(crate) fn dir_index(&self) -> usize {
         self.dir_index.load(Ordering::Acquire)
     }
 
@@ -167,7 +169,7 @@ impl Partition {
         self.config.load()
     }
 
-    pub(in crate::replica) fn log_config(&self) -> SharedLogConfig {
+    pub(crate) fn log_config(&self) -> SharedLogConfig {
         self.log_config.clone()
     }
 
@@ -180,7 +182,7 @@ impl Partition {
     }
 
     /// Applies the leadership and ISR from the metadata image.
-    pub(in crate::replica) fn apply_role(&self, role: ReplicaRole, now: Instant) {
+    pub(crate) fn apply_role(&self, role: ReplicaRole, now: Instant) {
         self.with_state(|state, wakeups| {
             state.apply_role(role, self.broker_id, now, wakeups);
             self.notify_leadership(state);
@@ -197,18 +199,18 @@ impl Partition {
 
     /// Reacts to a changed topic config. New values of `min.insync.replicas` or `flush.messages`
     /// may allow the high watermark to advance.
-    pub(in crate::replica) fn reconfigure(&self, log_config: &Arc<LogConfig>) {
+    pub(crate) fn reconfigure(&self, log_config: &Arc<LogConfig>) {
         self.log_config.store(log_config.clone());
         self.with_state(|state, wakeups| self.advance_high_watermark(state, wakeups));
     }
 
     /// Whether the log could not be created yet and is still wanted.
-    pub(in crate::replica) fn needs_log(&self) -> bool {
+    pub(crate) fn needs_log(&self) -> bool {
         self.with_state(|state, _| state.needs_log())
     }
 
     /// Brings a partition online whose log could not be created earlier.
-    pub(in crate::replica) fn install_log(&self, log: Log) {
+    pub(crate) fn install_log(&self, log: Log) {
         self.with_state(|state, wakeups| {
             state.install_log(log);
             self.notify_leadership(state);
@@ -217,7 +219,7 @@ impl Partition {
     }
 
     /// Stops serving requests, wakes all waiters and hands back the logs.
-    pub(in crate::replica) fn close(&self, reason: PartitionCloseReason) -> ClosedPartition {
+    pub(crate) fn close(&self, reason: PartitionCloseReason) -> ClosedPartition {
         self.with_state(|state, wakeups| {
             let log = state.close(reason, wakeups).map(|log| (self.dir_index(), log));
             let future = state.take_future().map(FutureLog::into_parts);
@@ -230,7 +232,7 @@ impl Partition {
     }
 
     /// Drops any log that this partition has in a failed directory.
-    pub(in crate::replica) fn handle_dir_failure(&self, dir_index: usize) {
+    pub(crate) fn handle_dir_failure(&self, dir_index: usize) {
         self.with_state(|state, wakeups| {
             if self.dir_index() == dir_index {
                 state.mark_dir_failed(wakeups);
@@ -241,12 +243,12 @@ impl Partition {
         });
     }
 
-    pub(in crate::replica) fn watch_leadership(&self) -> watch::Receiver<Leadership> {
+    pub(crate) fn watch_leadership(&self) -> watch::Receiver<Leadership> {
         self.journal_watches().leadership.subscribe()
     }
 
     /// Watches the high watermark. It stands still while another broker leads.
-    pub(in crate::replica) fn watch_committed(&self) -> watch::Receiver<Offset> {
+    pub(crate) fn watch_committed(&self) -> watch::Receiver<Offset> {
         self.journal_watches().committed.subscribe()
     }
 
@@ -301,16 +303,16 @@ impl Partition {
         let mut wakeups = PendingWakeups::default();
         let result = {
             let Ok(mut state) = self.state.lock() else {
-                crate::common::broken_invariant(
+                ottla_base::common::broken_invariant(
                     concat!(file!(), ":", line!()),
                     "the partition's lock is not poisoned",
                     &format!("{}-{}", self.topic, self.index),
                 )
             };
-            #[cfg(test)]
+            #[cfg(any(test, feature = "testing"))]
             let before = ReplicaSnapshot::take(&state);
             let result = operation(&mut state, &mut wakeups);
-            #[cfg(test)]
+            #[cfg(any(test, feature = "testing"))]
             self.expose_change(before, &state);
             result
         };
@@ -319,7 +321,7 @@ impl Partition {
     }
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl Partition {
     pub fn with_log_mut<R>(&self, change: impl FnOnce(&mut Log) -> R) -> R {
         self.with_state(|state, _| change(state.online_log().expect("the log is online")))

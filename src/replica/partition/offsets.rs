@@ -3,9 +3,9 @@
 use super::Partition;
 use super::read::{IsolationLevel, retry_if_segment_deleted};
 use super::state::last_stable_offset;
-use crate::common::{BrokerId, LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerId};
-use crate::replica::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
-use crate::storage::{ProducerEntry, TimestampAndOffset, TimestampSearch};
+use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
+use ottla_base::common::{BrokerId, LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerId};
+use ottla_storage::{ProducerEntry, TimestampAndOffset, TimestampSearch};
 
 /// The offset that a ListOffsets request asks for. The numbers are its `timestamp` field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,7 +93,7 @@ impl Partition {
     /// # Errors
     /// Leadership and epoch errors, and [`RetriableReplicaError::OffsetNotAvailable`] until the
     /// high watermark of a new leader has reached the start of its epoch.
-    pub(in crate::replica) fn list_offset(
+    pub(crate) fn list_offset(
         &self,
         spec: OffsetSpec,
         requester: impl Into<OffsetRequester>,

@@ -1,9 +1,9 @@
 //! Tests of ListOffsets (C020, C022, C024), DeleteRecords and OffsetForLeaderEpoch (C098).
 
 use super::*;
-use crate::protocol::batch::{BatchBuilder, Codec, Compression};
-use crate::replica::fetch::ListOffsetParams;
-use crate::replica::testing::*;
+use crate::fetch::ListOffsetParams;
+use crate::testing::*;
+use ottla_protocol::batch::{BatchBuilder, Codec, Compression};
 
 fn find(node: &TestNode, number: i64) -> (Offset, i64) {
     let spec = OffsetSpec::from_wire(number).unwrap();
@@ -38,7 +38,7 @@ async fn unordered_and_compressed_records_are_found_by_their_own_time() {
         }
         let mut sent = builder.build().to_vec();
         sent[35..43].fill(0); // the producer's own maximum is not trusted
-        let crc = crate::protocol::batch::compute_crc(&sent).to_be_bytes();
+        let crc = ottla_protocol::batch::compute_crc(&sent).to_be_bytes();
         sent[17..21].copy_from_slice(&crc);
         node.append(sent.into()).await;
         #[rustfmt::skip]

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
 use super::Partition;
-use crate::common::{BrokerId, LeaderEpoch, Offset, lock};
+use ottla_base::common::{BrokerId, LeaderEpoch, Offset, lock};
 
 /// The tickets that have come back to one fetch session.
 #[derive(Default)]
@@ -45,7 +45,7 @@ pub struct ParkingPosition {
 impl Partition {
     /// Takes the ticket `number` if the follower is in the ISR and has nothing to fetch. Returns
     /// whether that is so.
-    pub(in crate::replica) fn park_follower(
+    pub(crate) fn park_follower(
         &self,
         position: &ParkingPosition,
         number: u64,

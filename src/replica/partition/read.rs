@@ -10,12 +10,12 @@ use super::Partition;
 use super::followers::FollowerProgress;
 use super::state::{PartitionState, last_stable_offset};
 use super::waiters::{WaitCondition, WaiterRegistration};
-use crate::common::{BrokerId, LeaderEpoch, Offset};
-use crate::config::is_throttled_replica;
-use crate::env::Instant;
-use crate::metadata::BrokerRegistration;
-use crate::replica::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
-use crate::storage::{AbortedTxn, Log, LogSlices, ReadPlan};
+use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
+use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
+use ottla_base::env::Instant;
+use ottla_config::is_throttled_replica;
+use ottla_metadata::BrokerRegistration;
+use ottla_storage::{AbortedTxn, Log, LogSlices, ReadPlan};
 
 /// How often a read is attempted if its segment keeps being deleted before it is opened.
 pub const READ_ATTEMPTS_MAX: usize = 4;
@@ -130,7 +130,7 @@ impl Partition {
     /// Plans a read. If `waiter` is given, it is registered in the same critical section, so that it
     /// is woken by any record that this read does not see.
     #[inline]
-    pub(in crate::replica) fn plan_read(
+    pub(crate) fn plan_read(
         self: &Arc<Self>,
         params: &PartitionReadParams<'_>,
         waiter: Option<&mut FetchWaiter>,
@@ -148,7 +148,7 @@ impl Partition {
 
     /// Takes a follower's fetch as its word that it has all records before the fetch offset, unless
     /// the read is going to fail or to diverge. Returns whether the ISR manager has work here.
-    pub(in crate::replica) fn record_follower_fetch(
+    pub(crate) fn record_follower_fetch(
         &self,
         follower: &FollowerFetch,
         params: &PartitionReadParams<'_>,

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::common::{BrokerId, LeaderEpoch};
-use crate::config::TopicConfig;
-use crate::metadata::PartitionRegistration;
-use crate::replica::error::{ReplicaError, RetriableReplicaError};
+use crate::error::{ReplicaError, RetriableReplicaError};
+use ottla_base::common::{BrokerId, LeaderEpoch};
+use ottla_config::TopicConfig;
+use ottla_metadata::PartitionRegistration;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaRole {

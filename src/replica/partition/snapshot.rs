@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::Partition;
 use super::state::PartitionState;
-use crate::common::{LeaderEpoch, Offset, TopicId};
-use crate::env::SimProcess;
-use crate::metadata::PartitionRegistration;
+use ottla_base::common::{LeaderEpoch, Offset, TopicId};
+use ottla_base::env::SimProcess;
+use ottla_metadata::PartitionRegistration;
 
 /// Tells the observer of a simulated process that a replica's [`ReplicaSnapshot`] has changed.
 pub struct ReplicaChange {

@@ -8,12 +8,12 @@ use super::future_log::FutureLog;
 use super::maintenance::{FlushRound, FlushScope};
 use super::role::ReplicaRole;
 use super::waiters::{PendingWakeups, Waiters, Watermarks};
-use crate::common::{BrokerId, LeaderEpoch, Offset};
-use crate::config::TopicConfig;
-use crate::env::Instant;
-use crate::metadata::LOST_DIRECTORY_ID;
-use crate::replica::error::{ReplicaError, RetriableReplicaError};
-use crate::storage::{DiskError, FlushPlan, Log};
+use crate::error::{ReplicaError, RetriableReplicaError};
+use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
+use ottla_base::env::Instant;
+use ottla_config::TopicConfig;
+use ottla_metadata::LOST_DIRECTORY_ID;
+use ottla_storage::{DiskError, FlushPlan, Log};
 
 pub(super) struct PartitionState {
     /// `None` if the log is offline, not created yet, or closed.

@@ -2,9 +2,9 @@
 
 use super::Partition;
 use super::state::last_stable_offset;
-use crate::common::{BrokerId, Offset, TopicPartition};
-use crate::storage::Log;
-use crate::telemetry::ScrapedMetric;
+use ottla_base::common::{BrokerId, Offset, TopicPartition};
+use ottla_base::telemetry::ScrapedMetric;
+use ottla_storage::Log;
 
 /// The metrics of one replica. As in Kafka, the replication counts are zero on a follower.
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub struct LogDescription {
     pub is_future: bool,
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionOffsets {
     pub log_start: Offset,
@@ -39,7 +39,7 @@ pub struct PartitionOffsets {
 }
 
 impl Partition {
-    pub(in crate::replica) fn stats(&self) -> PartitionStats {
+    pub(crate) fn stats(&self) -> PartitionStats {
         let config = self.config();
         self.with_state(|state, _| {
             let role = state.role();
@@ -71,7 +71,7 @@ impl Partition {
     }
 
     /// When the producer of the oldest open transaction last wrote, if this broker is the leader.
-    pub(in crate::replica) fn oldest_transaction_ms(&self) -> Option<i64> {
+    pub(crate) fn oldest_transaction_ms(&self) -> Option<i64> {
         self.with_state(|state, _| {
             let producers = state.leader_log().ok()?.producers().iter();
             let open = producers
@@ -81,7 +81,7 @@ impl Partition {
     }
 
     /// Describes the current and the future log, each with the index of its directory.
-    pub(in crate::replica) fn describe_logs(&self) -> Vec<(usize, LogDescription)> {
+    pub(crate) fn describe_logs(&self) -> Vec<(usize, LogDescription)> {
         let describe = |log: &Log, offset_lag, is_future| LogDescription {
             partition: self.name(),
             size_bytes: log.size_bytes(),
@@ -100,8 +100,8 @@ impl Partition {
         })
     }
 
-    #[cfg(test)]
-    pub fn offsets(&self) -> Result<PartitionOffsets, crate::replica::ReplicaError> {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn offsets(&self) -> Result<PartitionOffsets, crate::ReplicaError> {
         self.with_state(|state, _| {
             let high_watermark = state.high_watermark();
             let log = state.online_log()?;

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::Partition;
 use super::state::PartitionState;
-use crate::common::Offset;
+use ottla_base::common::Offset;
 
 /// Which offset a waiter watches, and the value that the offset must exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::ReplicaWriter;
-use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset};
-use crate::env::{Clock, Instant};
-use crate::replica::error::{ReplicaError, RetriableReplicaError};
-use crate::replica::gauges::GaugeGuard;
-use crate::replica::partition::{AppendError, AppendParams, AppendedBatch, Partition, PendingAck};
-use crate::storage::{LogClientError, StorageError};
+use crate::error::{ReplicaError, RetriableReplicaError};
+use crate::gauges::GaugeGuard;
+use crate::partition::{AppendError, AppendParams, AppendedBatch, Partition, PendingAck};
+use ottla_base::common::{NO_OFFSET, NO_TIMESTAMP, Offset};
+use ottla_base::env::{Clock, Instant};
+use ottla_storage::{LogClientError, StorageError};
 
 /// The lower bound of the timeout for a flush. The producer's timeout only applies to
 /// replication: Kafka flushes before it starts the timer, and a timeout would cause a resend.
@@ -70,7 +70,7 @@ pub enum ProduceResult {
 
 impl ProduceResult {
     /// Waits for any pending acknowledgements and returns the final results.
-    pub(in crate::replica) async fn wait(self) -> Vec<PartitionAppendResult> {
+    pub(crate) async fn wait(self) -> Vec<PartitionAppendResult> {
         match self {
             Self::Complete(results) => results,
             Self::Delayed(delayed) => delayed.wait().await,

@@ -10,15 +10,15 @@ use bytes::Bytes;
 
 use super::ReplicaWriter;
 use super::acks::{AckTracker, PartitionAppendResult, ProduceResult, exceeds_segment_size};
-use crate::common::{NO_OFFSET, VerificationGuard, lock};
-use crate::config::{CompressionType, TimestampType, TopicConfig};
-use crate::protocol::batch::{
+use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
+use crate::memory::ReplicaMemoryLimits;
+use crate::partition::{AppendParams, AppendSource, Partition, RequiredAcks};
+use crate::topics::Topic;
+use ottla_base::common::{NO_OFFSET, VerificationGuard, lock};
+use ottla_config::{CompressionType, TimestampType, TopicConfig};
+use ottla_protocol::batch::{
     self, BatchError, BatchRules, CheckBudget, CheckedBatch, Codec, Compression, InvalidBatchError,
 };
-use crate::replica::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
-use crate::replica::memory::ReplicaMemoryLimits;
-use crate::replica::partition::{AppendParams, AppendSource, Partition, RequiredAcks};
-use crate::replica::topics::Topic;
 
 /// The amount of codec work that is charged as one unit of tokio's cooperative budget. A task
 /// yields after 128 units.

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::replica::testing::*;
+use crate::testing::*;
 
 #[tokio::test(start_paused = true)]
 async fn each_partition_is_validated_in_kafkas_order() {
@@ -239,8 +239,8 @@ async fn a_flush_on_a_full_disk_is_retried_and_takes_nothing_offline() {
     let ProduceResult::Delayed(delayed) = node.replicas.writer.produce(params).await else {
         panic!("waits")
     };
-    let crate::env::Files::Sim(disk) = &node.env.files else { panic!("simulated") };
-    disk.inject_fault(crate::env::FileOp::Write, 0, 28);
+    let ottla_base::env::Files::Sim(disk) = &node.env.files else { panic!("simulated") };
+    disk.inject_fault(ottla_base::env::FileOp::Write, 0, 28);
     for high_watermark in [0, 1] {
         node.run_flusher();
         assert_eq!(node.partition(0).offsets().unwrap().high_watermark, high_watermark);

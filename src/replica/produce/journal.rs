@@ -6,18 +6,18 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use super::ReplicaWriter;
-use crate::common::{LeaderEpoch, Offset, VerificationGuard};
-use crate::machine::{
+use crate::error::{ReplicaError, RetriableReplicaError};
+use crate::partition::{AppendError, AppendParams, AppendSource, Partition, RequiredAcks};
+use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
+use ottla_base::machine::{
     AppendMode, EntryKind, Journal, JournalBatch, JournalEntry, JournalError, JournalProducerError,
     JournalRecord, Leadership, NotReadyError, Position,
 };
-use crate::protocol::batch::{
+use ottla_protocol::batch::{
     BatchBuilder, BatchError, BatchHeader, BatchProducer, CheckedBatch, Codec, Compression,
     EndTxnMarker, Record, batches, records,
 };
-use crate::replica::error::{ReplicaError, RetriableReplicaError};
-use crate::replica::partition::{AppendError, AppendParams, AppendSource, Partition, RequiredAcks};
-use crate::storage::{LogClientError, StorageError};
+use ottla_storage::{LogClientError, StorageError};
 
 /// The journal of one coordinator shard. The shard's runtime is the partition's only writer.
 pub struct PartitionJournal {

@@ -1,8 +1,8 @@
 //! Tests of [`PartitionJournal`]: round trips, leadership and producer validation.
 
 use super::*;
-use crate::common::{ProducerEpoch, ProducerId, TxnEnd};
-use crate::replica::testing::*;
+use crate::testing::*;
+use ottla_base::common::{ProducerEpoch, ProducerId, TxnEnd};
 
 fn record(value: &str) -> JournalRecord {
     let value = (!value.is_empty()).then(|| Bytes::copy_from_slice(value.as_bytes()));

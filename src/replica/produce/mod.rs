@@ -20,15 +20,13 @@ use std::sync::atomic::AtomicU64;
 use prometheus::IntGauge;
 use tokio::sync::{Notify, Semaphore};
 
-use crate::env::Env;
-use crate::protocol::batch::CheckedBatch;
-use crate::replica::log_dirs::LogDirectories;
-use crate::replica::memory::ReplicaMemoryLimits;
-use crate::replica::partition::{
-    AppendError, AppendParams, AppendSource, AppendedBatch, Partition,
-};
-use crate::replica::topics::TopicTable;
-use crate::telemetry::Metrics;
+use crate::log_dirs::LogDirectories;
+use crate::memory::ReplicaMemoryLimits;
+use crate::partition::{AppendError, AppendParams, AppendSource, AppendedBatch, Partition};
+use crate::topics::TopicTable;
+use ottla_base::env::Env;
+use ottla_base::telemetry::Metrics;
+use ottla_protocol::batch::CheckedBatch;
 
 pub use acks::{PartitionAppendResult, ProduceResult};
 pub use client::{PartitionAppend, ProduceParams};

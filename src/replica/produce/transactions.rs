@@ -6,12 +6,10 @@ use std::time::Duration;
 
 use super::ReplicaWriter;
 use super::acks::{AckTracker, PartitionAppendResult};
-use crate::common::{TxnEnd, VerificationGuard};
-use crate::protocol::batch::BatchBuilder;
-use crate::replica::error::ReplicaError;
-use crate::replica::partition::{
-    AppendParams, AppendSource, Partition, RequiredAcks, VerificationParams,
-};
+use crate::error::ReplicaError;
+use crate::partition::{AppendParams, AppendSource, Partition, RequiredAcks, VerificationParams};
+use ottla_base::common::{TxnEnd, VerificationGuard};
+use ottla_protocol::batch::BatchBuilder;
 
 impl ReplicaWriter {
     /// Returns the guard that the batch must be appended with.
@@ -76,8 +74,8 @@ impl ReplicaWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::{ProducerEpoch, ProducerId};
-    use crate::replica::testing::*;
+    use crate::testing::*;
+    use ottla_base::common::{ProducerEpoch, ProducerId};
 
     #[tokio::test(start_paused = true)]
     async fn a_marker_is_appended_at_the_log_end_like_a_batch_with_acks_all() {

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use super::throttle::ReplicationThrottle;
-use crate::env::Env;
-use crate::replica::log_dirs::LogDirectories;
-use crate::replica::partition::{
+use crate::log_dirs::LogDirectories;
+use crate::partition::{
     FetchPosition, FlushScope, FollowerStep, LeaderRecords, Partition, Truncation,
 };
-use crate::storage::DiskError;
-use crate::telemetry::Metrics;
+use ottla_base::env::Env;
+use ottla_base::telemetry::Metrics;
+use ottla_storage::DiskError;
 
 /// A cut that the response for `position` calls for.
 pub struct PendingTruncation {
@@ -29,7 +29,7 @@ pub struct ReplicaFollower {
 }
 
 impl ReplicaFollower {
-    pub(in crate::replica) fn new(
+    pub(crate) fn new(
         env: &Env,
         metrics: &Arc<Metrics>,
         log_dirs: &Arc<LogDirectories>,

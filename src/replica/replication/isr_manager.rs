@@ -8,12 +8,10 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::common::{TopicId, lock};
-use crate::env::{Clock, Instant};
-use crate::replica::partition::{
-    IsrProposal, IsrWork, PROPOSAL_RETRY_DELAY, Partition, ProposalOutcome,
-};
-use crate::replica::topics::TopicTable;
+use crate::partition::{IsrProposal, IsrWork, PROPOSAL_RETRY_DELAY, Partition, ProposalOutcome};
+use crate::topics::TopicTable;
+use ottla_base::common::{TopicId, lock};
+use ottla_base::env::{Clock, Instant};
 
 /// Sends proposals to the controller. The outcomes are in the same order, and missing ones are
 /// unknown.
@@ -36,7 +34,7 @@ pub struct IsrManager {
 }
 
 impl IsrManager {
-    pub(in crate::replica) fn new(clock: &Clock, topics: &Arc<TopicTable>) -> Self {
+    pub(crate) fn new(clock: &Clock, topics: &Arc<TopicTable>) -> Self {
         Self {
             clock: clock.clone(),
             topics: topics.clone(),
@@ -45,7 +43,7 @@ impl IsrManager {
         }
     }
 
-    pub(in crate::replica) fn watch(&self, partition: &Arc<Partition>) {
+    pub(crate) fn watch(&self, partition: &Arc<Partition>) {
         lock(&self.watched).insert((partition.topic_id, partition.index), partition.clone());
         self.has_work.notify_one();
     }

@@ -6,20 +6,20 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::PendingTruncation;
-use crate::common::{BrokerId, LeaderEpoch, Offset};
-use crate::env::{Files, Instant, SimFiles};
-use crate::protocol::records::metadata::{MetadataRecord, PartitionChangeRecord, TopicRecord};
-use crate::replica::fetch::{FetchParams, FetchResult};
-use crate::replica::partition::{
+use crate::fetch::{FetchParams, FetchResult};
+use crate::partition::{
     FetchPosition, FetchReader, FollowerStep, IsrProposal, IsrWork, LeaderRecords, ProposalOutcome,
     Truncation,
 };
-use crate::replica::produce::PartitionAppendResult;
-use crate::replica::testing::{
+use crate::produce::PartitionAppendResult;
+use crate::testing::{
     BROKER_EPOCH, TestNode, batch, config_record, idempotent_batch, partition_change,
     partition_record, summarize,
 };
-use crate::storage::LogDirOptions;
+use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
+use ottla_base::env::{Files, Instant, SimFiles};
+use ottla_protocol::records::metadata::{MetadataRecord, PartitionChangeRecord, TopicRecord};
+use ottla_storage::LogDirOptions;
 
 const UNCHANGED: i32 = -2;
 
@@ -177,7 +177,7 @@ async fn a_new_default_reaches_the_topics_with_the_next_delta() {
     let mut node = node(1, &[1, 2], &[]);
     let topic = node.replicas.topics.by_name("t").unwrap();
     for min_isr in [2, 1] {
-        let mut defaults = crate::config::TopicConfig::clone(&topic.config());
+        let mut defaults = ottla_config::TopicConfig::clone(&topic.config());
         defaults.min_insync_replicas = min_isr;
         node.replicas.lifecycle.set_topic_defaults(defaults);
         node.apply([partition_change(1, 0, UNCHANGED, None)]);

@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::common::{Quota, TokenBucket, lock};
-use crate::env::Clock;
+use ottla_base::common::{Quota, TokenBucket, lock};
+use ottla_base::env::Clock;
 
 /// Unused quota is kept for this long. It must exceed a follower's wait for a response.
 const BURST: Duration = Duration::from_secs(1);
@@ -15,7 +15,7 @@ pub struct ReplicationThrottle {
 }
 
 impl ReplicationThrottle {
-    pub(in crate::replica) fn new(clock: &Clock) -> Self {
+    pub(crate) fn new(clock: &Clock) -> Self {
         let unlimited = Quota { per_second: i64::MAX as f64, burst: BURST };
         Self { clock: clock.clone(), usage: Mutex::new((TokenBucket::default(), unlimited)) }
     }

@@ -7,17 +7,17 @@ use std::sync::{Arc, Mutex};
 
 use super::table::TopicTable;
 use super::topic::{PartitionSlot, Topic, TopicCounters};
-use crate::common::{BrokerId, TopicId, TopicPartition, lock};
-use crate::config::{IgnoredSetting, TopicConfig};
-use crate::env::{Clock, Env};
-use crate::metadata::{ConfigResourceType, Image, MetadataDelta, PartitionChange, TopicImage};
-use crate::replica::error::ReplicaError;
-use crate::replica::log_dirs::{
+use crate::error::ReplicaError;
+use crate::log_dirs::{
     CleanShutdown, LogClaim, LogDirectories, ReplicaMover, UnclaimedLogs, to_log_config,
 };
-use crate::replica::partition::{FlushScope, Partition, PartitionCloseReason, ReplicaRole};
-use crate::storage::DiskError;
-use crate::telemetry::Metrics;
+use crate::partition::{FlushScope, Partition, PartitionCloseReason, ReplicaRole};
+use ottla_base::common::{BrokerId, TopicId, TopicPartition, lock};
+use ottla_base::env::{Clock, Env};
+use ottla_base::telemetry::Metrics;
+use ottla_config::{IgnoredSetting, TopicConfig};
+use ottla_metadata::{ConfigResourceType, Image, MetadataDelta, PartitionChange, TopicImage};
+use ottla_storage::DiskError;
 
 /// The warning about logs of unknown partitions names this many.
 const STRAYS_NAMED_MAX: usize = 100;
@@ -29,7 +29,7 @@ pub struct ReplicaLifecycle {
     metrics: Arc<Metrics>,
     topics: Arc<TopicTable>,
     log_dirs: Arc<LogDirectories>,
-    pub(in crate::replica) mover: Arc<ReplicaMover>,
+    pub(crate) mover: Arc<ReplicaMover>,
     /// This lock is held during every change, even one that does not use the value.
     unclaimed: Mutex<UnclaimedLogs>,
     /// The broker's defaults have changed since the last delta.
@@ -37,7 +37,7 @@ pub struct ReplicaLifecycle {
 }
 
 impl ReplicaLifecycle {
-    pub(in crate::replica) fn new(
+    pub(crate) fn new(
         broker_id: BrokerId,
         env: &Env,
         metrics: &Arc<Metrics>,
@@ -135,7 +135,7 @@ impl ReplicaLifecycle {
     }
 
     /// Retries the creation of logs that failed because of a full disk or another shortage.
-    pub(in crate::replica) fn create_missing_logs(&self) {
+    pub(crate) fn create_missing_logs(&self) {
         let _guard = lock(&self.unclaimed);
         for partition in self.topics.local_partitions() {
             let dir_index = partition.dir_index();

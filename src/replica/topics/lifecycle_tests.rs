@@ -5,10 +5,10 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::*;
-use crate::common::NO_TIMESTAMP;
-use crate::replica::housekeeping::HousekeepingIntervals;
-use crate::replica::produce::ProduceResult;
-use crate::replica::testing::*;
+use crate::housekeeping::HousekeepingIntervals;
+use crate::produce::ProduceResult;
+use crate::testing::*;
+use ottla_base::common::NO_TIMESTAMP;
 
 #[tokio::test(start_paused = true)]
 async fn a_recreated_topic_starts_empty() {
@@ -135,7 +135,7 @@ async fn a_segment_without_timestamps_is_as_old_as_its_file() {
     for _ in 0..6 {
         node.append(timestamped_batch(&[(NO_TIMESTAMP, &"v".repeat(500))])).await;
     }
-    let crate::env::Files::Sim(sim) = &node.env.files else { panic!("simulated") };
+    let ottla_base::env::Files::Sim(sim) = &node.env.files else { panic!("simulated") };
     let start = || node.partition(0).offsets().unwrap().log_start;
     node.replicas.housekeeper.delete_old_segments(NOW_MS);
     assert_eq!(start(), 0, "the segments' age is unknown");
@@ -260,8 +260,8 @@ async fn futures_can_move_between_threads() {
 #[tokio::test(start_paused = true)]
 async fn log_creation_is_retried_after_a_full_disk() {
     let mut node = TestNode::new();
-    let crate::env::Files::Sim(disk) = node.env.files.clone() else { panic!("simulated") };
-    disk.inject_fault(crate::env::FileOp::DirChange, 0, 28);
+    let ottla_base::env::Files::Sim(disk) = node.env.files.clone() else { panic!("simulated") };
+    disk.inject_fault(ottla_base::env::FileOp::DirChange, 0, 28);
     node.create_topic("t", 1, 2, &[]);
     let first = || async { summarize(&node.produce(vec![(0, batch(&["a"]))]).await[0]) };
     assert_eq!(first().await.0, "offline");

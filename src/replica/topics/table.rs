@@ -5,10 +5,10 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use super::topic::{Topic, TopicRef};
-use crate::common::{TopicId, TopicName};
-use crate::config::TopicConfig;
-use crate::env::Random;
-use crate::replica::partition::Partition;
+use crate::partition::Partition;
+use ottla_base::common::{TopicId, TopicName};
+use ottla_base::env::Random;
+use ottla_config::TopicConfig;
 
 type TopicsByKey<K> =
     imbl::GenericHashMap<K, Arc<Topic>, ahash::RandomState, imbl::shared_ptr::DefaultSharedPtr>;
@@ -51,7 +51,7 @@ pub struct TopicTable {
 }
 
 impl TopicTable {
-    pub(in crate::replica) fn new(random: &Random, defaults: TopicConfig) -> Self {
+    pub(crate) fn new(random: &Random, defaults: TopicConfig) -> Self {
         let seed = || random.next_u64();
         let hasher = ahash::RandomState::with_seeds(seed(), seed(), seed(), seed());
         let empty = TopicTableSnapshot {
@@ -101,7 +101,7 @@ impl TopicTable {
     }
 
     /// The config of a topic without overrides.
-    pub(in crate::replica) fn defaults(&self) -> Arc<TopicConfig> {
+    pub(crate) fn defaults(&self) -> Arc<TopicConfig> {
         self.defaults.load_full()
     }
 

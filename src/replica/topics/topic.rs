@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwap;
 use prometheus::IntCounter;
 
-use crate::common::{BrokerId, LeaderEpoch, TopicId, TopicName};
-use crate::config::TopicConfig;
-use crate::protocol::batch::CheckedBatch;
-use crate::replica::error::{ReplicaError, RetriableReplicaError};
-use crate::replica::partition::Partition;
-use crate::telemetry::{Metrics, TopicCounter};
+use crate::error::{ReplicaError, RetriableReplicaError};
+use crate::partition::Partition;
+use ottla_base::common::{BrokerId, LeaderEpoch, TopicId, TopicName};
+use ottla_base::telemetry::{Metrics, TopicCounter};
+use ottla_config::TopicConfig;
+use ottla_protocol::batch::CheckedBatch;
 
 /// A topic in the metadata image. Requests read it without taking a lock.
 pub struct Topic {
@@ -19,7 +19,7 @@ pub struct Topic {
     pub id: TopicId,
     pub is_internal: bool,
     config: Arc<ArcSwap<TopicConfig>>,
-    pub(in crate::replica) counters: TopicCounters,
+    pub(crate) counters: TopicCounters,
     slots: ArcSwap<Vec<PartitionSlot>>,
     is_deleted: AtomicBool,
 }
@@ -36,7 +36,7 @@ pub(super) enum PartitionSlot {
 }
 
 /// The counters that every request updates, cached to avoid a label lookup per request.
-pub(in crate::replica) struct TopicCounters {
+pub(crate) struct TopicCounters {
     pub messages_in: IntCounter,
     pub bytes_in: IntCounter,
     pub bytes_out: IntCounter,
@@ -69,7 +69,7 @@ impl Topic {
         config: TopicConfig,
         counters: TopicCounters,
     ) -> Self {
-        let is_internal = crate::metadata::is_internal_topic(&name);
+        let is_internal = ottla_metadata::is_internal_topic(&name);
         let config = Arc::new(ArcSwap::from_pointee(config));
         Self {
             name,
@@ -110,14 +110,14 @@ impl Topic {
     /// Increments a counter that is used too rarely to be cached. The lookup creates the topic's
     /// series, so the series is removed again if the topic has been deleted in the meantime.
     #[cold]
-    pub(in crate::replica) fn count_error(&self, counter: &TopicCounter, amount: u64) {
+    pub(crate) fn count_error(&self, counter: &TopicCounter, amount: u64) {
         counter.for_topic(&self.name).inc_by(amount);
         if self.is_deleted() {
             counter.remove(&self.name);
         }
     }
 
-    pub(in crate::replica) fn mark_deleted(&self) {
+    pub(crate) fn mark_deleted(&self) {
         self.is_deleted.store(true, Ordering::Release);
     }
 

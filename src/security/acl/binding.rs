@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::security::AclOperation;
+use crate::AclOperation;
 
 /// As a literal resource name, a host or a user's name, this stands for all.
 pub const WILDCARD: &str = "*";
@@ -39,7 +39,7 @@ macro_rules! acl_enum {
         }
     };
 }
-pub(in crate::security) use acl_enum;
+pub(crate) use acl_enum;
 
 acl_enum! {
     /// The kind of resource that an ACL protects.
@@ -116,7 +116,6 @@ impl PatternFilter {
         }
     }
 
-    #[cfg(feature = "tools")]
     pub fn code(self) -> i8 {
         match self {
             Self::Any => ANY_CODE,

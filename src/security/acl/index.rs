@@ -10,7 +10,7 @@ use imbl::{HashMap, OrdMap, OrdSet};
 use super::binding::{AclBinding, PatternType, Permission, ResourceType, WILDCARD};
 use super::host::HostRange;
 use super::trie::Trie;
-use crate::security::{AclOperation, ClientIdentity, Principal, Resource};
+use crate::{AclOperation, ClientIdentity, Principal, Resource};
 
 /// The principal of the ACLs that apply to everybody, whatever the type of their principal.
 const WILDCARD_PRINCIPAL: &str = "User:*";

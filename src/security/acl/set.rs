@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::binding::{AclBinding, AclFilter, PatternFilter, PatternType, Permission, ResourceType};
 use super::index::AclIndex;
-use crate::security::AclOperation;
+use crate::AclOperation;
 
 /// ACLs by the ids of their records. A clone is cheap, and shares all that neither copy changes.
 #[derive(Clone, Default)]
@@ -24,7 +24,6 @@ impl AclSet {
         self.by_id.len()
     }
 
-    #[cfg(feature = "internals")]
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }

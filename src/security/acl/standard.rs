@@ -11,10 +11,10 @@ use super::binding::PatternType;
 use super::host::host_text;
 use super::index::AclMatch;
 use super::set::AclSet;
-use crate::common::{lock, truncate_chars};
-use crate::env::Clock;
-use crate::protocol::api::ApiKey;
-use crate::security::{AclOperation, Authorizer, ClientIdentity, Principal, Resource};
+use crate::{AclOperation, Authorizer, ClientIdentity, Principal, Resource};
+use ottla_base::common::{lock, truncate_chars};
+use ottla_base::env::Clock;
+use ottla_protocol::api::ApiKey;
 
 /// The logger of denials, under the name that operators know from Kafka.
 const LOGGER: &str = "kafka.authorizer.logger";

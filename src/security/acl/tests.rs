@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use uuid::Uuid;
 
 use super::*;
-use crate::common::lock;
-use crate::env::{Clock, Random};
-use crate::protocol::api::ApiKey;
-use crate::security::AclOperation::{self, *};
-use crate::security::{Authorizer, ClientIdentity, Principal, Resource};
+use crate::AclOperation::{self, *};
+use crate::{Authorizer, ClientIdentity, Principal, Resource};
+use ottla_base::common::lock;
+use ottla_base::env::{Clock, Random};
+use ottla_protocol::api::ApiKey;
 
 /// Reads `ALLOW User:a * READ t`, for topics. A name that ends in `…` is a prefix.
 fn acl(text: &str) -> AclBinding {

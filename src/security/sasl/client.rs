@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 use super::credentials::random_text;
 use super::scram::{ScramClient, ScramLogin, TOKEN_AUTH};
 use super::{LoginError, LoginModules, SaslConfigError, ScramMechanism, plain};
-use crate::common::Secret;
+use ottla_base::common::Secret;
 
 /// A name and a password, for any number of logins.
 pub struct PasswordLogin(PasswordMechanism);

@@ -12,8 +12,9 @@ use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 
 use super::ScramMechanism;
-use crate::common::{Secret, invariant};
-use crate::security::Principal;
+use crate::Principal;
+use ottla_base::common::Secret;
+use ottla_base::invariant;
 
 /// Looks up the users and tokens of the cluster. It is called during logins and must not block.
 pub trait CredentialSource: Send + Sync {

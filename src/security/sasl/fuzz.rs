@@ -10,7 +10,7 @@ use super::server::Verifier;
 use super::{
     CredentialSource, DelegationToken, ScramCredential, ScramMechanism, ServerExchange, ServerStep,
 };
-use crate::common::Secret;
+use ottla_base::common::Secret;
 
 /// Knows every user, with a key that belongs to no password.
 struct AnyUser;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
 
-use crate::common::Secret;
+use ottla_base::common::Secret;
 
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 

@@ -5,9 +5,9 @@ use std::path::Path;
 
 use super::jaas::{LoginModule, parse_file};
 use super::{Mechanism, SaslConfigError};
-use crate::common::Secret;
-use crate::config::{BrokerConfig, SaslKeys, decode_text};
-use crate::env::Files;
+use ottla_base::common::Secret;
+use ottla_base::env::Files;
+use ottla_config::{BrokerConfig, SaslKeys, decode_text};
 
 const FILE_PROPERTY: &str = "java.security.auth.login.config";
 const SERVER_SECTION: &str = "KafkaServer";

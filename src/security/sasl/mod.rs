@@ -13,7 +13,7 @@
 mod client;
 mod credentials;
 mod error;
-#[cfg(any(test, feature = "internals"))]
+#[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 mod jaas;
 mod login_modules;

@@ -2,8 +2,8 @@
 
 use super::oauth::OAuthLogin;
 use super::{ClientExchange, LoginError, LoginModules, Mechanism, PasswordLogin, SaslConfigError};
-use crate::config::BrokerConfig;
-use crate::env::Env;
+use ottla_base::env::Env;
+use ottla_config::BrokerConfig;
 
 /// The node's own login on one listener. Share it among connections, because it keeps the salted
 /// password or the access token.

@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{Digest, SHA256, digest};
 use zeroize::Zeroizing;
 
 use super::server::{LoginFailure, LoginSuccess};
-use crate::common::{is_same_secret, quoted};
+use ottla_base::common::{is_same_secret, quoted};
 
 /// The users of a listener. Digests are compared instead of passwords, so that the time does not
 /// tell a password's length either.

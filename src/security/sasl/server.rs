@@ -7,9 +7,9 @@ use super::oauth::{TokenRefusal, TokenValidator};
 use super::plain::PlainUsers;
 use super::scram::{ScramServer, ScramUsers};
 use super::{CredentialSource, LoginModules, Mechanism, SaslConfigError};
-use crate::config::BrokerConfig;
-use crate::env::Env;
-use crate::security::Principal;
+use crate::Principal;
+use ottla_base::env::Env;
+use ottla_config::BrokerConfig;
 
 /// All that one listener needs to log its clients in.
 pub struct ListenerSasl {

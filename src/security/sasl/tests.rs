@@ -3,10 +3,10 @@
 use std::sync::{Arc, Mutex};
 
 use super::*;
-use crate::common::lock;
-use crate::config::{self, BrokerConfig, StartupSources};
-use crate::env::{Clock, Env, Files, Net, Random, SimNet, Tasks};
-use crate::security::Principal;
+use crate::Principal;
+use ottla_base::common::lock;
+use ottla_base::env::{Clock, Env, Files, Net, Random, SimNet, Tasks};
+use ottla_config::{self as config, BrokerConfig, StartupSources};
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
 pub const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";

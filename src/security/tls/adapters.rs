@@ -19,7 +19,7 @@ use super::identity::Identity;
 use super::names::{is_for_server, parse_certificate};
 use super::provider::SIGNATURE_ALGORITHMS;
 use super::trust::{ChainError, PeerRole, TrustStore, has_signed};
-use crate::env::Clock;
+use ottla_base::env::Clock;
 
 /// Java's clients refuse a handshake message of twice this size.
 const HINT_BYTES_MAX: usize = 16 << 10;

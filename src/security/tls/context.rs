@@ -16,8 +16,8 @@ use super::identity::Identity;
 use super::provider;
 use super::sources::{StoreDigest, StoreFiles};
 use super::trust::{ChainError, PeerRole, TrustStore};
-use crate::config::{ClientAuth, SslKeys};
-use crate::env::{Clock, Env};
+use ottla_base::env::{Clock, Env};
+use ottla_config::{ClientAuth, SslKeys};
 
 const PROTOCOLS: [(&str, &SupportedProtocolVersion); 2] =
     [("TLSv1.3", &version::TLS13), ("TLSv1.2", &version::TLS12)];

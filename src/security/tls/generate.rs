@@ -14,7 +14,7 @@ use super::error::TlsError;
 use super::identity::Identity;
 use super::names::server_name;
 use super::stores::KeyStore;
-use crate::env::Files;
+use ottla_base::env::Files;
 
 const DAY: Duration = Duration::from_secs(86_400);
 const AUTHORITY_DAYS: u32 = 7_300;

@@ -12,9 +12,9 @@ use super::mapping::PrincipalMapper;
 use super::names::{distinguished_name, parse_certificate};
 use super::sources::StoreFiles;
 use super::trust::ChainError;
-use crate::config::{ClientAuth, SslKeys};
-use crate::env::{Clock, Env};
-use crate::security::Principal;
+use crate::Principal;
+use ottla_base::env::{Clock, Env};
+use ottla_config::{ClientAuth, SslKeys};
 
 const SECONDS_PER_DAY: f64 = 86_400.0;
 

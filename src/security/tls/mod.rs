@@ -13,8 +13,8 @@
 mod adapters;
 mod context;
 mod error;
-#[cfg(any(test, feature = "internals"))]
-pub(crate) mod fuzz;
+#[cfg(any(test, feature = "testing"))]
+pub mod fuzz;
 mod generate;
 mod identity;
 mod listener;
@@ -23,8 +23,10 @@ mod names;
 mod provider;
 mod sources;
 mod stores;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod trust;
 
 pub use context::client_config;

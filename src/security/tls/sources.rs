@@ -9,9 +9,9 @@ use super::error::{StoreError, TlsError};
 use super::identity::Identity;
 use super::stores::{KeyStore, StoreFormat};
 use super::trust::TrustStore;
-use crate::common::Secret;
-use crate::config::SslKeys;
-use crate::env::Files;
+use ottla_base::common::Secret;
+use ottla_base::env::Files;
+use ottla_config::SslKeys;
 
 /// Java's own list of public authorities takes a fortieth of this.
 const STORE_BYTES_MAX: u64 = 8 << 20;

@@ -5,12 +5,12 @@ use bytes::Bytes;
 use super::offset_map::OffsetMap;
 use super::transactions::{CleanerTxnTracker, MarkerDecision};
 use super::view::LastRecords;
-use crate::common::Offset;
-use crate::protocol::batch::{
+use crate::txn_index::AbortedTxn;
+use ottla_base::common::Offset;
+use ottla_protocol::batch::{
     BatchError, BatchHeader, EndTxnMarker, Record, RecordScanner, RecordSummary, build_empty_batch,
     records, retain_records,
 };
-use crate::storage::txn_index::AbortedTxn;
 
 /// The inputs and counters for filtering the batches of one cleaner pass.
 pub(super) struct BatchFilter<'a> {

@@ -33,10 +33,10 @@ use std::sync::Arc;
 use super::error::{DiskError, IoContext};
 use super::file_names::FileKind;
 use super::sealed_segment::SealedSegment;
-use crate::common::Offset;
-use crate::protocol::batch::RecordScanner;
 use filter::{BatchFilter, ControlBatch, parse_control_batch};
 use offset_map::OffsetMap;
+use ottla_base::common::Offset;
+use ottla_protocol::batch::RecordScanner;
 use segments::CleanerReader;
 use transactions::CleanerTxnTracker;
 

@@ -11,10 +11,10 @@ use super::tests::{
     DAY_MS, KeyedBatch, all_batches, config, limits, plain_batch, retained_records, run_pass_with,
 };
 use super::{CleanError, CleanLimits};
-use crate::common::{Offset, ProducerEpoch, ProducerId};
-use crate::protocol::batch::{BatchProducer, Compression};
-use crate::storage::testing::{EPOCH, NOW, TestDisk, append, marker, row};
-use crate::storage::{Log, LogDir};
+use crate::testing::{EPOCH, NOW, TestDisk, append, marker, row};
+use crate::{Log, LogDir};
+use ottla_base::common::{Offset, ProducerEpoch, ProducerId};
+use ottla_protocol::batch::{BatchProducer, Compression};
 
 #[derive(Debug, Clone)]
 enum CleanerAction {
@@ -274,7 +274,7 @@ impl CleanerHarness {
             .collect();
         assert_eq!(read, expected, "cleaned until {until}");
         let batches = all_batches(self.log());
-        let ordered = |pair: &[(crate::protocol::batch::BatchHeader, _)]| {
+        let ordered = |pair: &[(ottla_protocol::batch::BatchHeader, _)]| {
             pair[0].0.last_offset() < pair[1].0.base_offset
         };
         assert!(batches.windows(2).all(ordered), "offsets ascend");

@@ -4,8 +4,8 @@
 
 use siphasher::sip128::SipHasher24;
 
-use crate::common::Offset;
-use crate::env::heap;
+use ottla_base::common::Offset;
+use ottla_base::env::heap;
 
 /// Two words of hash, then the offset plus one. A zero in the last word marks a free slot.
 type OffsetSlot = [u64; 3];
@@ -76,7 +76,7 @@ impl OffsetMap {
 
     /// Records the latest offset of `key`. The map must not be full.
     pub(super) fn put(&mut self, key: &[u8], offset: Offset) {
-        crate::invariant!(!self.is_full(), "the caller must check `is_full` first");
+        ottla_base::invariant!(!self.is_full(), "the caller must check `is_full` first");
         let (index, hash) = self.find_slot(key);
         if self.slots[index][2] == 0 {
             self.key_count += 1;

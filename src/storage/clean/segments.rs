@@ -6,13 +6,13 @@ use bytes::Bytes;
 
 use super::filter::{BatchRetention, FilteredBatch};
 use super::view::CleanView;
-use crate::env::{File, Files, OpenMode};
-use crate::protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, compute_crc};
-use crate::storage::error::{DiskError, IoContext};
-use crate::storage::file_names::{CLEANED_SUFFIX, FileKind};
-use crate::storage::sealed_segment::SealedSegment;
-use crate::storage::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
-use crate::storage::segment_files::SegmentFiles;
+use crate::error::{DiskError, IoContext};
+use crate::file_names::{CLEANED_SUFFIX, FileKind};
+use crate::sealed_segment::SealedSegment;
+use crate::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
+use crate::segment_files::SegmentFiles;
+use ottla_base::env::{File, Files, OpenMode};
+use ottla_protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, compute_crc};
 
 /// Reads the batches of a sealed segment and verifies their CRCs.
 pub(super) struct CleanerReader {
@@ -148,15 +148,15 @@ impl CleanedSegment {
     }
 
     /// The segments that this one replaces; never empty.
-    pub(in crate::storage) fn sources(&self) -> &[Arc<SealedSegment>] {
+    pub(crate) fn sources(&self) -> &[Arc<SealedSegment>] {
         &self.sources
     }
 
-    pub(in crate::storage) fn file(&self) -> &Arc<SegmentFiles> {
+    pub(crate) fn file(&self) -> &Arc<SegmentFiles> {
         &self.segment.file
     }
 
-    pub(in crate::storage) fn to_sealed(&self) -> SealedSegment {
+    pub(crate) fn to_sealed(&self) -> SealedSegment {
         let next = self.sources.last().map_or(0, |segment| segment.next_base_offset);
         SealedSegment::new(self.segment.file.clone(), self.segment.size_bytes, next)
             .with_max_timestamp(self.segment.max_timestamp)
@@ -203,7 +203,7 @@ impl CleanedSegment {
 
     /// Completes the indexes and syncs all of the segment's files.
     pub(super) fn finish(&mut self) -> Result<(), DiskError> {
-        crate::invariant!(
+        ottla_base::invariant!(
             self.written_bytes == self.segment.size_bytes,
             "the write buffer is empty"
         );

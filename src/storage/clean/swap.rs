@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use super::segments::CleanedSegment;
-use crate::env::Files;
-use crate::storage::error::{DiskError, IoContext};
-use crate::storage::file_names::SWAP_SUFFIX;
-use crate::storage::log::Log;
-use crate::storage::sealed_segment::SealedSegment;
-use crate::storage::truncation::DeletedSegments;
+use crate::error::{DiskError, IoContext};
+use crate::file_names::SWAP_SUFFIX;
+use crate::log::Log;
+use crate::sealed_segment::SealedSegment;
+use crate::truncation::DeletedSegments;
+use ottla_base::env::Files;
 
 impl Log {
     /// Replaces the source segments of `cleaned` with it, using renames only and no fsync. Returns

@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::common::{ProducerEpoch, ProducerId, VerificationGuard};
-use crate::env::FileOp;
-use crate::protocol::batch::{
+use crate::testing::{EPOCH, NOW, TestDisk, abort_marker_offsets, append, contents, marker, row};
+use crate::{DeletedSegments, Log, LogConfig, LogDir};
+use ottla_base::common::{ProducerEpoch, ProducerId, VerificationGuard};
+use ottla_base::env::FileOp;
+use ottla_protocol::batch::{
     BatchBuilder, BatchHeader, BatchProducer, CheckedBatch, Codec, Compression, Record, batches,
     records,
 };
-use crate::storage::testing::{
-    EPOCH, NOW, TestDisk, abort_marker_offsets, append, contents, marker, row,
-};
-use crate::storage::{DeletedSegments, Log, LogConfig, LogDir};
 
 pub(super) const DAY_MS: i64 = 24 * 3_600_000;
 
@@ -131,7 +129,7 @@ pub(super) fn all_batches(log: &Log) -> Vec<(BatchHeader, Vec<Record>)> {
         let bytes = log.read(next, log.end_offset(), 1 << 20, true).unwrap().read().unwrap();
         for batch in batches(&bytes) {
             let (header, batch) = batch.unwrap();
-            assert_eq!(header.crc, crate::protocol::batch::compute_crc(&batch));
+            assert_eq!(header.crc, ottla_protocol::batch::compute_crc(&batch));
             next = header.next_offset();
             all.push((header, records(&batch).map(Result::unwrap).collect()));
         }
@@ -546,7 +544,7 @@ fn a_swap_interrupted_after_any_rename_is_completed_or_rolled_back() {
 /// Hooks that simulate a crash after `steps` renames: all later calls fail, including the rollback.
 struct CrashingHooks<'a> {
     log: &'a mut Log,
-    sim: crate::env::SimFiles,
+    sim: ottla_base::env::SimFiles,
     steps: u64,
 }
 

@@ -3,9 +3,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::common::{Offset, ProducerId};
-use crate::protocol::batch::{BatchHeader, EndTxnMarker};
-use crate::storage::txn_index::AbortedTxn;
+use crate::txn_index::AbortedTxn;
+use ottla_base::common::{Offset, ProducerId};
+use ottla_protocol::batch::{BatchHeader, EndTxnMarker};
 
 /// The open transactions at the cleaner's current position in the log.
 pub(super) struct CleanerTxnTracker {

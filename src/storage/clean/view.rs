@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::common::{Offset, ProducerEpoch, ProducerId};
-use crate::protocol::batch::BatchHeader;
-use crate::storage::aborted_txns::collect_overlapping;
-use crate::storage::batch_reader::HeaderReader;
-use crate::storage::error::DiskError;
-use crate::storage::file_names::LogLocation;
-use crate::storage::log::{Log, LogDirContext};
-use crate::storage::sealed_segment::SealedSegment;
-use crate::storage::txn_index::AbortedTxn;
+use crate::aborted_txns::collect_overlapping;
+use crate::batch_reader::HeaderReader;
+use crate::error::DiskError;
+use crate::file_names::LogLocation;
+use crate::log::{Log, LogDirContext};
+use crate::sealed_segment::SealedSegment;
+use crate::txn_index::AbortedTxn;
+use ottla_base::common::{Offset, ProducerEpoch, ProducerId};
+use ottla_protocol::batch::BatchHeader;
 
 /// The sealed segments and the offsets of a log at one point in time.
 pub struct CleanView {
@@ -180,7 +180,7 @@ pub(super) struct LastRecords(BTreeMap<ProducerId, (ProducerEpoch, Option<Offset
 
 impl LastRecords {
     fn from_log(log: &Log) -> Self {
-        let last = |producer: &crate::storage::ProducerEntry| {
+        let last = |producer: &crate::ProducerEntry| {
             let last_offset = producer.batches().last().map(|batch| batch.last_offset);
             (producer.epoch, last_offset)
         };

@@ -1,10 +1,10 @@
 //! Tests of checkpoint rows for recreated logs, and of the fsyncs that removing them costs.
 
-use crate::common::TopicPartition;
-use crate::storage::checkpoint::{CheckpointOffsets, LOG_START_FILE};
-use crate::storage::log::Log;
-use crate::storage::log_dir::LogDir;
-use crate::storage::testing::{NOW, TestDisk, fill, small_config, topic_id};
+use crate::checkpoint::{CheckpointOffsets, LOG_START_FILE};
+use crate::log::Log;
+use crate::log_dir::LogDir;
+use crate::testing::{NOW, TestDisk, fill, small_config, topic_id};
+use ottla_base::common::TopicPartition;
 
 const TOPICS: usize = 40;
 /// One fsync for each of the three checkpoints, and one for the directory.

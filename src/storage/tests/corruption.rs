@@ -3,17 +3,15 @@
 
 use std::path::PathBuf;
 
-use crate::common::{BrokerId, LeaderEpoch, Offset, TopicPartition, VerificationGuard};
-use crate::storage::error::DiskError;
-use crate::storage::file_names::FileKind;
-use crate::storage::log_dir::LogDirOptions;
-use crate::storage::testing::{
+use crate::error::DiskError;
+use crate::file_names::FileKind;
+use crate::log_dir::LogDirOptions;
+use crate::testing::{
     EPOCH, NOW, TestDisk, abort_marker_offsets, append, batch, contents, decode_records, fill,
     marker, partition, producer_batch, row, small_config,
 };
-use crate::storage::{
-    LoadLogsParams, Log, LogConfig, LogDir, LogDirError, LogDirOwner, StorageError,
-};
+use crate::{LoadLogsParams, Log, LogConfig, LogDir, LogDirError, LogDirOwner, StorageError};
+use ottla_base::common::{BrokerId, LeaderEpoch, Offset, TopicPartition, VerificationGuard};
 
 /// A copy of all files in a log directory after a shutdown.
 struct DirFixture {
@@ -253,7 +251,7 @@ fn only_client_appends_are_rejected_and_only_while_below_the_reserve() {
     let disk = TestDisk::new(LogConfig::default());
     let identity = LogDirOwner { cluster_id: None, node_id: BrokerId(1) };
     let options = LogDirOptions { reserve_bytes: Some(10_000), ..Default::default() };
-    let random = crate::env::Random::seeded(1);
+    let random = ottla_base::env::Random::seeded(1);
     let dir = LogDir::open(&disk.files, &random, &disk.path, &identity, &options).unwrap();
     let mut log = disk.create(&dir);
     let single = batch(&[(NOW, "0123456789")]);
@@ -391,7 +389,7 @@ fn offset_gaps_in_an_imported_log_survive_every_later_recovery() {
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         for offset in (0..60).step_by(3) {
-            let mut sparse = crate::protocol::batch::BatchBuilder::new(offset);
+            let mut sparse = ottla_protocol::batch::BatchBuilder::new(offset);
             sparse.push(NOW, None, Some(b"kept"), &[]);
             log.append_copied(&sparse.build(), NOW).unwrap();
         }
@@ -414,11 +412,11 @@ fn offset_gaps_in_an_imported_log_survive_every_later_recovery() {
 #[test]
 fn recovery_preserves_intact_stray_records_but_not_torn_ones() {
     let at = |offset: Offset| {
-        let mut single = crate::protocol::batch::BatchBuilder::new(offset);
+        let mut single = ottla_protocol::batch::BatchBuilder::new(offset);
         single.push(NOW, None, Some(b"kept"), &[]);
         single.build().to_vec()
     };
-    let legacy = crate::storage::legacy_message;
+    let legacy = crate::legacy_message;
     // Columns: name, bytes after offset 0 in the first segment, second segment, preserved.
     let table = [
         ("a hole within a segment", [at(3), at(4)].concat(), at(9), true),

@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
-use crate::common::{LeaderEpoch, ProducerEpoch, ProducerId, VerificationGuard};
-use crate::env::FileOp;
-use crate::protocol::batch::BatchHeader;
-use crate::storage::producer_state::VerificationEntry;
-use crate::storage::testing::{
+use crate::producer_state::VerificationEntry;
+use crate::testing::{
     EPOCH, NOW, TestDisk, append, batch, contents, decode_records, fill, marker, partition,
     producer_batch, row, small_config,
 };
-use crate::storage::{Log, LogClientError, LogConfig, LogDir, StorageError};
+use crate::{Log, LogClientError, LogConfig, LogDir, StorageError};
+use ottla_base::common::{LeaderEpoch, ProducerEpoch, ProducerId, VerificationGuard};
+use ottla_base::env::FileOp;
+use ottla_protocol::batch::BatchHeader;
 
 #[test]
 fn appended_records_are_read_back_across_segments() {
@@ -81,7 +81,7 @@ fn the_header_is_patched_and_the_crc_stays_right() {
     let header = BatchHeader::parse(&bytes).unwrap();
     assert_eq!((header.base_offset, header.leader_epoch), (2, LeaderEpoch(4)));
     assert_eq!((header.max_timestamp, header.attributes), (NOW + 9, 8));
-    assert_eq!(header.crc, crate::protocol::batch::compute_crc(&bytes));
+    assert_eq!(header.crc, ottla_protocol::batch::compute_crc(&bytes));
     assert_eq!(log.epoch_for_offset(1), Some(EPOCH));
     assert_eq!(log.epoch_for_offset(2), Some(LeaderEpoch(4)));
     assert_eq!(log.end_offset_for_epoch(EPOCH), Some((EPOCH, 2)));

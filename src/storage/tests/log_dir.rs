@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use crate::common::{BrokerId, TopicPartition, VerificationGuard};
-use crate::env::Random;
-use crate::storage::load_dir::LoadedLog;
-use crate::storage::testing::{
+use crate::load_dir::LoadedLog;
+use crate::testing::{
     EPOCH, NOW, TestDisk, append, batch, fill, partition, producer_batch, row, small_config,
     topic_id,
 };
-use crate::storage::{
+use crate::{
     CheckpointRow, LogConfig, LogDir, LogDirError, LogDirOptions, LogDirOwner, StorageError,
 };
+use ottla_base::common::{BrokerId, TopicPartition, VerificationGuard};
+use ottla_base::env::Random;
 
 fn open_error(disk: &TestDisk, cluster: &str, node: i32) -> LogDirError {
     let cluster_id = Some(cluster.to_owned());
@@ -155,7 +155,7 @@ fn a_clean_start_reads_the_tail_only_and_scans_nothing() {
     assert!(log.segment_count() > 1);
     let corrupt = disk.path.join("orders-0/00000000000000000000.log");
     disk.shut_down(dir, log);
-    let file = disk.files.open(&corrupt, crate::env::OpenMode::ReadWrite).unwrap();
+    let file = disk.files.open(&corrupt, ottla_base::env::OpenMode::ReadWrite).unwrap();
     file.write_all_at(&[&[0xff; 100]], 1_000).unwrap();
     let (_dir, mut log) = disk.reopen(Some(7));
     assert_eq!((log.end_offset(), log.durable_until()), (2_000, 2_000));

@@ -5,13 +5,13 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::common::{LeaderEpoch, Offset, VerificationGuard};
-use crate::env::FileOp;
-use crate::storage::log::LogConfig;
-use crate::storage::testing::{
+use crate::log::LogConfig;
+use crate::testing::{
     EPOCH, NOW, TestDisk, append, batch, contents, producer_batch, row, small_config,
 };
-use crate::storage::{Log, LogDir};
+use crate::{Log, LogDir};
+use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
+use ottla_base::env::FileOp;
 
 #[derive(Debug, Clone)]
 enum LogAction {

@@ -1,10 +1,10 @@
 //! Table-driven tests of the producer state rules of KIP-98 and KIP-890.
 
-use crate::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, VerificationGuard};
-use crate::protocol::batch::{BatchBuilder, BatchHeader, BatchProducer as Writer, EndTxnMarker};
-use crate::storage::error::LogClientError;
-use crate::storage::producer_state::{AppendOrigin, ProducerTable, VerificationEntry};
-use crate::storage::testing::txn_end;
+use crate::error::LogClientError;
+use crate::producer_state::{AppendOrigin, ProducerTable, VerificationEntry};
+use crate::testing::txn_end;
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, VerificationGuard};
+use ottla_protocol::batch::{BatchBuilder, BatchHeader, BatchProducer as Writer, EndTxnMarker};
 
 const DAY_MS: i64 = 24 * 3_600_000;
 

@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use crate::common::VerificationGuard;
-use crate::env::FileOp;
-use crate::storage::log::Log;
-use crate::storage::testing::{
+use crate::log::Log;
+use crate::testing::{
     EPOCH, NOW, TestDisk, append, batch, contents, fill, partition, producer_batch, row,
     small_config,
 };
-use crate::storage::{LogConfig, LogDir};
+use crate::{LogConfig, LogDir};
+use ottla_base::common::VerificationGuard;
+use ottla_base::env::FileOp;
 
 #[test]
 fn a_retry_of_any_of_the_last_five_batches_is_known_after_a_restart() {

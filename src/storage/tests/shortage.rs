@@ -1,10 +1,10 @@
 //! Tests of temporary descriptor and memory shortages: no data is lost, and retries succeed.
 
-use crate::common::{LeaderEpoch, Offset, VerificationGuard};
-use crate::env::FileOp;
-use crate::storage::error::DiskError;
-use crate::storage::testing::*;
-use crate::storage::{Log, StorageError};
+use crate::error::DiskError;
+use crate::testing::*;
+use crate::{Log, StorageError};
+use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
+use ottla_base::env::FileOp;
 
 const ENOSPC: i32 = 28;
 /// EINTR, EAGAIN, ENOMEM, ENFILE, EMFILE.

@@ -8,10 +8,10 @@ use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeA
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 
 use super::selection::{AclEntry, AclsByResource, ResourceFilter};
-use crate::security::AclOperation;
-use crate::security::acl::{ANY_CODE, PatternFilter, Permission, ResourceType};
-use crate::tools::Exception;
-use crate::tools::admin::{Admin, RequestTarget, str_bytes};
+use crate::Exception;
+use crate::admin::{Admin, RequestTarget, str_bytes};
+use ottla_security::AclOperation;
+use ottla_security::acl::{ANY_CODE, PatternFilter, Permission, ResourceType};
 
 /// The ACLs of the resources that `filter` selects, or all.
 pub fn describe(

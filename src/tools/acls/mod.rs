@@ -13,7 +13,7 @@ use super::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, optional, value,
 };
 use super::{Output, ToolError, ToolResult, java};
-use crate::security::acl::PatternFilter;
+use ottla_security::acl::PatternFilter;
 use selection::{AclEntry, AclsByResource, ResourceFilter};
 
 const ABOUT: &str = "This tool helps to manage acls on kafka.";

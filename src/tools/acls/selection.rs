@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::security::AclOperation::{self, *};
-use crate::security::acl::{
+use crate::options::Options;
+use crate::{ToolError, ToolResult, java};
+use ottla_security::AclOperation::{self, *};
+use ottla_security::acl::{
     CLUSTER_NAME, PatternFilter, PatternType, Permission, ResourceType, WILDCARD,
 };
-use crate::tools::options::Options;
-use crate::tools::{ToolError, ToolResult, java};
 
 const LITERAL: PatternFilter = PatternFilter::Exact(PatternType::Literal);
 

@@ -4,7 +4,7 @@ use std::net::ToSocketAddrs;
 use std::time::{Duration, Instant};
 
 use super::{BACKOFF_MAX, config_exception};
-use crate::tools::{Exception, ToolError, ToolResult};
+use crate::{Exception, ToolError, ToolResult};
 
 /// A comma-separated address list, as given on the command line.
 #[derive(Debug, Clone, Copy)]

@@ -7,8 +7,8 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
 use super::{Admin, RequestTarget, str_bytes};
-use crate::protocol::error::ErrorCode;
-use crate::tools::Exception;
+use crate::Exception;
+use ottla_protocol::error::ErrorCode;
 
 pub type ConfigEntry = DescribeConfigsResourceResult;
 

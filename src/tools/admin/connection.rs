@@ -10,12 +10,12 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
 use super::{AttemptError, str_bytes};
-use crate::protocol::api::ApiKey;
-use crate::protocol::error::ErrorCode;
-use crate::tools::Exception;
-use crate::tools::client::properties::ClientProperties;
-use crate::tools::client::response;
-use crate::tools::client::transport::{Transport, connect};
+use crate::Exception;
+use crate::client::properties::ClientProperties;
+use crate::client::response;
+use crate::client::transport::{Transport, connect};
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error::ErrorCode;
 
 /// The limit is low enough to reject a TLS alert or an HTTP response misread as a frame length.
 const RESPONSE_BYTES_MAX: u32 = 256 << 20;

@@ -34,7 +34,7 @@ use super::client::properties::ClientProperties;
 use super::options::Options;
 use super::output::warn;
 use super::{Exception, ToolResult};
-use crate::protocol::error::ErrorCode;
+use ottla_protocol::error::ErrorCode;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(250);

@@ -8,8 +8,8 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use super::connection::unsupported;
 use super::topics::leader_of;
 use super::{Admin, AttemptError, RequestTarget, check_retriable, topic_name};
-use crate::common::{Offset, TopicPartition};
-use crate::tools::Exception;
+use crate::Exception;
+use ottla_base::common::{Offset, TopicPartition};
 
 pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;

@@ -7,8 +7,8 @@ use kafka_protocol::protocol::{
 };
 
 use super::{Admin, RequestTarget};
-use crate::protocol::api::ApiKey;
-use crate::tools::Exception;
+use crate::Exception;
+use ottla_protocol::api::ApiKey;
 
 impl Admin {
     pub fn unregister_broker(&mut self, id: i32) -> Result<(), Exception> {

@@ -18,9 +18,9 @@ use kafka_protocol::messages::{
 };
 
 use super::{Admin, RequestTarget, single_result, str_bytes, topic_name};
-use crate::common::TopicPartition;
-use crate::protocol::error::ErrorCode;
-use crate::tools::Exception;
+use crate::Exception;
+use ottla_base::common::TopicPartition;
+use ottla_protocol::error::ErrorCode;
 
 pub type Reassignments = BTreeMap<TopicPartition, OngoingPartitionReassignment>;
 

@@ -4,8 +4,8 @@ use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest, M
 
 use super::bootstrap::address;
 use super::{Admin, AttemptError, NodeConnection, check_retriable, str_bytes};
-use crate::common::TopicPartition;
-use crate::tools::Exception;
+use crate::Exception;
+use ottla_base::common::TopicPartition;
 
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;

@@ -76,7 +76,7 @@ fn metadata(port: i32) -> ScriptStep {
 }
 
 fn admin(ports: &[i32]) -> Admin {
-    let list = crate::tools::java::join(ports.iter().map(|port| format!("{HOST}:{port}")), ",");
+    let list = crate::java::join(ports.iter().map(|port| format!("{HOST}:{port}")), ",");
     Admin::new(Bootstrap::Brokers(&list), ClientProperties::default()).unwrap()
 }
 

@@ -7,9 +7,9 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
 use super::{Admin, AttemptError, RequestTarget, check_retriable, topic_name};
-use crate::common::TopicPartition;
-use crate::protocol::error::ErrorCode;
-use crate::tools::Exception;
+use crate::Exception;
+use ottla_base::common::TopicPartition;
+use ottla_protocol::error::ErrorCode;
 
 /// Topics by name, each with its partitions in ascending order.
 pub type Topics = BTreeMap<String, MetadataResponseTopic>;
@@ -60,7 +60,7 @@ pub fn reject_empty_name(topic: &str) -> Result<(), Exception> {
 }
 
 pub fn check_topic_name(name: &str) -> Result<(), Exception> {
-    crate::controller::check_topic_name(name).map_err(|error| {
+    ottla_controller::check_topic_name(name).map_err(|error| {
         Exception::from_code(ErrorCode::InvalidTopicException, Some(&error.to_string()))
     })
 }

@@ -6,10 +6,10 @@ use tokio::runtime::{Builder, Runtime};
 use super::ClientError;
 use super::properties::ClientProperties;
 use super::security::reject_classes;
-use crate::common::Secret;
-use crate::config::{BrokerConfig, SaslKeys};
-use crate::env::{Clock, Env, Net, Tasks};
-use crate::security::sasl::{ClientExchange, LoginModules, OAuthLogin};
+use ottla_base::common::Secret;
+use ottla_base::env::{Clock, Env, Net, Tasks};
+use ottla_config::{BrokerConfig, SaslKeys};
+use ottla_security::sasl::{ClientExchange, LoginModules, OAuthLogin};
 
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";
 pub(super) const HANDLER_KEY: &str = "sasl.login.callback.handler.class";
@@ -88,8 +88,8 @@ fn provider_keys(properties: &ClientProperties) -> Result<SaslKeys, ClientError>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tools::client::librdkafka::{consumer_config, oauth_token};
-    use crate::tools::client::sasl::SaslLogin;
+    use crate::client::librdkafka::{consumer_config, oauth_token};
+    use crate::client::sasl::SaslLogin;
 
     const SUBJECT: &str = "unsecuredLoginStringClaim_sub=\"ann\"";
 

@@ -5,8 +5,8 @@ use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 use super::ClientError;
-use crate::tools::Exception;
-use crate::tools::output::warn;
+use crate::Exception;
+use crate::output::warn;
 
 /// Keeps a wrong path from exhausting memory. Real config files and key stores are far smaller.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -19,7 +19,7 @@ pub struct ClientProperties {
 impl ClientProperties {
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, ClientError> {
         let path = path.as_ref();
-        let settings = crate::config::read_properties(&path.to_string_lossy(), &read_file(path)?)
+        let settings = ottla_config::read_properties(&path.to_string_lossy(), &read_file(path)?)
             .map_err(|error| ClientError::Config(error.to_string()))?;
         Ok(Self { values: settings })
     }
@@ -78,7 +78,7 @@ pub fn read_text(path: &str) -> Result<String, Exception> {
         Exception::new("java.io.IOException", format!("Unable to read file {cause}"))
     };
     let bytes = read_file(Path::new(path)).map_err(|error| read_error(error.to_string()))?;
-    crate::config::decode_text(path, &bytes).map_err(|error| read_error(error.to_string()))
+    ottla_config::decode_text(path, &bytes).map_err(|error| read_error(error.to_string()))
 }
 
 pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, ClientError> {

@@ -9,7 +9,7 @@ use super::oauth::{HANDLER_KEY, TokenSource};
 use super::properties::ClientProperties;
 use super::security::reject_classes;
 use super::transport::{Transport, call, decode};
-use crate::security::sasl::{
+use ottla_security::sasl::{
     ClientStep, LoginError, LoginModules, Mechanism, PasswordLogin, SaslConfigError,
 };
 

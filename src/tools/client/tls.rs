@@ -13,7 +13,7 @@ use openssl::x509::verify::X509VerifyFlags;
 use super::ClientError;
 use super::properties::{ClientProperties, read_file};
 use super::security::reject_classes;
-use crate::security::tls::{KeyStore, StoreError};
+use ottla_security::tls::{KeyStore, StoreError};
 
 /// The statically linked OpenSSL does not know where a distribution stores its CA certificates.
 const SYSTEM_CA_FILES: &[&str] = &[

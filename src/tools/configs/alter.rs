@@ -6,12 +6,12 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 };
 
 use super::{ConfigEntity, ensure};
-use crate::config::ConfigMap;
-use crate::protocol::api::ApiKey;
-use crate::tools::admin::{Admin, RequestTarget, ResourceType, str_bytes};
-use crate::tools::client::properties::ClientProperties;
-use crate::tools::options::Options;
-use crate::tools::{Exception, Output, ToolError, ToolResult, java};
+use crate::admin::{Admin, RequestTarget, ResourceType, str_bytes};
+use crate::client::properties::ClientProperties;
+use crate::options::Options;
+use crate::{Exception, Output, ToolError, ToolResult, java};
+use ottla_config::ConfigMap;
+use ottla_protocol::api::ApiKey;
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;

@@ -11,10 +11,10 @@ use kafka_protocol::messages::{
 
 use super::alter::Changes;
 use super::ensure;
-use crate::protocol::error::ErrorCode;
-use crate::security::sasl::{ScramCredential, ScramMechanism};
-use crate::tools::admin::{Admin, RequestTarget, str_bytes};
-use crate::tools::{Exception, Output, ToolError, ToolResult, java};
+use crate::admin::{Admin, RequestTarget, str_bytes};
+use crate::{Exception, Output, ToolError, ToolResult, java};
+use ottla_protocol::error::ErrorCode;
+use ottla_security::sasl::{ScramCredential, ScramMechanism};
 
 /// Prints the mechanisms of `users`, or of all users if none is named.
 pub(super) fn describe(users: &[&str], admin: &mut Admin, out: &mut Output) -> ToolResult {

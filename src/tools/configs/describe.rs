@@ -4,8 +4,8 @@ use indexmap::IndexSet;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListGroupsRequest};
 
 use super::ConfigEntity;
-use crate::tools::admin::{Admin, ConfigEntry, RequestTarget, ResourceType, check_topic_name};
-use crate::tools::{Exception, Output, ToolResult, groups, java};
+use crate::admin::{Admin, ConfigEntry, RequestTarget, ResourceType, check_topic_name};
+use crate::{Exception, Output, ToolResult, groups, java};
 
 pub(super) fn describe(
     entity: &ConfigEntity<'_>,

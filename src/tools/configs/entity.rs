@@ -3,11 +3,11 @@
 use std::net::ToSocketAddrs;
 
 use super::ensure;
-use crate::quota;
-use crate::tools::admin::ResourceType;
-use crate::tools::options::Options;
-use crate::tools::output::warn;
-use crate::tools::{ToolError, ToolResult, java};
+use crate::admin::ResourceType;
+use crate::options::Options;
+use crate::output::warn;
+use crate::{ToolError, ToolResult, java};
+use ottla_security::quota;
 
 const NAME_OR_DEFAULT_MISSING: &str = "An entity-name or default entity must be specified with \
     --alter of users, clients, brokers or ips";

@@ -8,11 +8,11 @@ use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasReq
 use super::alter::{Changes, print_completion};
 use super::entity::QuotaSelection;
 use super::{credentials, ensure};
-use crate::quota::{EntityType, QuotaKey};
-use crate::security::sasl::ScramMechanism;
-use crate::tools::admin::{Admin, RequestTarget, str_bytes};
-use crate::tools::options::Options;
-use crate::tools::{Exception, Output, ToolError, ToolResult, java};
+use crate::admin::{Admin, RequestTarget, str_bytes};
+use crate::options::Options;
+use crate::{Exception, Output, ToolError, ToolResult, java};
+use ottla_security::quota::{EntityType, QuotaKey};
+use ottla_security::sasl::ScramMechanism;
 
 const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;

@@ -16,9 +16,9 @@ use regex::Regex;
 use super::consumer_options::ConsumerSource;
 use super::monitor::{ClientMonitor, exception};
 use super::{log, metadata};
-use crate::tools::client::ClientError;
-use crate::tools::client::properties::ClientProperties;
-use crate::tools::{Exception, ToolResult};
+use crate::client::ClientError;
+use crate::client::properties::ClientProperties;
+use crate::{Exception, ToolResult};
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERNAL_TOPICS: &[&str] =

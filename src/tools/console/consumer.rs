@@ -12,8 +12,8 @@ use super::consumer_options::{ConsumerOptions, ConsumerSource};
 use super::monitor::{ClientMonitor, exception, timeout_exception};
 use super::shutdown::ShutdownSignal;
 use super::{BUSY_TICK, IDLE_TICK, log, spawn};
-use crate::tools::client::librdkafka;
-use crate::tools::{Output, ToolError, ToolResult};
+use crate::client::librdkafka;
+use crate::{Output, ToolError, ToolResult};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -9,9 +9,9 @@ use super::formatter::Formatter;
 use super::{
     add_pairs, choose_option_name, complete_properties, deprecation_notice, properties_file,
 };
-use crate::tools::client::properties::ClientProperties;
-use crate::tools::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
-use crate::tools::{Output, ToolError, ToolResult, java};
+use crate::client::properties::ClientProperties;
+use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
+use crate::{Output, ToolError, ToolResult, java};
 
 const ABOUT: &str = "Prints the records of topics to standard output.";
 

@@ -1,7 +1,7 @@
 //! Kafka's standard deserializers, each followed by Java's `toString()`.
 
 use super::unknown_class;
-use crate::tools::{Exception, ToolResult, java};
+use crate::{Exception, ToolResult, java};
 
 pub type Deserializer = fn(&[u8]) -> Result<String, Exception>;
 

@@ -7,11 +7,11 @@ use rdkafka::message::{BorrowedMessage, Header, Headers, Message, Timestamp};
 
 use super::deserializer::{self, Deserializer, serialization_exception};
 use super::{unknown_class, warn_of_unknown_keys};
-use crate::protocol::records::{group, txn};
-use crate::protocol::wire::DecodeError;
-use crate::tools::client::properties::ClientProperties;
-use crate::tools::coordinator_record::{self, RecordJson, SchemaTable, ValueJson};
-use crate::tools::{Output, ToolError, ToolResult};
+use crate::client::properties::ClientProperties;
+use crate::coordinator_record::{self, RecordJson, SchemaTable, ValueJson};
+use crate::{Output, ToolError, ToolResult};
+use ottla_protocol::records::{group, txn};
+use ottla_protocol::wire::DecodeError;
 
 pub enum Formatter {
     Default(DefaultFormatter),

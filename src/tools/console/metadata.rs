@@ -9,8 +9,8 @@ use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::metadata::Metadata;
 
 use super::monitor::{ClientMonitor, exception_for_code};
-use crate::tools::client::properties::ClientProperties;
-use crate::tools::{Exception, ToolResult};
+use crate::client::properties::ClientProperties;
+use crate::{Exception, ToolResult};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const BACKOFF_MIN: Duration = Duration::from_millis(20);

@@ -11,11 +11,11 @@ use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 use super::{kafka_exception, log};
-use crate::protocol::error::ErrorCode;
-use crate::tools::Exception;
-use crate::tools::client::properties::ClientProperties;
-use crate::tools::client::transport::not_kafka_error;
-use crate::tools::client::{ClientError, librdkafka};
+use crate::Exception;
+use crate::client::properties::ClientProperties;
+use crate::client::transport::not_kafka_error;
+use crate::client::{ClientError, librdkafka};
+use ottla_protocol::error::ErrorCode;
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -1,7 +1,7 @@
 //! Java's sticky and round-robin partitioning, for records that are not partitioned by key.
 
-use crate::tools::ToolResult;
-use crate::tools::client::properties::ClientProperties;
+use crate::ToolResult;
+use crate::client::properties::ClientProperties;
 
 const ROUND_ROBIN: &str = "org.apache.kafka.clients.producer.RoundRobinPartitioner";
 

@@ -21,9 +21,9 @@ use super::producer_options::ProducerOptions;
 use super::reader::{LineParser, LineReader, ParsedRecord};
 use super::shutdown::ShutdownSignal;
 use super::{BUSY_TICK, IDLE_TICK, log, metadata, spawn};
-use crate::protocol::error::ErrorCode;
-use crate::tools::client::librdkafka;
-use crate::tools::{Exception, Output, ToolError, ToolResult};
+use crate::client::librdkafka;
+use crate::{Exception, Output, ToolError, ToolResult};
+use ottla_protocol::error::ErrorCode;
 
 const EVENTS_PER_TICK: usize = 16;
 const READ_BYTES: usize = 64 << 10;

@@ -5,12 +5,12 @@ use super::{
     add_pairs, choose_option_name, complete_properties, deprecation_notice, properties_file,
     unknown_class,
 };
-use crate::tools::admin::Bootstrap;
-use crate::tools::client::properties::ClientProperties;
-use crate::tools::options::{
+use crate::admin::Bootstrap;
+use crate::client::properties::ClientProperties;
+use crate::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, optional, value,
 };
-use crate::tools::{Output, ToolResult};
+use crate::{Output, ToolResult};
 
 const ABOUT: &str = "Sends each line of standard input to a topic as a record.";
 

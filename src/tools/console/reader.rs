@@ -6,8 +6,8 @@ use rdkafka::message::Header;
 use regex::Regex;
 
 use super::{kafka_exception, warn_of_unknown_keys};
-use crate::tools::client::properties::ClientProperties;
-use crate::tools::{Exception, ToolError, ToolResult};
+use crate::client::properties::ClientProperties;
+use crate::{Exception, ToolError, ToolResult};
 
 /// Splits input where Java's `readLine` does: at LF, CR and CRLF.
 pub struct LineReader<R> {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::env::{Files, Signals, TerminationSignal};
-use crate::tools::{ToolError, ToolResult};
+use crate::{ToolError, ToolResult};
+use ottla_base::env::{Files, Signals, TerminationSignal};
 
 /// `timeout` and some shells send one signal twice: to the process, and to its group.
 const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_millis(500);

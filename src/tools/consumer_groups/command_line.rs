@@ -1,9 +1,9 @@
 //! The options of `kafka-consumer-groups` and their valid combinations.
 
-use crate::tools::options::{
+use crate::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, optional, value,
 };
-use crate::tools::{Output, ToolResult, java};
+use crate::{Output, ToolResult, java};
 
 const ABOUT: &str = "Lists, describes and deletes consumer groups, and changes their offsets.";
 

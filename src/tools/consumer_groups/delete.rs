@@ -9,12 +9,12 @@ use kafka_protocol::messages::{DeleteGroupsRequest, OffsetDeleteRequest};
 
 use super::partitions::{TopicSelection, fetch_leaders};
 use super::{WIDTH, or_dash, print_error};
-use crate::common::TopicPartition;
-use crate::protocol::error::ErrorCode;
-use crate::tools::admin::{Admin, RequestTarget, single_result, str_bytes, topic_name};
-use crate::tools::columns::Columns;
-use crate::tools::options::Options;
-use crate::tools::{Exception, Output, ToolResult, java};
+use crate::admin::{Admin, RequestTarget, single_result, str_bytes, topic_name};
+use crate::columns::Columns;
+use crate::options::Options;
+use crate::{Exception, Output, ToolResult, java};
+use ottla_base::common::TopicPartition;
+use ottla_protocol::error::ErrorCode;
 
 type DeletionResults = BTreeMap<TopicPartition, Result<(), Exception>>;
 

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use super::group::{self, GroupDetails, MemberDetails};
 use super::partitions::{fetch_leaders, offsets_at};
 use super::{WIDTH, or_dash, print_error, unchecked_call};
-use crate::common::{Offset, TopicPartition};
-use crate::tools::admin::{Admin, LATEST, Node, RequestTarget};
-use crate::tools::columns::Columns;
-use crate::tools::options::Options;
-use crate::tools::{Exception, Output, ToolResult, java};
+use crate::admin::{Admin, LATEST, Node, RequestTarget};
+use crate::columns::Columns;
+use crate::options::Options;
+use crate::{Exception, Output, ToolResult, java};
+use ottla_base::common::{Offset, TopicPartition};
 
 pub fn run(admin: &mut Admin, ids: &[String], options: &Options, out: &mut Output) -> ToolResult {
     let groups = ids

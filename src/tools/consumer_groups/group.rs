@@ -8,11 +8,11 @@ use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, OffsetFetchRequest,
 };
 
-use crate::common::{Offset, TopicPartition};
-use crate::protocol::error::ErrorCode;
-use crate::protocol::records::consumer_protocol::ConsumerProtocolAssignment;
-use crate::tools::admin::{Admin, RequestTarget, single_result, str_bytes};
-use crate::tools::{Exception, groups};
+use crate::admin::{Admin, RequestTarget, single_result, str_bytes};
+use crate::{Exception, groups};
+use ottla_base::common::{Offset, TopicPartition};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::records::consumer_protocol::ConsumerProtocolAssignment;
 
 /// Epochs and targets exist only in the consumer protocol.
 #[derive(Default)]

@@ -20,7 +20,7 @@ use super::admin::{Admin, str_bytes};
 use super::columns::{Columns, width};
 use super::options::Options;
 use super::{Exception, Output, ToolError, ToolResult, groups, java};
-use crate::coordinator::check_subscription_pattern;
+use ottla_coordinator::check_subscription_pattern;
 
 const TYPES: &[&str] = &["Consumer", "Classic"];
 #[rustfmt::skip]

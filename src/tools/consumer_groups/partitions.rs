@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::unchecked_call;
-use crate::common::{Offset, TopicPartition};
-use crate::tools::admin::Admin;
-use crate::tools::options::Options;
-use crate::tools::{Exception, ToolResult, java};
+use crate::admin::Admin;
+use crate::options::Options;
+use crate::{Exception, ToolResult, java};
+use ottla_base::common::{Offset, TopicPartition};
 
 pub type Offsets = BTreeMap<TopicPartition, Offset>;
 

@@ -1,8 +1,8 @@
 //! The CSV reset plan that `--export` writes and `--from-file` reads.
 
-use crate::common::{Offset, TopicPartition};
-use crate::tools::Exception;
-use crate::tools::columns::width;
+use crate::Exception;
+use crate::columns::width;
+use ottla_base::common::{Offset, TopicPartition};
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct NewOffset {

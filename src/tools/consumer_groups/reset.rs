@@ -10,13 +10,13 @@ use super::command_line::{SCENARIOS, in_brackets};
 use super::partitions::{Offsets, TopicSelection, fetch_leaders, offsets_at};
 use super::plan::{self, NewOffset};
 use super::{WIDTH, group, print_error, time, unchecked, unchecked_call};
-use crate::common::{NO_OFFSET, Offset, TopicPartition};
-use crate::protocol::error::ErrorCode;
-use crate::tools::admin::{Admin, EARLIEST, LATEST, RequestTarget, str_bytes, topic_name};
-use crate::tools::client::properties::read_text;
-use crate::tools::columns::{Columns, width};
-use crate::tools::options::Options;
-use crate::tools::{Exception, Output, ToolResult, java};
+use crate::admin::{Admin, EARLIEST, LATEST, RequestTarget, str_bytes, topic_name};
+use crate::client::properties::read_text;
+use crate::columns::{Columns, width};
+use crate::options::Options;
+use crate::{Exception, Output, ToolResult, java};
+use ottla_base::common::{NO_OFFSET, Offset, TopicPartition};
+use ottla_protocol::error::ErrorCode;
 
 /// How the new offsets are chosen.
 enum ResetScenario {

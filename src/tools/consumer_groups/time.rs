@@ -5,8 +5,8 @@ use jiff::civil::DateTime;
 use jiff::fmt::strtime;
 use jiff::tz::Offset;
 
-use crate::config::parse_iso_duration;
-use crate::tools::Exception;
+use crate::Exception;
+use ottla_config::parse_iso_duration;
 
 pub fn parse_datetime(text: &str) -> Result<i64, Exception> {
     let parse_error = |message: &str| Exception::new("java.text.ParseException", message);

@@ -2,14 +2,14 @@
 
 use bytes::Buf;
 
-use crate::coordinator::txn::TxnState;
-use crate::protocol::batch::{EndTxnMarker, Record};
-use crate::protocol::records::{control, group, json, txn};
-use crate::protocol::schema::HasMessageSchema;
-use crate::protocol::wire::DecodeError;
-use crate::tools::coordinator_record::{self, RecordJson, SchemaTable, ValueJson};
-use crate::tools::options::Options;
-use crate::tools::{ToolError, ToolResult};
+use crate::coordinator_record::{self, RecordJson, SchemaTable, ValueJson};
+use crate::options::Options;
+use crate::{ToolError, ToolResult};
+use ottla_coordinator::txn::TxnState;
+use ottla_protocol::batch::{EndTxnMarker, Record};
+use ottla_protocol::records::{control, group, json, txn};
+use ottla_protocol::schema::HasMessageSchema;
+use ottla_protocol::wire::DecodeError;
 
 pub enum Decoder {
     Classes { key: DecoderClass, value: DecoderClass },

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use indexmap::IndexMap;
 
-use crate::tools::Output;
+use crate::Output;
 
 /// A compacted log may have a gap after each of millions of records.
 const LINES_MAX: usize = 10_000;

@@ -7,8 +7,8 @@ use bytes::Buf;
 
 use super::input::{FileBatch, InputFile};
 use super::{Dumper, base_offset, optional_long};
-use crate::storage::{self, AbortedTxn, TXN_INDEX_ENTRY_BYTES};
-use crate::tools::{ToolError, ToolResult};
+use crate::{ToolError, ToolResult};
+use ottla_storage::{self as storage, AbortedTxn, TXN_INDEX_ENTRY_BYTES};
 
 const OFFSET_ENTRY_BYTES: u64 = 8;
 const TIME_ENTRY_BYTES: u64 = 12;

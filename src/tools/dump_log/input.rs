@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Buf, Bytes};
 
-use crate::env::{File, Files, OpenMode};
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, compute_crc};
-use crate::tools::{ToolError, ToolResult};
+use crate::{ToolError, ToolResult};
+use ottla_base::env::{File, Files, OpenMode};
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, compute_crc};
 
 /// The prefix common to all batch formats: offset, length, four more bytes and the magic byte.
 const PREFIX_BYTES: usize = 17;

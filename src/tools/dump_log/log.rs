@@ -5,9 +5,9 @@ use std::path::Path;
 
 use super::input::{FileBatch, InputFile};
 use super::{Dumper, decoder, file_name, optional_long};
-use crate::protocol::batch::{self, BatchHeader, Record};
-use crate::quorum::WalFrameSummary;
-use crate::tools::{ToolError, ToolResult, java};
+use crate::{ToolError, ToolResult, java};
+use ottla_protocol::batch::{self, BatchHeader, Record};
+use ottla_quorum::WalFrameSummary;
 
 impl Dumper<'_> {
     pub(super) fn dump_log(&mut self, path: &Path) -> ToolResult {

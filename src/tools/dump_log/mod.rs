@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 
 use super::options::{OptionSpec, Options, flag, optional, value};
 use super::{Output, ToolError, ToolResult, java};
-use crate::quorum;
 use decoder::Decoder;
 use findings::Findings;
+use ottla_quorum as quorum;
 
 const ABOUT: &str = "Prints what the files of a log hold.";
 

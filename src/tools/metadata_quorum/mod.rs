@@ -10,7 +10,7 @@ use super::admin::{Admin, RequestTarget, address, single_result, topic_name};
 use super::argparse::{self, ConnectionArgs};
 use super::columns::Columns;
 use super::{Exception, Output, ToolError, ToolResult, java};
-use crate::common::{NO_TIMESTAMP, format_uuid};
+use ottla_base::common::{NO_TIMESTAMP, format_uuid};
 
 /// Shows the state of the controllers' quorum, and changes its voters.
 #[derive(Parser)]

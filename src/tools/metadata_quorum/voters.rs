@@ -6,11 +6,11 @@ use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use uuid::Uuid;
 
 use super::url;
-use crate::common::{format_uuid, parse_uuid};
-use crate::protocol::error::ErrorCode;
-use crate::tools::admin::{Admin, RequestTarget, str_bytes};
-use crate::tools::client::properties::ClientProperties;
-use crate::tools::{Exception, Output, ToolError, ToolResult, java};
+use crate::admin::{Admin, RequestTarget, str_bytes};
+use crate::client::properties::ClientProperties;
+use crate::{Exception, Output, ToolError, ToolResult, java};
+use ottla_base::common::{format_uuid, parse_uuid};
+use ottla_protocol::error::ErrorCode;
 
 pub fn add(
     admin: &mut Admin,

@@ -8,12 +8,12 @@ use super::files::{Targets, command_failure, duplicates, read_topics, to_json};
 use super::{
     Assignment, Directories, PLAN_FILE, assignment_of, broker_ids, plural, racks_of, throttles,
 };
-use crate::common::TopicPartition;
-use crate::protocol::error::ErrorCode;
-use crate::tools::admin::{Admin, Replica};
-use crate::tools::options::Options;
-use crate::tools::rebalance::plan::spread_partitions;
-use crate::tools::{Exception, Output, ToolError, ToolResult, java};
+use crate::admin::{Admin, Replica};
+use crate::options::Options;
+use crate::rebalance::plan::spread_partitions;
+use crate::{Exception, Output, ToolError, ToolResult, java};
+use ottla_base::common::TopicPartition;
+use ottla_protocol::error::ErrorCode;
 
 pub fn generate(options: &Options, admin: &mut Admin, out: &mut Output) -> ToolResult {
     let brokers = java::split(options.required("broker-list")?, ',');

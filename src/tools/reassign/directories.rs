@@ -7,9 +7,9 @@ use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 use super::files::command_failure;
 use super::{Directories, plural};
-use crate::common::TopicPartition;
-use crate::tools::admin::{Admin, Replica};
-use crate::tools::{Output, ToolError, ToolResult, java};
+use crate::admin::{Admin, Replica};
+use crate::{Output, ToolError, ToolResult, java};
+use ottla_base::common::TopicPartition;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 

@@ -7,10 +7,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Assignment, Directories};
-use crate::common::TopicPartition;
-use crate::tools::admin::Replica;
-use crate::tools::client::properties::read_text;
-use crate::tools::{ToolError, ToolResult, java};
+use crate::admin::Replica;
+use crate::client::properties::read_text;
+use crate::{ToolError, ToolResult, java};
+use ottla_base::common::TopicPartition;
 
 const ANY_DIRECTORY: &str = "any";
 

@@ -18,7 +18,7 @@ use super::admin::{Admin, Node, Replica, Topics};
 use super::options::{COMMAND_CONFIG, OptionSpec, Options, flag, optional, value};
 use super::rebalance::plan::Racks;
 use super::{Output, ToolError, ToolResult};
-use crate::common::TopicPartition;
+use ottla_base::common::TopicPartition;
 
 /// The replicas of each partition. The first is the preferred leader.
 pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;

@@ -8,9 +8,9 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 };
 
 use super::{Assignment, Directories, broker_ids};
-use crate::common::TopicPartition;
-use crate::tools::admin::{Admin, Reassignments, ResourceType, str_bytes};
-use crate::tools::{Exception, ToolResult, java};
+use crate::admin::{Admin, Reassignments, ResourceType, str_bytes};
+use crate::{Exception, ToolResult, java};
+use ottla_base::common::TopicPartition;
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";

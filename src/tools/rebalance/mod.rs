@@ -17,8 +17,8 @@ use super::reassign::{
     Assignment, DISABLE_RACK_AWARE, Directories, assignment_of, racks_of, throttles,
 };
 use super::{Exception, Output, ToolError, ToolResult, java};
-use crate::common::TopicPartition;
-use crate::protocol::error::ErrorCode;
+use ottla_base::common::TopicPartition;
+use ottla_protocol::error::ErrorCode;
 
 const ABOUT: &str =
     "Spreads replicas and preferred leaders evenly over the brokers and their disks.";

@@ -8,8 +8,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::tools::Exception;
-use crate::tools::reassign::Assignment;
+use crate::Exception;
+use crate::reassign::Assignment;
 
 /// The places that may be used, each with its rack.
 pub type Racks = BTreeMap<i32, Option<String>>;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::plan::{Racks, spread_over_disks, spread_partitions};
-use crate::common::TopicPartition;
-use crate::env::Random;
-use crate::tools::reassign::Assignment;
+use crate::reassign::Assignment;
+use ottla_base::common::TopicPartition;
+use ottla_base::env::Random;
 
 const SEEDS: u64 = 200;
 

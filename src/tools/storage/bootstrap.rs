@@ -8,21 +8,21 @@ use uuid::Uuid;
 
 use super::format::FormatOptions;
 use super::{random_uuid, scram};
-use crate::common::parse_uuid;
-use crate::config::BrokerConfig;
-use crate::controller::security::SCRAM_METADATA_VERSION;
-use crate::machine::{JournalRecord, Record};
-use crate::protocol::records::control::{
-    self, Endpoint, KRaftVersionFeature, KRaftVersionRecord, Voter, VotersRecord,
-};
-use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
-use crate::protocol::wire::EncodeError;
-use crate::protocol::wire::MessageCodec;
-use crate::quorum::KafkaCheckpoint;
-use crate::tools::feature_levels::{
+use crate::feature_levels::{
     FEATURES, Feature, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, parse_name_and_level,
 };
-use crate::tools::{ToolError, ToolResult, java};
+use crate::{ToolError, ToolResult, java};
+use ottla_base::common::parse_uuid;
+use ottla_base::machine::{JournalRecord, Record};
+use ottla_config::BrokerConfig;
+use ottla_controller::security::SCRAM_METADATA_VERSION;
+use ottla_protocol::records::control::{
+    self, Endpoint, KRaftVersionFeature, KRaftVersionRecord, Voter, VotersRecord,
+};
+use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
+use ottla_protocol::wire::EncodeError;
+use ottla_protocol::wire::MessageCodec;
+use ottla_quorum::KafkaCheckpoint;
 
 type Levels<'a> = BTreeMap<&'a str, i16>;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
-use crate::config::{BrokerConfig, KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
-use crate::env::Files;
-use crate::quorum::KafkaCheckpoint;
-use crate::storage::{LOCK_FILE, META_PROPERTIES, MetaProperties};
+use ottla_base::env::Files;
+use ottla_config::{BrokerConfig, KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
+use ottla_quorum::KafkaCheckpoint;
+use ottla_storage::{LOCK_FILE, META_PROPERTIES, MetaProperties};
 
 const META_PROPERTIES_BYTES_MAX: u64 = 1 << 20;
 

@@ -3,10 +3,10 @@
 use super::bootstrap::BootstrapMetadata;
 use super::directory::{Directory, DirectoryContent};
 use super::random_uuid;
-use crate::common::BrokerId;
-use crate::config::BrokerConfig;
-use crate::storage::MetaProperties;
-use crate::tools::{Output, ToolError, ToolResult, java};
+use crate::{Output, ToolError, ToolResult, java};
+use ottla_base::common::BrokerId;
+use ottla_config::BrokerConfig;
+use ottla_storage::MetaProperties;
 
 #[derive(clap::Args)]
 pub struct FormatOptions {

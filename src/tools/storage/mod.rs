@@ -13,12 +13,12 @@ use clap::Parser;
 use uuid::Uuid;
 
 use super::{Output, ToolError, ToolResult, argparse, feature_levels, java};
-use crate::cli::Failure;
-use crate::common::format_uuid;
-use crate::config::{self, BrokerConfig, StartupSources};
-use crate::env::Files;
-use crate::storage::MetaProperties;
 use directory::{Directory, DirectoryContent};
+use ottla_base::common::Failure;
+use ottla_base::common::format_uuid;
+use ottla_base::env::Files;
+use ottla_config::{self as config, BrokerConfig, StartupSources};
+use ottla_storage::MetaProperties;
 
 /// Prepares and inspects the log directories of a node.
 #[derive(Parser)]

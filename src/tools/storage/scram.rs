@@ -7,11 +7,11 @@ use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
-use crate::metadata::credential_record;
-use crate::protocol::records::metadata::MetadataRecord;
-use crate::protocol::text::truncate_to_wire_limit;
-use crate::security::sasl::{ScramCredential, ScramMechanism};
-use crate::tools::java;
+use crate::java;
+use ottla_metadata::credential_record;
+use ottla_protocol::records::metadata::MetadataRecord;
+use ottla_protocol::text::truncate_to_wire_limit;
+use ottla_security::sasl::{ScramCredential, ScramMechanism};
 
 /// Decodes what Java's decoder accepts.
 const BASE64: GeneralPurpose = GeneralPurpose::new(

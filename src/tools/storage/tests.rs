@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::main;
 use super::scram::parse_credential;
-use crate::tools::{Output, ToolResult};
+use crate::{Output, ToolResult};
 
 struct Node(tempfile::TempDir);
 

@@ -15,14 +15,14 @@ use kafka_protocol::messages::{
 };
 
 use super::existing_topics;
-use crate::config::{self, ConfigError};
-use crate::protocol::error::ErrorCode;
-use crate::tools::admin::{
+use crate::admin::{
     Admin, RequestTarget, check_topic_name, config_exception, reject_empty_name, str_bytes,
     topic_name,
 };
-use crate::tools::options::Options;
-use crate::tools::{Exception, Output, ToolError, ToolResult, java};
+use crate::options::Options;
+use crate::{Exception, Output, ToolError, ToolResult, java};
+use ottla_config::{self as config, ConfigError};
+use ottla_protocol::error::ErrorCode;
 
 pub(super) fn create(options: &Options, admin: &mut Admin, out: &mut Output) -> ToolResult {
     let name = options.required("topic")?;

@@ -10,13 +10,13 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest};
 
 use super::{HEALTH_FILTERS, existing_topics, visible_topics};
-use crate::common::{TopicPartition, format_uuid, parse_uuid};
-use crate::config::ConfigSource;
-use crate::tools::admin::{
+use crate::admin::{
     Admin, ConfigEntry, Reassignments, RequestTarget, ResourceType, Topics, topic_name,
 };
-use crate::tools::options::Options;
-use crate::tools::{Exception, Output, ToolError, ToolResult, java};
+use crate::options::Options;
+use crate::{Exception, Output, ToolError, ToolResult, java};
+use ottla_base::common::{TopicPartition, format_uuid, parse_uuid};
+use ottla_config::ConfigSource;
 
 /// The details needed to print partitions, beyond those in the Metadata response.
 struct TopicReport<'a> {

@@ -11,10 +11,10 @@ use kafka_protocol::messages::{
     ListTransactionsRequest, WriteTxnMarkersRequest,
 };
 
-use crate::common::TopicPartition;
-use crate::protocol::error::ErrorCode;
-use crate::tools::admin::{Admin, RequestTarget, single_result, str_bytes, topic_name};
-use crate::tools::{Exception, java};
+use crate::admin::{Admin, RequestTarget, single_result, str_bytes, topic_name};
+use crate::{Exception, java};
+use ottla_base::common::TopicPartition;
+use ottla_protocol::error::ErrorCode;
 
 pub struct ListedTransaction {
     pub id: String,

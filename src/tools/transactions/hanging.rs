@@ -7,11 +7,11 @@ use kafka_protocol::messages::describe_producers_response::ProducerState;
 use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 
 use super::{PartitionArgs, calls, failed_to};
-use crate::common::{Offset, TopicPartition};
-use crate::protocol::error::ErrorCode;
-use crate::tools::admin::Admin;
-use crate::tools::columns::Columns;
-use crate::tools::{Exception, Output, ToolError, ToolResult, java};
+use crate::admin::Admin;
+use crate::columns::Columns;
+use crate::{Exception, Output, ToolError, ToolResult, java};
+use ottla_base::common::{Offset, TopicPartition};
+use ottla_protocol::error::ErrorCode;
 
 const MINUTE_MS: i64 = 60_000;
 

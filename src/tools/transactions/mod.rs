@@ -11,7 +11,7 @@ use kafka_protocol::messages::ListTransactionsRequest;
 use super::admin::{Admin, Bootstrap, RequestTarget, str_bytes};
 use super::columns::Columns;
 use super::{Exception, KAFKA_VERSION, Output, ToolError, ToolResult, argparse, java};
-use crate::common::TopicPartition;
+use ottla_base::common::TopicPartition;
 
 /// Shows transactions and producers, and ends transactions by force.
 #[derive(Parser)]

@@ -10,13 +10,13 @@ use bytes::Bytes;
 use super::join::JoinTicket;
 use super::subscription::{CONSUMER_PROTOCOL_TYPE, parse_topics};
 use super::sync::SyncTicket;
-use crate::common::TopicName;
-use crate::coordinator::group::error::GroupClientError;
-use crate::coordinator::group::state::{GroupMetadata, MemberMetadata};
-use crate::coordinator::group::types::{
+use crate::group::error::GroupClientError;
+use crate::group::state::{GroupMetadata, MemberMetadata};
+use crate::group::types::{
     ClassicGroupState, GroupId, InstanceId, JoinParams, JoinProtocol, JoinedMember, MemberId,
 };
-use crate::coordinator::hash::java_bucket;
+use crate::hash::java_bucket;
+use ottla_base::common::TopicName;
 
 /// The classic groups of a shard that are loaded into memory.
 pub type ClassicGroups = BTreeMap<GroupId, Box<ClassicGroup>>;

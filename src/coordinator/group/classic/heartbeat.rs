@@ -3,10 +3,10 @@
 //! `handle_session_timeout` in `rebalance.rs` removes the member.
 
 use super::group::{ClassicGroup, ClassicGroups};
-use crate::coordinator::group::decider::{GroupDecider, GroupRequest};
-use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
-use crate::coordinator::group::timers::{GroupTimer, timeout_from_ms};
-use crate::coordinator::group::types::{ClassicGroupState, HeartbeatParams, MemberId};
+use crate::group::decider::{GroupDecider, GroupRequest};
+use crate::group::error::{GroupClientError, GroupError, RetriableGroupError};
+use crate::group::timers::{GroupTimer, timeout_from_ms};
+use crate::group::types::{ClassicGroupState, HeartbeatParams, MemberId};
 
 impl GroupRequest for HeartbeatParams {
     type Response = Result<(), GroupError>;

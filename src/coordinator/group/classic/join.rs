@@ -3,17 +3,17 @@
 use uuid::Uuid;
 
 use super::group::{ClassicGroup, ClassicGroups, ClassicMember};
-use crate::coordinator::group::decider::GroupDecider;
-use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
-use crate::coordinator::group::events::RebalanceReason;
-use crate::coordinator::group::machine::{GroupContext, GroupSoftState};
-use crate::coordinator::group::record::{GroupRecord, NAME_BYTES_MAX};
-use crate::coordinator::group::state::GroupMachine;
-use crate::coordinator::group::types::{
+use crate::group::decider::GroupDecider;
+use crate::group::error::{GroupClientError, GroupError, RetriableGroupError};
+use crate::group::events::RebalanceReason;
+use crate::group::machine::{GroupContext, GroupSoftState};
+use crate::group::record::{GroupRecord, NAME_BYTES_MAX};
+use crate::group::state::GroupMachine;
+use crate::group::types::{
     ClassicGroupState, InstanceId, JoinGroupError, JoinParams, JoinResult, MemberId,
 };
-use crate::env::Random;
-use crate::machine::{Decision, Request, Ticket};
+use ottla_base::env::Random;
+use ottla_base::machine::{Decision, RequestHandler, Ticket};
 
 /// How long a new member may wait in its first rebalance (fixed at 5 minutes, as in Kafka). It
 /// cannot heartbeat yet, so without this limit a client that gave up would stay forever.
@@ -22,18 +22,18 @@ const NEW_MEMBER_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 /// Identifies a JoinGroup that is waiting for its response.
 pub type JoinTicket = Ticket<Result<JoinResult, JoinGroupError>>;
 
-impl Request<GroupMachine> for JoinParams {
+impl RequestHandler<JoinParams> for GroupMachine {
     type Response = Result<JoinResult, JoinGroupError>;
 
     fn decide(
-        self,
-        machine: &GroupMachine,
+        &self,
+        request: JoinParams,
         soft: &mut GroupSoftState,
         ticket: JoinTicket,
         cx: &GroupContext<'_>,
-    ) -> Decision<GroupMachine> {
-        let mut decider = GroupDecider::new(machine, &mut soft.timers, &mut soft.topic_watches, cx);
-        if let Err(error) = decider.join_group(&mut soft.classic_groups, self, ticket) {
+    ) -> Decision<Self> {
+        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.topic_watches, cx);
+        if let Err(error) = decider.join_group(&mut soft.classic_groups, request, ticket) {
             decider.decision.respond(ticket, Err(error));
         }
         decider.decision

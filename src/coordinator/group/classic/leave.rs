@@ -1,10 +1,10 @@
 //! Decides LeaveGroup, sent by a departing member or by an administrator removing static members.
 
 use super::group::{ClassicGroup, ClassicGroups};
-use crate::coordinator::group::decider::{GroupDecider, GroupRequest};
-use crate::coordinator::group::error::{GroupClientError, GroupError};
-use crate::coordinator::group::events::RebalanceReason;
-use crate::coordinator::group::types::{
+use crate::group::decider::{GroupDecider, GroupRequest};
+use crate::group::error::{GroupClientError, GroupError};
+use crate::group::events::RebalanceReason;
+use crate::group::types::{
     ClassicGroupState, LeaveParams, LeavingMember, MemberId, MemberLeaveResult,
 };
 

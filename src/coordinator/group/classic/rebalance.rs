@@ -2,13 +2,13 @@
 
 use super::group::{ClassicGroup, ClassicGroups, ClassicMember, InitialRebalanceDelay};
 use super::join::JoinTicket;
-use crate::coordinator::group::decider::GroupDecider;
-use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
-use crate::coordinator::group::events::{RebalanceCause, RebalanceReason, RebalanceStart};
-use crate::coordinator::group::machine::GroupEffect;
-use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::timers::{GroupTimer, timeout_from_ms};
-use crate::coordinator::group::types::{
+use crate::group::decider::GroupDecider;
+use crate::group::error::{GroupClientError, GroupError, RetriableGroupError};
+use crate::group::events::{RebalanceCause, RebalanceReason, RebalanceStart};
+use crate::group::machine::GroupEffect;
+use crate::group::record::GroupRecord;
+use crate::group::timers::{GroupTimer, timeout_from_ms};
+use crate::group::types::{
     CLASSIC_TYPE, ClassicGroupState, JoinGroupError, JoinResult, MemberId, SyncResult,
 };
 

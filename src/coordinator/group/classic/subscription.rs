@@ -1,8 +1,8 @@
 //! Extracts the subscribed topics from a classic member's metadata. A classic group treats the rest
 //! of the metadata, and the whole assignment, as opaque bytes.
 
-use crate::common::TopicName;
-use crate::protocol::text::decode_lossy;
+use ottla_base::common::TopicName;
+use ottla_protocol::text::decode_lossy;
 
 /// The protocol type of consumers. Other types, such as Connect's, have their own metadata format.
 pub const CONSUMER_PROTOCOL_TYPE: &str = "consumer";

@@ -6,31 +6,31 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::group::{ClassicGroup, ClassicGroups};
-use crate::coordinator::group::decider::GroupDecider;
-use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
-use crate::coordinator::group::events::RebalanceReason;
-use crate::coordinator::group::machine::{GroupContext, GroupEffect, GroupSoftState};
-use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::state::GroupMachine;
-use crate::coordinator::group::timers::GroupTimer;
-use crate::coordinator::group::types::{ClassicGroupState, MemberId, SyncParams, SyncResult};
-use crate::machine::{Decision, Request, Ticket};
+use crate::group::decider::GroupDecider;
+use crate::group::error::{GroupClientError, GroupError, RetriableGroupError};
+use crate::group::events::RebalanceReason;
+use crate::group::machine::{GroupContext, GroupEffect, GroupSoftState};
+use crate::group::record::GroupRecord;
+use crate::group::state::GroupMachine;
+use crate::group::timers::GroupTimer;
+use crate::group::types::{ClassicGroupState, MemberId, SyncParams, SyncResult};
+use ottla_base::machine::{Decision, RequestHandler, Ticket};
 
 /// Identifies a SyncGroup that is waiting for its response.
 pub type SyncTicket = Ticket<Result<SyncResult, GroupError>>;
 
-impl Request<GroupMachine> for SyncParams {
+impl RequestHandler<SyncParams> for GroupMachine {
     type Response = Result<SyncResult, GroupError>;
 
     fn decide(
-        self,
-        machine: &GroupMachine,
+        &self,
+        request: SyncParams,
         soft: &mut GroupSoftState,
         ticket: SyncTicket,
         cx: &GroupContext<'_>,
-    ) -> Decision<GroupMachine> {
-        let mut decider = GroupDecider::new(machine, &mut soft.timers, &mut soft.topic_watches, cx);
-        if let Err(error) = decider.sync_group(&mut soft.classic_groups, self, ticket) {
+    ) -> Decision<Self> {
+        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.topic_watches, cx);
+        if let Err(error) = decider.sync_group(&mut soft.classic_groups, request, ticket) {
             decider.decision.respond(ticket, Err(error));
         }
         decider.decision

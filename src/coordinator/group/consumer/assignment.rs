@@ -11,12 +11,12 @@ use super::metadata_hash::hash_topics;
 use super::reconcile::Reconciler;
 use super::record::ConsumerChange;
 use super::state::{Assignment, ConsumerGroup, MemberSubscription, TargetEpoch};
-use crate::common::{Offset, TopicId};
-use crate::coordinator::group::decider::GroupDecider;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::events::{RebalanceCause, RebalanceReason};
-use crate::coordinator::group::machine::GroupEffect;
-use crate::coordinator::group::types::{GroupId, MemberId};
+use crate::group::decider::GroupDecider;
+use crate::group::error::GroupError;
+use crate::group::events::{RebalanceCause, RebalanceReason};
+use crate::group::machine::GroupEffect;
+use crate::group::types::{GroupId, MemberId};
+use ottla_base::common::{Offset, TopicId};
 
 /// Soft state that tracks whether a consumer group is up to date with the cluster's topics.
 #[derive(Debug, Default)]

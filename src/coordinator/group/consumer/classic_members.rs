@@ -15,20 +15,20 @@ use super::state::{
     Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, MemberState,
     MemberSubscription,
 };
-use crate::common::format_uuid;
-use crate::config::MigrationPolicy;
-use crate::coordinator::group::classic::{CONSUMER_PROTOCOL_TYPE, ClassicGroups};
-use crate::coordinator::group::decider::GroupDecider;
-use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
-use crate::coordinator::group::events::RebalanceReason;
-use crate::coordinator::group::timers::GroupTimer;
-use crate::coordinator::group::types::{
+use crate::group::classic::{CONSUMER_PROTOCOL_TYPE, ClassicGroups};
+use crate::group::decider::GroupDecider;
+use crate::group::error::{GroupClientError, GroupError, RetriableGroupError};
+use crate::group::events::RebalanceReason;
+use crate::group::timers::GroupTimer;
+use crate::group::types::{
     GroupId, HeartbeatParams, InstanceId, JoinGroupError, JoinParams, JoinResult, LeaveParams,
     LeavingMember, MemberId, MemberLeaveResult, SyncParams, SyncResult,
 };
-use crate::env::Random;
-use crate::metadata::Image;
-use crate::protocol::records::consumer_protocol::{
+use ottla_base::common::format_uuid;
+use ottla_base::env::Random;
+use ottla_config::MigrationPolicy;
+use ottla_metadata::Image;
+use ottla_protocol::records::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition,
 };
 

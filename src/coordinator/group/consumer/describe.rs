@@ -6,12 +6,12 @@ use std::sync::Arc;
 use super::heartbeat::find_consumer_group;
 use super::record::without_epochs;
 use super::state::{Assignment, ConsumerGroup, ConsumerMember};
-use crate::common::{TopicId, TopicName};
-use crate::coordinator::group::classic::ClassicGroups;
-use crate::coordinator::group::decider::{GroupDecider, GroupRequest};
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::types::{GroupId, MemberId};
-use crate::metadata::Image;
+use crate::group::classic::ClassicGroups;
+use crate::group::decider::{GroupDecider, GroupRequest};
+use crate::group::error::GroupError;
+use crate::group::types::{GroupId, MemberId};
+use ottla_base::common::{TopicId, TopicName};
+use ottla_metadata::Image;
 
 /// The result of ConsumerGroupDescribe (key 69) for one group.
 #[derive(Debug, Clone, PartialEq, Eq)]

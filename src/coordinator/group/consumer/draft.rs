@@ -3,15 +3,15 @@
 
 use super::record::ConsumerChange;
 use super::state::{ConsumerGroup, GroupEpoch};
-use crate::common::Offset;
-use crate::coordinator::group::classic::ClassicGroups;
-use crate::coordinator::group::decider::GroupDecider;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::events::{RebalanceCause, RebalanceReason, RebalanceStart};
-use crate::coordinator::group::machine::GroupEffect;
-use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::timers::GroupTimer;
-use crate::coordinator::group::types::{CONSUMER_TYPE, GroupId, MemberId};
+use crate::group::classic::ClassicGroups;
+use crate::group::decider::GroupDecider;
+use crate::group::error::GroupError;
+use crate::group::events::{RebalanceCause, RebalanceReason, RebalanceStart};
+use crate::group::machine::GroupEffect;
+use crate::group::record::GroupRecord;
+use crate::group::timers::GroupTimer;
+use crate::group::types::{CONSUMER_TYPE, GroupId, MemberId};
+use ottla_base::common::Offset;
 
 /// A cheap copy of a group, and the records applied to it so far. Dropping it discards them.
 pub struct GroupDraft {

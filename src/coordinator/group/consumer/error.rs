@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::types::{GroupId, InstanceId, MemberId};
-use crate::coordinator::pattern::PatternError;
+use crate::group::error::GroupError;
+use crate::group::types::{GroupId, InstanceId, MemberId};
+use crate::pattern::PatternError;
 
 /// Why a consumer group rejected a request. Clients display the messages, so they match Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -11,12 +11,12 @@ use super::metadata_hash::hash_topics;
 use super::record::ConsumerChange;
 use super::state::{ConsumerGroup, ConsumerMember, CurrentAssignment, MemberState, TargetEpoch};
 use super::types::{ConsumerHeartbeatParams, ConsumerHeartbeatResult, STATIC_LEAVE_EPOCH};
-use crate::coordinator::group::classic::ClassicGroups;
-use crate::coordinator::group::decider::GroupDecider;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::events::{RebalanceCause, RebalanceReason};
-use crate::coordinator::group::timers::{GroupTimer, timeout_from_ms};
-use crate::coordinator::group::types::{GroupId, InstanceId, MemberId};
+use crate::group::classic::ClassicGroups;
+use crate::group::decider::GroupDecider;
+use crate::group::error::GroupError;
+use crate::group::events::{RebalanceCause, RebalanceReason};
+use crate::group::timers::{GroupTimer, timeout_from_ms};
+use crate::group::types::{GroupId, InstanceId, MemberId};
 
 impl GroupDecider<'_> {
     /// Handles a heartbeat with a leave epoch. A static member that leaves temporarily keeps its

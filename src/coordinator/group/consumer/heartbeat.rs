@@ -13,17 +13,17 @@ use super::state::{
 use super::types::{
     ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH,
 };
-use crate::common::format_uuid;
-use crate::config::{GroupKeys, GroupSettings};
-use crate::coordinator::group::classic::ClassicGroups;
-use crate::coordinator::group::decider::{GroupDecider, GroupRequest};
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::state::GroupMachine;
-use crate::coordinator::group::timers::GroupTimer;
-use crate::coordinator::group::types::{ClassicGroupState, GroupId, InstanceId, MemberId};
-use crate::env::Random;
-use crate::metadata::ConfigResource;
-use crate::security::ClientIdentity;
+use crate::group::classic::ClassicGroups;
+use crate::group::decider::{GroupDecider, GroupRequest};
+use crate::group::error::GroupError;
+use crate::group::state::GroupMachine;
+use crate::group::timers::GroupTimer;
+use crate::group::types::{ClassicGroupState, GroupId, InstanceId, MemberId};
+use ottla_base::common::format_uuid;
+use ottla_base::env::Random;
+use ottla_config::{GroupKeys, GroupSettings};
+use ottla_metadata::ConfigResource;
+use ottla_security::ClientIdentity;
 
 /// The consequences of updating a member's subscription.
 #[derive(Debug, Clone, Copy, Default)]

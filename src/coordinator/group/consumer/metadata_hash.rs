@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::common::TopicName;
-use crate::metadata::{Image, TopicImage};
+use ottla_base::common::TopicName;
+use ottla_metadata::{Image, TopicImage};
 
 /// Hashes those of `topics` that exist in `image`. Returns 0 if none does.
 pub fn hash_topics(topics: &BTreeSet<TopicName>, image: &Image) -> i64 {

@@ -14,17 +14,15 @@ use super::state::{
     Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, CurrentAssignment,
     FIRST_EPOCH, GroupEpoch, MemberState, MemberSubscription, TargetEpoch,
 };
-use crate::config::MigrationPolicy;
-use crate::coordinator::group::classic::{
-    CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroups, ClassicMember,
-};
-use crate::coordinator::group::decider::GroupDecider;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::events::RebalanceCause;
-use crate::coordinator::group::machine::GroupEffect;
-use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::types::{ClassicGroupState, GroupId, MemberId};
-use crate::protocol::records::consumer_protocol::{
+use crate::group::classic::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroups, ClassicMember};
+use crate::group::decider::GroupDecider;
+use crate::group::error::GroupError;
+use crate::group::events::RebalanceCause;
+use crate::group::machine::GroupEffect;
+use crate::group::record::GroupRecord;
+use crate::group::types::{ClassicGroupState, GroupId, MemberId};
+use ottla_config::MigrationPolicy;
+use ottla_protocol::records::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription,
 };
 

@@ -2,9 +2,9 @@
 
 use super::error::{ConsumerGroupError, unknown_member_error};
 use super::state::{ConsumerGroup, ConsumerMember};
-use crate::common::TopicId;
-use crate::coordinator::group::error::{GroupClientError, GroupError};
-use crate::coordinator::group::types::{GroupId, MemberId, OffsetCommitParams};
+use crate::group::error::{GroupClientError, GroupError};
+use crate::group::types::{GroupId, MemberId, OffsetCommitParams};
+use ottla_base::common::TopicId;
 
 /// A member that commits with an outdated epoch. It must have owned each partition since that epoch
 /// (KIP-1251). `None` means that no per-partition check is needed.

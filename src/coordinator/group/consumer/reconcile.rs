@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::ConsumerGroupError;
 use super::state::{Assignment, CurrentAssignment, MemberState, OwnedPartitions};
-use crate::common::TopicId;
+use ottla_base::common::TopicId;
 
 /// The inputs of one reconciliation step, which is a pure function.
 pub struct Reconciler<'a> {

@@ -7,9 +7,9 @@ use super::state::{
     Assignment, ClassicMemberSettings, CurrentAssignment, GroupEpoch, MemberState,
     MemberSubscription, OwnedPartitions, ResolvedRegex, TargetEpoch,
 };
-use crate::common::TopicId;
-use crate::coordinator::group::types::{GroupId, JoinProtocol, MemberId};
-use crate::protocol::records::consumer_group::{self as stored, ConsumerGroupRecord};
+use crate::group::types::{GroupId, JoinProtocol, MemberId};
+use ottla_base::common::TopicId;
+use ottla_protocol::records::consumer_group::{self as stored, ConsumerGroupRecord};
 
 /// One record of a consumer group. A `None` value is a tombstone; `Epoch(None)` deletes the group.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,15 +8,15 @@ use super::draft::GroupDraft;
 use super::error::ConsumerGroupError;
 use super::record::ConsumerChange;
 use super::state::ResolvedRegex;
-use crate::common::TopicName;
-use crate::coordinator::group::classic::ClassicGroups;
-use crate::coordinator::group::decider::{GroupDecider, GroupRequest};
-use crate::coordinator::group::events::RebalanceReason;
-use crate::coordinator::group::machine::GroupEffect;
-use crate::coordinator::group::types::GroupId;
-use crate::coordinator::pattern::{Alphabet, compile};
-use crate::metadata::Image;
-use crate::security::ClientIdentity;
+use crate::group::classic::ClassicGroups;
+use crate::group::decider::{GroupDecider, GroupRequest};
+use crate::group::events::RebalanceReason;
+use crate::group::machine::GroupEffect;
+use crate::group::types::GroupId;
+use crate::pattern::{Alphabet, compile};
+use ottla_base::common::TopicName;
+use ottla_metadata::Image;
+use ottla_security::ClientIdentity;
 
 /// The minimum time between two resolutions of a group's regular expressions.
 const REGEX_REFRESH_MIN_INTERVAL_MS: i64 = 10_000;

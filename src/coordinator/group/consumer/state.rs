@@ -6,8 +6,8 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use super::record::ConsumerChange;
-use crate::common::{TopicId, TopicName};
-use crate::coordinator::group::types::{InstanceId, JoinProtocol, MemberId};
+use crate::group::types::{InstanceId, JoinProtocol, MemberId};
+use ottla_base::common::{TopicId, TopicName};
 
 /// A set of partitions, grouped by topic.
 pub type Assignment = BTreeMap<TopicId, BTreeSet<i32>>;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::state::Assignment;
-use crate::common::TopicName;
-use crate::coordinator::group::types::{GroupId, InstanceId, MemberId};
-use crate::security::ClientIdentity;
+use crate::group::types::{GroupId, InstanceId, MemberId};
+use ottla_base::common::TopicName;
+use ottla_security::ClientIdentity;
 
 /// The member epoch that a member sends to join or rejoin.
 pub const JOIN_EPOCH: i32 = 0;

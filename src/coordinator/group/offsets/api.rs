@@ -5,16 +5,16 @@ use std::future::ready;
 
 use indexmap::map::{Entry, IndexMap};
 
-use crate::common::{TopicId, TopicName, TxnEnd};
-use crate::coordinator::group::coordinator::{GroupCoordinator, to_group_error, validate_group_id};
-use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
-use crate::coordinator::group::state::{GroupMachine, OffsetKey};
-use crate::coordinator::group::types::{
+use crate::group::coordinator::{GroupCoordinator, to_group_error, validate_group_id};
+use crate::group::error::{GroupClientError, GroupError, RetriableGroupError};
+use crate::group::state::{GroupMachine, OffsetKey};
+use crate::group::types::{
     FetchedOffset, FetchedTopicOffsets, OffsetCommitParams, OffsetCommitTopic, OffsetDeleteParams,
     OffsetFetchParams, OffsetFetchTopic, OffsetTopicResult, OffsetTransaction,
 };
-use crate::coordinator::txn::TxnCoordinatorError;
-use crate::metadata::Image;
+use crate::txn::TxnCoordinatorError;
+use ottla_base::common::{TopicId, TopicName, TxnEnd};
+use ottla_metadata::Image;
 
 impl GroupCoordinator {
     /// Handles OffsetCommit. Returns one result per partition, with unknown topics first, as in

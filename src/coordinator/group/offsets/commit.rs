@@ -3,19 +3,17 @@
 
 use std::sync::Arc;
 
-use crate::common::TxnEnd;
-use crate::coordinator::group::classic::ClassicGroups;
-use crate::coordinator::group::decider::{GroupDecider, GroupRequest};
-use crate::coordinator::group::error::{
-    GroupClientError, GroupError, RetriableGroupError, group_not_found,
-};
-use crate::coordinator::group::record::{GroupRecord, NAME_BYTES_MAX};
-use crate::coordinator::group::state::{CommittedOffset, OffsetKey};
-use crate::coordinator::group::types::{
+use crate::group::classic::ClassicGroups;
+use crate::group::decider::{GroupDecider, GroupRequest};
+use crate::group::error::{GroupClientError, GroupError, RetriableGroupError, group_not_found};
+use crate::group::record::{GroupRecord, NAME_BYTES_MAX};
+use crate::group::state::{CommittedOffset, OffsetKey};
+use crate::group::types::{
     ClassicGroupState, OffsetCommitParams, OffsetCommitPartition, OffsetCommitTopic,
     OffsetTopicResult, OffsetTransaction,
 };
-use crate::machine::AppendMode;
+use ottla_base::common::TxnEnd;
+use ottla_base::machine::AppendMode;
 
 impl GroupRequest for OffsetCommitParams {
     type Response = Result<Vec<OffsetTopicResult>, GroupError>;

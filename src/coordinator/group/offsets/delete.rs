@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::common::{TopicId, TopicName};
-use crate::coordinator::group::classic::{ClassicGroup, ClassicGroups};
-use crate::coordinator::group::decider::{DeletionProgress, GroupDecider, GroupRequest};
-use crate::coordinator::group::error::{GroupClientError, GroupError, group_not_found};
-use crate::coordinator::group::machine::GroupEffect;
-use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::state::OffsetKey;
-use crate::coordinator::group::types::{ClassicGroupState, OffsetDeleteParams, OffsetTopicResult};
+use crate::group::classic::{ClassicGroup, ClassicGroups};
+use crate::group::decider::{DeletionProgress, GroupDecider, GroupRequest};
+use crate::group::error::{GroupClientError, GroupError, group_not_found};
+use crate::group::machine::GroupEffect;
+use crate::group::record::GroupRecord;
+use crate::group::state::OffsetKey;
+use crate::group::types::{ClassicGroupState, OffsetDeleteParams, OffsetTopicResult};
+use ottla_base::common::{TopicId, TopicName};
 
 impl GroupRequest for OffsetDeleteParams {
     type Response = Result<Vec<OffsetTopicResult>, GroupError>;

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use crate::coordinator::group::classic::{ClassicGroup, ClassicGroups};
-use crate::coordinator::group::decider::{DeletionProgress, GroupDecider};
-use crate::coordinator::group::delete::group_tombstones;
-use crate::coordinator::group::machine::GroupEffect;
-use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::state::{CommittedOffset, GroupMetadata, OffsetKey, StoredGroup};
-use crate::coordinator::group::timers::GroupTimer;
-use crate::coordinator::group::types::{ClassicGroupState, GroupId};
+use crate::group::classic::{ClassicGroup, ClassicGroups};
+use crate::group::decider::{DeletionProgress, GroupDecider};
+use crate::group::delete::group_tombstones;
+use crate::group::machine::GroupEffect;
+use crate::group::record::GroupRecord;
+use crate::group::state::{CommittedOffset, GroupMetadata, OffsetKey, StoredGroup};
+use crate::group::timers::GroupTimer;
+use crate::group::types::{ClassicGroupState, GroupId};
 
 /// The maximum number of groups that the expiry scan visits in one decision.
 const EXPIRY_GROUPS_MAX: usize = 1_000;

@@ -8,10 +8,10 @@ use super::coordinator_fixture::topic_records;
 use super::fixture::*;
 use super::transactions::in_transaction;
 use super::*;
-use crate::common::TopicId;
-use crate::machine::Position;
-use crate::metadata::Image;
-use crate::security::{ClientIdentity, Principal};
+use ottla_base::common::TopicId;
+use ottla_base::machine::Position;
+use ottla_metadata::Image;
+use ottla_security::{ClientIdentity, Principal};
 
 const FIRST_TOPIC: u128 = 1;
 
@@ -406,13 +406,13 @@ fn a_classic_group_is_converted_when_a_consumer_joins_and_back_when_it_leaves() 
     let assigned_both = b"\0\x01\0\0\0\x01\0\x02t1\0\0\0\x02\0\0\0\0\0\0\0\x01\xff\xff\xff\xff";
     let ticket = fixture.sync(&joined, &[(&member, assigned_both)]);
     fixture.expect_synced(ticket);
-    fixture.config.consumer_migration_policy = crate::config::MigrationPolicy::Disabled;
+    fixture.config.consumer_migration_policy = ottla_config::MigrationPolicy::Disabled;
     assert_eq!(
         send(&mut fixture, first_heartbeat("new", &["t1"])),
         "no group",
         "upgrade is disabled"
     );
-    fixture.config.consumer_migration_policy = crate::config::MigrationPolicy::Bidirectional;
+    fixture.config.consumer_migration_policy = ottla_config::MigrationPolicy::Bidirectional;
     assert_eq!(send(&mut fixture, first_heartbeat("new", &["t1"])), "2 []");
     assert_eq!(fixture.heartbeat(&member, 1), "rebalance");
     // The classic member rejoins twice: owning both partitions, then after revoking one.

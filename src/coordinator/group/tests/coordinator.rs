@@ -3,10 +3,10 @@
 use super::coordinator_fixture::CoordinatorFixture;
 use super::fixture::*;
 use super::*;
-use crate::common::TopicId;
-use crate::machine::testing::on_virtual_time;
-use crate::machine::{NotReadyError, Record};
-use crate::protocol::records::metadata as records;
+use ottla_base::common::TopicId;
+use ottla_base::machine::testing::on_virtual_time;
+use ottla_base::machine::{NotReadyError, Record};
+use ottla_protocol::records::metadata as records;
 use records::MetadataRecord;
 
 impl CoordinatorFixture {

@@ -7,12 +7,12 @@ use arc_swap::ArcSwap;
 
 use super::fixture::default_config;
 use super::*;
-use crate::common::BrokerId;
-use crate::env::Env;
-use crate::machine::testing::{MemoryJournal, simulated_env};
-use crate::machine::{Journal, Position};
-use crate::metadata::{GROUP_TOPIC, Image, MetadataDelta, MetadataSubscriber};
-use crate::protocol::records::metadata as records;
+use ottla_base::common::BrokerId;
+use ottla_base::env::Env;
+use ottla_base::machine::testing::{MemoryJournal, simulated_env};
+use ottla_base::machine::{Journal, Position};
+use ottla_metadata::{GROUP_TOPIC, Image, MetadataDelta, MetadataSubscriber};
+use ottla_protocol::records::metadata as records;
 use records::MetadataRecord;
 
 const LOCAL_BROKER: BrokerId = BrokerId(1);

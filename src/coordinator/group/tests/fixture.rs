@@ -9,13 +9,15 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 
 use super::*;
-use crate::config::BrokerConfig;
-use crate::env::Instant;
-use crate::machine::testing::{Mailbox, assert_round_trip};
-use crate::machine::{
-    AppendMode, Context, Decision, EntryKind, Machine, Position, ReplayEntry, Request, Ticket,
+use crate::group::decider::GroupResponse;
+use ottla_base::env::Instant;
+use ottla_base::machine::testing::{Mailbox, assert_round_trip};
+use ottla_base::machine::{
+    AppendMode, Context, Decision, EntryKind, Machine, Position, ReplayEntry, RequestHandler,
+    Ticket,
 };
-use crate::metadata::Image;
+use ottla_config::BrokerConfig;
+use ottla_metadata::Image;
 
 pub const START_MS: i64 = 1_700_000_000_000;
 
@@ -102,9 +104,12 @@ impl GroupFixture {
         self.log.extend(record);
     }
 
-    pub fn submit<R: Request<GroupMachine>>(&mut self, request: R) -> Ticket<R::Response> {
+    pub fn submit<R>(&mut self, request: R) -> Ticket<GroupResponse<R>>
+    where
+        GroupMachine: RequestHandler<R>,
+    {
         let ticket = self.responses.new_ticket();
-        self.decide(|machine, soft, cx| request.decide(machine, soft, ticket, cx));
+        self.decide(|machine, soft, cx| machine.decide(request, soft, ticket, cx));
         ticket
     }
 
@@ -114,7 +119,10 @@ impl GroupFixture {
     }
 
     /// Submits a request that must not be parked, and returns its response.
-    pub fn call<R: Request<GroupMachine>>(&mut self, request: R) -> R::Response {
+    pub fn call<R>(&mut self, request: R) -> GroupResponse<R>
+    where
+        GroupMachine: RequestHandler<R>,
+    {
         let ticket = self.submit(request);
         self.take_response(ticket).expect("the request is not parked")
     }
@@ -319,7 +327,7 @@ pub fn commit_as(member_id: &str, generation_id: i32, offset: i64) -> OffsetComm
         by_topic_id: false,
         transaction: None,
         topics: vec![OffsetCommitTopic {
-            id: crate::common::TopicId::NONE,
+            id: ottla_base::common::TopicId::NONE,
             name: "t".into(),
             partitions: vec![partition],
         }],

@@ -30,4 +30,4 @@ use super::offsets::DeleteTopicOffsets;
 use super::record::GroupRecord;
 use super::state::{GroupMachine, GroupMetadata};
 use super::types::*;
-use crate::config::GroupKeys;
+use ottla_config::GroupKeys;

@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use super::*;
-use crate::common::TopicId;
+use ottla_base::common::TopicId;
 
 const DAY_MS: u64 = 86_400_000;
 

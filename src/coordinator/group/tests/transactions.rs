@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use super::*;
-use crate::common::{ProducerEpoch, ProducerId, TopicId, TxnEnd, VerificationGuard};
+use ottla_base::common::{ProducerEpoch, ProducerId, TopicId, TxnEnd, VerificationGuard};
 
 const PRODUCER: (ProducerId, ProducerEpoch) = (ProducerId(9), ProducerEpoch(0));
 

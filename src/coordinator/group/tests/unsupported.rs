@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use super::*;
-use crate::machine::{EntryKind, JournalRecord, Record};
+use ottla_base::machine::{EntryKind, JournalRecord, Record};
 
 /// Kafka's record key types for the group metadata and the members of one group type.
 struct KeyTypes {

@@ -12,11 +12,13 @@ use super::super::machine::{TxnAttempt, TxnEffect, TxnInputs, TxnRequest, TxnSof
 use super::super::record::TxnRecord;
 use super::super::state::{TxnMachine, TxnMetadata};
 use super::super::*;
-use crate::common::{ProducerId, TopicPartition, TransactionalId};
-use crate::config::{BrokerConfig, TxnKeys};
-use crate::env::Instant;
-use crate::machine::testing::{Mailbox, assert_round_trip};
-use crate::machine::{Context, Decision, JournalBatch, Machine, Position, ReplayEntry, Request};
+use ottla_base::common::{ProducerId, TopicPartition, TransactionalId};
+use ottla_base::env::Instant;
+use ottla_base::machine::testing::{Mailbox, assert_round_trip};
+use ottla_base::machine::{
+    Context, Decision, JournalBatch, Machine, Position, ReplayEntry, RequestHandler,
+};
+use ottla_config::{BrokerConfig, TxnKeys};
 
 pub const START_MS: i64 = 1_700_000_000_000;
 const BATCH_BYTES_MAX: usize = 1 << 20;
@@ -76,7 +78,7 @@ impl TxnFixture {
     pub fn submit<R: TxnRequest>(&mut self, request: R) -> R::Response {
         let cx = context(&self.inputs, self.now, self.epoch, self.log.len());
         let ticket = self.mailbox.new_ticket();
-        let decision = request.decide(&self.txns, &mut self.soft, ticket, &cx);
+        let decision = self.txns.decide(request, &mut self.soft, ticket, &cx);
         self.apply_decision(decision);
         let response = self.mailbox.take(ticket).expect("the machine responds immediately");
         assert!(self.mailbox.is_empty());

@@ -9,12 +9,12 @@ use arc_swap::ArcSwap;
 
 use super::super::*;
 use super::fixture::{ID, config};
-use crate::common::{BrokerId, ProducerId, TopicPartition};
-use crate::env::Env;
-use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
-use crate::machine::{Journal, JournalError, Position};
-use crate::metadata::{Image, MetadataDelta, MetadataSubscriber, TXN_TOPIC};
-use crate::protocol::records::metadata::{PartitionRecord, TopicRecord};
+use ottla_base::common::{BrokerId, ProducerId, TopicPartition};
+use ottla_base::env::Env;
+use ottla_base::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
+use ottla_base::machine::{Journal, JournalError, Position};
+use ottla_metadata::{Image, MetadataDelta, MetadataSubscriber, TXN_TOPIC};
+use ottla_protocol::records::metadata::{PartitionRecord, TopicRecord};
 
 /// Records the markers written, and fails those for the `unavailable` partitions.
 #[derive(Default)]

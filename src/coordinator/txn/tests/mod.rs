@@ -11,13 +11,13 @@ use super::describe::DescribeTxnParams;
 use super::end_txn::MarkersWritten;
 use super::machine::validate_request;
 use super::*;
-use crate::common::{ProducerId, TopicPartition, TransactionalId};
 use TxnError::{
     ConcurrentTransactions, InvalidProducerIdMapping, InvalidTransactionTimeout, InvalidTxnState,
     ProducerFenced,
 };
 use TxnState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
 use fixture::{ID, TxnFixture};
+use ottla_base::common::{ProducerId, TopicPartition, TransactionalId};
 
 const LAST_EPOCH: i16 = i16::MAX - 1;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::super::record::TxnRecord;
 use super::super::*;
 use super::fixture::{ID, TxnFixture};
-use crate::env::{Random, seeds};
-use crate::machine::Position;
+use ottla_base::env::{Random, seeds};
+use ottla_base::machine::Position;
 
 const STEPS: usize = 120;
 

@@ -3,10 +3,10 @@
 use super::super::login::LOGIN_TIMEOUT;
 use super::secured::TestListener;
 use super::*;
-use crate::net::limits::tests::no_limits;
-use crate::net::pending_logins::GRACE;
-use crate::net::{ConnectionLimit, ConnectionLimits};
-use crate::quota::AddressQuotas;
+use crate::limits::tests::no_limits;
+use crate::pending_logins::GRACE;
+use crate::{ConnectionLimit, ConnectionLimits};
+use ottla_security::quota::AddressQuotas;
 
 #[tokio::test(start_paused = true)]
 async fn a_login_that_trickles_is_closed_at_the_deadline() {

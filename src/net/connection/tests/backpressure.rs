@@ -2,8 +2,8 @@
 
 use super::secured::TestListener;
 use super::*;
-use crate::net::memory::SMALL_BYTES;
-use crate::security::acl::{
+use crate::memory::SMALL_BYTES;
+use ottla_security::acl::{
     AclBinding, AclSet, PatternType, Permission, ResourceType, StandardAuthorizer,
 };
 

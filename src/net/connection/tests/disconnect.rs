@@ -178,7 +178,7 @@ async fn a_connection_on_probation_stays_only_if_its_first_request_is_a_nodes() 
         let (events, held) = (EventLog::default(), HeldRequests::default());
         let service = FakeService { events: events.clone(), held, metadata: Bytes::new() };
         let peer = SocketAddr::from(([127, 0, 0, 1], 1));
-        let slot = crate::net::limits::tests::slot_on_probation().await;
+        let slot = crate::limits::tests::slot_on_probation().await;
         let connection = Connection::new(server, peer, info, Arc::new(service), context.clone());
         let clock = &context.env.clock;
         let running = connection.with_slot(slot).run();

@@ -19,8 +19,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::env::{Clock, Files, Net, Random, Tasks};
-use crate::security::{AclOperation, Resource};
+use ottla_base::env::{Clock, Files, Net, Random, Tasks};
+use ottla_security::{AclOperation, Resource};
 
 /// Records which requests were started and dropped, in order.
 type EventLog = Arc<Mutex<Vec<String>>>;

@@ -5,8 +5,8 @@ use std::thread::{self, ThreadId};
 use tokio::runtime::Builder;
 
 use super::*;
-use crate::net::FORWARDING_CLIENT_ID;
-use crate::security::acl::StandardAuthorizer;
+use crate::FORWARDING_CLIENT_ID;
+use ottla_security::acl::StandardAuthorizer;
 
 #[derive(Default)]
 struct ThreadRecorder(Mutex<Vec<ThreadId>>);

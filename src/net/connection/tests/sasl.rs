@@ -2,7 +2,7 @@
 
 use super::secured::{FAILURE_DELAY, TestListener};
 use super::*;
-use crate::protocol::messages::{ApiVersionsRequest, HeartbeatRequest};
+use ottla_protocol::messages::{ApiVersionsRequest, HeartbeatRequest};
 
 const LIFETIME: [(&str, &str); 1] = [("listener.name.app.plain.connections.max.reauth.ms", "2500")];
 const AT_ONCE: (Vec<u8>, Duration) = (Vec::new(), Duration::ZERO);

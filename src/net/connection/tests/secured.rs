@@ -3,21 +3,21 @@
 use std::path::Path;
 
 use super::*;
-use crate::config::{self, BrokerConfig, StartupSources};
-use crate::env::{SimFiles, SimNet};
-use crate::net::limits::tests::{new_quotas, no_limits};
-use crate::net::peers::PeerConnection;
-use crate::net::{ConnectionLimits, HandshakeWorkers, PeerError, SaslSettings, tls};
-use crate::protocol::messages::{
+use crate::limits::tests::{new_quotas, no_limits};
+use crate::peers::PeerConnection;
+use crate::{ConnectionLimits, HandshakeWorkers, PeerError, SaslSettings, tls};
+use ottla_base::env::{SimFiles, SimNet};
+use ottla_config::{self as config, BrokerConfig, StartupSources};
+use ottla_protocol::messages::{
     HeartbeatRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };
-use crate::protocol::peer::PeerRequest;
-use crate::protocol::text::wire_str;
-use crate::quota::{ConnectionRates, Windows};
-use crate::security::sasl::{
+use ottla_protocol::peer::PeerRequest;
+use ottla_protocol::text::wire_str;
+use ottla_security::quota::{ConnectionRates, Windows};
+use ottla_security::sasl::{
     CredentialSource, DelegationToken, ListenerSasl, ScramCredential, ScramMechanism,
 };
-use crate::security::tls::{ListenerTls, generate};
+use ottla_security::tls::{ListenerTls, generate};
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
 pub const ADDRESS: &str = "127.0.0.1:9092";
@@ -127,7 +127,7 @@ impl TestListener {
         let service = Arc::<RecordingService>::default();
         let rates =
             Arc::new(ConnectionRates::new(Windows { count: 11, size: Duration::from_secs(1) }));
-        context.env.tasks.spawn_data(crate::net::serve(
+        context.env.tasks.spawn_data(crate::serve(
             socket,
             Arc::new(info),
             service.clone(),
@@ -155,7 +155,7 @@ impl TestListener {
     ) -> Result<RawClient, tls::HandshakeError> {
         let mut keys = test_config("SSL", &[]).listener_ssl("APP");
         keys.keystore_location = has_certificate.then(|| "/tls/client.pem".to_owned());
-        let config = crate::security::tls::client_config(&keys, &self.context.env).unwrap();
+        let config = ottla_security::tls::client_config(&keys, &self.context.env).unwrap();
         let mut client = self.connect().await;
         tls::connect(&mut client.connection.stream, config, "localhost").await.map(|()| client)
     }

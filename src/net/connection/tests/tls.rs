@@ -4,9 +4,9 @@ use std::path::Path;
 
 use super::secured::{ADDRESS, TestListener};
 use super::*;
-use crate::env::{FileSlice, OpenMode};
-use crate::net::{PeerConnector, PeerError, PeerPool, PendingLogins, tls};
-use crate::protocol::messages::HeartbeatRequest;
+use crate::{PeerConnector, PeerError, PeerPool, PendingLogins, tls};
+use ottla_base::env::{FileSlice, OpenMode};
+use ottla_protocol::messages::HeartbeatRequest;
 
 #[tokio::test(start_paused = true)]
 async fn the_principal_is_the_certificates_unless_there_is_a_sasl_login() {

@@ -16,13 +16,13 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
-use crate::common::Secret;
-use crate::config::{BrokerConfig, SslKeys};
-use crate::env::Env;
-use crate::security::sasl::SaslConfigError;
-use crate::security::sasl::jaas::LoginModule;
-use crate::security::sasl::login_modules::file_url_path;
-use crate::security::tls;
+use crate::sasl::SaslConfigError;
+use crate::sasl::jaas::LoginModule;
+use crate::sasl::login_modules::file_url_path;
+use crate::tls;
+use ottla_base::common::Secret;
+use ottla_base::env::Env;
+use ottla_config::{BrokerConfig, SslKeys};
 
 /// The Java property that lists the URLs which settings may name (CVE-2025-27817).
 pub(super) const ALLOWED_URLS_PROPERTY: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";

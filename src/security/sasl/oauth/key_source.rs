@@ -10,10 +10,10 @@ use tracing::warn;
 use super::endpoint::Endpoint;
 use super::jwt::Jwt;
 use super::key_set::{KeySet, SignatureError};
-use crate::config::{BrokerConfig, SaslKeys};
-use crate::env::Env;
-use crate::security::sasl::SaslConfigError;
-use crate::security::sasl::jaas::LoginModule;
+use crate::sasl::SaslConfigError;
+use crate::sasl::jaas::LoginModule;
+use ottla_base::env::Env;
+use ottla_config::{BrokerConfig, SaslKeys};
 
 const URL_KEY: &str = "sasl.oauthbearer.jwks.endpoint.url";
 /// The least time between two refreshes, since anybody can ask for one with a made-up key id.

@@ -14,11 +14,11 @@ use super::endpoint::Endpoint;
 use super::jwt::Jwt;
 use super::message::{Extensions, is_token};
 use super::unsecured::UnsecuredClaims;
-use crate::common::Secret;
-use crate::config::{BrokerConfig, SaslKeys};
-use crate::env::{Clock, Env, Instant};
-use crate::security::sasl::jaas::LoginModule;
-use crate::security::sasl::{ClientExchange, LoginError, LoginModules, SaslConfigError};
+use crate::sasl::jaas::LoginModule;
+use crate::sasl::{ClientExchange, LoginError, LoginModules, SaslConfigError};
+use ottla_base::common::Secret;
+use ottla_base::env::{Clock, Env, Instant};
+use ottla_config::{BrokerConfig, SaslKeys};
 
 /// The least time between two requests, however often connections fail.
 const FETCH_PAUSE: Duration = Duration::from_secs(1);

@@ -2,7 +2,7 @@
 
 use zeroize::Zeroizing;
 
-use crate::security::sasl::scram::split_gs2_header;
+use crate::sasl::scram::split_gs2_header;
 
 const SEPARATOR: char = '\x01';
 const AUTH_KEY: &str = "auth";

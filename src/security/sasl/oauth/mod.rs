@@ -19,5 +19,5 @@ mod validator;
 
 pub use login::OAuthLogin;
 pub(super) use validator::{TokenRefusal, TokenValidator};
-#[cfg(any(test, feature = "internals"))]
+#[cfg(any(test, feature = "testing"))]
 pub(super) use {jwt::Jwt, key_set::KeySet, unsecured::UnsecuredRules};

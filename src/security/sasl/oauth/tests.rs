@@ -15,12 +15,12 @@ use super::endpoint::{ALLOWED_URLS_PROPERTY, BODY_BYTES_MAX};
 use super::jwt::BASE64_URL;
 use super::key_source::PROVIDER_PAUSE;
 use super::*;
-use crate::common::lock;
-use crate::config::{BrokerConfig, SslKeys};
-use crate::env::Env;
-use crate::security::sasl::tests::{NOW_MS, config, env, listener, log_in};
-use crate::security::sasl::{ClientLogin, ListenerSasl, Mechanism, ServerStep};
-use crate::security::tls::{self, ListenerTls};
+use crate::sasl::tests::{NOW_MS, config, env, listener, log_in};
+use crate::sasl::{ClientLogin, ListenerSasl, Mechanism, ServerStep};
+use crate::tls::{self, ListenerTls};
+use ottla_base::common::lock;
+use ottla_base::env::Env;
+use ottla_config::{BrokerConfig, SslKeys};
 
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
 const NOW: i64 = NOW_MS / 1000;

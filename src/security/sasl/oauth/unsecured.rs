@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::jwt::{BASE64_URL, Jwt};
 use super::validator::{Bearer, TokenRefusal};
-use crate::security::sasl::jaas::LoginModule;
+use crate::sasl::jaas::LoginModule;
 
 const LIFETIME_SECONDS_DEFAULT: u32 = 3600;
 

@@ -6,9 +6,9 @@ use super::jwt::Jwt;
 use super::key_source::KeySource;
 use super::message::ClientMessage;
 use super::unsecured::UnsecuredRules;
-use crate::config::{BrokerConfig, SaslKeys};
-use crate::env::Env;
-use crate::security::sasl::{LoginFailure, LoginModules, LoginSuccess, Mechanism, SaslConfigError};
+use crate::sasl::{LoginFailure, LoginModules, LoginSuccess, Mechanism, SaslConfigError};
+use ottla_base::env::Env;
+use ottla_config::{BrokerConfig, SaslKeys};
 
 pub enum TokenValidator {
     Unsecured(UnsecuredRules),

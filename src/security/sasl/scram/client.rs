@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 
 use super::{TOKEN_AUTH, escape_name, xor};
-use crate::common::{Secret, is_same_secret, lock};
-use crate::security::sasl::{LoginError, ScramMechanism};
+use crate::sasl::{LoginError, ScramMechanism};
+use ottla_base::common::{Secret, is_same_secret, lock};
 
 /// Fewer iterations would let a rogue server guess the password cheaply; more would let it stall
 /// the thread. Kafka stores at most 16384, but the tools also meet other servers.

@@ -5,10 +5,10 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::users::{Credential, ScramUsers};
 use super::{TOKEN_AUTH, split_gs2_header, unescape_name, xor};
-use crate::common::{is_same_secret, quoted};
-use crate::security::Principal;
-use crate::security::sasl::server::{LoginFailure, LoginSuccess};
-use crate::security::sasl::{Mechanism, ScramCredential};
+use crate::Principal;
+use crate::sasl::server::{LoginFailure, LoginSuccess};
+use crate::sasl::{Mechanism, ScramCredential};
+use ottla_base::common::{is_same_secret, quoted};
 
 /// The first message is kept until the second arrives, for a peer that has proved nothing yet.
 const FIRST_MESSAGE_BYTES_MAX: usize = 4096;

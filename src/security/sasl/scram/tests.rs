@@ -6,13 +6,13 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::*;
-use crate::common::{Secret, lock};
-use crate::security::Principal;
-use crate::security::sasl::tests::{Cluster, NOW_MS, SCRAM_MODULE, config, env, log_in};
-use crate::security::sasl::{
+use crate::Principal;
+use crate::sasl::tests::{Cluster, NOW_MS, SCRAM_MODULE, config, env, log_in};
+use crate::sasl::{
     DelegationToken, ListenerSasl, LoginError, LoginModules, LoginSuccess, Mechanism,
     PasswordLogin, ScramMechanism, token_hmac,
 };
+use ottla_base::common::{Secret, lock};
 
 // The example of RFC 7677, section 3, whose password is `pencil`.
 const CLIENT_NONCE: &str = "rOprNGfwEbeRWgbNEkqO";

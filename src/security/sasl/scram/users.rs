@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use crate::common::{Secret, is_same_secret, lock};
-use crate::security::sasl::credentials::token_password;
-use crate::security::sasl::{CredentialSource, DelegationToken, ScramCredential, ScramMechanism};
+use crate::sasl::credentials::token_password;
+use crate::sasl::{CredentialSource, DelegationToken, ScramCredential, ScramMechanism};
+use ottla_base::common::{Secret, is_same_secret, lock};
 
 /// The cache of tokens is not searched for removed ones below this size.
 const PURGE_SIZE_MIN: usize = 64;

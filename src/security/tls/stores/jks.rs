@@ -8,7 +8,7 @@ use sha1::{Digest, Sha1};
 use zeroize::Zeroizing;
 
 use super::{KeyStore, StoreError};
-use crate::common::is_same_secret;
+use ottla_base::common::is_same_secret;
 
 pub const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 const VERSION: u32 = 2;

@@ -110,7 +110,7 @@ async fn a_certificate_in_the_trust_store_is_accepted_while_it_is_valid() {
 #[tokio::test]
 async fn a_trusted_certificate_is_of_no_use_without_its_key() {
     let [alice, thief] = ["alice"; 2].map(|name| TestCertificate::new(name, None, UNCHANGED));
-    let stolen = crate::security::tls::KeyStore::read_pem(&alice.certificate, None).unwrap();
+    let stolen = crate::tls::KeyStore::read_pem(&alice.certificate, None).unwrap();
     for protocol in ["TLSv1.2", "TLSv1.3"] {
         let keys = inline_keys(&thief.key_store(), &alice.certificate);
         let keys = SslKeys { enabled_protocols: vec![protocol.to_owned()], ..keys };

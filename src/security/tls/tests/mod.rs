@@ -1,4 +1,4 @@
-//! Certificates and handshakes for tests. `fixtures/make.sh` says how the files there were made.
+//! Tests of stores, chains and settings. `fixtures/make.sh` says how the files there were made.
 
 mod chains;
 mod settings;
@@ -7,80 +7,15 @@ mod stores;
 use std::path::Path;
 use std::sync::Arc;
 
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
-use rustls::{ClientConnection, Connection, ServerConnection};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 
-use super::generate::new_params;
-use super::{ListenerTls, server_name};
-use crate::common::Secret;
-use crate::config::{ClientAuth, SslKeys};
-use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNet, Tasks};
-
-/// A time in 2030, when the fixtures are valid.
-pub const NOW_MS: i64 = 1_900_000_000_000;
-pub const DAY_MS: i64 = 86_400_000;
-
-pub fn simulated_env() -> Env {
-    Env {
-        clock: Clock::simulated(NOW_MS),
-        random: Random::seeded(1),
-        files: Files::Sim(SimFiles::default()),
-        net: Net::Sim(SimNet::default()),
-        tasks: Tasks::simulated(Random::seeded(2)),
-    }
-}
-
-/// A key with its chain, leaf first.
-pub struct TestCertificate {
-    issuer: Issuer<'static, KeyPair>,
-    pub certificate: String,
-    chain: String,
-}
-
-impl TestCertificate {
-    /// A certificate for `localhost` that is valid for 100 days, unless `edit` says otherwise.
-    pub fn new(name: &str, signer: Option<&Self>, edit: impl Fn(&mut CertificateParams)) -> Self {
-        let (mut params, key) = (new_params(name, 100, NOW_MS), KeyPair::generate().unwrap());
-        set_hosts(&mut params, &["localhost"]);
-        edit(&mut params);
-        let certificate = match signer {
-            Some(signer) => params.signed_by(&key, &signer.issuer),
-            None => params.self_signed(&key),
-        };
-        let certificate = certificate.unwrap().pem();
-        let chain = certificate.clone() + signer.map_or("", |signer| &signer.chain);
-        Self { issuer: Issuer::new(params, key), certificate, chain }
-    }
-
-    pub fn authority(name: &str) -> Self {
-        Self::new(name, None, mark_as_authority)
-    }
-
-    pub fn issue(&self, name: &str) -> Self {
-        Self::new(name, Some(self), |_| ())
-    }
-
-    pub fn key_store(&self) -> String {
-        self.issuer.key().serialize_pem() + &self.chain
-    }
-}
-
-pub fn set_hosts(params: &mut CertificateParams, hosts: &[&str]) {
-    let hosts: Vec<_> = hosts.iter().copied().map(str::to_owned).collect();
-    params.subject_alt_names = CertificateParams::new(hosts).unwrap().subject_alt_names;
-}
-
-fn mark_as_authority(params: &mut CertificateParams) {
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-}
-
-pub fn mark_as_expired(params: &mut CertificateParams) {
-    let old = new_params("", 1, NOW_MS - 3 * DAY_MS);
-    (params.not_before, params.not_after) = (old.not_before, old.not_after);
-}
+use super::ListenerTls;
+use super::testing::*;
+use ottla_base::env::{Env, Files};
+use ottla_config::{ClientAuth, SslKeys};
 
 fn fixture_path(name: &str) -> String {
-    format!("{}/src/security/tls/tests/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))
+    format!("{}/tls/tests/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 fn fixture(name: &str) -> Vec<u8> {
@@ -91,22 +26,6 @@ fn text_fixture(name: &str) -> String {
     String::from_utf8(fixture(name)).unwrap()
 }
 
-fn secret(text: &str) -> Option<Secret> {
-    Some(Secret::new(text))
-}
-
-/// Inline stores, with client certificates required. `key_store` holds the key and its chain.
-pub fn inline_keys(key_store: &str, trust_store: &str) -> SslKeys {
-    let has_key = !key_store.is_empty();
-    SslKeys {
-        keystore_key: secret(key_store).filter(|_| has_key),
-        keystore_certificate_chain: secret("").filter(|_| has_key),
-        truststore_certificates: secret(trust_store),
-        client_auth: ClientAuth::Required,
-        ..SslKeys::default()
-    }
-}
-
 /// Loads `keys`, whose files are real ones.
 fn load(keys: &SslKeys) -> Result<Arc<ListenerTls>, String> {
     let env = Env { files: Files::Real, ..simulated_env() };
@@ -115,52 +34,4 @@ fn load(keys: &SslKeys) -> Result<Arc<ListenerTls>, String> {
 
 fn connect(client: &SslKeys, server: &SslKeys) -> Result<String, String> {
     handshake(&*load(client)?, &*load(server)?, "localhost")
-}
-
-/// Returns the principal that the server sees, or the first error of either side.
-pub fn handshake(client: &ListenerTls, server: &ListenerTls, host: &str) -> Result<String, String> {
-    let [_, accepted] = run_handshake(client, server.server_config(), host)?;
-    let principal = server.principal(accepted.peer_certificates());
-    principal.map(|principal| principal.to_string()).map_err(|error| error.to_string())
-}
-
-/// Returns the client's and the server's end. An error also has what the other side was told.
-fn run_handshake(
-    client: &ListenerTls,
-    server: Arc<rustls::ServerConfig>,
-    host: &str,
-) -> Result<[Connection; 2], String> {
-    let client = ClientConnection::new(client.client_config(), server_name(host).unwrap());
-    let server = ServerConnection::new(server);
-    let mut ends: [Connection; 2] = [client.unwrap().into(), server.unwrap().into()];
-    let mut errors = Vec::new();
-    for _ in 0..6 {
-        let mut bytes = Vec::new();
-        while ends[0].wants_write() {
-            ends[0].write_tls(&mut bytes).unwrap();
-        }
-        let mut rest = &bytes[..];
-        while !rest.is_empty() && ends[1].read_tls(&mut rest).is_ok() {
-            if let Err(error) = ends[1].process_new_packets() {
-                errors.push(error.to_string());
-                break;
-            }
-        }
-        ends.swap(0, 1);
-    }
-    if !errors.is_empty() {
-        return Err(errors.join("; "));
-    }
-    assert!(ends.iter().all(|end| !end.is_handshaking()));
-    Ok(ends)
-}
-
-/// Checks a result against the principal or, for an error, a part of the message.
-#[track_caller]
-pub fn assert_outcome(result: Result<String, String>, expected: Result<&str, &str>, row: &str) {
-    match (&result, expected) {
-        (Ok(principal), Ok(expected)) if principal == expected => {}
-        (Err(message), Err(expected)) if message.contains(expected) => {}
-        _ => panic!("{row}: expected {expected:?}, got {result:?}"),
-    }
 }

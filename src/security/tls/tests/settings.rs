@@ -1,7 +1,7 @@
 //! The settings of a listener, and the certificates of `--tls auto`.
 
 use super::*;
-use crate::security::tls::generate;
+use crate::tls::generate;
 
 fn node_keys() -> SslKeys {
     inline_keys(&text_fixture("node.pem"), &text_fixture("ca.pem"))

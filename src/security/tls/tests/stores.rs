@@ -1,8 +1,8 @@
 //! The formats of stores, and the errors for those that cannot be used.
 
 use super::*;
-use crate::security::tls::KeyStore;
-use crate::security::tls::names::{distinguished_name, parse_certificate};
+use crate::tls::KeyStore;
+use crate::tls::names::{distinguished_name, parse_certificate};
 
 const STORE: Option<&str> = Some("store-secret");
 const KEY: Option<&str> = Some("key-secret");

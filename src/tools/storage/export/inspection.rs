@@ -8,15 +8,15 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::replacement::{self, BackupKind};
-use crate::common::{BrokerId, format_uuid};
-use crate::config::METADATA_DIR_NAME;
-use crate::env::Files;
-use crate::metadata::{Image, Publisher};
-use crate::quorum::StoredLog;
-use crate::storage::{LockedDir, LogDirError, LogDirOwner, MetaProperties, StorageError};
-use crate::tools::storage::directory::read_meta_properties;
-use crate::tools::storage::random_uuid;
-use crate::tools::{ToolError, ToolResult};
+use crate::storage::directory::read_meta_properties;
+use crate::storage::random_uuid;
+use crate::{ToolError, ToolResult};
+use ottla_base::common::{BrokerId, format_uuid};
+use ottla_base::env::Files;
+use ottla_config::METADATA_DIR_NAME;
+use ottla_metadata::{Image, Publisher};
+use ottla_quorum::StoredLog;
+use ottla_storage::{LockedDir, LogDirError, LogDirOwner, MetaProperties, StorageError};
 
 /// A log directory or `metadata.log.dir`.
 pub struct NodeDir {
@@ -103,7 +103,7 @@ impl<'a> ControllerDir<'a> {
     fn read(files: &Files, dir: &'a NodeDir, path: &Path, all: &[NodeDir]) -> ToolResult<Self> {
         let publisher = Arc::new(Publisher::new());
         let log = StoredLog::read(files, path, publisher.clone()).map_err(|error| match error {
-            crate::quorum::QuorumError::InUse { .. } => in_use_error(&dir.path),
+            ottla_quorum::QuorumError::InUse { .. } => in_use_error(&dir.path),
             error => dir.error(error),
         })?;
         let log = log.ok_or_else(|| dir.error("its first startup did not finish"))?;

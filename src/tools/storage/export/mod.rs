@@ -18,9 +18,9 @@ mod tests;
 
 use std::path::PathBuf;
 
-use crate::env::Files;
-use crate::tools::{Output, ToolError, ToolResult};
+use crate::{Output, ToolError, ToolResult};
 use inspection::{NodeDir, StoppedCluster};
+use ottla_base::env::Files;
 use snapshot::KafkaSnapshot;
 
 #[derive(clap::Args)]

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use super::inspection::{ControllerDir, NodeDir, StoppedCluster};
 use super::snapshot::KafkaSnapshot;
-use crate::common::BrokerId;
-use crate::config::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
-use crate::env::Files;
-use crate::storage::{META_PROPERTIES, MetaProperties};
-use crate::tools::ToolResult;
+use crate::ToolResult;
+use ottla_base::common::BrokerId;
+use ottla_base::env::Files;
+use ottla_config::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
+use ottla_storage::{META_PROPERTIES, MetaProperties};
 
 const STAGING_DIR_NAME: &str = "__cluster_metadata-0.unfinished-stray";
 const BACKUP_SUFFIX: &str = "-stray";

@@ -5,15 +5,15 @@
 //! `quorum-state` file.
 
 use super::inspection::StoppedCluster;
-use crate::common::BrokerId;
-use crate::machine::Record;
-use crate::metadata::{REPLICATION_FEATURE, SECURITY_FEATURE};
-use crate::protocol::records::control::{Endpoint, Voter};
-use crate::protocol::records::metadata::MetadataRecord;
-use crate::quorum::{KafkaCheckpoint, ReplicaKey};
-use crate::tools::feature_levels::METADATA_VERSION;
-use crate::tools::storage::bootstrap::{dynamic_quorum_records, parse_endpoint, voter};
-use crate::tools::{ToolError, ToolResult};
+use crate::feature_levels::METADATA_VERSION;
+use crate::storage::bootstrap::{dynamic_quorum_records, parse_endpoint, voter};
+use crate::{ToolError, ToolResult};
+use ottla_base::common::BrokerId;
+use ottla_base::machine::Record;
+use ottla_metadata::{REPLICATION_FEATURE, SECURITY_FEATURE};
+use ottla_protocol::records::control::{Endpoint, Voter};
+use ottla_protocol::records::metadata::MetadataRecord;
+use ottla_quorum::{KafkaCheckpoint, ReplicaKey};
 
 /// The levels of `metadata.version` from which Kafka keeps directory ids (3.7-IV2) and cordoned
 /// directories (4.3-IV0). Ottla keeps both at any level, but Kafka fails on what it cannot write.
@@ -92,7 +92,7 @@ fn endpoints(cluster: &StoppedCluster<'_>, key: &ReplicaKey) -> Option<Vec<Endpo
         let listener = &cluster.image.controllers().find_map(|it| it.endpoints.first())?.name;
         return Some(vec![parse_endpoint(listener, log.members.get(key)?)?]);
     };
-    let endpoint = |it: &crate::metadata::Endpoint| Endpoint {
+    let endpoint = |it: &ottla_metadata::Endpoint| Endpoint {
         name: it.name.clone(),
         host: it.host.clone(),
         port: it.port,

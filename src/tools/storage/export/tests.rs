@@ -7,16 +7,16 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::*;
-use crate::common::BrokerId;
-use crate::controller::encode_metadata_batch;
-use crate::env::SimFiles;
-use crate::protocol::batch;
-use crate::protocol::records::control::{self, VotersRecord};
-use crate::protocol::records::metadata::*;
-use crate::protocol::wire::MessageCodec;
-use crate::quorum::{ReplicaKey, StoredLog};
-use crate::storage::MetaProperties;
-use crate::tools::storage::directory::read_meta_properties;
+use crate::storage::directory::read_meta_properties;
+use ottla_base::common::BrokerId;
+use ottla_base::env::SimFiles;
+use ottla_controller::encode_metadata_batch;
+use ottla_protocol::batch;
+use ottla_protocol::records::control::{self, VotersRecord};
+use ottla_protocol::records::metadata::*;
+use ottla_protocol::wire::MessageCodec;
+use ottla_quorum::{ReplicaKey, StoredLog};
+use ottla_storage::MetaProperties;
 
 const BROKER_EPOCH: i64 = 1;
 
@@ -343,7 +343,7 @@ fn kafka_gets_the_scram_users_but_not_the_level_that_announced_them() {
     disk.format("/1", 1, 1);
     disk.add_partition("/1", BROKER_EPOCH);
     let user = UserScramCredentialRecord { name: "ann".into(), mechanism: 1, ..Default::default() };
-    let security = [crate::controller::security::security_feature_record(), user.into()];
+    let security = [ottla_controller::security::security_feature_record(), user.into()];
     disk.add_log("/1", 1, &[1], &[&metadata(33, &[1], &["t"])[..], &security].concat());
     disk.export("/1").unwrap();
     let records = disk.snapshot("/1").records;

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::state::Assignment;
-use crate::common::TopicId;
-use crate::coordinator::group::types::{InstanceId, MemberId};
+use crate::group::types::{InstanceId, MemberId};
+use ottla_base::common::TopicId;
 
 /// The assignor's input for one member.
 #[derive(Debug, Clone)]

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{Assignment, GroupSpec, MemberSpec};
-use crate::common::TopicId;
+use ottla_base::common::TopicId;
 
 pub fn assign(group: &GroupSpec) -> Vec<Assignment> {
     let mut order: Vec<usize> = (0..group.members.len()).collect();

@@ -1,6 +1,7 @@
 //! Examples and property tests for the assignors.
 
 use proptest::prelude::*;
+use proptest::test_runner::FileFailurePersistence::Direct;
 
 use super::*;
 
@@ -93,6 +94,8 @@ fn any_group() -> impl Strategy<Value = GroupSpec> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_failure_persistence(Direct("proptest-regressions/assignor.txt")))]
+
     #[test]
     fn every_partition_is_assigned_to_exactly_one_subscriber(group in any_group()) {
         for assignor in [Assignor::Uniform, Assignor::Range] {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Assignment, GroupSpec};
-use crate::common::TopicId;
+use ottla_base::common::TopicId;
 
 /// The maximum number of passes over all topics. Balancing one topic can unbalance another.
 const ROUNDS_MAX: usize = 16;

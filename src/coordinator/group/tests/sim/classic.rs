@@ -6,7 +6,7 @@ use super::super::fixture::{join_as, leaving_member, sync_as};
 use super::super::*;
 use super::member::{ProtocolMix, SimMember};
 use super::{PARTITIONS, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS};
-use crate::protocol::records::consumer_protocol::{ConsumerProtocolAssignment, TopicPartition};
+use ottla_protocol::records::consumer_protocol::{ConsumerProtocolAssignment, TopicPartition};
 
 /// How a generation ended for a member.
 enum GenerationEnd {

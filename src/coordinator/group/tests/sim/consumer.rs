@@ -3,8 +3,8 @@
 use super::super::*;
 use super::REBALANCE_TIMEOUT_MS;
 use super::member::SimMember;
-use crate::common::TopicId;
-use crate::security::{ClientIdentity, Principal};
+use ottla_base::common::TopicId;
+use ottla_security::{ClientIdentity, Principal};
 
 /// The client-side state of a member.
 struct SimConsumerState {

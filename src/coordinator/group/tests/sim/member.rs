@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::super::fixture::commit_as;
 use super::super::*;
 use super::GroupSim;
-use crate::common::{Offset, TopicId};
-use crate::env::Random;
+use ottla_base::common::{Offset, TopicId};
+use ottla_base::env::Random;
 
 /// Longer than any time for which a join or sync may be parked.
 const RESPONSE_TIMEOUT_MS: u64 = 45_000;

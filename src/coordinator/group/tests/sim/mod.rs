@@ -18,12 +18,12 @@ use std::time::Duration;
 use super::coordinator_fixture::CoordinatorFixture;
 use super::fixture::default_config;
 use super::*;
-use crate::common::Offset;
-use crate::env::{Env, Random, Tasks, TraceHash};
-use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
-use crate::machine::{Journal, Machine, Record, ReplayEntry};
 use member::{ProtocolMix, SimMember};
 use model::GroupModel;
+use ottla_base::common::Offset;
+use ottla_base::env::{Env, Random, Tasks, TraceHash};
+use ottla_base::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
+use ottla_base::machine::{Journal, Machine, Record, ReplayEntry};
 
 /// The partition count of topic `t`, which all members consume.
 const PARTITIONS: usize = 5;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::super::GroupId;
 use super::GroupSimStats;
-use crate::common::Offset;
+use ottla_base::common::Offset;
 
 /// A group and a partition of topic `t`.
 type GroupPartition = (GroupId, i32);

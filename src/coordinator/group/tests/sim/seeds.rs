@@ -1,7 +1,7 @@
 //! The tests that run the simulation: fixed seeds by default, and any range on request.
 
 use super::{GroupSimStats, run_seed};
-use crate::env::seeds;
+use ottla_base::env::seeds;
 
 fn run_seeds(seeds: std::ops::Range<u64>) -> GroupSimStats {
     let mut total = GroupSimStats::default();

@@ -1,0 +1,43 @@
+//! Small types and helpers that every module may use.
+//!
+//! - `address`: `host:port` as text.
+//! - `backoff`: growing pauses between retries.
+//! - `failure`: an error that ends the program.
+//! - `ids`: newtypes for ids and epochs, and Kafka's UUID format.
+//! - `invariant`: the `invariant!` macro.
+//! - `lock`: a mutex without poisoning.
+//! - `secret`: values that must not be printed.
+//! - `text`: a client's text in the log.
+//! - `token_bucket`: rate limiting.
+//! - `txn_end`, `verification_guard`: transaction types that coordinators and partitions share.
+//! - `varint`: Kafka's variable-length integers.
+//!
+//! I/O, clocks, and anything that interprets records or requests do not belong here.
+
+mod address;
+mod backoff;
+mod failure;
+mod ids;
+mod invariant;
+mod lock;
+mod secret;
+mod text;
+mod token_bucket;
+mod txn_end;
+pub mod varint;
+mod verification_guard;
+
+pub use address::{HostAndPort, format_address};
+pub use backoff::RetryBackoff;
+pub use failure::Failure;
+pub use ids::{
+    BrokerId, LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, TopicId,
+    TopicName, TopicPartition, TransactionalId, format_uuid, parse_uuid,
+};
+pub use invariant::broken_invariant;
+pub use lock::lock;
+pub use secret::{Secret, is_same_secret};
+pub use text::{quoted, truncate_chars};
+pub use token_bucket::{Quota, TokenBucket};
+pub use txn_end::TxnEnd;
+pub use verification_guard::VerificationGuard;

@@ -1,0 +1,267 @@
+//! Serving file contents from the page cache without blocking connection threads.
+//!
+//! [`File::is_cached`] probes whether a read would wait for the disk, and [`DiskReaders`] runs the
+//! reads that would. Nothing here interprets the bytes.
+
+use std::any::Any;
+use std::io::{self, IoSliceMut};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use rustix::fs::fstatfs;
+use rustix::io::{Errno, ReadWriteFlags};
+use tokio::sync::Semaphore;
+
+use super::{File, Tasks};
+
+/// The distance between two probes of [`File::is_cached`]; smaller than the kernel's readahead.
+const PROBE_INTERVAL_BYTES: usize = 64 << 10;
+/// The size of the stack buffer for prefetching. Plain reads trigger readahead in large pages;
+/// prefetching with `fadvise` uses smaller pages and costs three times the CPU.
+const PREFETCH_CHUNK_BYTES: usize = 64 << 10;
+/// The number of threads that may read from disk for clients at once. This bounds their memory use.
+const CONCURRENT_READS_MAX: usize = 16;
+/// The `f_type` that `statfs` reports for tmpfs.
+const TMPFS_MAGIC: u64 = 0x0102_1994;
+
+impl File {
+    /// Whether the range appears to be in the page cache, judged by sampling. Returns `None` if the
+    /// file system does not support the probe (overlayfs, FUSE, NFS).
+    pub fn is_cached(&self, position: u64, count: usize) -> Option<bool> {
+        let Self::Real(file) = self else { return Some(true) };
+        let last = position + count.saturating_sub(1) as u64;
+        for file_position in
+            (position..last).step_by(PROBE_INTERVAL_BYTES).chain([last]).take_while(|_| count > 0)
+        {
+            let mut byte = [0];
+            let buffers = &mut [IoSliceMut::new(&mut byte)];
+            match rustix::io::preadv2(file, buffers, file_position, ReadWriteFlags::NOWAIT) {
+                Ok(1) => {}
+                Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
+                    let is_tmpfs =
+                        fstatfs(file).is_ok_and(|stats| stats.f_type as u64 == TMPFS_MAGIC);
+                    return is_tmpfs.then_some(true);
+                }
+                _ => return Some(false),
+            }
+        }
+        Some(true)
+    }
+}
+
+/// A byte range of a file that can be sent without copying it into memory.
+#[derive(Clone)]
+pub struct FileSlice {
+    pub file: Arc<File>,
+    pub position: u64,
+    pub size_bytes: usize,
+    /// Whether the range has not been written or read recently, so that it may be on disk only.
+    pub is_cold: bool,
+    /// The pool that prefetches a cold range. With `None`, the sender itself blocks on the disk.
+    pub readers: Option<Arc<DiskReaders>>,
+    /// Keeps alive the object that accounts for the file's open descriptor.
+    pub _owner: Option<Arc<dyn Any + Send + Sync>>,
+}
+
+impl FileSlice {
+    /// Creates a slice that is assumed to be in the page cache.
+    pub fn new(file: Arc<File>, position: u64, size_bytes: usize) -> Self {
+        Self { file, position, size_bytes, is_cold: false, readers: None, _owner: None }
+    }
+
+    /// Skips the first `count` bytes.
+    pub fn advance(&mut self, count: usize) {
+        let count = count.min(self.size_bytes);
+        self.position += count as u64;
+        self.size_bytes -= count;
+    }
+
+    /// See [`File::is_cached`].
+    pub fn is_cached(&self) -> Option<bool> {
+        self.file.is_cached(self.position, self.size_bytes)
+    }
+}
+
+impl PartialEq for FileSlice {
+    fn eq(&self, other: &Self) -> bool {
+        let range = |slice: &Self| (slice.position, slice.size_bytes);
+        Arc::ptr_eq(&self.file, &other.file) && range(self) == range(other)
+    }
+}
+
+impl std::fmt::Debug for FileSlice {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "FileSlice({} + {})", self.position, self.size_bytes)
+    }
+}
+
+/// Runs disk reads for clients on a few blocking threads, in FIFO order, and limits the memory that
+/// copied records occupy in unsent responses. Each node has one.
+pub struct DiskReaders {
+    tasks: Tasks,
+    permits: Arc<Semaphore>,
+    copied_bytes: AtomicUsize,
+    copied_bytes_max: usize,
+}
+
+impl DiskReaders {
+    /// `copied_bytes_max` limits the total size of the records copied into unsent responses.
+    pub fn new(tasks: Tasks, copied_bytes_max: usize) -> Arc<Self> {
+        let permits = Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
+        Arc::new(Self { tasks, permits, copied_bytes: AtomicUsize::new(0), copied_bytes_max })
+    }
+
+    /// Runs `work` on the blocking pool once a permit is free. Returns `None` if it panicked or the
+    /// node is shutting down.
+    pub async fn run<R: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> R + Send + 'static,
+    ) -> Option<R> {
+        let permit = self.permits.clone().acquire_owned().await.ok()?;
+        let job = move || {
+            let result = work();
+            drop(permit);
+            result
+        };
+        self.tasks.spawn_blocking(job).await.ok()
+    }
+
+    /// Reads `slices` into the page cache, stopping at the first I/O error.
+    pub async fn prefetch(self: Arc<Self>, slices: Vec<FileSlice>) -> io::Result<()> {
+        self.run(move || read_into_page_cache(&slices)).await.unwrap_or(Ok(()))
+    }
+
+    /// Reserves memory for records that are copied into a response. Returns `None` if that would
+    /// exceed the limit.
+    pub fn try_reserve(self: &Arc<Self>, size_bytes: usize) -> Option<CopyReservation> {
+        let add_if_fits = |reserved: usize| {
+            Some(reserved + size_bytes).filter(|reserved| *reserved <= self.copied_bytes_max)
+        };
+        self.copied_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add_if_fits).ok()?;
+        Some(CopyReservation { readers: self.clone(), size_bytes })
+    }
+
+    /// The number of bytes that are currently reserved.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn copied_bytes(&self) -> usize {
+        self.copied_bytes.load(Ordering::Relaxed)
+    }
+}
+
+/// Memory reserved for copied records. Dropping the reservation releases it.
+pub struct CopyReservation {
+    readers: Arc<DiskReaders>,
+    size_bytes: usize,
+}
+
+impl CopyReservation {
+    /// Ties the reservation to `bytes`, so that it is released with their last clone.
+    pub fn attach(self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(ReservedBytes { bytes, _reservation: self })
+    }
+}
+
+impl Drop for CopyReservation {
+    fn drop(&mut self) {
+        self.readers.copied_bytes.fetch_sub(self.size_bytes, Ordering::Relaxed);
+    }
+}
+
+struct ReservedBytes {
+    bytes: Bytes,
+    _reservation: CopyReservation,
+}
+
+impl AsRef<[u8]> for ReservedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+fn read_into_page_cache(slices: &[FileSlice]) -> io::Result<()> {
+    let mut buffer = [0; PREFETCH_CHUNK_BYTES];
+    for slice in slices {
+        let end = slice.position + slice.size_bytes as u64;
+        for file_position in (slice.position..end).step_by(PREFETCH_CHUNK_BYTES) {
+            let count = (end - file_position).min(PREFETCH_CHUNK_BYTES as u64) as usize;
+            // A short read is ignored here: the sender detects a truncated file.
+            slice.file.read_at(&mut buffer[..count], file_position)?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Mutex;
+    use std::sync::atomic::AtomicUsize;
+
+    use super::*;
+    use crate::env::{Files, OpenMode};
+
+    const COPIED_BYTES_MAX: usize = 16 << 20;
+
+    fn open(path: &Path) -> Arc<File> {
+        Arc::new(Files::Real.open(path, OpenMode::Read).unwrap())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn all_reads_complete_within_the_concurrency_limit() {
+        let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
+        let running = Arc::new(AtomicUsize::new(0));
+        let peak = Arc::new(Mutex::new(0));
+        let reads = (0..500).map(|number| {
+            let readers = readers.clone();
+            let running = running.clone();
+            let peak = peak.clone();
+            tokio::task::spawn(async move {
+                let read = readers.run(move || {
+                    let now = running.fetch_add(1, Ordering::SeqCst) + 1;
+                    let mut peak = peak.lock().unwrap();
+                    *peak = now.max(*peak);
+                    running.fetch_sub(1, Ordering::SeqCst);
+                    number
+                });
+                read.await
+            })
+        });
+        for (number, read) in reads.collect::<Vec<_>>().into_iter().enumerate() {
+            assert_eq!(read.await.unwrap(), Some(number));
+        }
+        assert!((1..=CONCURRENT_READS_MAX).contains(&*peak.lock().unwrap()));
+        assert_eq!(readers.run(|| panic!("simulated read panic")).await, None::<()>);
+        assert_eq!(readers.permits.available_permits(), CONCURRENT_READS_MAX);
+    }
+
+    #[tokio::test]
+    async fn copies_are_counted_until_their_last_clone_is_dropped() {
+        let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
+        let copy =
+            readers.try_reserve(COPIED_BYTES_MAX - 10).unwrap().attach(Bytes::from_static(b"kept"));
+        assert!(readers.try_reserve(11).is_none());
+        let small = readers.try_reserve(10);
+        let part = copy.slice(1..2);
+        assert!(small.is_some() && readers.try_reserve(1).is_none());
+        drop(copy);
+        assert_eq!((&part[..], readers.try_reserve(1).is_none()), (&b"e"[..], true));
+        drop((part, small));
+        assert_eq!(readers.copied_bytes(), 0);
+    }
+
+    #[tokio::test]
+    async fn unsupported_cache_probe_is_not_reported_as_a_miss() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("written");
+        Files::Real.write(&path, &[7; 300_000]).unwrap();
+        let written = open(&path);
+        for (position, count) in [(0, 0), (0, 1), (0, 300_000), (299_999, 1), (65_536, 65_536)] {
+            assert_ne!(written.is_cached(position, count), Some(false), "{position} + {count}");
+        }
+        assert_eq!(open(Path::new("/proc/version")).is_cached(0, 10), None);
+        // Prefetching past the end of the file succeeds; the sender detects the truncation.
+        let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
+        readers.prefetch(vec![FileSlice::new(written, 200_000, 200_000)]).await.unwrap();
+    }
+}

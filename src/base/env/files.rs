@@ -1,0 +1,513 @@
+//! The file system interface: positioned reads and writes, atomic replacement and fsync.
+//!
+//! Methods return the operating system's error unless they document otherwise. The simulated
+//! implementation is in `files_sim/`, and file locks are in `lock.rs`.
+
+use std::convert::Infallible;
+use std::fs;
+use std::io::{self, IoSlice, Read};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::files_sim::{SimFile, SimFiles};
+use super::shortage::{fatal_sync_error, is_resource_shortage};
+use super::tasks::try_map_parallel;
+
+/// The number of concurrent fsyncs in [`Files::sync_many`]. The file system commits concurrent
+/// calls together.
+const SYNC_THREADS: usize = 8;
+/// The maximum number of buffers in one `pwritev`; a batch needs two.
+const PARTS_MAX: usize = 4;
+
+/// The real file system or a simulated one.
+#[derive(Clone, Default)]
+pub enum Files {
+    #[default]
+    Real,
+    Sim(SimFiles),
+}
+
+/// The access mode of [`Files::open`], and whether the file must exist.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OpenMode {
+    /// Opens an existing file for reading.
+    Read,
+    /// Opens an existing file for reading and writing.
+    ReadWrite,
+    /// Creates the file if it is missing, and does not truncate an existing one.
+    Create,
+    /// Creates the file, and fails if it exists.
+    CreateNew,
+}
+
+/// An entry returned by [`Files::list`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DirEntry {
+    pub name: String,
+    pub is_dir: bool,
+}
+
+/// The capacity of a volume, and how much of it this process can still use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskSpace {
+    pub total_bytes: u64,
+    pub usable_bytes: u64,
+}
+
+impl Files {
+    /// Creates a simulated file system from pairs of path and content.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn with_contents(contents: &[(&str, &str)]) -> Self {
+        let files = Self::Sim(SimFiles::default());
+        for (path, text) in contents {
+            files.create_dir_all(Path::new(path).parent().unwrap()).unwrap();
+            files.write(path.as_ref(), text.as_bytes()).unwrap();
+        }
+        files
+    }
+
+    pub fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
+        if let Self::Sim(sim) = self {
+            return sim.open(path, mode).map(File::Sim);
+        }
+        let mut options = fs::OpenOptions::new();
+        options.read(true);
+        match mode {
+            OpenMode::Read => &mut options,
+            OpenMode::ReadWrite => options.write(true),
+            OpenMode::Create => options.write(true).create(true).truncate(false),
+            OpenMode::CreateNew => options.write(true).create_new(true),
+        };
+        options.open(path).map(File::Real)
+    }
+
+    /// Reads a small file completely.
+    pub fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        let Self::Sim(_) = self else { return fs::read(path) };
+        let file = self.open(path, OpenMode::Read)?;
+        let mut content = Vec::new();
+        file.read_append(&mut content, 0, file.size_bytes()? as usize)?;
+        Ok(content)
+    }
+
+    /// Reads a user-specified file, which may be a pipe or an endless device.
+    ///
+    /// # Errors
+    /// `FileTooLarge` if the file has more than `bytes_max` bytes.
+    pub fn read_bounded(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+        let mut content = Vec::new();
+        match self {
+            Self::Sim(_) => content = self.read(path)?,
+            Self::Real => {
+                _ = fs::File::open(path)?.take(bytes_max + 1).read_to_end(&mut content)?
+            }
+        }
+        if content.len() as u64 > bytes_max {
+            let reason = format!("it is larger than {bytes_max} bytes");
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
+        }
+        Ok(content)
+    }
+
+    /// Like [`Files::read_bounded`], for a path that a client may have named. It refuses pipes and
+    /// devices, on which a read could wait forever.
+    pub fn read_regular(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+        if matches!(self, Self::Real) && !fs::metadata(path)?.is_file() {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file"));
+        }
+        self.read_bounded(path, bytes_max)
+    }
+
+    /// Replaces `path` atomically: writes a temporary file, syncs it, renames it, and syncs the
+    /// directory. After a crash or an error the file has either its old or its new content.
+    pub fn write_atomic(&self, path: &Path, content: &[u8]) -> io::Result<()> {
+        let temporary = with_suffix(path, ".tmp");
+        let file = self.open(&temporary, OpenMode::Create)?;
+        file.set_len(0)?;
+        self.fill_and_rename(&file, content, &temporary, path)
+    }
+
+    /// Like [`Files::write_atomic`], but at no time can anybody but the owner open the file.
+    pub fn write_private(&self, path: &Path, content: &[u8]) -> io::Result<()> {
+        let Self::Real = self else { return self.write_atomic(path, content) };
+        let temporary = with_suffix(path, ".tmp");
+        // A file that is left over would keep its permissions, and whoever has it open.
+        let _ = fs::remove_file(&temporary);
+        let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        self.fill_and_rename(&File::Real(file), content, &temporary, path)
+    }
+
+    fn fill_and_rename(
+        &self,
+        file: &File,
+        content: &[u8],
+        temporary: &Path,
+        path: &Path,
+    ) -> io::Result<()> {
+        file.write_all_at(&[content], 0)?;
+        file.sync_data()?;
+        self.rename(temporary, path)?;
+        self.sync_dir(path.parent().unwrap_or(Path::new(".")))
+    }
+
+    /// Takes all permissions on a file or directory from everybody but its owner.
+    pub fn restrict_to_owner(&self, path: &Path) -> io::Result<()> {
+        let Self::Real = self else { return Ok(()) };
+        match fs::metadata(path)?.permissions().mode() {
+            mode if mode & 0o077 == 0 => Ok(()),
+            mode => fs::set_permissions(path, fs::Permissions::from_mode(mode & !0o077)),
+        }
+    }
+
+    /// Writes a whole file without syncing it, so a crash may lose it.
+    pub fn write(&self, path: &Path, content: &[u8]) -> io::Result<()> {
+        let Self::Sim(_) = self else { return fs::write(path, content) };
+        let file = self.open(path, OpenMode::Create)?;
+        file.set_len(0)?;
+        file.write_all_at(&[content], 0)
+    }
+
+    /// Lists the entries of `dir`, sorted by name.
+    pub fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        if let Self::Sim(sim) = self {
+            return sim.list(dir);
+        }
+        let mut entries = Vec::new();
+        for entry in fs::read_dir(dir)? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            entries.push(DirEntry { name, is_dir: entry.file_type()?.is_dir() });
+        }
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(entries)
+    }
+
+    pub fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        match self {
+            Self::Real => fs::create_dir_all(dir),
+            Self::Sim(sim) => sim.create_dir_all(dir),
+        }
+    }
+
+    pub fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        match self {
+            Self::Real => fs::rename(from, to),
+            Self::Sim(sim) => sim.rename(from, to),
+        }
+    }
+
+    pub fn remove_file(&self, path: &Path) -> io::Result<()> {
+        match self {
+            Self::Real => fs::remove_file(path),
+            Self::Sim(sim) => sim.remove(path),
+        }
+    }
+
+    pub fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
+        match self {
+            Self::Real => fs::remove_dir_all(dir),
+            Self::Sim(sim) => sim.remove(dir),
+        }
+    }
+
+    /// Makes `path` absolute. The file need not exist.
+    ///
+    /// # Errors
+    /// Fails if the working directory cannot be determined.
+    pub fn absolute(&self, path: &Path) -> io::Result<PathBuf> {
+        match self {
+            Self::Real => std::path::absolute(path),
+            Self::Sim(_) => Ok(Path::new("/").join(path)),
+        }
+    }
+
+    /// The size and free space of the volume that contains `path`.
+    pub fn disk_space(&self, path: &Path) -> io::Result<DiskSpace> {
+        if let Self::Sim(sim) = self {
+            return sim
+                .list(path)
+                .map(|_| DiskSpace { total_bytes: 1 << 40, usable_bytes: 1 << 39 });
+        }
+        let stats = rustix::fs::statvfs(path)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize);
+        Ok(DiskSpace { total_bytes: bytes(stats.f_blocks), usable_bytes: bytes(stats.f_bavail) })
+    }
+
+    pub fn exists(&self, path: &Path) -> bool {
+        match self {
+            Self::Real => path.exists(),
+            Self::Sim(sim) => sim.exists(path),
+        }
+    }
+
+    /// Makes creations, renames and removals in `dir` durable.
+    ///
+    /// If no descriptor is available, this retries briefly: such a shortage usually passes quickly,
+    /// and most callers could only take the directory offline.
+    ///
+    /// # Errors
+    /// Only a [resource shortage](super::is_resource_shortage) may be retried. After any other
+    /// error the kernel may have dropped the changes.
+    pub fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        let try_once = || match self {
+            Self::Real => fs::File::open(dir)?.sync_all().map_err(fatal_sync_error),
+            Self::Sim(sim) => sim.sync_dir(dir),
+        };
+        for backoff_ms in [1, 2, 4, 8, 16] {
+            match try_once() {
+                Err(error) if is_resource_shortage(&error) => {}
+                result => return result,
+            }
+            if matches!(self, Self::Real) {
+                std::thread::sleep(Duration::from_millis(backoff_ms));
+            }
+        }
+        try_once()
+    }
+
+    pub fn file_size(&self, path: &Path) -> io::Result<u64> {
+        match self {
+            Self::Real => fs::metadata(path).map(|metadata| metadata.len()),
+            Self::Sim(sim) => sim.file_size(path),
+        }
+    }
+
+    /// The modification time in milliseconds since the Unix epoch, or `None` if it is not recorded.
+    pub fn modified_ms(&self, path: &Path) -> io::Result<Option<i64>> {
+        let modified = match self {
+            Self::Real => fs::metadata(path)?.modified()?,
+            Self::Sim(sim) => return sim.modified_ms(path),
+        };
+        let since_epoch = modified.duration_since(std::time::UNIX_EPOCH);
+        Ok(since_epoch.ok().and_then(|since_epoch| i64::try_from(since_epoch.as_millis()).ok()))
+    }
+
+    /// The free space available to files under `dir`.
+    pub fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
+        match self {
+            Self::Real => {
+                let stats = rustix::fs::statvfs(dir)?;
+                Ok(stats.f_bavail.saturating_mul(stats.f_frsize))
+            }
+            Self::Sim(sim) => Ok(sim.free_bytes()),
+        }
+    }
+
+    /// The number of fsyncs worth running concurrently.
+    pub fn sync_threads(&self) -> usize {
+        if matches!(self, Self::Sim(_)) { 1 } else { SYNC_THREADS }
+    }
+
+    /// Calls fdatasync on every file, even after a failure. More than two files are synced
+    /// concurrently.
+    ///
+    /// # Errors
+    /// Returns the first error with its index in `files`. A failed sync must not be retried.
+    pub fn sync_many(&self, files: &[&File]) -> Result<(), (usize, io::Error)> {
+        let sync_chunk = |(first_index, files): (usize, &[&File])| {
+            let results = files.iter().map(|file| file.sync_data()).enumerate();
+            let mut errors =
+                results.filter_map(|(index, result)| Some((first_index + index, result.err()?)));
+            let first_error = errors.next();
+            errors.for_each(drop);
+            Ok::<_, Infallible>(first_error)
+        };
+        let threads = if files.len() <= 2 { 1 } else { self.sync_threads() };
+        let chunk_len = files.len().div_ceil(threads).max(1);
+        let chunks = files
+            .chunks(chunk_len)
+            .enumerate()
+            .map(|(index, chunk)| (index * chunk_len, chunk))
+            .collect();
+        let Ok(result) = try_map_parallel(threads, chunks, sync_chunk);
+        result.into_iter().flatten().next().map_or(Ok(()), Err)
+    }
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    PathBuf::from(name)
+}
+
+/// An open file.
+#[derive(Debug)]
+pub enum File {
+    Real(fs::File),
+    Sim(SimFile),
+}
+
+impl File {
+    /// Fills `buffer` from `position`.
+    ///
+    /// # Errors
+    /// `UnexpectedEof` if the file is too short.
+    pub fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
+        match self {
+            Self::Real(file) => file.read_exact_at(buffer, position),
+            Self::Sim(file) => match file.read_at(buffer, position)? {
+                count if count == buffer.len() => Ok(()),
+                _ => Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
+            },
+        }
+    }
+
+    /// Reads from `position` until `buffer` is full or the file ends, and returns the byte count.
+    pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        let file = match self {
+            Self::Real(file) => file,
+            Self::Sim(file) => return file.read_at(buffer, position),
+        };
+        let mut filled = 0;
+        while filled < buffer.len() {
+            match file.read_at(&mut buffer[filled..], position + filled as u64) {
+                Ok(0) => break,
+                Ok(count) => filled += count,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(filled)
+    }
+
+    /// Reads `count` bytes at `position` and appends them to `out`, without zeroing memory first.
+    ///
+    /// # Errors
+    /// `UnexpectedEof` if the file is too short. On any error `out` is unchanged.
+    pub fn read_append(&self, out: &mut Vec<u8>, position: u64, count: usize) -> io::Result<()> {
+        let original_len = out.len();
+        let end = out.len() + count;
+        let Self::Real(file) = self else {
+            out.resize(end, 0);
+            let read = self.read_exact_at(&mut out[original_len..], position);
+            return read.inspect_err(|_| out.truncate(original_len));
+        };
+        // If memory runs out, a large read must fail instead of aborting the process.
+        out.try_reserve_exact(count).map_err(|_| io::Error::from(io::ErrorKind::OutOfMemory))?;
+        while out.len() < end {
+            let next = position + (out.len() - original_len) as u64;
+            let spare = rustix::buffer::spare_capacity(out);
+            let result = match rustix::io::pread(file, spare, next) {
+                Ok(0) => Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
+                Err(rustix::io::Errno::INTR) | Ok(_) => Ok(()),
+                Err(error) => Err(error.into()),
+            };
+            result.inspect_err(|_| out.truncate(original_len))?;
+        }
+        out.truncate(end);
+        Ok(())
+    }
+
+    /// Writes `parts` back to back at `position`, with one system call if possible.
+    ///
+    /// # Errors
+    /// After an error, the content from `position` on is undefined.
+    pub fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
+        match self {
+            Self::Real(file) => write_vectored(file, parts, position),
+            Self::Sim(file) => file.write_all_at(parts, position),
+        }
+    }
+
+    pub fn set_len(&self, size_bytes: u64) -> io::Result<()> {
+        match self {
+            Self::Real(file) => file.set_len(size_bytes),
+            Self::Sim(file) => file.set_len(size_bytes),
+        }
+    }
+
+    pub fn size_bytes(&self) -> io::Result<u64> {
+        match self {
+            Self::Real(file) => file.metadata().map(|m| m.len()),
+            Self::Sim(file) => file.size_bytes(),
+        }
+    }
+
+    /// Preallocates blocks from `position` on without changing the file's length. [`File::set_len`]
+    /// releases the blocks past the end.
+    ///
+    /// # Errors
+    /// Some file systems do not support preallocation. By default the simulated one does not.
+    pub fn allocate(&self, position: u64, size_bytes: u64) -> io::Result<()> {
+        let flags = rustix::fs::FallocateFlags::KEEP_SIZE;
+        match self {
+            Self::Real(file) => Ok(rustix::fs::fallocate(file, flags, position, size_bytes)?),
+            Self::Sim(file) => file.allocate(position + size_bytes),
+        }
+    }
+
+    /// Calls fdatasync.
+    ///
+    /// # Errors
+    /// A failed sync must not be retried, because the kernel may have dropped the dirty pages.
+    pub fn sync_data(&self) -> io::Result<()> {
+        match self {
+            Self::Real(file) => file.sync_data().map_err(fatal_sync_error),
+            Self::Sim(file) => file.sync_data(),
+        }
+    }
+
+    /// The descriptor for `mmap` and `sendfile`. A simulated file has none.
+    pub fn as_fd(&self) -> Option<BorrowedFd<'_>> {
+        match self {
+            Self::Real(file) => Some(file.as_fd()),
+            Self::Sim(_) => None,
+        }
+    }
+}
+
+fn write_vectored(file: &fs::File, parts: &[&[u8]], mut position: u64) -> io::Result<()> {
+    if let [only] = parts {
+        return file.write_all_at(only, position);
+    }
+    let mut slices = [IoSlice::new(&[]); PARTS_MAX];
+    for (slice, part) in slices.iter_mut().zip(parts) {
+        *slice = IoSlice::new(part);
+    }
+    let total: usize = parts.iter().map(|part| part.len()).sum();
+    let written = rustix::io::retry_on_intr(|| {
+        rustix::io::pwritev(file, &slices[..parts.len().min(PARTS_MAX)], position)
+    })?;
+    if written == total {
+        return Ok(());
+    }
+    // After a short write (a signal, a nearly full disk), write the remainder part by part.
+    let mut skip = written;
+    position += written as u64;
+    for part in parts {
+        let rest = part.get(skip..).unwrap_or(&[]);
+        skip = skip.saturating_sub(part.len());
+        file.write_all_at(rest, position)?;
+        position += rest.len() as u64;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn private_files_and_directories_are_for_their_owner_only() {
+        let dir = tempfile::tempdir().unwrap();
+        let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+        let path = dir.path().join("key");
+        Files::Real.write(&dir.path().join("key.tmp"), b"left over").unwrap();
+        Files::Real.write_private(&path, b"secret").unwrap();
+        assert_eq!((mode(&path), fs::read(&path).unwrap()), (0o600, b"secret".to_vec()));
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o775)).unwrap();
+        Files::Real.restrict_to_owner(dir.path()).unwrap();
+        assert_eq!(mode(dir.path()), 0o700);
+    }
+
+    #[test]
+    fn a_pipe_is_refused_without_waiting_for_a_writer() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("pipe");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &path, rustix::fs::Mode::RWXU).unwrap();
+        let error = Files::Real.read_regular(&path, 10).unwrap_err();
+        assert_eq!(error.to_string(), "it is not a regular file");
+    }
+}

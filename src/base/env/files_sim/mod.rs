@@ -1,0 +1,500 @@
+//! An in-memory file system that simulates crashes and I/O errors.
+//!
+//! It tracks durable state separately from changes that are only in the page cache. A crash
+//! preserves the durable state. A seed decides whether each unsynced write survives, is torn or is
+//! lost, and which prefix of each directory's unsynced changes survives. Power can fail at any
+//! mutating call. The code under test sees an ordinary file system.
+//!
+//! This file implements the file operations. `controls` has the methods that tests call.
+
+#[cfg(any(test, feature = "testing"))]
+mod controls;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Component, Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::watch;
+
+use super::faults::{FaultInjector, FileOp};
+use super::files::{DirEntry, OpenMode};
+use super::shortage::fatal_sync_error;
+use super::trace_hash::TraceHash;
+
+const ROOT_INODE: usize = 0;
+const ENOSPC: i32 = 28;
+/// The granularity at which a crash tears a write, as on a real disk.
+const SECTOR_BYTES: usize = 512;
+
+/// An in-memory file system. Clones share the same files.
+#[derive(Clone)]
+pub struct SimFiles(Arc<Mutex<SimDisk>>);
+
+/// The number of calls so far, by class.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct FileOpCounts {
+    pub writes: u64,
+    pub syncs: u64,
+    pub dir_changes: u64,
+    pub opens: u64,
+}
+
+struct SimDisk {
+    /// Increases with each crash or kill. Handles and locks of an earlier generation are stale.
+    generation: u64,
+    inodes: Vec<Inode>,
+    locks: Vec<PathBuf>,
+    faults: FaultInjector,
+    counts: FileOpCounts,
+    modified_ms: BTreeMap<usize, i64>,
+    free_bytes: u64,
+    /// How many mutating calls succeed before the power fails, if a failure is scheduled.
+    calls_until_power_loss: Option<u64>,
+    /// While this is true, every call fails. `SimFiles::crash` and `SimFiles::kill` reset it.
+    powered_off: watch::Sender<bool>,
+    is_full: bool,
+    /// By inode, where the preallocated space ends. `None` if preallocation is not supported.
+    allocated_ends: Option<BTreeMap<usize, usize>>,
+    trace: TraceHash,
+    /// How long each mutating call blocks its thread.
+    #[cfg(any(test, feature = "testing"))]
+    call_duration: std::time::Duration,
+}
+
+enum Inode {
+    Dir { names: DirEntries, durable: DirEntries, pending: Vec<DirChange> },
+    File { content: Vec<u8>, durable: Vec<u8>, pending: Vec<FileChange> },
+}
+
+type DirEntries = BTreeMap<String, usize>;
+
+/// An atomic directory change: each name is linked to an inode or removed. A rename does both.
+type DirChange = Vec<(String, Option<usize>)>;
+
+#[derive(Clone)]
+enum FileChange {
+    Write { position: usize, bytes: Vec<u8> },
+    SetLen(usize),
+}
+
+impl FileChange {
+    /// Whether this replaces the beginning of a file of `size_bytes`, within its first sector. A
+    /// disk does that wholly or not at all. Nothing else may rely on it, so other writes are torn.
+    fn is_header_overwrite(&self, size_bytes: usize) -> bool {
+        let limit = size_bytes.min(SECTOR_BYTES);
+        matches!(self, Self::Write { position: 0, bytes } if bytes.len() <= limit)
+    }
+
+    fn apply(&self, content: &mut Vec<u8>) {
+        match self {
+            Self::Write { position, bytes } => {
+                let end = position + bytes.len();
+                if content.len() < end {
+                    content.resize(end, 0);
+                }
+                content[*position..end].copy_from_slice(bytes);
+            }
+            Self::SetLen(size) => content.resize(*size, 0),
+        }
+    }
+}
+
+fn apply_dir_change(names: &mut DirEntries, change: &DirChange) {
+    for (name, target) in change {
+        match target {
+            Some(inode) => names.insert(name.clone(), *inode),
+            None => names.remove(name),
+        };
+    }
+}
+
+impl Default for SimFiles {
+    fn default() -> Self {
+        let root = Inode::Dir {
+            names: DirEntries::new(),
+            durable: DirEntries::new(),
+            pending: Vec::new(),
+        };
+        Self(Arc::new(Mutex::new(SimDisk {
+            generation: 0,
+            inodes: vec![root],
+            locks: Vec::new(),
+            faults: FaultInjector::default(),
+            counts: FileOpCounts::default(),
+            modified_ms: BTreeMap::new(),
+            free_bytes: u64::MAX,
+            calls_until_power_loss: None,
+            powered_off: watch::Sender::new(false),
+            is_full: false,
+            allocated_ends: None,
+            trace: TraceHash::default(),
+            #[cfg(any(test, feature = "testing"))]
+            call_duration: std::time::Duration::ZERO,
+        })))
+    }
+}
+
+fn not_found_error(path: &Path) -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, format!("{}: no such file", path.display()))
+}
+
+fn stale_handle_error() -> io::Error {
+    io::Error::other("the handle was opened before the crash")
+}
+
+impl SimDisk {
+    fn check_power(&self) -> io::Result<()> {
+        if *self.powered_off.borrow() { Err(stale_handle_error()) } else { Ok(()) }
+    }
+
+    /// Counts a mutating call, and fails it on power loss, a full disk or an injected fault.
+    fn begin_op(&mut self, op: FileOp, needs_space: bool) -> io::Result<()> {
+        self.check_power()?;
+        #[cfg(any(test, feature = "testing"))]
+        super::scheduler::block_thread(self.call_duration);
+        match self.calls_until_power_loss {
+            None => {}
+            Some(0) => {
+                self.generation += 1;
+                self.powered_off.send_replace(true);
+                return Err(stale_handle_error());
+            }
+            Some(calls_to_skip) => self.calls_until_power_loss = Some(calls_to_skip - 1),
+        }
+        if self.is_full && needs_space {
+            self.faults.hit_count += 1;
+            return Err(io::Error::from_raw_os_error(ENOSPC));
+        }
+        match op {
+            FileOp::Write => self.counts.writes += 1,
+            FileOp::Sync | FileOp::SyncData => self.counts.syncs += 1,
+            FileOp::DirChange => self.counts.dir_changes += 1,
+            FileOp::Open => {}
+        }
+        self.faults.intercept(op)
+    }
+
+    /// Simulates allocating a descriptor. This changes nothing on disk, so it never triggers a
+    /// power loss.
+    fn take_descriptor(&mut self) -> io::Result<()> {
+        self.check_power()?;
+        self.faults.intercept(FileOp::Open)
+    }
+
+    fn find(&self, path: &Path) -> io::Result<usize> {
+        self.check_power()?;
+        let mut inode = ROOT_INODE;
+        for component in path.components() {
+            let Component::Normal(name) = component else { continue };
+            let Inode::Dir { names, .. } = &self.inodes[inode] else {
+                return Err(not_found_error(path));
+            };
+            inode = *names.get(&*name.to_string_lossy()).ok_or_else(|| not_found_error(path))?;
+        }
+        Ok(inode)
+    }
+
+    /// Returns the inode of the parent directory and the file name.
+    fn parent(&self, path: &Path) -> io::Result<(usize, String)> {
+        let name = path.file_name().ok_or_else(|| not_found_error(path))?;
+        let dir = self.find(path.parent().unwrap_or(Path::new("")))?;
+        Ok((dir, name.to_string_lossy().into_owned()))
+    }
+
+    fn change_dir(&mut self, dir: usize, change: DirChange) -> io::Result<()> {
+        for (name, target) in &change {
+            self.trace.update(name.as_bytes());
+            self.trace.update(&[u8::from(target.is_some())]);
+        }
+        // Only creating an entry needs free space; renames and removals do not.
+        let needs_space = matches!(change.as_slice(), [(_, Some(_))]);
+        self.begin_op(FileOp::DirChange, needs_space)?;
+        let Inode::Dir { names, pending, .. } = &mut self.inodes[dir] else {
+            return Err(io::Error::from(io::ErrorKind::NotADirectory));
+        };
+        apply_dir_change(names, &change);
+        pending.push(change);
+        Ok(())
+    }
+
+    fn create(&mut self, path: &Path, inode: Inode) -> io::Result<usize> {
+        let (dir, name) = self.parent(path)?;
+        let new_inode = self.inodes.len();
+        self.change_dir(dir, vec![(name, Some(new_inode))])?;
+        self.inodes.push(inode);
+        Ok(new_inode)
+    }
+
+    fn sync(&mut self, inode: usize) -> io::Result<()> {
+        self.trace.update(&inode.to_be_bytes());
+        let op = match self.inodes[inode] {
+            Inode::Dir { .. } => FileOp::Sync,
+            Inode::File { .. } => FileOp::SyncData,
+        };
+        let result = self.begin_op(op, false);
+        if self.check_power().is_err() {
+            return result;
+        }
+        match &mut self.inodes[inode] {
+            Inode::Dir { durable, pending, .. } => {
+                let pending = std::mem::take(pending);
+                if result.is_ok() {
+                    pending.iter().for_each(|change| apply_dir_change(durable, change));
+                }
+            }
+            Inode::File { durable, pending, .. } => {
+                let pending = std::mem::take(pending);
+                if result.is_ok() {
+                    pending.iter().for_each(|change| change.apply(durable));
+                }
+            }
+        }
+        result
+    }
+
+    fn change_file(&mut self, inode: usize, mut change: FileChange) -> io::Result<()> {
+        self.trace.update(&inode.to_be_bytes());
+        match &change {
+            FileChange::Write { position, bytes } => {
+                self.trace.update(&position.to_be_bytes());
+                self.trace.update(bytes);
+            }
+            FileChange::SetLen(size) => self.trace.update(&size.to_be_bytes()),
+        }
+        let allocated_end = self.allocated_ends.as_ref().and_then(|ends| ends.get(&inode).copied());
+        let needs_space = match &change {
+            FileChange::Write { position, bytes } => {
+                allocated_end.is_none_or(|end| position + bytes.len() > end)
+            }
+            FileChange::SetLen(_) => false,
+        };
+        let result = self.begin_op(FileOp::Write, needs_space);
+        if result.is_err() {
+            if change.is_header_overwrite(self.content(inode)?.len()) {
+                return result;
+            }
+            match &mut change {
+                FileChange::Write { bytes, .. } => bytes.truncate(bytes.len() / 2),
+                FileChange::SetLen(_) => return result,
+            }
+        }
+        let Inode::File { content, pending, .. } = &mut self.inodes[inode] else {
+            return Err(io::Error::from(io::ErrorKind::IsADirectory));
+        };
+        change.apply(content);
+        pending.push(change);
+        result
+    }
+
+    fn content(&self, inode: usize) -> io::Result<&Vec<u8>> {
+        match &self.inodes[inode] {
+            Inode::File { content, .. } => Ok(content),
+            Inode::Dir { .. } => Err(io::Error::from(io::ErrorKind::IsADirectory)),
+        }
+    }
+}
+
+/// The simulated counterparts of the methods of `Files`.
+impl SimFiles {
+    fn state(&self) -> MutexGuard<'_, SimDisk> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn open(&self, path: &Path, mode: OpenMode) -> io::Result<SimFile> {
+        let mut state = self.state();
+        state.counts.opens += 1;
+        state.take_descriptor()?;
+        let inode = match (state.find(path), mode) {
+            (Ok(_), OpenMode::CreateNew) => {
+                return Err(io::Error::from(io::ErrorKind::AlreadyExists));
+            }
+            (Ok(inode), _) => inode,
+            (Err(_), OpenMode::Create | OpenMode::CreateNew) => {
+                let content = Vec::new();
+                let durable = Vec::new();
+                state.create(path, Inode::File { content, durable, pending: Vec::new() })?
+            }
+            (Err(error), _) => return Err(error),
+        };
+        state.content(inode)?;
+        Ok(SimFile { files: self.clone(), inode, generation: state.generation })
+    }
+
+    pub(super) fn file_size(&self, path: &Path) -> io::Result<u64> {
+        let state = self.state();
+        state.content(state.find(path)?).map(|content| content.len() as u64)
+    }
+
+    /// Returns the time set by `SimFiles::set_modified`. Writes do not update it.
+    pub(super) fn modified_ms(&self, path: &Path) -> io::Result<Option<i64>> {
+        let state = self.state();
+        let inode = state.find(path)?;
+        Ok(state.modified_ms.get(&inode).copied())
+    }
+
+    pub(super) fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        let mut state = self.state();
+        state.take_descriptor()?;
+        let Inode::Dir { names, .. } = &state.inodes[state.find(dir)?] else {
+            return Err(io::Error::from(io::ErrorKind::NotADirectory));
+        };
+        let is_dir = |inode: usize| matches!(state.inodes[inode], Inode::Dir { .. });
+        let entry = |(name, child): (&String, &usize)| DirEntry {
+            name: name.clone(),
+            is_dir: is_dir(*child),
+        };
+        Ok(names.iter().map(entry).collect())
+    }
+
+    pub(super) fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        let mut state = self.state();
+        let mut ancestors: Vec<&Path> = dir.ancestors().collect();
+        ancestors.reverse();
+        for path in ancestors.into_iter().filter(|path| path.file_name().is_some()) {
+            if state.find(path).is_err() {
+                let names = DirEntries::new();
+                let durable = DirEntries::new();
+                state.create(path, Inode::Dir { names, durable, pending: Vec::new() })?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut state = self.state();
+        let moved = state.find(from)?;
+        let (from_dir, from_name) = state.parent(from)?;
+        let (to_dir, to_name) = state.parent(to)?;
+        if from_dir == to_dir {
+            return state.change_dir(to_dir, vec![(from_name, None), (to_name, Some(moved))]);
+        }
+        state.change_dir(to_dir, vec![(to_name, Some(moved))])?;
+        state.change_dir(from_dir, vec![(from_name, None)])
+    }
+
+    /// Removes a file, or a directory recursively.
+    pub(super) fn remove(&self, path: &Path) -> io::Result<()> {
+        let mut state = self.state();
+        state.find(path)?;
+        let (dir, name) = state.parent(path)?;
+        state.change_dir(dir, vec![(name, None)])
+    }
+
+    pub(super) fn free_bytes(&self) -> u64 {
+        let mut state = self.state();
+        if state.is_full {
+            state.faults.hit_count += 1;
+            return 0;
+        }
+        state.free_bytes
+    }
+
+    pub(super) fn exists(&self, path: &Path) -> bool {
+        self.state().find(path).is_ok()
+    }
+
+    pub(super) fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        let mut state = self.state();
+        state.take_descriptor()?;
+        let inode = state.find(dir)?;
+        state.sync(inode).map_err(fatal_sync_error)
+    }
+
+    pub(super) fn lock(&self, path: &Path) -> io::Result<SimLock> {
+        self.open(path, OpenMode::Create)?;
+        let mut state = self.state();
+        if state.locks.iter().any(|locked_path| locked_path == path) {
+            return Err(io::Error::from(io::ErrorKind::WouldBlock));
+        }
+        state.locks.push(path.to_owned());
+        Ok(SimLock { files: self.clone(), path: path.to_owned(), generation: state.generation })
+    }
+}
+
+/// A simulated file lock, released on drop or by a crash.
+pub struct SimLock {
+    files: SimFiles,
+    path: PathBuf,
+    generation: u64,
+}
+
+impl SimLock {
+    /// Whether there has been no crash or kill since the lock was acquired.
+    pub(super) fn is_current(&self) -> bool {
+        self.files.state().generation == self.generation
+    }
+}
+
+impl Drop for SimLock {
+    fn drop(&mut self) {
+        let mut state = self.files.state();
+        if state.generation == self.generation {
+            state.locks.retain(|locked_path| *locked_path != self.path);
+        }
+    }
+}
+
+/// An open simulated file.
+pub struct SimFile {
+    files: SimFiles,
+    inode: usize,
+    generation: u64,
+}
+
+impl std::fmt::Debug for SimFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SimFile").field("inode", &self.inode).finish_non_exhaustive()
+    }
+}
+
+impl SimFile {
+    fn state(&self) -> io::Result<MutexGuard<'_, SimDisk>> {
+        let state = self.files.state();
+        if state.generation == self.generation { Ok(state) } else { Err(stale_handle_error()) }
+    }
+
+    /// Returns the number of bytes read, which is less than requested at the end of the file.
+    pub(super) fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        let state = self.state()?;
+        let content = state.content(self.inode)?;
+        let rest = content.get(position as usize..).unwrap_or(&[]);
+        let count = rest.len().min(buffer.len());
+        buffer[..count].copy_from_slice(&rest[..count]);
+        Ok(count)
+    }
+
+    pub(super) fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
+        let change = FileChange::Write { position: position as usize, bytes: parts.concat() };
+        self.state()?.change_file(self.inode, change)
+    }
+
+    pub(super) fn set_len(&self, size_bytes: u64) -> io::Result<()> {
+        let mut state = self.state()?;
+        if let Some(ends) = &mut state.allocated_ends {
+            ends.remove(&self.inode);
+        }
+        state.change_file(self.inode, FileChange::SetLen(size_bytes as usize))
+    }
+
+    pub(super) fn allocate(&self, end_position: u64) -> io::Result<()> {
+        let mut state = self.state()?;
+        let is_full = state.is_full;
+        let ends = state.allocated_ends.as_mut().ok_or(io::ErrorKind::Unsupported)?;
+        if is_full {
+            return Err(io::Error::from_raw_os_error(ENOSPC));
+        }
+        ends.insert(self.inode, end_position as usize);
+        Ok(())
+    }
+
+    pub(super) fn size_bytes(&self) -> io::Result<u64> {
+        self.state()?.content(self.inode).map(|content| content.len() as u64)
+    }
+
+    pub(super) fn sync_data(&self) -> io::Result<()> {
+        self.state()?.sync(self.inode).map_err(fatal_sync_error)
+    }
+}

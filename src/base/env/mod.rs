@@ -1,0 +1,92 @@
+//! The node's interfaces to the outside world: clock, randomness, files, network and tasks.
+//!
+//! Every side effect of the broker goes through this module. The interfaces in [`Env`] have a real
+//! and a simulated implementation, so that a test can run a whole node deterministically.
+//! `clippy.toml` forbids the underlying std and tokio calls elsewhere.
+//!
+//! - Time and randomness: `clock`, `random`.
+//! - Files: `files`, `lock`, `file_cache` (the page cache), `shortage` (retriable errors).
+//! - Network: `net`, `net_tls`, `net_wakeups`.
+//! - Tasks and threads: `tasks`, `standby_thread`.
+//! - Memory: `heap` (the allocator), `headroom` (the memory ceiling).
+//! - The process: `process`, `signals`, `descriptors`, `container`, and `background_writer` for
+//!   stdout and stderr.
+//! - Simulation: `files_sim`, `faults`, `net_sim`, `seeds`, `trace_hash`, and for several nodes
+//!   `net_links` and `scheduler`.
+//! - Documentation tests: `generated_docs`.
+//!
+//! Code that interprets the contents of a file or a connection does not belong here.
+
+#![expect(clippy::disallowed_methods, reason = "this module wraps the forbidden calls")]
+
+mod background_writer;
+mod clock;
+pub mod container;
+pub mod descriptors;
+mod faults;
+mod file_cache;
+mod files;
+mod files_sim;
+#[cfg(any(test, feature = "testing"))]
+pub mod generated_docs;
+mod headroom;
+pub mod heap;
+mod lock;
+mod net;
+#[cfg(any(test, feature = "testing"))]
+mod net_links;
+mod net_sim;
+mod net_tls;
+mod net_wakeups;
+pub mod process;
+mod random;
+#[cfg(any(test, feature = "testing"))]
+mod scheduler;
+#[cfg(any(test, feature = "testing"))]
+pub mod seeds;
+mod shortage;
+mod signals;
+mod standby_thread;
+mod tasks;
+mod trace_hash;
+
+pub use background_writer::BackgroundWriter;
+pub use clock::{Clock, Instant};
+#[cfg(any(test, feature = "testing"))]
+pub use faults::FileOp;
+pub use file_cache::{DiskReaders, FileSlice};
+pub use files::{DirEntry, DiskSpace, File, Files, OpenMode};
+pub use files_sim::SimFiles;
+pub use headroom::Headroom;
+pub use lock::FileLock;
+pub use net::{BoundSocket, Listener, Net, Stream};
+#[cfg(any(test, feature = "testing"))]
+pub use net_links::{LinkState, SimNetwork};
+#[cfg(any(test, feature = "testing"))]
+pub use net_sim::SimNet;
+pub use net_tls::TlsStream;
+pub use random::Random;
+#[cfg(any(test, feature = "testing"))]
+pub use scheduler::{Scheduler, SimProcess};
+pub use shortage::{is_resource_shortage, too_many_open_files};
+pub use signals::{Signals, TerminationSignal};
+pub use tasks::{Tasks, spawn_from_library, try_map_parallel};
+#[cfg(any(test, feature = "testing"))]
+pub use trace_hash::TraceHash;
+
+/// The interfaces of one node. Clones share the same state.
+#[derive(Clone)]
+pub struct Env {
+    pub clock: Clock,
+    pub random: Random,
+    pub files: Files,
+    pub net: Net,
+    pub tasks: Tasks,
+}
+
+impl Env {
+    /// The operating system's clock, randomness and files.
+    pub fn real(net: Net, tasks: Tasks) -> Self {
+        Self { clock: Clock::real(), random: Random::Os, files: Files::Real, net, tasks }
+    }
+}

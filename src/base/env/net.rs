@@ -1,0 +1,393 @@
+//! The network interface: listeners, which bind and listen in separate steps, and byte streams.
+//!
+//! Methods return the operating system's error unless they document otherwise. The simulated
+//! implementation is in `net_sim.rs`.
+
+use std::io::{self, IoSlice};
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use rustix::fs::sendfile;
+use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::net_sim::{SimBoundSocket, SimListener, SimNet};
+use super::{FileSlice, Tasks, TlsStream};
+
+/// The real network or a simulated one.
+#[derive(Clone)]
+pub enum Net {
+    Real {
+        /// The length of each listener's accept queue (`socket.listen.backlog.size`).
+        backlog: u32,
+    },
+    /// In-memory streams ([`Stream::pair`]) between the nodes and clients that share the network.
+    #[cfg_attr(
+        not(any(test, feature = "testing")),
+        expect(dead_code, reason = "only tests simulate the network")
+    )]
+    Sim(SimNet),
+}
+
+impl Default for Net {
+    fn default() -> Self {
+        Self::Real { backlog: 0 }
+    }
+}
+
+/// A socket that is bound but not listening yet: its port is known, but connections are refused.
+pub enum BoundSocket {
+    Real { socket: Socket, backlog: u32 },
+    Sim(SimBoundSocket),
+}
+
+impl Net {
+    /// Binds `address`. Port 0 picks a free port, and `[::]` covers IPv4 as well as IPv6.
+    pub fn bind(&self, address: SocketAddr) -> io::Result<BoundSocket> {
+        let backlog = match self {
+            Self::Real { backlog } => *backlog,
+            Self::Sim(sim) => return sim.bind(address).map(BoundSocket::Sim),
+        };
+        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+        socket.set_reuse_address(true)?;
+        // Accepted connections inherit keepalive, which detects a dead peer even if idle
+        // connections never time out.
+        socket.set_keepalive(true)?;
+        if address.is_ipv6() && address.ip().is_unspecified() {
+            socket.set_only_v6(false)?;
+        }
+        socket.bind(&address.into())?;
+        socket.set_nonblocking(true)?;
+        Ok(BoundSocket::Real { socket, backlog })
+    }
+
+    /// Connects to the first reachable address of `host:port`.
+    ///
+    /// # Errors
+    /// Returns the error of the last address tried.
+    pub async fn connect(&self, address: &str) -> io::Result<Stream> {
+        if let Self::Sim(sim) = self {
+            return sim.connect(address).await;
+        }
+        connect_tcp(address).await
+    }
+
+    /// Like [`Net::connect`], but survives a shortage of threads. tokio looks up a name on the
+    /// current runtime's blocking pool, and panics if that has no thread and cannot start one. The
+    /// pool of `tasks` always has one.
+    pub async fn connect_with(&self, tasks: &Tasks, address: &str) -> io::Result<Stream> {
+        if matches!(self, Self::Sim(_)) || address.parse::<SocketAddr>().is_ok() {
+            return self.connect(address).await;
+        }
+        let name = address.to_owned();
+        let lookup = tasks.spawn_blocking(move || name.to_socket_addrs());
+        let addresses: Vec<SocketAddr> = lookup.await.map_err(io::Error::other)??.collect();
+        connect_tcp(addresses.as_slice()).await
+    }
+
+    /// Resolves `host` with the system's blocking resolver.
+    pub fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        match self {
+            Self::Real { .. } => (host, port).to_socket_addrs().map(Iterator::collect),
+            Self::Sim(_) => Ok(vec![SimNet::address(host, port)]),
+        }
+    }
+
+    /// The host name of this machine.
+    pub fn host_name(&self) -> String {
+        match self {
+            Self::Real { .. } => rustix::system::uname().nodename().to_string_lossy().into_owned(),
+            Self::Sim(_) => "simulated".to_owned(),
+        }
+    }
+}
+
+impl BoundSocket {
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        let socket = match self {
+            Self::Real { socket, .. } => socket,
+            Self::Sim(bound) => return Ok(bound.address()),
+        };
+        socket.local_addr()?.as_socket().ok_or_else(|| io::Error::other("not an IP address"))
+    }
+
+    /// Starts accepting connections.
+    ///
+    /// # Errors
+    /// `AddrInUse` if another socket started listening on the port first.
+    pub fn listen(self) -> io::Result<Listener> {
+        match self {
+            Self::Real { socket, backlog } => {
+                socket.listen(backlog.min(i32::MAX as u32) as i32)?;
+                TcpListener::from_std(socket.into()).map(Listener::Tcp)
+            }
+            Self::Sim(bound) => Ok(Listener::Sim(bound.listen())),
+        }
+    }
+}
+
+/// A listening socket.
+pub enum Listener {
+    Tcp(TcpListener),
+    Sim(SimListener),
+}
+
+impl Listener {
+    /// Accepts a connection, sets `TCP_NODELAY`, and returns it with the peer's address.
+    ///
+    /// # Errors
+    /// Errors such as `EMFILE` are transient; the caller should back off and retry.
+    pub async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
+        let listener = match self {
+            Self::Tcp(listener) => listener,
+            Self::Sim(listener) => return listener.accept().await,
+        };
+        let (stream, peer) = listener.accept().await?;
+        stream.set_nodelay(true)?;
+        // A dual-stack socket reports an IPv4 peer as `::ffff:a.b.c.d`.
+        Ok((Stream::Tcp(stream), SocketAddr::new(peer.ip().to_canonical(), peer.port())))
+    }
+
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        match self {
+            Self::Tcp(listener) => listener.local_addr(),
+            Self::Sim(listener) => Ok(listener.address()),
+        }
+    }
+}
+
+/// The byte stream of a connection.
+pub enum Stream {
+    Tcp(TcpStream),
+    Simulated(Box<dyn SimStream>),
+    /// Either of the others, encrypted. What is written to it must be flushed.
+    Tls(Box<TlsStream>),
+}
+
+/// An in-memory byte stream.
+pub trait SimStream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> SimStream for S {}
+
+impl Stream {
+    /// Creates both ends of an in-memory connection that buffers `buffer_bytes` in each direction.
+    pub fn pair(buffer_bytes: usize) -> (Self, Self) {
+        let (a, b) = tokio::io::duplex(buffer_bytes);
+        (Self::Simulated(Box::new(a)), Self::Simulated(Box::new(b)))
+    }
+
+    /// Encrypts the stream from now on. `session` has completed its handshake on it.
+    pub fn start_tls(&mut self, session: rustls::Connection) {
+        let transport = std::mem::replace(self, Self::Simulated(Box::new(tokio::io::empty())));
+        *self = Self::Tls(Box::new(TlsStream::new(transport, session)));
+    }
+
+    pub(super) fn socket(&self) -> Option<&TcpStream> {
+        match self {
+            Self::Tcp(stream) => Some(stream),
+            Self::Simulated(_) => None,
+            Self::Tls(stream) => stream.transport().socket(),
+        }
+    }
+
+    /// The local address that the peer connected to. A simulated stream has none.
+    pub fn local_ip(&self) -> Option<std::net::IpAddr> {
+        Some(self.socket()?.local_addr().ok()?.ip().to_canonical())
+    }
+
+    /// Like `poll_write_vectored`, but sets `MSG_MORE`: more data follows, so the kernel may delay
+    /// sending.
+    pub fn poll_write_more(
+        &mut self,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let Self::Tcp(stream) = self else { return Pin::new(self).poll_write_vectored(cx, slices) };
+        poll_io(stream, cx, |fd| {
+            let mut ancillary = SendAncillaryBuffer::default();
+            Ok(sendmsg(fd, slices, &mut ancillary, SendFlags::MORE | SendFlags::NOSIGNAL)?)
+        })
+    }
+
+    /// Polls for write readiness.
+    pub fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.socket().map_or(Poll::Ready(Ok(())), |socket| socket.poll_write_ready(cx))
+    }
+
+    /// Sends up to `count` bytes from the start of `slice` with `sendfile`, and returns the number
+    /// sent.
+    ///
+    /// # Errors
+    /// `UnexpectedEof` if the file ends inside the slice.
+    pub fn poll_send_file(
+        &mut self,
+        cx: &mut Context<'_>,
+        slice: &FileSlice,
+        count: usize,
+    ) -> Poll<io::Result<usize>> {
+        let sent = match (self, slice.file.as_fd()) {
+            (Self::Tcp(stream), Some(file)) => poll_io(stream, cx, |fd| {
+                let mut position = slice.position;
+                Ok(sendfile(fd, file, Some(&mut position), count)?)
+            }),
+            (stream, _) => stream.poll_copy_file(cx, slice, count),
+        };
+        match ready!(sent)? {
+            0 => Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
+            count => Poll::Ready(Ok(count)),
+        }
+    }
+
+    /// Like [`Stream::poll_send_file`], but copies the bytes through a buffer.
+    pub fn poll_copy_file(
+        &mut self,
+        cx: &mut Context<'_>,
+        slice: &FileSlice,
+        count: usize,
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_writable(cx))?;
+        let mut bytes = Vec::new();
+        slice.file.read_append(&mut bytes, slice.position, count.min(COPY_CHUNK_BYTES))?;
+        Pin::new(self).poll_write(cx, &bytes)
+    }
+
+    /// Fixes the size of the send buffer, which the kernel would otherwise grow to megabytes.
+    pub fn limit_send_buffer(&self, bytes: usize) {
+        if let Some(stream) = self.socket() {
+            // If this fails, the socket still works with its default buffer.
+            let _ = SockRef::from(stream).set_send_buffer_size(bytes);
+        }
+    }
+}
+
+/// The maximum size of one write when a file is sent without `sendfile`.
+const COPY_CHUNK_BYTES: usize = 64 << 10;
+
+/// Runs `io` once the socket is writable, retrying on `WouldBlock` and `Interrupted`.
+fn poll_io(
+    stream: &TcpStream,
+    cx: &mut Context<'_>,
+    io: impl Fn(BorrowedFd<'_>) -> io::Result<usize>,
+) -> Poll<io::Result<usize>> {
+    loop {
+        ready!(stream.poll_write_ready(cx))?;
+        match stream.try_io(Interest::WRITABLE, || io(stream.as_fd())) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => return Poll::Ready(result),
+        }
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Tcp(stream) => Pin::new(stream).poll_read(cx, buf),
+            Self::Simulated(stream) => Pin::new(stream).poll_read(cx, buf),
+            Self::Tls(stream) => stream.poll_read(cx, buf),
+        }
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Tcp(stream) => Pin::new(stream).poll_write(cx, buf),
+            Self::Simulated(stream) => Pin::new(stream).poll_write(cx, buf),
+            Self::Tls(stream) => stream.poll_write(cx, buf),
+        }
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Tcp(stream) => Pin::new(stream).poll_write_vectored(cx, bufs),
+            Self::Simulated(stream) => Pin::new(stream).poll_write_vectored(cx, bufs),
+            Self::Tls(stream) => {
+                let first = bufs.iter().find(|buf| !buf.is_empty());
+                stream.poll_write(cx, first.map_or(&[][..], |buf| &buf[..]))
+            }
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        matches!(self, Self::Tcp(_))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Tcp(stream) => Pin::new(stream).poll_flush(cx),
+            Self::Simulated(stream) => Pin::new(stream).poll_flush(cx),
+            Self::Tls(stream) => stream.poll_flush(cx),
+        }
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Simulated(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Tls(stream) => stream.poll_shutdown(cx),
+        }
+    }
+}
+
+async fn connect_tcp(addresses: impl tokio::net::ToSocketAddrs) -> io::Result<Stream> {
+    let stream = TcpStream::connect(addresses).await?;
+    stream.set_nodelay(true)?;
+    Ok(Stream::Tcp(stream))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn accepted_connections_have_keepalive_and_nodelay() {
+        let net = Net::default();
+        let bound = net.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = bound.local_addr().unwrap().to_string();
+        let listener = bound.listen().unwrap();
+        let (client, accepted) = tokio::join!(net.connect(&address), listener.accept());
+        let (Ok(_client), Ok((Stream::Tcp(stream), _))) = (client, accepted) else {
+            panic!("not connected")
+        };
+        assert!(SockRef::from(&stream).keepalive().unwrap() && stream.nodelay().unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_name_is_looked_up_on_the_blocking_pool_of_the_node() {
+        let net = Net::default();
+        let bound = net.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let port = bound.local_addr().unwrap().port();
+        let listener = bound.listen().unwrap();
+        let name = format!("localhost:{port}");
+        let _first = net.connect_with(&Tasks::current(), &name).await.unwrap();
+        // The default backlog has room for one connection only.
+        listener.accept().await.unwrap();
+
+        // A pool that runs nothing fails the lookup of a name, and an address needs none.
+        let stopped = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let tasks = {
+            let _entered = stopped.enter();
+            Tasks::current()
+        };
+        stopped.shutdown_background();
+        assert!(net.connect_with(&tasks, &name).await.is_err());
+        assert!(net.connect_with(&tasks, &format!("127.0.0.1:{port}")).await.is_ok());
+    }
+}

@@ -1,0 +1,126 @@
+//! Lets a reader sleep until the rest of a frame has arrived, instead of waking it for each packet.
+//!
+//! Over TLS, librdkafka sends two packets for every record of a batch. Being woken for each of
+//! them costs the broker several times as much as everything else that it does with the batch.
+#![expect(unsafe_code, reason = "the socket option has no safe wrapper")]
+
+use std::future::Future;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::{Sleep, sleep};
+
+/// For fewer bytes, the two system calls cost as much as they save.
+const THRESHOLD_BYTES_MIN: usize = 2 << 10;
+/// A higher threshold would make the kernel enlarge the receive buffer.
+const THRESHOLD_BYTES_MAX: usize = 32 << 10;
+/// The kernel may delay its acknowledgement of unread bytes by 40 ms, and a sender with Nagle's
+/// algorithm waits for that.
+const DELAY_MAX: Duration = Duration::from_millis(3);
+/// After a sender has missed the deadline, this many waits have no threshold.
+const PLAIN_WAITS: u16 = 256;
+
+/// The number of bytes below which a socket does not count as readable (`SO_RCVLOWAT`).
+#[derive(Default)]
+pub struct ReadThreshold {
+    /// Set while the threshold is raised.
+    deadline: Option<Pin<Box<Sleep>>>,
+    plain_waits_left: u16,
+}
+
+impl ReadThreshold {
+    /// Follows a read that is pending, when the peer has to send at least `missing_bytes` more.
+    pub fn raise(&mut self, socket: &TcpStream, missing_bytes: usize, cx: &mut Context<'_>) {
+        if missing_bytes < THRESHOLD_BYTES_MIN {
+            return;
+        }
+        if self.plain_waits_left > 0 {
+            self.plain_waits_left -= 1;
+        } else if set_low_watermark(socket, missing_bytes.min(THRESHOLD_BYTES_MAX)).is_ok() {
+            let deadline = self.deadline.insert(Box::pin(sleep(DELAY_MAX)));
+            if deadline.as_mut().poll(cx).is_ready() {
+                cx.waker().wake_by_ref();
+            }
+        }
+    }
+
+    /// Precedes every read. It is pending until the bytes are there or the deadline has passed.
+    pub fn poll_lower(&mut self, socket: &TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Some(deadline) = &mut self.deadline else { return Poll::Ready(Ok(())) };
+        if socket.poll_read_ready(cx).is_pending() {
+            ready!(deadline.as_mut().poll(cx));
+            self.plain_waits_left = PLAIN_WAITS;
+        }
+        self.deadline = None;
+        Poll::Ready(set_low_watermark(socket, 1))
+    }
+}
+
+/// Neither socket2 nor rustix has this option.
+fn set_low_watermark(socket: &TcpStream, bytes: usize) -> io::Result<()> {
+    let value = bytes as libc::c_int;
+    let (pointer, size) = ((&raw const value).cast(), size_of_val(&value) as libc::socklen_t);
+    // SAFETY: The descriptor is open, and the kernel only reads `size` bytes at `pointer`.
+    let result = unsafe {
+        libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, pointer, size)
+    };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::task::Waker;
+
+    use rustix::event::{PollFd, PollFlags, Timespec, poll};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// A sender, and a receiver whose threshold is raised to 4000 bytes.
+    async fn raised_pair() -> (TcpStream, TcpStream, ReadThreshold) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let sender = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (receiver, _) = listener.accept().await.unwrap();
+        // tokio takes a new connection for readable until a read says otherwise.
+        receiver.try_read(&mut [0]).unwrap_err();
+        let mut threshold = ReadThreshold::default();
+        threshold.raise(&receiver, 4000, &mut Context::from_waker(Waker::noop()));
+        (sender, receiver, threshold)
+    }
+
+    fn is_readable(socket: &TcpStream) -> bool {
+        poll(&mut [PollFd::new(socket, PollFlags::IN)], Some(&Timespec::default())).unwrap() == 1
+    }
+
+    #[tokio::test]
+    async fn the_reader_wakes_when_the_missing_bytes_are_there_and_then_for_any_byte() {
+        let (mut sender, mut receiver, mut threshold) = raised_pair().await;
+        sender.write_all(&[7; 3999]).await.unwrap();
+        assert!(!is_readable(&receiver));
+        sender.write_all(&[7]).await.unwrap();
+        receiver.readable().await.unwrap();
+        poll_fn(|cx| threshold.poll_lower(&receiver, cx)).await.unwrap();
+        receiver.read_exact(&mut [0; 4000]).await.unwrap();
+        assert_eq!(threshold.plain_waits_left, 0);
+
+        sender.write_all(&[8]).await.unwrap();
+        assert_eq!(receiver.read_u8().await.unwrap(), 8);
+    }
+
+    #[tokio::test]
+    async fn a_sender_that_pauses_is_read_at_the_deadline_and_not_delayed_again_soon() {
+        let (mut sender, mut receiver, mut threshold) = raised_pair().await;
+        sender.write_all(&[7; 100]).await.unwrap();
+        poll_fn(|cx| threshold.poll_lower(&receiver, cx)).await.unwrap();
+        receiver.read_exact(&mut [0; 100]).await.unwrap();
+
+        threshold.raise(&receiver, 3900, &mut Context::from_waker(Waker::noop()));
+        assert!(threshold.deadline.is_none());
+    }
+}

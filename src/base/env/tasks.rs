@@ -1,0 +1,376 @@
+//! Spawning tasks and threads, and aborting the process.
+//!
+//! A real node has a data runtime and a control runtime. In simulation everything is a task on one
+//! runtime, and an abort only sets a flag.
+
+use std::future::{Future, poll_fn};
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::Poll;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use super::random::Random;
+#[cfg(any(test, feature = "testing"))]
+use super::scheduler::{SimProcess, SimThread};
+use super::standby_thread::StandbyThread;
+
+const BLOCKING_DELAY_US_MAX: u64 = 3_000;
+
+/// Spawns and counts a node's tasks.
+///
+/// The `data` runtime serves clients. The `control` runtime runs the quorum, the controller and the
+/// broker's heartbeats, so that a slow disk can delay clients but never affects leadership.
+#[derive(Clone)]
+pub struct Tasks {
+    data: Handle,
+    control: Handle,
+    counts: Arc<TaskCounts>,
+    process: ProcessMode,
+    /// Keeps blocking work running when the system cannot spawn threads. `None` in tests and tools.
+    standby: Option<Arc<StandbyThread>>,
+    /// The owner of the tasks, if several simulated nodes share the runtime.
+    #[cfg(any(test, feature = "testing"))]
+    owner: Option<SimProcess>,
+}
+
+#[derive(Default)]
+struct TaskCounts {
+    running: AtomicUsize,
+    panicked: AtomicUsize,
+}
+
+#[derive(Clone)]
+enum ProcessMode {
+    Real,
+    /// Holds the abort flag and the source of the delays of blocking work.
+    #[cfg_attr(
+        not(any(test, feature = "testing")),
+        expect(dead_code, reason = "only tests simulate a process")
+    )]
+    Simulated(Arc<watch::Sender<bool>>, Random),
+}
+
+struct RunningTaskGuard(Arc<TaskCounts>);
+
+impl Drop for RunningTaskGuard {
+    fn drop(&mut self) {
+        self.0.running.fetch_sub(1, Ordering::Relaxed);
+        if std::thread::panicking() {
+            self.0.panicked.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
+impl Tasks {
+    /// Creates the spawner of a real node.
+    pub fn new(data: Handle, control: Handle) -> Self {
+        let standby = Some(Arc::new(StandbyThread::start(&data)));
+        Self { standby, ..Self::on_runtimes(data, control) }
+    }
+
+    /// Runs data and control tasks on the current runtime. Meant for tests and tools.
+    pub fn current() -> Self {
+        Self::on_runtimes(Handle::current(), Handle::current())
+    }
+
+    fn on_runtimes(data: Handle, control: Handle) -> Self {
+        Self {
+            data,
+            control,
+            counts: Arc::default(),
+            process: ProcessMode::Real,
+            standby: None,
+            #[cfg(any(test, feature = "testing"))]
+            owner: None,
+        }
+    }
+
+    /// Like [`Tasks::current`], but without threads. Blocking work runs in a task, after a random
+    /// delay of up to [`BLOCKING_DELAY_US_MAX`] that imitates a busy pool.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn simulated(random: Random) -> Self {
+        let process = ProcessMode::Simulated(Arc::new(watch::Sender::new(false)), random);
+        Self { process, ..Self::current() }
+    }
+
+    /// Like [`Tasks::simulated`], but the tasks are paused and killed with `process`.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn in_process(process: SimProcess, random: Random) -> Self {
+        Self { owner: Some(process), ..Self::simulated(random) }
+    }
+
+    /// Whether threads may be used. In simulation they may not, because virtual time would race
+    /// ahead while a thread works.
+    pub fn has_threads(&self) -> bool {
+        matches!(self.process, ProcessMode::Real)
+    }
+
+    /// Aborts the process immediately, like `kill -9`. In simulation this sets a flag and returns;
+    /// the test must disregard whatever the node does afterwards.
+    pub fn abort_process(&self) {
+        match &self.process {
+            ProcessMode::Real => std::process::abort(),
+            ProcessMode::Simulated(aborted, _) => _ = aborted.send_replace(true),
+        }
+    }
+
+    /// Whether the simulated process has aborted.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn is_aborted(&self) -> bool {
+        match &self.process {
+            ProcessMode::Real => false,
+            ProcessMode::Simulated(aborted, _) => *aborted.borrow(),
+        }
+    }
+
+    /// Completes when the simulated process aborts.
+    #[cfg(any(test, feature = "testing"))]
+    pub async fn wait_for_abort(&self) {
+        match &self.process {
+            ProcessMode::Real => std::future::pending().await,
+            // The sender lives in `self`, so waiting cannot fail.
+            ProcessMode::Simulated(aborted, _) => {
+                _ = aborted.subscribe().wait_for(|aborted| *aborted).await
+            }
+        }
+    }
+
+    pub fn spawn_data<F>(&self, work: F) -> JoinHandle<F::Output>
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
+        #[cfg(any(test, feature = "testing"))]
+        if let Some(owner) = &self.owner {
+            return owner.spawn(SimThread::Pool, Box::pin(work));
+        }
+        self.spawn_on(&self.data, work)
+    }
+
+    pub fn spawn_control<F>(&self, work: F) -> JoinHandle<F::Output>
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
+        #[cfg(any(test, feature = "testing"))]
+        if let Some(owner) = &self.owner {
+            return owner.spawn(SimThread::Control, Box::pin(work));
+        }
+        self.spawn_on(&self.control, work)
+    }
+
+    /// Spawns a control task without which the node would look alive but be of no use. If it
+    /// panics, the process aborts, so that its supervisor restarts it.
+    pub fn spawn_essential(
+        &self,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> JoinHandle<()> {
+        let (tasks, mut work) = (self.clone(), Box::pin(work));
+        self.spawn_control(poll_fn(move |cx| {
+            catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))).unwrap_or_else(|_| {
+                tracing::error!("a task that the node cannot do without has panicked, stopping");
+                tasks.counts.panicked.fetch_add(1, Ordering::Relaxed);
+                tasks.abort_process();
+                Poll::Ready(())
+            })
+        }))
+    }
+
+    fn spawn_on<F>(&self, runtime: &Handle, work: F) -> JoinHandle<F::Output>
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
+        self.counts.running.fetch_add(1, Ordering::Relaxed);
+        let guard = RunningTaskGuard(self.counts.clone());
+        // Unboxed, the task would store the future twice: as a capture and in the await state.
+        let work = Box::pin(work);
+        runtime.spawn(async move {
+            let _guard = guard;
+            work.await
+        })
+    }
+
+    /// Runs disk-bound or CPU-heavy work on the data runtime's blocking pool.
+    pub fn spawn_blocking<R: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> R + Send + 'static,
+    ) -> JoinHandle<R> {
+        match &self.process {
+            ProcessMode::Real => {
+                let queued = self.standby.as_ref().map(|standby| standby.register_job());
+                self.data.spawn_blocking(move || {
+                    drop(queued);
+                    work()
+                })
+            }
+            ProcessMode::Simulated(_, random) => {
+                let delay_us = random.below(BLOCKING_DELAY_US_MAX);
+                self.spawn_data(async move {
+                    tokio::time::sleep(Duration::from_micros(delay_us)).await;
+                    work()
+                })
+            }
+        }
+    }
+
+    /// Spawns a dedicated, named thread, such as the quorum's log writer or the flusher.
+    pub fn spawn_thread(&self, name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+        let builder = std::thread::Builder::new().name(name.to_owned()).stack_size(256 << 10);
+        // The data runtime's shutdown waits for the standby job, and so for this thread to release
+        // its files and locks.
+        let standby = self.standby.clone();
+        let span = tracing::Span::current();
+        let run = move || {
+            span.in_scope(work);
+            drop(standby);
+        };
+        builder.spawn(run).map(|_| ()).map_err(|error| thread_error(&error))
+    }
+
+    pub fn data_thread_count(&self) -> usize {
+        self.data.metrics().num_workers()
+    }
+
+    /// The cumulative busy time of each worker thread of the data runtime.
+    pub fn busy_times(&self) -> Vec<Duration> {
+        let runtime = self.data.metrics();
+        (0..runtime.num_workers())
+            .map(|thread| runtime.worker_total_busy_duration(thread))
+            .collect()
+    }
+
+    /// The number of spawned tasks that have not finished. Work on threads is not counted.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn running_count(&self) -> usize {
+        self.counts.running.load(Ordering::Relaxed)
+    }
+
+    /// The number of spawned tasks that have panicked.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn panicked_count(&self) -> usize {
+        self.counts.panicked.load(Ordering::Relaxed)
+    }
+}
+
+/// The system's own text, "Resource temporarily unavailable", does not say which resource.
+fn thread_error(error: &io::Error) -> io::Error {
+    let advice = "raise `ulimit -u` or the container's pids limit";
+    io::Error::new(error.kind(), format!("cannot start a thread: {error}; {advice}"))
+}
+
+/// Spawns a task for a library that cannot be given a [`Tasks`]. It runs on the caller's runtime,
+/// and in simulation it belongs to the caller's process.
+pub fn spawn_from_library<F>(work: F) -> JoinHandle<F::Output>
+where
+    F: Future<Output: Send + 'static> + Send + 'static,
+{
+    #[cfg(any(test, feature = "testing"))]
+    if let Some((process, thread)) = SimProcess::current() {
+        return process.spawn(thread, Box::pin(work));
+    }
+    tokio::spawn(work)
+}
+
+/// Maps `items` on up to `threads` threads, including the calling one, and returns the results in
+/// input order. With one thread the items are processed sequentially.
+///
+/// # Errors
+/// Returns an error of `work`. Items that have not started by then are skipped.
+pub fn try_map_parallel<T: Send, R: Send, E: Send>(
+    threads: usize,
+    items: Vec<T>,
+    work: impl Fn(T) -> Result<R, E> + Sync,
+) -> Result<Vec<R>, E> {
+    if threads <= 1 || items.len() <= 1 {
+        return items.into_iter().map(work).collect();
+    }
+    let helpers = threads.min(items.len()) - 1;
+    let remaining = Mutex::new(items.into_iter().enumerate());
+    let failed = AtomicBool::new(false);
+    let next_item = || remaining.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let span = tracing::Span::current();
+    let worker = || {
+        let _entered = span.enter();
+        let mut results = Vec::new();
+        while let Some((index, item)) = next_item() {
+            if failed.load(Ordering::Relaxed) {
+                break;
+            }
+            let result = work(item);
+            failed.fetch_or(result.is_err(), Ordering::Relaxed);
+            results.push((index, result?));
+        }
+        Ok(results)
+    };
+    let mut results = std::thread::scope(|scope| {
+        // If a thread cannot be spawned, the others take over its share.
+        let spawn = |_| std::thread::Builder::new().spawn_scoped(scope, worker).ok();
+        let helpers: Vec<_> = (0..helpers).filter_map(spawn).collect();
+        let mut results = worker()?;
+        for helper in helpers {
+            let result = helper.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            results.extend(result?);
+        }
+        Ok(results)
+    })?;
+    results.sort_unstable_by_key(|(index, _)| *index);
+    Ok(results.into_iter().map(|(_, value)| value).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Random, Tasks, try_map_parallel};
+    use std::sync::Barrier;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    #[test]
+    fn each_item_is_mapped_once_and_results_keep_their_order() {
+        for threads in [0, 1, 2, 7] {
+            let results =
+                try_map_parallel(threads, (0..100).collect(), |n: i32| Ok::<_, ()>(n * 2));
+            assert_eq!(results, Ok((0..100).map(|n| n * 2).collect()), "{threads} threads");
+            assert_eq!(try_map_parallel(threads, vec![], Ok::<i32, ()>), Ok(vec![]));
+        }
+    }
+
+    #[test]
+    fn the_requested_number_of_threads_run_concurrently() {
+        // The barrier opens only if three threads run concurrently.
+        let barrier = Barrier::new(3);
+        let results =
+            try_map_parallel(3, vec![(); 3], |()| Ok::<_, ()>(barrier.wait().is_leader()));
+        assert_eq!(results.map(|all| all.iter().filter(|first| **first).count()), Ok(1));
+    }
+
+    #[test]
+    fn the_first_error_stops_further_work() {
+        for threads in [1, 2] {
+            let started = AtomicUsize::new(0);
+            let results = try_map_parallel(threads, (0..1000).collect(), |n: i32| {
+                started.fetch_add(1, Ordering::Relaxed);
+                if n == 0 { Err("no") } else { Ok(n) }
+            });
+            assert_eq!(results, Err("no"), "{threads} threads");
+            assert!(threads > 1 || started.load(Ordering::Relaxed) == 1);
+        }
+    }
+
+    #[tokio::test]
+    async fn the_panic_of_an_essential_task_aborts_the_process() {
+        let tasks = Tasks::simulated(Random::seeded(1));
+        tasks.spawn_essential(async {}).await.unwrap();
+        assert!(!tasks.is_aborted());
+        tasks.spawn_essential(async { panic!("the test requested this panic") }).await.unwrap();
+        assert!(tasks.is_aborted());
+    }
+
+    #[test]
+    fn a_shortage_of_threads_names_the_limits() {
+        let error = super::thread_error(&std::io::ErrorKind::WouldBlock.into()).to_string();
+        assert!(error.contains("cannot start a thread") && error.contains("ulimit -u"), "{error}");
+    }
+}

@@ -1,0 +1,125 @@
+//! Fences a killed broker at once, instead of when its session expires (decision D18).
+//!
+//! Every controller holds a silent connection to every other broker. A process that ends closes it,
+//! and its port then refuses a new one. A host that falls silent does neither, and is left to the
+//! session timeout. So is an address that this controller has never reached, and one that accepts
+//! a connection but not this node's login.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+
+use super::RETRY_DELAY_MAX;
+use super::client::LocalController;
+use ottla_base::common::RetryBackoff;
+use ottla_base::machine::Journal;
+use ottla_config::SecurityProtocol;
+use ottla_controller::FenceBrokerParams;
+use ottla_metadata::{BrokerRegistration, Publisher};
+use ottla_net::{PeerConnector, PeerError, PeerPool};
+use ottla_protocol::messages::ApiVersionsRequest;
+
+/// The longest pause between connections to a broker that cannot be reached, or closes them at once.
+const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Ends its task when it is dropped.
+struct Watch(JoinHandle<()>);
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Watches the unfenced brokers of `publisher` on their `listener`, until the future is dropped.
+pub async fn watch_brokers(
+    connector: PeerConnector,
+    controller: LocalController,
+    publisher: Arc<Publisher>,
+    listener: String,
+) {
+    let mut applied = publisher.applied_offset();
+    let mut watches: BTreeMap<_, Watch> = BTreeMap::new();
+    loop {
+        let image = publisher.image();
+        // Without other replicas, nobody could take over, and clients are better off waiting.
+        let others =
+            image.alive_brokers().filter(|it| it.id != controller.id && image.has_replication());
+        let mut previous = std::mem::take(&mut watches);
+        for broker in others {
+            let Some(route) = route_to(broker, &listener, &connector) else { continue };
+            let target = FenceBrokerParams { id: broker.id, broker_epoch: broker.epoch };
+            let tasks = &connector.env().tasks;
+            let start = || Watch(tasks.spawn_control(watch(controller.clone(), target, route)));
+            let key = (broker.id, broker.epoch);
+            watches.insert(key, previous.remove(&key).unwrap_or_else(start));
+        }
+        drop((previous, image));
+        // The sender lives in `publisher`, so waiting cannot fail.
+        let _ = applied.changed().await;
+    }
+}
+
+struct Route {
+    address: String,
+    connector: PeerConnector,
+    can_log_in: bool,
+}
+
+/// A node that is only a controller need not know which listener the brokers use among themselves,
+/// nor have a login for it. A bare socket shows just as well whether the port is open, but the broker
+/// closes it when the time for a login is over.
+fn route_to(broker: &BrokerRegistration, listener: &str, own: &PeerConnector) -> Option<Route> {
+    let named = broker.endpoints.iter().find(|endpoint| *endpoint.name == *listener);
+    let endpoint = named.or(broker.endpoints.first())?;
+    let has_login = named.is_some() && endpoint.security_protocol == own.protocol() as i16;
+    Some(Route {
+        address: endpoint.address(),
+        connector: if has_login { own.clone() } else { PeerConnector::plaintext(own.env()) },
+        can_log_in: has_login || endpoint.security_protocol == SecurityProtocol::Plaintext as i16,
+    })
+}
+
+async fn watch(controller: LocalController, target: FenceBrokerParams, route: Route) {
+    let Route { address, connector, can_log_in } = route;
+    let clock = &connector.env().clock;
+    let mut leadership = controller.quorum.leadership();
+    let pool = PeerPool::new(&connector, "ottla-watch", 1);
+    let greeting = can_log_in.then(ApiVersionsRequest::default);
+    let mut was_reached = false;
+    let mut backoff = RetryBackoff::default();
+    loop {
+        let started = clock.now();
+        let mut delay_max = RECONNECT_DELAY_MAX;
+        let holding = pool.hold(&address, greeting.as_ref(), 0);
+        match clock.timeout_at(started + CONNECT_TIMEOUT, holding).await {
+            Some(Ok(connection_end)) => {
+                was_reached = true;
+                connection_end.await;
+                if clock.now() - started > CONNECT_TIMEOUT {
+                    backoff = RetryBackoff::default();
+                }
+            }
+            Some(Err(PeerError::Connect(error)))
+                if was_reached && error.kind() == ErrorKind::ConnectionRefused =>
+            {
+                let is_active = leadership.borrow_and_update().is_leader;
+                was_reached = !is_active || controller.handle.submit(target).await.is_err();
+                // The broker may have been the active controller, whose successor is not known yet.
+                delay_max = RETRY_DELAY_MAX;
+            }
+            Some(Err(_)) | None => {}
+        }
+        let retry_at = clock.deadline_in(backoff.next_delay(delay_max));
+        if let Some(changed) = clock.timeout_at(retry_at, leadership.changed()).await {
+            if changed.is_err() {
+                return;
+            }
+            backoff = RetryBackoff::default();
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! A broker's registration, heartbeats and controlled shutdown (Kafka: `BrokerLifecycleManager`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::client::{ControllerClient, ControllerClientError};
+use ottla_base::common::BrokerId;
+use ottla_base::env::Instant;
+use ottla_controller::{
+    BrokerHeartbeatParams, BrokerRequestError, ControllerError, RegisterBrokerParams,
+};
+use ottla_metadata::Image;
+use ottla_protocol::error::ErrorCode;
+
+/// How often a broker that cannot register says so.
+const REGISTRATION_ATTEMPT: Duration = Duration::from_secs(5);
+/// The pause after finding the id in use. The other registration's session must expire first.
+const DUPLICATE_PAUSE: Duration = Duration::from_millis(500);
+/// The least time that a heartbeat gets, however short the interval is.
+const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+/// The pause between heartbeats while the broker waits for the controller's next step.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// A controlled shutdown waits this long for the other brokers to learn of it, since one of them
+/// may be dead. It then asks to be fenced regardless, and waits as long again for that.
+const SHUTDOWN_STEP: Duration = Duration::from_secs(1);
+
+/// Registers the broker, fenced, and returns its epoch once its own image has the registration.
+/// This waits for a controller as long as it takes.
+///
+/// # Errors
+/// The controller's rejection. An id that is in use counts as one only after `patience`.
+pub async fn register_broker(
+    controller: &ControllerClient,
+    registration: RegisterBrokerParams,
+    patience: Duration,
+) -> Result<i64, ControllerClientError> {
+    let clock = controller.clock();
+    let give_up_at = clock.deadline_in(patience);
+    let mut has_warned = false;
+    loop {
+        match controller.submit(registration.clone(), clock.deadline_in(REGISTRATION_ATTEMPT)).await
+        {
+            Ok(result) => {
+                controller.wait_for_offset(result.broker_epoch + 1).await;
+                return Ok(result.broker_epoch);
+            }
+            Err(error @ ControllerClientError::Unavailable(_)) => {
+                tracing::warn!(%error, "this broker cannot register yet");
+            }
+            Err(error) if is_duplicate(&error) && clock.now() < give_up_at => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(
+                        node.id = registration.id.0,
+                        "another broker has this `node.id`; waiting for its session to expire"
+                    );
+                }
+            }
+            Err(error) => return Err(error),
+        }
+        clock.sleep(DUPLICATE_PAUSE).await;
+    }
+}
+
+fn is_duplicate(error: &ControllerClientError) -> bool {
+    match error {
+        ControllerClientError::Code(code) => *code == ErrorCode::DuplicateBrokerRegistration,
+        ControllerClientError::Rejected(error) => {
+            *error == ControllerError::from(BrokerRequestError::DuplicateRegistration)
+        }
+        ControllerClientError::Unavailable(_) => false,
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum BrokerPhase {
+    Running,
+    HandingOver,
+    Fencing,
+    /// The controller has released the broker, or the broker has stopped waiting for that.
+    Stopped,
+}
+
+/// Keeps a registered broker's session alive, and ends it.
+pub struct BrokerLifecycle {
+    controller: ControllerClient,
+    id: BrokerId,
+    epoch: i64,
+    /// `broker.heartbeat.interval.ms`
+    interval: Duration,
+    phase: watch::Sender<BrokerPhase>,
+}
+
+impl BrokerLifecycle {
+    pub fn new(controller: ControllerClient, id: BrokerId, epoch: i64, interval: Duration) -> Self {
+        let interval = interval.max(POLL_INTERVAL);
+        Self { controller, id, epoch, interval, phase: watch::Sender::new(BrokerPhase::Running) }
+    }
+
+    /// The epoch of this broker's registration.
+    pub fn epoch(&self) -> i64 {
+        self.epoch
+    }
+
+    /// Sends heartbeats until the broker stops. A broker that `starts_alone` registered in the
+    /// process of the only controller, and needs no heartbeats before another node appears.
+    pub async fn run(self: Arc<Self>, starts_alone: bool) {
+        if starts_alone {
+            self.wait_for_other_nodes().await;
+        }
+        let clock = self.controller.clock();
+        let mut phases = self.phase.subscribe();
+        let mut is_failing = false;
+        loop {
+            let phase = *phases.borrow_and_update();
+            if phase == BrokerPhase::Stopped {
+                return;
+            }
+            let started = clock.now();
+            let metadata_offset = self.controller.image().end_offset - 1;
+            let request = BrokerHeartbeatParams {
+                id: self.id,
+                broker_epoch: self.epoch,
+                metadata_offset,
+                wants_fence: phase == BrokerPhase::Fencing,
+                wants_shutdown: phase != BrokerPhase::Running,
+            };
+            let deadline = started + self.interval.max(HEARTBEAT_TIMEOUT_MIN);
+            let result = self.controller.submit(request, deadline).await;
+            match &result {
+                Err(error) if !is_failing => tracing::warn!(%error, "a heartbeat failed"),
+                Ok(_) if is_failing => tracing::info!("heartbeats reach the controller again"),
+                _ => {}
+            }
+            is_failing = result.is_err();
+            let pause = match result {
+                Ok(result) if result.should_shut_down => return self.stop(),
+                Ok(result) if result.is_fenced || request.wants_shutdown => POLL_INTERVAL,
+                Ok(_) | Err(ControllerClientError::Unavailable(_)) => self.interval,
+                // The broker was unregistered, so it has nothing to hand over.
+                Err(_) if request.wants_shutdown => return self.stop(),
+                Err(_) => self.interval,
+            };
+            tokio::select! {
+                biased;
+                _ = phases.changed() => {}
+                () = self.wait_for_urgent_change(metadata_offset) => {}
+                () = clock.sleep_until(started + pause) => {}
+            }
+        }
+    }
+
+    fn is_alone(&self) -> bool {
+        self.controller.is_sole_voter()
+            && self.controller.image().brokers().all(|broker| broker.id == self.id)
+    }
+
+    async fn wait_for_other_nodes(&self) {
+        let mut leader = self.controller.leader();
+        let mut applied = self.controller.publisher().applied_offset();
+        while self.is_alone() {
+            tokio::select! {
+                biased;
+                Ok(()) = leader.changed() => {}
+                _ = applied.changed() => {}
+            }
+        }
+    }
+
+    /// Completes when the controller waits to hear that this broker is past `reported_offset`:
+    /// to unfence it, or to release another broker that is shutting down.
+    async fn wait_for_urgent_change(&self, reported_offset: i64) {
+        self.wait_for_image(|image| {
+            let mut brokers = image.brokers();
+            image.end_offset - 1 > reported_offset
+                && brokers.any(|broker| match broker.id == self.id {
+                    true => broker.is_fenced,
+                    false => broker.in_controlled_shutdown && !broker.is_fenced,
+                })
+        })
+        .await;
+    }
+
+    /// Waits until this broker's own image shows it unfenced, with the leaderships that come along.
+    pub async fn wait_until_unfenced(&self) {
+        self.wait_for_image(|image| image.broker(self.id).is_none_or(|own| !own.is_fenced)).await;
+    }
+
+    async fn wait_for_image(&self, is_awaited: impl Fn(&Image) -> bool) {
+        let mut applied = self.controller.publisher().applied_offset();
+        // The sender lives in `self`, so waiting cannot fail.
+        while !is_awaited(&self.controller.image()) && applied.changed().await.is_ok() {}
+    }
+
+    /// Hands this broker's leaderships over and has it fenced, so that clients turn elsewhere
+    /// before its listeners close. This gives up early enough if the quorum is gone.
+    pub async fn shut_down(&self, deadline: Instant) {
+        let clock = self.controller.clock();
+        if self.is_alone() {
+            return self.stop();
+        }
+        let mut phases = self.phase.subscribe();
+        for step in [BrokerPhase::HandingOver, BrokerPhase::Fencing] {
+            self.phase.send_modify(|phase| *phase = step.max(*phase));
+            let released = phases.wait_for(|phase| *phase == BrokerPhase::Stopped);
+            let step_end = deadline.min(clock.deadline_in(SHUTDOWN_STEP));
+            if clock.timeout_at(step_end, released).await.is_some() {
+                return;
+            }
+        }
+        tracing::warn!("no controller confirmed the shutdown; this broker's session will expire");
+        self.stop();
+    }
+
+    /// Ends the heartbeats without telling the controller.
+    pub fn stop(&self) {
+        self.phase.send_replace(BrokerPhase::Stopped);
+    }
+}

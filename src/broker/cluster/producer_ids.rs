@@ -1,0 +1,47 @@
+//! Hands out single producer ids from the blocks that the controller assigns to this broker.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::client::{ControllerClient, ControllerClientError};
+use ottla_base::common::{BrokerId, ProducerId};
+use ottla_controller::{AllocateProducerIdsParams, BrokerRequestError, ControllerError};
+
+/// How long a producer waits for a block before it is told to retry. This outlasts an election.
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Hands out unique producer ids, and requests a new block when the current one is used up. Ids
+/// that remain when the process exits are never used.
+pub struct ProducerIdAllocator {
+    controller: ControllerClient,
+    broker: BrokerId,
+    block: tokio::sync::Mutex<Range<i64>>,
+}
+
+impl ProducerIdAllocator {
+    pub fn new(controller: ControllerClient, broker: BrokerId) -> Self {
+        Self { controller, broker, block: tokio::sync::Mutex::new(0..0) }
+    }
+
+    /// Returns an unused producer id.
+    ///
+    /// # Errors
+    /// [`ControllerClientError`] if a new block is needed and cannot be obtained.
+    pub async fn allocate(&self) -> Result<ProducerId, ControllerClientError> {
+        // The time in the queue counts, or each producer would add its timeout to the next one's.
+        let deadline = self.controller.clock().deadline_in(BLOCK_TIMEOUT);
+        let mut block = self.block.lock().await;
+        if block.is_empty() {
+            let broker_epoch =
+                self.controller.image().broker(self.broker).map(|broker| broker.epoch);
+            let broker_epoch = broker_epoch
+                .ok_or(ControllerError::from(BrokerRequestError::NotRegistered(self.broker)))?;
+            let request = AllocateProducerIdsParams { broker: self.broker, broker_epoch };
+            let new_block = self.controller.submit(request, deadline).await?;
+            *block = new_block.first.0..new_block.first.0 + i64::from(new_block.count);
+        }
+        let id = block.start;
+        block.start += 1;
+        Ok(ProducerId(id))
+    }
+}

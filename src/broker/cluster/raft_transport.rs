@@ -1,0 +1,59 @@
+//! Carries the quorum's messages to the controller listeners of its other members.
+
+use std::io;
+use std::pin::Pin;
+
+use bytes::Bytes;
+
+use super::NO_CLUSTER_ACTION;
+use ottla_base::env::Instant;
+use ottla_net::{PeerConnector, PeerError, PeerPool};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::OttlaQuorumRequest;
+use ottla_quorum::QuorumTransport;
+
+/// Replication, a snapshot, a vote, a check of the leadership and a hello may all be under way.
+const CONNECTIONS_MAX: usize = 8;
+
+/// Sends each message as the body of Ottla's private API key.
+pub struct RaftTransport(PeerPool);
+
+impl RaftTransport {
+    pub fn new(connector: &PeerConnector) -> Self {
+        Self(PeerPool::new(connector, "ottla-quorum", CONNECTIONS_MAX))
+    }
+}
+
+impl QuorumTransport for RaftTransport {
+    fn call<'a>(
+        &'a self,
+        address: &'a str,
+        message: Bytes,
+        deadline: Instant,
+    ) -> Pin<Box<dyn Future<Output = io::Result<Bytes>> + Send + 'a>> {
+        Box::pin(async move {
+            let request = OttlaQuorumRequest { message };
+            let response =
+                self.0.call(address, &request, 0, deadline).await.map_err(to_io_error)?;
+            let reason = match ErrorCode::try_from(response.error_code) {
+                Ok(ErrorCode::None) => return Ok(response.message),
+                Ok(ErrorCode::ClusterAuthorizationFailed) => NO_CLUSTER_ACTION,
+                _ => "the peer rejected the message",
+            };
+            self.disconnect(address);
+            Err(io::Error::other(reason))
+        })
+    }
+
+    fn disconnect(&self, address: &str) {
+        self.0.disconnect(address);
+    }
+}
+
+fn to_io_error(error: PeerError) -> io::Error {
+    match error {
+        PeerError::Connect(error) => error,
+        PeerError::TimedOut => io::ErrorKind::TimedOut.into(),
+        other => io::Error::other(other),
+    }
+}

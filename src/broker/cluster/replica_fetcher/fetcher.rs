@@ -1,0 +1,416 @@
+//! The task that fetches a set of partitions from one leader (Kafka: `ReplicaFetcherThread`).
+//!
+//! It appends a response itself and then sends the next request, which is the acknowledgement. An
+//! error pauses only its partition, and only for a while. The work of a round grows with the
+//! partitions that have changed, not with those that are followed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use super::session::FetchSession;
+use super::{FetcherCommand, FetcherContext, FetcherId, FetcherLane, PartitionKey};
+use crate::cluster::{BrokerPeers, describe_code};
+use ottla_base::common::{LeaderEpoch, Offset, RetryBackoff, TopicId};
+use ottla_base::env::Instant;
+use ottla_protocol::batch::BatchHeader;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::fetch::{FetchPartition, PartitionData, ReplicaState};
+use ottla_protocol::messages::{FetchRequest, FetchResponse};
+use ottla_protocol::wire::ResponseRecords;
+use ottla_replica::{
+    FetchPosition, FollowerStep, LeaderRecords, Partition, PendingTruncation, Truncation,
+};
+
+/// Later releases must keep serving it.
+const FETCH_VERSION: i16 = 18;
+/// The task yields after appending this much.
+const APPEND_STEP_BYTES: usize = 256 << 10;
+/// How long the other partitions of a fetcher wait for one flush.
+const FLUSH_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The largest response that is asked for, whatever is configured. A larger one could not be read.
+const RESPONSE_BYTES_MAX: i32 = 64 << 20;
+
+pub(super) struct Fetcher {
+    context: Arc<FetcherContext>,
+    id: FetcherId,
+    peers: Arc<BrokerPeers>,
+    lag: Arc<AtomicI64>,
+    partitions: BTreeMap<PartitionKey, FollowedPartition>,
+    session: FetchSession,
+    /// The partitions whose next step has to be looked up.
+    stale: BTreeSet<PartitionKey>,
+    /// The partitions that are left out until some time.
+    paused: BTreeMap<PartitionKey, Instant>,
+    truncations: Vec<PendingTruncation>,
+}
+
+struct FollowedPartition {
+    partition: Arc<Partition>,
+    /// What the session has for it.
+    position: Option<FetchPosition>,
+    backoff: RetryBackoff,
+}
+
+impl Fetcher {
+    pub fn new(
+        context: Arc<FetcherContext>,
+        id: FetcherId,
+        peers: BrokerPeers,
+        lag: Arc<AtomicI64>,
+    ) -> Self {
+        Self {
+            context,
+            id,
+            peers: Arc::new(peers),
+            lag,
+            partitions: BTreeMap::new(),
+            session: FetchSession::default(),
+            stale: BTreeSet::new(),
+            paused: BTreeMap::new(),
+            truncations: Vec::new(),
+        }
+    }
+
+    pub async fn run(mut self, mut commands: UnboundedReceiver<FetcherCommand>) {
+        let clock = self.context.env.clock.clone();
+        let mut backoff = RetryBackoff::default();
+        // A request that may not wait is never interrupted, so that no series of changes starves it.
+        let mut may_wait = false;
+        let is_catching_up = matches!(self.id.lane, FetcherLane::CatchingUp(_));
+        let mut pacer = is_catching_up.then(|| self.context.pacer.clone());
+        loop {
+            while let Ok(command) = commands.try_recv() {
+                self.apply(command);
+            }
+            self.update_session().await;
+            let resume_at = self.paused.values().min().copied();
+            if self.session.is_empty() {
+                self.peers.disconnect(self.id.leader);
+                let command = match resume_at {
+                    Some(deadline) => clock.timeout_at(deadline, commands.recv()).await,
+                    None => Some(commands.recv().await),
+                };
+                match command {
+                    Some(Some(command)) => _ = self.apply(command),
+                    Some(None) => return,
+                    None => {}
+                }
+                continue;
+            }
+            let wait_max = resume_at.map_or(Duration::MAX, |at| at.0.saturating_sub(clock.now().0));
+            let mut request = self.next_request(if may_wait { wait_max } else { Duration::ZERO });
+            if let Some(pacer) = &pacer {
+                request.max_bytes = request.max_bytes.min(pacer.response_bytes_max());
+            }
+            let exchange = self.exchange(&request, may_wait.then_some(&mut commands));
+            let (result, turn) = match &mut pacer {
+                Some(pacer) => Box::pin(pacer.run(exchange)).await,
+                None => (exchange.await, None),
+            };
+            may_wait = matches!(result, Some(Ok(_)));
+            match result {
+                Some(Ok(response)) => {
+                    backoff = RetryBackoff::default();
+                    self.session.on_response(&request, response.session_id);
+                    self.apply_response(response).await;
+                }
+                Some(Err(error)) => {
+                    drop(turn);
+                    self.peers.disconnect(self.id.leader);
+                    let delay = backoff.next_delay(self.backoff_max());
+                    // A leader that has just died is replaced before the pauses have grown.
+                    if delay == self.backoff_max() {
+                        self.peers.warn(self.id.leader, &format_args!("Fetch: {error}"));
+                    }
+                    let command = clock.timeout_at(clock.deadline_in(delay), commands.recv()).await;
+                    if let Some(command) = command.flatten() {
+                        self.apply(command);
+                    }
+                }
+                None => {}
+            }
+        }
+    }
+
+    /// Returns `None` if one of `commands` has added something that cannot wait for the response.
+    async fn exchange(
+        &mut self,
+        request: &FetchRequest,
+        commands: Option<&mut UnboundedReceiver<FetcherCommand>>,
+    ) -> Option<Result<FetchResponse, String>> {
+        let socket_timeout =
+            millis(self.context.config.load().replication.replica_socket_timeout_ms);
+        let timeout = millis(request.max_wait_ms) + socket_timeout.max(Duration::from_secs(1));
+        let (peers, leader) = (self.peers.clone(), self.id.leader);
+        let interruption = async {
+            if let Some(commands) = commands {
+                while let Some(command) = commands.recv().await {
+                    if self.apply(command) {
+                        return;
+                    }
+                }
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            result = peers.try_call(leader, request, FETCH_VERSION, timeout) => Some(result.and_then(|response| {
+                check_code(response.error_code).map(|()| response).map_err(|code| code.name().to_owned())
+            })),
+            () = interruption => None,
+        }
+    }
+
+    /// Returns whether the leader has to be told at once.
+    fn apply(&mut self, command: FetcherCommand) -> bool {
+        match command {
+            FetcherCommand::Follow(partition) => {
+                let key = (partition.topic_id, partition.index);
+                let previous =
+                    self.partitions.get(&key).filter(|it| Arc::ptr_eq(&it.partition, &partition));
+                let position = previous.and_then(|followed| followed.position);
+                let is_known =
+                    position.is_some_and(|it| it.leader_epoch == partition.leader_epoch());
+                let backoff = RetryBackoff::default();
+                self.partitions.insert(key, FollowedPartition { partition, position, backoff });
+                self.paused.remove(&key);
+                self.stale.insert(key);
+                !is_known
+            }
+            FetcherCommand::Leave(key) => {
+                self.partitions.remove(&key);
+                self.paused.remove(&key);
+                self.session.remove(key);
+                false
+            }
+        }
+    }
+
+    fn backoff_max(&self) -> Duration {
+        millis(self.context.config.load().replication.replica_fetch_backoff_ms.max(10))
+    }
+
+    fn pause(&mut self, key: PartitionKey) {
+        let delay_max = self.backoff_max();
+        let Some(followed) = self.partitions.get_mut(&key) else { return };
+        followed.position = None;
+        self.paused.insert(
+            key,
+            self.context.env.clock.deadline_in(followed.backoff.next_delay(delay_max)),
+        );
+        self.stale.remove(&key);
+        self.session.remove(key);
+    }
+
+    /// Cuts and flushes what has to be, and tells the session where each changed partition ends.
+    async fn update_session(&mut self) {
+        let context = self.context.clone();
+        let (clock, follower) = (&context.env.clock, &context.replicas.follower);
+        let now = clock.now();
+        self.stale
+            .extend(self.paused.iter().filter(|(_, until)| **until <= now).map(|(key, _)| *key));
+        self.paused.retain(|_, until| *until > now);
+        let truncations = std::mem::take(&mut self.truncations);
+        let keys: Vec<_> =
+            truncations.iter().map(|it| (it.partition.topic_id, it.partition.index)).collect();
+        if !keys.is_empty() && !follower.truncate(truncations).await {
+            keys.into_iter().for_each(|key| self.pause(key));
+        }
+        let mut unflushed = Vec::new();
+        for key in std::mem::take(&mut self.stale) {
+            let Some(partition) = self.partitions.get(&key).map(|it| it.partition.clone()) else {
+                continue;
+            };
+            match follower.next_step(&partition) {
+                FollowerStep::Flush => unflushed.push((key, partition)),
+                step => self.take_step(key, partition, step),
+            }
+        }
+        let deadline = clock.deadline_in(FLUSH_WAIT_MAX);
+        for (key, partition) in unflushed {
+            clock.timeout_at(deadline, follower.wait_for_flush(&partition)).await;
+            let step = follower.next_step(&partition);
+            self.take_step(key, partition, step);
+        }
+    }
+
+    fn take_step(&mut self, key: PartitionKey, partition: Arc<Partition>, step: FollowerStep) {
+        let FollowerStep::Fetch { position, start_offset, high_watermark } = step else {
+            if let FollowerStep::Repair { position, offset } = step {
+                let truncation = Truncation::To(offset);
+                self.truncations.push(PendingTruncation { partition, position, truncation });
+            }
+            return self.pause(key);
+        };
+        let config = self.context.config.load();
+        // Otherwise a follower learns the high watermark with the next records. But consumers may
+        // wait for it here, and a coordinator that takes over can serve only what it knows to be
+        // committed.
+        let wants_high_watermark = config.replication.is_rack_aware()
+            || ottla_metadata::is_internal_topic(&partition.topic);
+        let request = FetchPartition {
+            partition: partition.index,
+            current_leader_epoch: position.leader_epoch.0,
+            fetch_offset: position.end_offset,
+            last_fetched_epoch: position.last_epoch.map_or(-1, |epoch| epoch.0),
+            log_start_offset: start_offset,
+            partition_max_bytes: config.replication.replica_fetch_max_bytes,
+            high_watermark: if wants_high_watermark { high_watermark } else { Offset::MAX },
+            ..FetchPartition::default()
+        };
+        self.session.set(key, request);
+        self.partitions.entry(key).and_modify(|followed| followed.position = Some(position));
+    }
+
+    /// Under a memory ceiling, the fetchers of all leaders share one amount.
+    fn response_bytes_max(&self) -> i32 {
+        let context = &self.context;
+        let Some(total_bytes) = context.replicas.follower.response_bytes_max else {
+            return RESPONSE_BYTES_MAX;
+        };
+        let leader_count = context.publisher.image().alive_brokers().count().max(2) - 1;
+        let per_leader = context.config.load().replication.num_replica_fetchers as usize;
+        (total_bytes / leader_count / per_leader).clamp(1, RESPONSE_BYTES_MAX as usize) as i32
+    }
+
+    fn next_request(&mut self, wait_max: Duration) -> FetchRequest {
+        let context = &self.context;
+        let settings = &context.config.load().replication;
+        let mut request = FetchRequest {
+            replica_state: ReplicaState {
+                replica_id: context.id.0,
+                replica_epoch: context.broker_epoch,
+            },
+            max_wait_ms: millis(settings.replica_fetch_wait_max_ms)
+                .min(wait_max)
+                .as_micros()
+                .div_ceil(1_000) as i32,
+            min_bytes: settings.replica_fetch_min_bytes,
+            max_bytes: settings.replica_fetch_response_max_bytes.min(self.response_bytes_max()),
+            ..FetchRequest::default()
+        };
+        self.session.complete_request(&mut request);
+        request
+    }
+
+    async fn apply_response(&mut self, response: FetchResponse) {
+        let (mut total_bytes, mut step_bytes, mut lag) = (0, 0, 0);
+        for topic in response.responses {
+            for data in topic.partitions {
+                let key = (TopicId(topic.topic_id), data.partition_index);
+                let Some(position) = self.partitions.get(&key).and_then(|it| it.position) else {
+                    continue;
+                };
+                self.stale.insert(key);
+                let batches = match &data.records {
+                    Some(ResponseRecords::InMemory(batches)) => &batches[..],
+                    _ => &[],
+                };
+                if !self.apply_partition(key, position, &data, batches) {
+                    self.pause(key);
+                }
+                lag = lag.max(data.high_watermark - position.end_offset);
+                total_bytes += batches.len();
+                step_bytes += batches.len();
+                if step_bytes >= APPEND_STEP_BYTES {
+                    step_bytes = 0;
+                    tokio::task::yield_now().await;
+                }
+            }
+        }
+        self.lag.store(lag, Ordering::Relaxed);
+        if self.id.lane == FetcherLane::Throttled {
+            let throttle = &self.context.replicas.follower.throttle;
+            let mut delay = throttle.record(total_bytes);
+            // The pause is taken in steps, because an operator may raise the rate meanwhile.
+            while !delay.is_zero() {
+                self.context.env.clock.sleep(delay.min(self.backoff_max())).await;
+                delay = throttle.delay();
+            }
+        }
+    }
+
+    /// Returns `false` if the partition should pause.
+    fn apply_partition(
+        &mut self,
+        key: PartitionKey,
+        position: FetchPosition,
+        data: &PartitionData,
+        batches: &[u8],
+    ) -> bool {
+        let Some(followed) = self.partitions.get_mut(&key) else { return true };
+        let partition = followed.partition.clone();
+        let first_batch = BatchHeader::parse(batches).ok();
+        let first_offset = first_batch.map_or(position.end_offset, |header| header.base_offset);
+        let truncation = match check_code(data.error_code) {
+            Ok(()) if data.diverging_epoch.end_offset >= 0 => Truncation::Diverged {
+                epoch: LeaderEpoch(data.diverging_epoch.epoch),
+                end_offset: data.diverging_epoch.end_offset,
+            },
+            // Replicas share the bounds of their batches, so an offset in this log is corrupt.
+            Ok(()) if first_offset < position.end_offset && position.last_epoch.is_some() => {
+                Truncation::To(first_offset)
+            }
+            Ok(()) => {
+                let (high_watermark, start_offset) = (data.high_watermark, data.log_start_offset);
+                let records = LeaderRecords { batches, high_watermark, start_offset };
+                let is_appended =
+                    self.context.replicas.follower.append(&partition, position, &records);
+                if is_appended {
+                    followed.backoff = RetryBackoff::default();
+                }
+                return is_appended;
+            }
+            // With this error, the two fields hold the start and the end of the leader's log.
+            Err(ErrorCode::OffsetOutOfRange) if data.log_start_offset > position.end_offset => {
+                Truncation::RestartAt(data.log_start_offset)
+            }
+            Err(ErrorCode::OffsetOutOfRange)
+                if (0..position.end_offset).contains(&data.high_watermark) =>
+            {
+                Truncation::To(data.high_watermark)
+            }
+            Err(code) => {
+                if !is_metadata_lag(code) {
+                    let name = partition.name();
+                    let code = describe_code(code);
+                    self.peers.warn(self.id.leader, &format_args!("Fetch of {name}: {code}"));
+                }
+                return false;
+            }
+        };
+        self.truncations.push(PendingTruncation { partition, position, truncation });
+        true
+    }
+}
+
+fn check_code(code: i16) -> Result<(), ErrorCode> {
+    match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => Ok(()),
+        code => Err(code),
+    }
+}
+
+/// Whether the error only says that one of the two brokers has not applied a change yet.
+fn is_metadata_lag(code: ErrorCode) -> bool {
+    use ErrorCode::{
+        FencedLeaderEpoch, NotLeaderOrFollower, UnknownLeaderEpoch, UnknownTopicId,
+        UnknownTopicOrPartition,
+    };
+    matches!(
+        code,
+        FencedLeaderEpoch
+            | NotLeaderOrFollower
+            | UnknownLeaderEpoch
+            | UnknownTopicId
+            | UnknownTopicOrPartition
+    )
+}
+
+fn millis(setting: i32) -> Duration {
+    Duration::from_millis(setting.max(0) as u64)
+}

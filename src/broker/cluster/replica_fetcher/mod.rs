@@ -1,0 +1,216 @@
+//! Fetches the records of the partitions that this broker follows (Kafka: `ReplicaFetcherManager`).
+//!
+//! This file assigns each such partition to a fetcher. `fetcher.rs` is the task that fetches a set
+//! of partitions from one leader, with one request in flight, and `session.rs` builds its requests.
+//! `pacing.rs` holds back the fetchers of replicas outside the ISR.
+
+mod fetcher;
+mod pacing;
+mod session;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use arc_swap::ArcSwap;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use self::fetcher::Fetcher;
+use self::pacing::CatchUpPacer;
+use super::BrokerPeers;
+use ottla_base::common::{BrokerId, TopicId, lock};
+use ottla_base::env::Env;
+use ottla_config::{BrokerConfig, is_throttled_replica};
+use ottla_metadata::{
+    ConfigResourceType, MetadataDelta, PartitionRegistration, Publisher, TopicImage,
+};
+use ottla_net::{PeerConnector, PeerPool};
+use ottla_replica::{Partition, Replicas};
+
+type PartitionKey = (TopicId, i32);
+
+/// Partitions that would hold the others up have fetchers of their own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum FetcherLane {
+    /// One of `num.replica.fetchers`.
+    Plain(u32),
+    /// With `flush.messages=1`, each fetch waits for the disk.
+    Flushing,
+    /// The responses for replicas outside the ISR are large, and no producer waits for them.
+    CatchingUp(u32),
+    Throttled,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct FetcherId {
+    leader: BrokerId,
+    lane: FetcherLane,
+}
+
+enum FetcherCommand {
+    /// Also sent when the partition's role has changed.
+    Follow(Arc<Partition>),
+    Leave(PartitionKey),
+}
+
+/// What the fetchers of a broker share.
+struct FetcherContext {
+    env: Env,
+    connector: PeerConnector,
+    id: BrokerId,
+    broker_epoch: i64,
+    config: Arc<ArcSwap<BrokerConfig>>,
+    publisher: Arc<Publisher>,
+    replicas: Arc<Replicas>,
+    pacer: CatchUpPacer,
+}
+
+struct FetcherHandle {
+    commands: mpsc::UnboundedSender<FetcherCommand>,
+    partition_count: usize,
+    /// The greatest number of offsets that the latest response left to be fetched.
+    lag: Arc<AtomicI64>,
+    task: JoinHandle<()>,
+}
+
+impl Drop for FetcherHandle {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+#[derive(Default)]
+struct Assignments {
+    by_partition: BTreeMap<PartitionKey, FetcherId>,
+    fetchers: BTreeMap<FetcherId, FetcherHandle>,
+    is_stopped: bool,
+}
+
+/// All fetchers of a broker.
+pub struct ReplicaFetchers {
+    context: Arc<FetcherContext>,
+    assignments: Mutex<Assignments>,
+}
+
+impl ReplicaFetchers {
+    pub fn new(
+        connector: &PeerConnector,
+        config: &Arc<ArcSwap<BrokerConfig>>,
+        publisher: &Arc<Publisher>,
+        replicas: &Arc<Replicas>,
+        broker_epoch: i64,
+    ) -> Self {
+        let env = connector.env();
+        let context = FetcherContext {
+            env: env.clone(),
+            connector: connector.clone(),
+            id: BrokerId(config.load().node.node_id),
+            broker_epoch,
+            config: config.clone(),
+            publisher: publisher.clone(),
+            replicas: replicas.clone(),
+            pacer: CatchUpPacer::new(env.clock.clone(), env.tasks.data_thread_count()),
+        };
+        Self { context: Arc::new(context), assignments: Mutex::default() }
+    }
+
+    /// Call this after the replicas have applied `delta`.
+    pub fn on_metadata_update(&self, delta: &MetadataDelta) {
+        let mut assignments = lock(&self.assignments);
+        if assignments.is_stopped
+            || !(delta.after.has_replication() || delta.before.has_replication())
+        {
+            return;
+        }
+        for topic in delta.deleted_topics() {
+            topic.partitions.keys().for_each(|index| assignments.remove((topic.id, *index)));
+        }
+        for change in delta.changed_partitions() {
+            self.assign(&mut assignments, change.topic, change.index, change.after);
+        }
+        let topics = delta.after.topics();
+        for resource in delta.changed_configs() {
+            let affected: Vec<&Arc<TopicImage>> = match resource.kind {
+                ConfigResourceType::Topic => topics.by_name(&resource.name).into_iter().collect(),
+                ConfigResourceType::Broker => topics.iter().collect(),
+                _ => continue,
+            };
+            for topic in affected {
+                for (index, partition) in &topic.partitions {
+                    self.assign(&mut assignments, topic, *index, partition);
+                }
+            }
+        }
+        assignments.fetchers.retain(|_, fetcher| fetcher.partition_count > 0);
+    }
+
+    /// The greatest number of offsets by which a follower here is known to be behind.
+    pub fn max_lag(&self) -> i64 {
+        let assignments = lock(&self.assignments);
+        assignments.fetchers.values().map(|it| it.lag.load(Ordering::Relaxed)).max().unwrap_or(0)
+    }
+
+    pub fn stop(&self) {
+        *lock(&self.assignments) = Assignments { is_stopped: true, ..Assignments::default() };
+    }
+
+    fn assign(
+        &self,
+        assignments: &mut Assignments,
+        topic: &TopicImage,
+        index: i32,
+        registration: &PartitionRegistration,
+    ) {
+        let key = (topic.id, index);
+        let leader = registration.leader.filter(|leader| *leader != self.context.id);
+        let replica = || self.context.replicas.topics.by_id(topic.id)?.partition(index).ok();
+        let Some((leader, partition)) = leader.and_then(|leader| Some((leader, replica()?))) else {
+            return assignments.remove(key);
+        };
+        let id = FetcherId { leader, lane: self.lane_for(&partition, registration) };
+        let is_new = assignments.by_partition.get(&key) != Some(&id);
+        if is_new {
+            assignments.remove(key);
+            assignments.by_partition.insert(key, id);
+        }
+        let fetcher = assignments.fetchers.entry(id).or_insert_with(|| self.start_fetcher(id));
+        fetcher.partition_count += usize::from(is_new);
+        // The task ends only with its handle, or with the runtime.
+        let _ = fetcher.commands.send(FetcherCommand::Follow(partition));
+    }
+
+    fn lane_for(&self, partition: &Partition, registration: &PartitionRegistration) -> FetcherLane {
+        let (config, id) = (partition.config(), self.context.id);
+        let throttled = &config.follower_replication_throttled_replicas;
+        let count = self.context.config.load().replication.num_replica_fetchers.max(1) as u32;
+        let spread = (partition.topic_id.0.as_u128() as u32).wrapping_add(partition.index as u32);
+        match registration.isr.contains(&id) {
+            false if is_throttled_replica(throttled, partition.index, id) => FetcherLane::Throttled,
+            false => FetcherLane::CatchingUp(spread % count),
+            true if config.flush_messages <= 1 => FetcherLane::Flushing,
+            true => FetcherLane::Plain(spread % count),
+        }
+    }
+
+    fn start_fetcher(&self, id: FetcherId) -> FetcherHandle {
+        let FetcherContext { env, connector, config, publisher, .. } = &*self.context;
+        let pool = PeerPool::new(connector, "ottla-replica-fetcher", 1);
+        let peers = BrokerPeers::new(env, config.clone(), publisher.clone(), pool);
+        let (commands, receiver) = mpsc::unbounded_channel();
+        let lag = Arc::<AtomicI64>::default();
+        let fetcher = Fetcher::new(self.context.clone(), id, peers, lag.clone());
+        let task = env.tasks.spawn_data(fetcher.run(receiver));
+        FetcherHandle { commands, partition_count: 0, lag, task }
+    }
+}
+
+impl Assignments {
+    fn remove(&mut self, key: PartitionKey) {
+        let id = self.by_partition.remove(&key);
+        if let Some(fetcher) = id.and_then(|id| self.fetchers.get_mut(&id)) {
+            fetcher.partition_count -= 1;
+            let _ = fetcher.commands.send(FetcherCommand::Leave(key));
+        }
+    }
+}

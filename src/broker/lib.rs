@@ -1,0 +1,157 @@
+//! The Kafka API layer: turns a validated request into a response.
+//!
+//! `dispatch.rs` decodes a request, authorizes it (`authorization/`), runs the handler for its
+//! API key (`handlers/`, one file per key) and encodes the response into chunks that are sent with
+//! one vectored write. A handler converts the request, calls one lower module and builds the
+//! response.
+//!
+//! A node serves in two roles (`role.rs`). Broker listeners lead to a [`Broker`]. Controller
+//! listeners lead through `controller_dispatch.rs` to [`ControllerApis`] (`controller_apis.rs`), by
+//! the same steps. A broker passes what only the active controller can answer to `forwarding.rs`,
+//! which calls that handler directly or sends it an Envelope (`envelope.rs`).
+//!
+//! Handlers share these files:
+//!
+//! - `voters.rs`: the quorum's members and leader on the wire.
+//! - `error_mapping.rs`: the errors of lower modules as Kafka's error codes.
+//! - `convert.rs`, `duplicates.rs`: conversion of wire types; items that a request repeats.
+//! - `leader_hints.rs`: the current leaders in Produce and Fetch responses (KIP-951).
+//! - `auto_create.rs`: automatic topic creation. `internal_topics.rs`: the replicas of the
+//!   coordinators' topics.
+//! - `txn_enrollment.rs`, `txn_remote_enrollment.rs`: the check that precedes a transactional write
+//!   (KIP-890). `txn_marker_channel.rs` takes markers to their leaders, and `txn_markers.rs` writes
+//!   them to the local partitions.
+//! - `throttling.rs`: what a request costs of its client's quotas, and the throttle time.
+//! - `fetch_memory.rs`, `partition_memory.rs`: limits under a memory ceiling.
+//! - `loggers.rs`, `request_metrics.rs`: dynamic log levels; metrics per API key.
+//!
+//! Invariants: a handler receives only the parts of a request that the client is authorized for.
+//! Every address that a client should connect to comes from `Role::endpoint_for`.
+//!
+//! State, and rules that a lower module can enforce itself, do not belong here.
+
+mod authorization;
+mod auto_create;
+pub mod cluster;
+mod controller_apis;
+mod controller_dispatch;
+mod convert;
+mod dispatch;
+mod duplicates;
+mod envelope;
+mod error_mapping;
+mod fetch_memory;
+mod forwarding;
+mod handlers;
+mod internal_topics;
+mod leader_hints;
+mod loggers;
+mod partition_memory;
+mod request_metrics;
+mod role;
+mod throttling;
+mod txn_enrollment;
+mod txn_marker_channel;
+mod txn_markers;
+mod txn_remote_enrollment;
+mod voters;
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+
+use crate::cluster::{BrokerPeers, ControllerClient, ProducerIdAllocator};
+use ottla_base::common::BrokerId;
+use ottla_base::env::{Env, Headroom};
+use ottla_base::telemetry::Metrics;
+use ottla_config::BrokerConfig;
+use ottla_controller::GROUP_FEATURE;
+use ottla_coordinator::group::GroupCoordinator;
+use ottla_coordinator::txn::TxnCoordinator;
+use ottla_metadata::{Image, Publisher};
+use ottla_replica::{Partition, ReplicaError, Replicas, RetriableReplicaError};
+use ottla_security::quota::ClientQuotas;
+
+use role::Role;
+
+pub(crate) use auto_create::AutoCreations;
+pub use controller_apis::ControllerApis;
+pub use controller_dispatch::ControllerDispatcher;
+pub use dispatch::Dispatcher;
+pub use fetch_memory::FetchMemoryLimit;
+pub use partition_memory::PartitionMemoryLimit;
+pub use request_metrics::RequestCounters;
+pub use txn_marker_channel::MarkerChannel;
+pub use txn_markers::LocalMarkerWriter;
+
+/// Tries the files that a proposed configuration names, and says what is wrong. It blocks.
+pub type ConfigCheck = Arc<dyn Fn(&BrokerConfig) -> Result<(), String> + Send + Sync>;
+
+/// The components that a broker's handlers call.
+pub struct Broker {
+    pub id: BrokerId,
+    pub cluster_id: Arc<str>,
+    pub env: Env,
+    pub metrics: Arc<Metrics>,
+    pub config: Arc<ArcSwap<BrokerConfig>>,
+    pub config_check: ConfigCheck,
+    pub publisher: Arc<Publisher>,
+    pub replicas: Arc<Replicas>,
+    pub groups: Arc<GroupCoordinator>,
+    pub txns: Arc<TxnCoordinator>,
+    pub markers: LocalMarkerWriter,
+    /// The connections to the transaction coordinators on other brokers.
+    pub txn_peers: BrokerPeers,
+    pub controller: ControllerClient,
+    /// The controller of a combined node.
+    pub local_controller: Option<Arc<ControllerApis>>,
+    pub producer_ids: Arc<ProducerIdAllocator>,
+    pub request_counters: Arc<RequestCounters>,
+    pub quotas: Arc<ClientQuotas>,
+    pub auto_creations: AutoCreations,
+    pub headroom: Headroom,
+    pub partition_memory: PartitionMemoryLimit,
+    /// `None` without a memory ceiling.
+    pub fetch_memory: Option<FetchMemoryLimit>,
+}
+
+impl Broker {
+    /// This node's controller, if it is the one to ask.
+    fn active_local_controller(&self) -> Option<&ControllerApis> {
+        self.local_controller.as_deref().filter(|_| self.controller.is_local())
+    }
+
+    /// This broker's replica of a partition.
+    ///
+    /// # Errors
+    /// The partition does not exist, or only on other brokers. Clients refresh their metadata in
+    /// both cases, but some give up on an unknown partition.
+    fn replica(&self, topic: &str, index: i32) -> Result<Arc<Partition>, ReplicaError> {
+        let topic = self.replicas.topics.by_name(topic);
+        topic.ok_or(RetriableReplicaError::UnknownPartition)?.partition(index)
+    }
+
+    /// Whether consumer groups (KIP-848) are enabled both by the cluster's `group.version` and by
+    /// this broker's configuration.
+    pub fn has_consumer_groups(&self) -> bool {
+        let config = self.config.load();
+        let is_configured = config.group.rebalance_protocols.iter().any(|name| name == "consumer");
+        is_configured && self.image().feature_level(GROUP_FEATURE) > 0
+    }
+
+    /// Picks the broker that responses name as the controller, or -1 if none is alive. Any broker
+    /// accepts requests that are meant for the controller.
+    pub fn random_alive_broker_id(&self, image: &Image) -> i32 {
+        let alive = image.alive_brokers().count() as u64;
+        if alive == 0 {
+            return -1;
+        }
+        let nth = self.env.random.below(alive) as usize;
+        image.alive_brokers().nth(nth).map_or(-1, |node| node.id.0)
+    }
+
+    /// The latest cluster metadata that this broker has applied.
+    pub fn image(&self) -> Arc<Image> {
+        self.publisher.image()
+    }
+}

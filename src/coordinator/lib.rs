@@ -1,0 +1,41 @@
+//! The group and transaction coordinators. Each runs one `Machine` (a shard) per partition of its
+//! internal topic, and routes a request to a shard by the hash of its group id or transactional id.
+//!
+//! - `group/`: groups and committed offsets, stored in `__consumer_offsets`.
+//! - `txn/`: transactions, stored in `__transaction_state`.
+//! - `shards.rs`: starts and stops shards as replicas come and go.
+//! - `hash.rs`: maps an id to a partition exactly as Kafka does.
+//! - `pattern/`: the regular expressions that clients send to either coordinator.
+//!
+//! A shard serves requests only while this broker leads its partition. Files, sockets, wire
+//! requests and Kafka's error codes do not belong here.
+
+pub mod group;
+mod hash;
+mod pattern;
+mod shards;
+pub mod txn;
+
+use bytes::Bytes;
+
+use ottla_base::machine::JournalRecord;
+use ottla_protocol::wire::EncodeError;
+
+pub use hash::java_hash;
+pub use pattern::check_subscription_pattern;
+#[cfg(any(test, feature = "testing"))]
+pub use pattern::fuzz as fuzz_patterns;
+pub use shards::JournalProvider;
+
+/// Unwraps an encoded record. Encoding cannot fail, because values that would not fit in a record
+/// are rejected before the record is built.
+fn expect_encoded(encoded: Result<(Bytes, Option<Bytes>), EncodeError>) -> JournalRecord {
+    match encoded {
+        Ok((key, value)) => JournalRecord { key: Some(key), value },
+        Err(error) => ottla_base::common::broken_invariant(
+            concat!(file!(), ":", line!()),
+            "a validated record can be encoded",
+            &error.to_string(),
+        ),
+    }
+}

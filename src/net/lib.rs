@@ -1,0 +1,141 @@
+//! The network layer: accepts connections, validates request frames and writes responses in order.
+//!
+//! - `listener.rs` accepts connections within the limits of `limits.rs`; `advertising.rs` chooses
+//!   the advertised host where none is configured.
+//! - `connection/` owns one connection. It reads into `frames.rs`, checks each frame with
+//!   `validation.rs` and calls the [`Service`], whose panics `panics.rs` catches. An invalid frame
+//!   closes the connection with a rate-limited warning. `connection/runtime.rs` keeps clients off
+//!   the control thread.
+//! - On a secured listener, `connection/login.rs` comes first: the handshake of `tls.rs` on the
+//!   `handshake_workers.rs`, then the states of `sasl.rs` (with `error_response.rs`), all within the
+//!   bounds of `pending_logins.rs`.
+//! - `response_queue.rs` writes responses, and sends records straight from their files.
+//! - `peers.rs` is the other direction: the connections that this node opens to other nodes.
+//!   `connector.rs` encrypts them and logs in.
+//! - `memory.rs` bounds the memory of all connections (decision D11); `events.rs` has the metrics
+//!   and log lines.
+//!
+//! Invariants:
+//!
+//! - Before a login is complete, no request but ApiVersions reaches the [`Service`].
+//! - A request starts when all earlier ones on its connection have a response. Only a Produce may
+//!   start while earlier Produces await their acknowledgement.
+//! - A completely received request is processed even after a half-close (the peer still gets its
+//!   responses), a reset or the start of shutdown.
+//! - Only requests that wait for other clients (Fetch, JoinGroup, SyncGroup) are abandoned, after a
+//!   reset or at shutdown. As in Kafka, an orderly close is noticed only by the next write.
+//!
+//! The meaning of a request, and anything about topics or groups, does not belong here.
+
+mod advertising;
+mod connection;
+mod connector;
+mod error_response;
+mod events;
+mod frames;
+mod handshake_workers;
+mod limits;
+mod listener;
+mod memory;
+mod panics;
+mod peers;
+mod pending_logins;
+mod response_queue;
+mod sasl;
+mod tls;
+mod validation;
+
+use std::future::Future;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use ottla_protocol::header::RequestHeader;
+use ottla_protocol::wire::ResponseChunk;
+use ottla_security::Session;
+
+pub use advertising::AdvertisedHost;
+pub use connection::{ListenerSecurity, NetworkContext};
+pub use connector::{AddressRouter, PeerConnector};
+pub use events::WarningRateLimits;
+pub use handshake_workers::HandshakeWorkers;
+pub use limits::{
+    ClusterSize, ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings,
+    FORWARDING_CLIENT_ID, is_node_client_id,
+};
+pub use listener::{ShutdownSignal, serve};
+pub use memory::MemoryPool;
+pub use peers::{PeerError, PeerPool};
+pub use pending_logins::PendingLogins;
+pub use sasl::SaslSettings;
+pub use validation::{ValidatedRequest, validate_frame};
+
+/// The listener that received a request. Its name selects the endpoints in responses.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListenerInfo {
+    /// The name in `listeners`, in upper case (`PLAINTEXT`, `CONTROLLER`, …).
+    pub name: Arc<str>,
+    /// Whether it is one of `controller.listener.names`.
+    pub is_controller: bool,
+    pub host: AdvertisedHost,
+}
+
+/// A validated request whose body is not decoded yet.
+pub struct IncomingRequest {
+    pub header: RequestHeader,
+    /// The bytes after the header, as a slice of the frame.
+    pub body: Bytes,
+    /// False only for an unsupported version of ApiVersions, whose body cannot be decoded.
+    pub is_version_supported: bool,
+    pub peer: SocketAddr,
+    pub listener: Arc<ListenerInfo>,
+    pub session: Session,
+}
+
+/// The state of a request when [`Service::call`] returns.
+pub enum RequestProgress {
+    /// The request is complete.
+    Done(Reply),
+    /// A Produce is appended and awaits its acknowledgement. The next Produce may start.
+    AwaitingAcks(Pin<Box<dyn Future<Output = Reply> + Send>>),
+    /// The same, but the wait is for other brokers and holds nothing of the frame. Its memory is
+    /// released, because their fetches may need it.
+    AwaitingReplicas(Pin<Box<dyn Future<Output = Reply> + Send>>),
+}
+
+/// How the connection responds to a request.
+pub enum Reply {
+    /// Sends a frame: `head`, which starts with the size field, then `rest`. The connection starts
+    /// no request for `throttle` afterwards.
+    Frame { head: Bytes, rest: Vec<ResponseChunk>, throttle: Duration },
+    /// Sends nothing (Produce with acks=0).
+    NoResponse,
+    /// Sends nothing either, and the connection starts no request for this long.
+    Throttle(Duration),
+    /// Closes the connection once all earlier responses are written.
+    Close(CloseReason),
+}
+
+/// Why the broker closes a connection, as shown in the log.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CloseReason {
+    #[error("request rejected: {0}")]
+    BadRequest(String),
+    #[error("a Produce with acks=0 failed: {0}")]
+    FailedWithoutAcks(String),
+    #[error("request handling panicked")]
+    Panicked,
+    #[error("the login failed")]
+    LoginFailed,
+    #[error("the SASL session has expired")]
+    SessionExpired,
+}
+
+/// Serves validated requests. `broker::Dispatcher` implements it.
+pub trait Service: Send + Sync + 'static {
+    /// Runs one request. The future may be dropped when the connection closes.
+    fn call(&self, incoming: IncomingRequest) -> impl Future<Output = RequestProgress> + Send;
+}

@@ -1,0 +1,138 @@
+//! HTTP Basic logins. The guard goes by the method and not by the route, so that a new route that
+//! changes something cannot be left open by mistake.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::Response;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use tokio::sync::Semaphore;
+use zeroize::Zeroizing;
+
+use super::nodes::error_response;
+use super::{ALIVE_PATH, PeerAddress};
+use ottla_base::common::Secret;
+use ottla_base::env::Env;
+use ottla_base::telemetry::RateLimit;
+use ottla_security::{AclOperation, ClientIdentity, Principal};
+
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+const CREDENTIALS_BYTES_MAX: usize = 4096;
+
+/// The users of a node and their rights. It is called on the blocking pool.
+pub trait HttpUsers: Send + Sync {
+    fn authenticate(&self, name: &str, password: &Secret) -> Option<Principal>;
+
+    /// Whether `client` may perform `operation` on the cluster.
+    fn allows(&self, client: &ClientIdentity, operation: AclOperation) -> bool;
+}
+
+/// Who may use the routes.
+pub struct HttpLogin {
+    pub users: Arc<dyn HttpUsers>,
+    /// Whether the routes that only tell something need a login too.
+    pub guards_reads: bool,
+    pub failure_delay: Duration,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Refusal {
+    NoLogin,
+    WrongLogin,
+    NoRight,
+}
+
+pub(super) struct LoginGuard {
+    login: HttpLogin,
+    env: Env,
+    /// Passwords are checked one at a time, so that guessing them takes at most one thread.
+    turn: Arc<Semaphore>,
+    log_limit: RateLimit,
+}
+
+impl LoginGuard {
+    pub fn new(login: HttpLogin, env: &Env) -> Arc<Self> {
+        let (turn, log_limit) = (Arc::new(Semaphore::new(1)), RateLimit::once_per(LOG_INTERVAL));
+        Arc::new(Self { login, env: env.clone(), turn, log_limit })
+    }
+
+    /// The right on the cluster that `request` needs, or `None` if it is open to all.
+    fn required_operation(&self, request: &Request) -> Option<AclOperation> {
+        if !request.method().is_safe() {
+            return Some(AclOperation::Alter);
+        }
+        let is_closed = self.login.guards_reads && request.uri().path() != ALIVE_PATH;
+        is_closed.then_some(AclOperation::Describe)
+    }
+
+    async fn check(
+        &self,
+        credentials: Option<BasicCredentials>,
+        host: IpAddr,
+        operation: AclOperation,
+    ) -> Result<(), Refusal> {
+        let BasicCredentials { name, password } = credentials.ok_or(Refusal::NoLogin)?;
+        let (users, turn) = (self.login.users.clone(), self.turn.clone().acquire_owned().await);
+        let decide = move || {
+            let _turn = turn;
+            let principal = users.authenticate(&name, &password).ok_or(Refusal::WrongLogin)?;
+            let client = ClientIdentity { principal, host };
+            if users.allows(&client, operation) { Ok(()) } else { Err(Refusal::NoRight) }
+        };
+        let verdict = self.env.tasks.spawn_blocking(decide).await;
+        let Err(refusal) = verdict.unwrap_or(Err(Refusal::WrongLogin)) else { return Ok(()) };
+        if let Some(suppressed) = self.log_limit.try_acquire(self.env.clock.now().0) {
+            tracing::info!(peer = %host, ?refusal, suppressed, "HTTP request refused");
+        }
+        self.env.clock.sleep(self.login.failure_delay).await;
+        Err(refusal)
+    }
+}
+
+pub(super) async fn require_login(
+    State(guard): State<Arc<LoginGuard>>,
+    ConnectInfo(peer): ConnectInfo<PeerAddress>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let Some(operation) = guard.required_operation(&request) else {
+        return next.run(request).await;
+    };
+    let credentials = BasicCredentials::of(request.headers());
+    let reason = match guard.check(credentials, peer.0.to_canonical(), operation).await {
+        Ok(()) => return next.run(request).await,
+        Err(Refusal::NoRight) => {
+            let reason = format!("this needs the right {operation} on the cluster");
+            return error_response(StatusCode::FORBIDDEN, &reason);
+        }
+        Err(Refusal::NoLogin) => "log in as a PLAIN or SCRAM user, with HTTP Basic",
+        Err(Refusal::WrongLogin) => "invalid user name or password",
+    };
+    let mut response = error_response(StatusCode::UNAUTHORIZED, reason);
+    let challenge = HeaderValue::from_static("Basic realm=\"ottla\", charset=\"UTF-8\"");
+    response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+    response
+}
+
+struct BasicCredentials {
+    name: String,
+    password: Secret,
+}
+
+impl BasicCredentials {
+    fn of(headers: &HeaderMap) -> Option<Self> {
+        let (scheme, encoded) =
+            headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+        if !scheme.eq_ignore_ascii_case("basic") || encoded.len() > CREDENTIALS_BYTES_MAX {
+            return None;
+        }
+        let decoded = Zeroizing::new(STANDARD.decode(encoded.trim()).ok()?);
+        let (name, password) = str::from_utf8(&decoded).ok()?.split_once(':')?;
+        Some(Self { name: name.to_owned(), password: Secret::new(password) })
+    }
+}

@@ -1,0 +1,311 @@
+//! The HTTP server for operators: `/health`, `/metrics`, and for a local cluster `/nodes`.
+//!
+//! This file has the routes and the server's lifecycle. `connections` limits the number of open
+//! connections, and `renderer` renders one metrics page at a time, off the control runtime.
+//! `nodes` has the routes of a local cluster. `tls` encrypts a connection, and `login` guards the
+//! routes.
+//!
+//! The Kafka protocol, the definition of health (the caller supplies a probe) and the metrics
+//! themselves do not belong here.
+
+mod connections;
+mod login;
+mod nodes;
+mod renderer;
+mod tls;
+
+use std::convert::Infallible;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::State;
+use axum::extract::connect_info::Connected;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::serve::IncomingStream;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use connections::HttpConnections;
+pub use login::{HttpLogin, HttpUsers};
+use login::{LoginGuard, require_login};
+pub use nodes::{ActionFuture, ActionOutcome, NodeAction, NodeControl, NodeRoutes};
+use ottla_base::env::{Env, Listener};
+use renderer::MetricsRenderer;
+use tls::HttpStream;
+
+/// This route tells nothing, so it never needs a login.
+const ALIVE_PATH: &str = "/health/alive";
+
+/// The node's health, as reported by `/health`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Health {
+    /// Selects the status code: 200 if ready, otherwise 503.
+    pub is_ready: bool,
+    /// The lifecycle phase, for human readers: `running`, `draining` or `stopped`.
+    pub phase: &'static str,
+}
+
+/// Returns the node's health. It is called for every request and must not block.
+pub type HealthProbe = Arc<dyn Fn() -> Health + Send + Sync>;
+
+/// Counts the cluster's partitions that have a replica out of sync.
+pub type ReplicationProbe = Arc<dyn Fn() -> usize + Send + Sync>;
+
+/// Whether the quorum allows a restart, as reported by `/health/restart`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum QuorumHealth {
+    Ready,
+    /// Too few voters are caught up to restart one.
+    Degraded,
+    /// No leader answers, or this node lacks what it has committed.
+    Unreachable,
+}
+
+/// Asks the quorum's leader, and brings the node's metadata up to date.
+pub type QuorumProbe =
+    Arc<dyn Fn() -> Pin<Box<dyn Future<Output = QuorumHealth> + Send>> + Send + Sync>;
+
+/// Renders the metrics page. It is called on the blocking pool.
+pub type MetricsSource = Arc<dyn Fn() -> String + Send + Sync>;
+
+/// What the server answers with.
+pub struct HttpRoutes {
+    pub metrics: MetricsSource,
+    pub probe: HealthProbe,
+    pub under_replicated: ReplicationProbe,
+    pub quorum: QuorumProbe,
+    /// Only a local cluster has these.
+    pub nodes: Option<NodeRoutes>,
+}
+
+/// Returns the current configuration of TLS. It is called for every connection.
+pub type TlsSource = Box<dyn Fn() -> Arc<rustls::ServerConfig> + Send + Sync>;
+
+/// How the server is protected.
+pub struct HttpSecurity {
+    pub tls: Option<TlsSource>,
+    pub login: Option<HttpLogin>,
+}
+
+#[derive(Clone)]
+struct HttpContext {
+    renderer: Arc<MetricsRenderer>,
+    probe: HealthProbe,
+    under_replicated: ReplicationProbe,
+    quorum: QuorumProbe,
+}
+
+/// A running HTTP server.
+pub struct HttpServer {
+    stop: oneshot::Sender<Infallible>,
+    task: JoinHandle<()>,
+    env: Env,
+}
+
+/// The delay after a failed accept, which usually means that descriptors have run out.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// Serves HTTP on the control runtime until [`HttpServer::close`] is called.
+pub fn serve(
+    listener: Listener,
+    env: &Env,
+    routes: HttpRoutes,
+    security: HttpSecurity,
+) -> HttpServer {
+    let HttpSecurity { tls, login } = security;
+    let HttpRoutes { metrics, probe, under_replicated, quorum, nodes } = routes;
+    let (stop, stopped) = oneshot::channel::<Infallible>();
+    let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
+    let mut router = router(HttpContext { renderer, probe, under_replicated, quorum })
+        .merge(nodes.map(NodeRoutes::into_router).unwrap_or_default());
+    if let Some(login) = login {
+        let guard = LoginGuard::new(login, env);
+        router = router.layer(axum::middleware::from_fn_with_state(guard, require_login));
+    }
+    let router = router.into_make_service_with_connect_info::<PeerAddress>();
+    let incoming =
+        HttpListener { listener, tls, env: env.clone(), connections: HttpConnections::default() };
+    let task = env.tasks.spawn_control(async move {
+        let shutdown = async move {
+            let _ = stopped.await;
+        };
+        let result = axum::serve(incoming, router).with_graceful_shutdown(shutdown).await;
+        if let Err(error) = result {
+            tracing::error!(%error, "HTTP server failed");
+        }
+    });
+    HttpServer { stop, task, env: env.clone() }
+}
+
+impl HttpServer {
+    /// Stops accepting connections and waits up to `grace` for responses in flight, then aborts the
+    /// server task.
+    pub async fn close(mut self, grace: Duration) {
+        drop(self.stop);
+        let deadline = self.env.clock.deadline_in(grace);
+        if self.env.clock.timeout_at(deadline, &mut self.task).await.is_none() {
+            self.task.abort();
+        }
+    }
+}
+
+fn router(context: HttpContext) -> Router {
+    Router::new()
+        .route("/health", get(handle_health))
+        .route(
+            ALIVE_PATH,
+            get(async || ([(header::CONTENT_TYPE, "application/json")], "{\"alive\":true}\n")),
+        )
+        .route("/health/restart", get(handle_restart))
+        .route("/metrics", get(handle_metrics))
+        .with_state(context)
+}
+
+async fn handle_health(State(context): State<HttpContext>) -> Response {
+    let Health { is_ready, phase } = (context.probe)();
+    let status = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let body = format!("{{\"ready\":{is_ready},\"phase\":\"{phase}\"}}\n");
+    (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
+}
+
+/// Whether any one node may be restarted without making a partition or the quorum unavailable.
+async fn handle_restart(State(context): State<HttpContext>) -> Response {
+    // This comes first, so that the partitions are counted in current metadata.
+    let quorum = (context.quorum)().await;
+    let under_replicated = (context.under_replicated)();
+    let is_safe =
+        (context.probe)().is_ready && under_replicated == 0 && quorum == QuorumHealth::Ready;
+    let quorum = match quorum {
+        QuorumHealth::Ready => "ready",
+        QuorumHealth::Degraded => "degraded",
+        QuorumHealth::Unreachable => "unreachable",
+    };
+    let status = if is_safe { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let body = format!(
+        "{{\"safe\":{is_safe},\"under_replicated\":{under_replicated},\"quorum\":\"{quorum}\"}}\n"
+    );
+    (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
+}
+
+async fn handle_metrics(State(context): State<HttpContext>) -> Response {
+    match context.renderer.render().await {
+        Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
+            .into_response(),
+        Err(error) => {
+            (StatusCode::INTERNAL_SERVER_ERROR, format!("metrics: {error}\n")).into_response()
+        }
+    }
+}
+
+/// Adapts [`Listener`] to axum.
+struct HttpListener {
+    listener: Listener,
+    tls: Option<TlsSource>,
+    env: Env,
+    connections: HttpConnections,
+}
+
+impl axum::serve::Listener for HttpListener {
+    type Io = HttpStream;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (HttpStream, SocketAddr) {
+        loop {
+            match self.listener.accept().await {
+                Ok((stream, peer)) => {
+                    let connection = self.connections.register(stream);
+                    let tls = self.tls.as_ref().map(|source| source());
+                    return (HttpStream::new(connection, tls), peer);
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "failed to accept an HTTP connection");
+                    self.env.clock.sleep(ACCEPT_BACKOFF).await;
+                }
+            }
+        }
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+}
+
+/// The address from which a connection came.
+#[derive(Clone, Copy)]
+struct PeerAddress(IpAddr);
+
+impl Connected<IncomingStream<'_, HttpListener>> for PeerAddress {
+    fn connect_info(stream: IncomingStream<'_, HttpListener>) -> Self {
+        Self(stream.remote_addr().ip())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::telemetry::Metrics;
+
+    fn context_with(health: Health) -> State<HttpContext> {
+        let metrics = Arc::new(|| Metrics::new().render());
+        let renderer = Arc::new(MetricsRenderer::new(metrics, ottla_base::env::Tasks::current()));
+        State(HttpContext {
+            renderer,
+            probe: Arc::new(move || health),
+            under_replicated: Arc::new(|| 0),
+            quorum: Arc::new(|| Box::pin(async { QuorumHealth::Ready })),
+        })
+    }
+
+    async fn body(response: Response) -> String {
+        let bytes = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        String::from_utf8(bytes.to_vec()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn health_reports_readiness_and_phase() {
+        #[rustfmt::skip]
+        let table = [
+            (Health { is_ready: true,  phase: "running"  }, 200, "{\"ready\":true,\"phase\":\"running\"}\n"),
+            (Health { is_ready: false, phase: "draining" }, 503, "{\"ready\":false,\"phase\":\"draining\"}\n"),
+        ];
+        for (state, status, text) in table {
+            let response = handle_health(context_with(state)).await;
+            assert_eq!(response.status().as_u16(), status, "{state:?}");
+            assert_eq!(body(response).await, text);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_restart_is_safe_only_with_all_replicas_and_a_ready_quorum() {
+        #[rustfmt::skip]
+        let table = [
+            (0, QuorumHealth::Ready,       200, r#"{"safe":true,"under_replicated":0,"quorum":"ready"}"#),
+            (2, QuorumHealth::Ready,       503, r#"{"safe":false,"under_replicated":2,"quorum":"ready"}"#),
+            (0, QuorumHealth::Degraded,    503, r#"{"safe":false,"under_replicated":0,"quorum":"degraded"}"#),
+            (0, QuorumHealth::Unreachable, 503, r#"{"safe":false,"under_replicated":0,"quorum":"unreachable"}"#),
+        ];
+        for (count, quorum, status, text) in table {
+            let State(mut context) = context_with(Health { is_ready: true, phase: "running" });
+            context.under_replicated = Arc::new(move || count);
+            context.quorum = Arc::new(move || Box::pin(async move { quorum }));
+            let response = handle_restart(State(context)).await;
+            assert_eq!(response.status().as_u16(), status, "{text}");
+            assert_eq!(body(response).await.trim_end(), text);
+        }
+    }
+
+    #[tokio::test]
+    async fn metrics_are_in_prometheus_text_form() {
+        let response =
+            handle_metrics(context_with(Health { is_ready: true, phase: "running" })).await;
+        let content_type = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
+        assert!(content_type.starts_with("text/plain; version=0.0.4"), "{content_type}");
+        assert!(body(response).await.contains("# TYPE ottla_frames_refused_total counter"));
+    }
+}

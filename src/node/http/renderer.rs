@@ -1,0 +1,85 @@
+//! Renders one metrics page at a time.
+//!
+//! With many partitions rendering is slow, and blocking work cannot be cancelled. Scrapers that
+//! time out and retry would otherwise pile up threads.
+
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use tokio::sync::Mutex;
+use tokio::task::JoinError;
+
+use super::MetricsSource;
+use ottla_base::env::Tasks;
+
+pub struct MetricsRenderer {
+    metrics: MetricsSource,
+    tasks: Tasks,
+    /// Held until rendering finishes, even if the scraper has disconnected.
+    render_lock: Arc<Mutex<()>>,
+    /// The page whose rendering has not started yet. All waiting scrapes share it.
+    next_page: ArcSwap<OnceLock<Bytes>>,
+}
+
+impl MetricsRenderer {
+    pub fn new(metrics: MetricsSource, tasks: Tasks) -> Self {
+        Self { metrics, tasks, render_lock: Arc::default(), next_page: ArcSwap::default() }
+    }
+
+    /// Returns a page whose rendering started after this call.
+    ///
+    /// Rendering runs on the blocking pool. On the control runtime, a scrape of 100 000 partitions
+    /// would stall the controller for a second.
+    pub async fn render(&self) -> Result<Bytes, JoinError> {
+        let page = self.next_page.load_full();
+        let guard = self.render_lock.clone().lock_owned().await;
+        if let Some(text) = page.get() {
+            return Ok(text.clone());
+        }
+        self.next_page.store(Arc::default());
+        let metrics = self.metrics.clone();
+        let work = move || {
+            let _guard = guard;
+            page.get_or_init(|| metrics().into()).clone()
+        };
+        self.tasks.spawn_blocking(work).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Waker};
+    use std::time::Duration;
+
+    use super::*;
+    use ottla_base::telemetry::{Metrics, ScrapedMetric};
+
+    #[tokio::test]
+    async fn waiting_scrapes_share_one_fresh_page_and_cancelled_scrapes_render_none() {
+        let metrics = Metrics::new();
+        let (release, blocker) = std::sync::mpsc::channel::<()>();
+        let mut pages = 0;
+        metrics.on_scrape(move |page| {
+            // This times out only if the page is rendered on the runtime's own thread.
+            let _ = blocker.recv_timeout(Duration::from_secs(60));
+            pages += 1;
+            page.put(ScrapedMetric::Leaders, pages);
+        });
+        let renderer = MetricsRenderer::new(Arc::new(move || metrics.render()), Tasks::current());
+        let start_scrape = |_| {
+            let mut page = Box::pin(renderer.render());
+            assert!(page.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+            page
+        };
+        (0..20).map(start_scrape).for_each(drop);
+        let waiting: Vec<_> = (0..5).map(start_scrape).collect();
+        drop(release);
+        let text =
+            |page: Result<Bytes, JoinError>| String::from_utf8(page.unwrap().into()).unwrap();
+        for page in waiting {
+            assert!(text(page.await).contains("leadercount 2\n"));
+        }
+        assert!(text(renderer.render().await).contains("leadercount 3\n"));
+    }
+}

@@ -1,0 +1,253 @@
+//! Wires the modules into one node, and starts and stops them in order. Protocol and storage logic
+//! do not belong here.
+//!
+//! A node has a controller side (`controller_server.rs`), a broker side (`broker_server.rs`) or both.
+//! [`Node::start`] goes through these steps, which `startup.rs` orders:
+//! 1. Read the key stores and logins (`switches.rs`, `security.rs`, `certificates.rs`), and bind the
+//!    ports without listening (`listeners.rs`, `http_port.rs`).
+//! 2. Lock and validate the directories (`dirs.rs`, `metadata_dir.rs`), importing Kafka's (`import/`).
+//! 3. Open the controller listeners, found or find the cluster (`membership.rs`), and start the
+//!    quorum member and the controller.
+//! 4. Let the broker's image catch up with the active controller (`controller_link.rs`).
+//! 5. Open the logs and register the broker. Only then do the replicas and the coordinators
+//!    subscribe to the metadata (`metadata_publisher.rs`).
+//! 6. Start the background tasks, listen (`socket_server.rs`), and wait to be unfenced.
+//!
+//! The sole voter of a quorum waits for nobody. A fresh directory costs it four fsyncs:
+//! `meta.properties` and the quorum's first log file, each with its directory. A startup after a
+//! clean shutdown costs one, for the registration.
+//!
+//! `settings.rs`, `memory.rs` and `descriptors.rs` derive each module's limits, `reconfigure.rs`
+//! applies dynamic settings, `authorizer.rs` and `client_quotas.rs` follow ACLs and quotas,
+//! and `gauges/` reads node-wide metrics. `sim/` runs a whole node on the
+//! simulated `env`. `control_thread.rs` gives a node threads of its own, and `local_cluster/` runs
+//! several such nodes in one process.
+
+mod authorizer;
+mod broker_server;
+mod certificates;
+mod client_quotas;
+mod context;
+mod control_thread;
+mod controller_link;
+mod controller_server;
+mod coordinators;
+mod descriptors;
+mod dir_reports;
+mod dirs;
+mod error;
+mod gauges;
+mod http;
+mod http_port;
+mod import;
+mod lifecycle;
+mod listener_group;
+mod listeners;
+mod local_cluster;
+mod membership;
+mod memory;
+mod metadata_dir;
+mod metadata_publisher;
+mod options;
+mod reconfigure;
+mod runtimes;
+mod security;
+mod settings;
+mod socket_server;
+mod startup;
+mod switches;
+mod task_group;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+mod topic_spec;
+mod topics;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use context::NodeContext;
+use http_port::HttpPort;
+use ottla_base::env::Env;
+use ottla_base::machine::Journal;
+use ottla_metadata::{Endpoint, Publisher};
+use startup::{Servers, Startup};
+
+pub use control_thread::{ControlThread, StopMode, StopSignal};
+pub use error::NodeError;
+pub use lifecycle::{ExitReason, Lifecycle};
+pub use local_cluster::{LocalCluster, LocalNodes, NodeActionError};
+pub use memory::MemoryBudget;
+pub use options::NodeOptions;
+pub use runtimes::{RuntimeSettings, Runtimes};
+pub use topic_spec::{TopicList, TopicSpec};
+
+/// How long connections may take to finish their requests at shutdown.
+pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
+/// How long the HTTP server may take to finish its responses at shutdown.
+const HTTP_GRACE: Duration = Duration::from_millis(10);
+
+/// A running node.
+pub struct Node {
+    context: Arc<NodeContext>,
+    servers: Servers,
+    http: Option<http::HttpServer>,
+    address: SocketAddr,
+    /// The first endpoint that is advertised to clients. A node that is no broker has none.
+    advertised: Option<Endpoint>,
+    http_address: Option<SocketAddr>,
+    is_ephemeral: bool,
+}
+
+impl Node {
+    /// Starts a node. It serves clients by the time this returns, for which a node of several has
+    /// to wait until the quorum has a leader. Dropping the future abandons the startup.
+    pub async fn start(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
+        let NodeOptions { config, topics, is_ephemeral, is_embedded, .. } = options;
+        switches::write_files(&config, &env)?;
+        let context = NodeContext::new(config, env, is_embedded)?;
+        let NodeContext { env, config, metrics, draining, .. } = &*context;
+        let bound_listeners = listeners::bind_all(&context)?;
+        for listener in &bound_listeners {
+            listener.fetch_keys().await?;
+        }
+        let address = bound_listeners[0].address;
+        let http_port = HttpPort::reserve(config, env)?;
+        let (log_dirs, controller_dirs) = dirs::inspect(config, env)?;
+
+        let endpoints = listeners::advertised_endpoints(config, &bound_listeners, env);
+        let advertised = endpoints.broker.first().cloned();
+        let (controller_listeners, client_listeners) =
+            bound_listeners.into_iter().partition(|listener| listener.info.is_controller);
+        let startup = Startup {
+            context: context.clone(),
+            log_dirs,
+            client_listeners,
+            controller_listeners,
+            advertised: endpoints,
+            topics,
+        };
+        let mut servers = startup.run(controller_dirs).await?;
+
+        gauges::register_process(metrics, env);
+        let http = http_port.map(|port| port.open(config, env, metrics, draining, &servers));
+        let (http, http_address) = http.transpose()?.unzip();
+        if let Some(broker) = &mut servers.broker {
+            broker.open_dynamic_listeners().await;
+        }
+        Ok(Self { context, servers, http, address, advertised, http_address, is_ephemeral })
+    }
+
+    /// The `ottla ready {…}` line, which scripts read from stdout.
+    pub fn ready_line(&self) -> String {
+        let mut ready = serde_json::json!({
+            "bootstrap": self.advertised_address(),
+            "http": self.http_address,
+            "cluster_id": self.cluster_id(),
+            "node_id": self.context.id.0,
+            "data_dir": self.context.config.log.directories()[0],
+        });
+        switches::add_ready_fields(&mut ready, &self.context.config);
+        format!("ottla ready {ready}")
+    }
+
+    /// Where the first client listener is bound, or without one the first controller listener.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// The `host:port` that clients are told, unless this node is no broker.
+    pub fn advertised_address(&self) -> Option<String> {
+        self.advertised.as_ref().map(Endpoint::address)
+    }
+
+    pub fn cluster_id(&self) -> &str {
+        let Servers { broker, controller } = &self.servers;
+        let of_broker = broker.as_ref().map(|server| &*server.broker.cluster_id);
+        of_broker.or(controller.as_ref().map(|server| &*server.apis.cluster_id)).unwrap_or_default()
+    }
+
+    pub fn is_active_controller(&self) -> bool {
+        let controller = self.servers.controller.as_ref();
+        controller.is_some_and(|server| server.apis.quorum.leadership().borrow().is_leader)
+    }
+
+    /// Waits until this broker has all metadata that is committed now, and knows `count` brokers.
+    pub async fn wait_for_brokers(&self, count: usize) {
+        let Some(server) = &self.servers.broker else { return };
+        controller_link::catch_up(&server.broker.controller).await;
+        let mut applied = server.broker.publisher.applied_offset();
+        while server.broker.image().alive_brokers().count() < count
+            && applied.changed().await.is_ok()
+        {}
+    }
+
+    /// The metadata as this node knows it.
+    pub fn publisher(&self) -> Arc<Publisher> {
+        self.servers.publisher()
+    }
+
+    /// Creates those of `topics` that do not exist, as `--topic` does.
+    pub async fn create_topics(&self, topics: Vec<TopicSpec>) -> Result<(), NodeError> {
+        let Some(server) = &self.servers.broker else { return Ok(()) };
+        topics::create(&server.broker, topics).await
+    }
+
+    /// Lets benchmarks send requests without a socket.
+    pub fn dispatch(&self) -> ottla_broker::Dispatcher {
+        ottla_broker::Dispatcher::new(self.broker().clone(), None)
+    }
+
+    /// # Panics
+    /// The node is no broker.
+    pub fn broker(&self) -> &Arc<ottla_broker::Broker> {
+        &self.servers.broker.as_ref().expect("a node with the broker role").broker
+    }
+
+    /// Hands the broker's leaderships over, closes the listeners, waits up to `grace` for requests
+    /// in progress, and flushes the logs.
+    ///
+    /// # Errors
+    /// Something could not be made durable. The next startup then recovers as after a crash.
+    pub async fn shut_down(self, grace: Duration) -> Result<(), NodeError> {
+        self.context.draining.store(true, Ordering::Relaxed);
+        let clock = &self.context.env.clock;
+        let deadline = clock.deadline_in(grace);
+        if let Some(server) = &self.servers.broker
+            && self.context.config.node.controlled_shutdown_enable
+        {
+            server.lifecycle.shut_down(clock.deadline_in(grace / 2)).await;
+        }
+        let remaining = deadline - clock.now();
+        self.shut_down_with_cluster(remaining).await
+    }
+
+    /// Like [`Node::shut_down`], but without a handover, because all other nodes stop too.
+    pub async fn shut_down_with_cluster(mut self, grace: Duration) -> Result<(), NodeError> {
+        let NodeContext { env, config, draining, .. } = &*self.context;
+        let deadline = env.clock.deadline_in(grace);
+        draining.store(true, Ordering::Relaxed);
+        let Servers { broker, controller } = &mut self.servers;
+        if let Some(broker) = broker {
+            broker.stop_serving(deadline).await;
+        }
+        if let Some(http) = self.http {
+            http.close(HTTP_GRACE).await;
+        }
+        let logs_closed = match broker {
+            Some(broker) => broker.close_logs().await,
+            None => Ok(()),
+        };
+        if let Some(controller) = controller {
+            controller.shut_down(deadline).await?;
+        }
+        logs_closed?;
+        if self.is_ephemeral {
+            let dir = PathBuf::from(&config.log.directories()[0]);
+            env.files.remove_dir_all(&dir).map_err(NodeError::directory(&dir))?;
+        }
+        Ok(())
+    }
+}

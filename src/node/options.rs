@@ -1,0 +1,29 @@
+//! What a node is started with.
+
+use std::path::PathBuf;
+
+use super::TopicSpec;
+use ottla_config::{BrokerConfig, ConfigWarnings};
+
+/// Everything that is needed to start a node, or with `ottla.brokers` a local cluster.
+#[derive(Debug)]
+pub struct NodeOptions {
+    pub config: BrokerConfig,
+    /// Warnings about the settings, to be logged once logging is set up.
+    pub notices: ConfigWarnings,
+    /// Topics to create before the node is ready.
+    pub topics: Vec<TopicSpec>,
+    /// Whether the data directory is temporary and must be removed at shutdown.
+    pub is_ephemeral: bool,
+    /// Whether the node runs in Ottla's container image.
+    pub is_image: bool,
+    /// Whether the node shares its process with another program.
+    pub is_embedded: bool,
+}
+
+impl NodeOptions {
+    /// The data directory, if it is to be removed at the end.
+    pub fn ephemeral_dir(&self) -> Option<PathBuf> {
+        self.is_ephemeral.then(|| PathBuf::from(&self.config.log.directories()[0]))
+    }
+}

@@ -1,0 +1,131 @@
+//! The topics of `--topic` and `OTTLA_TOPICS`: `name[:partitions[:replicas]][:key=value]…`.
+
+use std::str::FromStr;
+
+use ottla_config::{ConfigMap, strip_quotes, topic};
+
+const SYNTAX_HINT: &str = "write NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]..., such as orders:3 or \
+                    users:1:cleanup.policy=compact, with positive numbers";
+
+/// A topic that is created at the start unless it exists.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicSpec {
+    pub name: String,
+    /// The default is `num.partitions`.
+    pub partitions: Option<i32>,
+    /// The default is `default.replication.factor`.
+    pub replicas: Option<i16>,
+    pub configs: ConfigMap,
+}
+
+/// Topics separated by `;`, line ends or commas. After the first setting, a comma belongs to the
+/// value, as in `cleanup.policy=compact,delete`.
+#[derive(Debug, Clone)]
+pub struct TopicList(pub Vec<TopicSpec>);
+
+impl FromStr for TopicList {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut entries = Vec::new();
+        for line in strip_quotes(text).split([';', '\n', '\r']) {
+            let before_settings = line.split('=').next().unwrap_or_default();
+            entries.extend(line.splitn(before_settings.matches(',').count() + 1, ','));
+        }
+        let entries = entries.into_iter().map(str::trim).filter(|entry| !entry.is_empty());
+        entries.map(str::parse).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl FromStr for TopicSpec {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let fields: Vec<_> = text.split(':').map(str::trim).collect();
+        let first_setting = fields.iter().position(|field| field.contains('='));
+        let (head, settings) = fields.split_at(first_setting.unwrap_or(fields.len()));
+        let malformed = || format!("`{text}` is not a valid topic: {SYNTAX_HINT}");
+        let name = head.first().filter(|name| !name.is_empty() && head.len() <= 3);
+        let name = (*name.ok_or_else(malformed)?).to_owned();
+        let partitions = parse_positive(head.get(1).copied()).ok_or_else(malformed)?;
+        let replicas = parse_positive(head.get(2).copied()).ok_or_else(malformed)?;
+        let configs =
+            parse_configs(settings).map_err(|reason| format!("topic `{name}`: {reason}"))?;
+        Ok(Self { name, partitions, replicas, configs })
+    }
+}
+
+/// Returns `Some(None)` for an absent field, and `None` if the text is not a positive number.
+fn parse_positive<T: FromStr + PartialOrd + From<u8>>(text: Option<&str>) -> Option<Option<T>> {
+    match text {
+        None => Some(None),
+        Some(text) => text.parse().ok().filter(|number| *number >= T::from(1)).map(Some),
+    }
+}
+
+fn parse_configs(fields: &[&str]) -> Result<ConfigMap, String> {
+    let mut configs = ConfigMap::new();
+    // A field without `=` continues the value before it: throttled replicas are written `0:1`.
+    for setting in fields.chunk_by(|_, next| !next.contains('=')).map(|fields| fields.join(":")) {
+        let (key, value) = setting.split_once('=').unwrap_or_default();
+        let key = key.trim();
+        let value = value.trim();
+        topic::validate(key, value).map_err(|error| match value.contains(',') {
+            true => format!("{error}; write `:` before another setting, `;` before another topic"),
+            false => error.to_string(),
+        })?;
+        configs.insert(key.to_owned(), value.to_owned());
+    }
+    Ok(configs)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn summary(text: &str) -> Result<String, String> {
+        let describe = |TopicSpec { name, partitions, replicas, configs }| {
+            let configs: Vec<_> = configs.iter().map(|(k, v)| format!(" {k}={v}")).collect();
+            let partitions = partitions.unwrap_or(0);
+            let replicas = replicas.unwrap_or(0);
+            format!("[{name} {partitions} {replicas}{}]", configs.concat())
+        };
+        Ok(text.parse::<TopicList>()?.0.into_iter().map(describe).collect())
+    }
+
+    #[test]
+    fn topics_are_read_as_people_write_them() {
+        #[rustfmt::skip]
+        let table = [
+            ("",                         ""),
+            ("a,b:3, c : 2 : 1,",        "[a 0 0][b 3 0][c 2 1]"),
+            ("a;b\r\n\r\n  c:2\n",       "[a 0 0][b 0 0][c 2 0]"),
+            ("\"a:3;b\"",                "[a 3 0][b 0 0]"),
+            ("a:retention.ms = 5;b",     "[a 0 0 retention.ms=5][b 0 0]"),
+            ("a,b:2:1:cleanup.policy=compact,delete:retention.ms=5",
+             "[a 0 0][b 2 1 cleanup.policy=compact,delete retention.ms=5]"),
+            ("a:leader.replication.throttled.replicas=0:1,1:1",
+             "[a 0 0 leader.replication.throttled.replicas=0:1,1:1]"),
+        ];
+        for (text, topics) in table {
+            assert_eq!(summary(text).as_deref(), Ok(topics), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_mistake_is_named_with_its_topic() {
+        #[rustfmt::skip]
+        let table = [
+            ("a;b:0",                "`b:0` is not a valid topic"),
+            ("a:1:1:compact",        "`a:1:1:compact` is not a valid topic"),
+            ("retention.ms=5",       "`retention.ms=5` is not a valid topic"),
+            (":3",                   "`:3` is not a valid topic"),
+            ("a:retention=5",        "topic `a`: Unknown topic config name: retention"),
+            ("a:retention.ms=5,b:3", "`;` before another topic"),
+        ];
+        for (text, reason) in table {
+            let error = summary(text).unwrap_err();
+            assert!(error.contains(reason), "{text}: {error}");
+        }
+    }
+}

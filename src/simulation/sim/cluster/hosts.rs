@@ -1,0 +1,359 @@
+//! The machines of a simulated cluster, and the ways in which their nodes start and end.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::super::{SHUTDOWN_GRACE, START_MS, empty_disk};
+use super::client::ClusterClient;
+use super::invariants::{ClusterObserver, SharedObserver};
+use super::topology::{NodeId, Topology, ip};
+use super::{ClusterModel, RECOVERY_TIME, log, topics};
+use ottla_base::env::{
+    Clock, Env, Files, LinkState, Net, Random, Scheduler, SimFiles, SimNetwork, SimProcess, Tasks,
+};
+use ottla_metadata::Image;
+use ottla_node::Node;
+use ottla_node::NodeOptions;
+use ottla_quorum::Quorum;
+
+/// No test takes this much virtual time unless it is stuck.
+const RUN_TIME_MAX: Duration = Duration::from_secs(600);
+/// How often a test looks at a condition that it waits for.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const CLIENT_IP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 1, 1));
+
+/// Where a node's process stands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeStatus {
+    Starting,
+    Running,
+    Stopping,
+    Down,
+}
+
+struct SimHost {
+    disk: SimFiles,
+    /// How far the wall clock is ahead.
+    wall_offset_ms: i64,
+    boot: Option<Boot>,
+}
+
+/// One life of a node's process.
+struct Boot {
+    process: SimProcess,
+    env: Env,
+    status: watch::Sender<NodeStatus>,
+}
+
+/// A cluster, and a test's means of disturbing and watching it.
+pub struct SimCluster {
+    /// A change takes effect at each node's next startup.
+    pub topology: Topology,
+    pub random: Random,
+    pub network: SimNetwork,
+    pub clock: Clock,
+    pub client_env: Env,
+    scheduler: Scheduler,
+    hosts: BTreeMap<NodeId, SimHost>,
+    observer: SharedObserver,
+    model: Arc<Mutex<ClusterModel>>,
+}
+
+impl SimCluster {
+    /// Runs `test` on a cluster whose nodes have not been started.
+    pub fn run<T>(seed: u64, topology: Topology, test: impl AsyncFnOnce(&mut Self) -> T) -> T {
+        let random = Random::seeded(seed);
+        Scheduler::run(Random::seeded(random.next_u64()), async |scheduler| {
+            let mut cluster = Self::new(scheduler, random, topology);
+            let clock = cluster.clock.clone();
+            let _log = log::print_if_requested(&clock);
+            tracing::info!(topology = ?cluster.topology);
+            let test = Box::pin(test(&mut cluster));
+            let output = clock.timeout_at(clock.deadline_in(RUN_TIME_MAX), test).await;
+            cluster.kill(&cluster.topology.nodes()).await;
+            output.expect("the test is stuck")
+        })
+    }
+
+    fn new(scheduler: Scheduler, random: Random, topology: Topology) -> Self {
+        let delay_max = Duration::from_millis([0, 1, 1, 5][random.below(4) as usize]);
+        let network = SimNetwork::new(Random::seeded(random.next_u64()), delay_max);
+        let clock = Clock::simulated(START_MS);
+        let client_env = Env {
+            clock: clock.clone(),
+            random: Random::seeded(random.next_u64()),
+            files: Files::Sim(SimFiles::default()),
+            net: Net::Sim(network.host(CLIENT_IP)),
+            tasks: Tasks::in_process(scheduler.new_process("clients"), random.clone()),
+        };
+        let host = |node| (node, SimHost { disk: empty_disk(), wall_offset_ms: 0, boot: None });
+        let hosts = topology.nodes().into_iter().map(host).collect();
+        let (observer, model) = Default::default();
+        Self { topology, random, network, clock, client_env, scheduler, hosts, observer, model }
+    }
+
+    pub fn client(&self) -> ClusterClient {
+        let env = Env { random: Random::seeded(self.random.next_u64()), ..self.client_env.clone() };
+        ClusterClient::new(env, &self.topology, self.model.clone(), self.observer.clone())
+    }
+
+    pub fn model(&self) -> MutexGuard<'_, ClusterModel> {
+        self.model.lock().expect("no client has panicked")
+    }
+
+    pub fn observer(&self) -> MutexGuard<'_, ClusterObserver> {
+        self.observer.lock()
+    }
+
+    pub fn disk(&self, node: NodeId) -> &SimFiles {
+        &self.hosts[&node].disk
+    }
+
+    fn host_mut(&mut self, node: NodeId) -> &mut SimHost {
+        self.hosts.get_mut(&node).expect("a node of the topology")
+    }
+
+    pub fn status(&self, node: NodeId) -> NodeStatus {
+        self.hosts[&node].boot.as_ref().map_or(NodeStatus::Down, |boot| *boot.status.borrow())
+    }
+
+    /// The digests of all traffic and of all disk operations so far.
+    pub fn trace(&self) -> (u64, u64) {
+        let disks = self.hosts.values().map(|host| host.disk.trace());
+        (self.network.trace(), disks.fold(0, |all, disk| all.rotate_left(1) ^ disk))
+    }
+
+    /// Starts the node unless it is up, and does not wait for its startup to finish.
+    pub async fn start(&mut self, node: NodeId) {
+        match self.status(node) {
+            NodeStatus::Starting | NodeStatus::Running => return,
+            NodeStatus::Stopping => self.wait_for_exit(&[node]).await,
+            NodeStatus::Down => self.kill(&[node]).await,
+        }
+        tracing::info!(node, "start");
+        self.network.set_unplugged(ip(node), false);
+        let process = self.scheduler.new_process(&format!("node {node}"));
+        let SimHost { disk, wall_offset_ms, .. } = &self.hosts[&node];
+        let env = Env {
+            clock: Clock::simulated(self.clock.wall_ms() + wall_offset_ms),
+            random: Random::seeded(self.random.next_u64()),
+            files: Files::Sim(disk.clone()),
+            net: Net::Sim(self.network.host(ip(node))),
+            tasks: Tasks::in_process(process.clone(), Random::seeded(self.random.next_u64())),
+        };
+        let (disk, tasks) = (disk.clone(), env.tasks.clone());
+        let (network, observer) = (self.network.clone(), self.observer.clone());
+        let status = watch::Sender::new(NodeStatus::Starting);
+        let exit_status = status.clone();
+        process.observe_steps(move |process| {
+            if !disk.has_power() {
+                network.set_unplugged(ip(node), true);
+                exit_status.send_replace(NodeStatus::Down);
+            } else {
+                assert!(!tasks.is_aborted(), "node {node} aborted its process");
+                observer.lock().check_step(node, process);
+            }
+            if *exit_status.borrow() == NodeStatus::Down {
+                observer.lock().forget_process(node);
+                disk.power_off();
+                process.kill();
+            }
+        });
+        let options = self.topology.node_options(node);
+        env.tasks.spawn_control(run_node(
+            options,
+            env.clone(),
+            self.disk(node).clone(),
+            status.clone(),
+        ));
+        self.host_mut(node).boot = Some(Boot { process, env, status });
+    }
+
+    pub async fn start_all(&mut self) {
+        for node in self.topology.nodes() {
+            self.start(node).await;
+        }
+    }
+
+    /// Starts the nodes that are down, and waits until the cluster is complete.
+    pub async fn start_complete(&mut self) {
+        self.start_all().await;
+        self.wait_until_complete(RECOVERY_TIME + self.topology.session_timeout).await;
+    }
+
+    /// Like `kill -9`: the page cache survives, and the peers' streams close.
+    pub async fn kill(&mut self, nodes: &[NodeId]) {
+        let boots =
+            nodes.iter().filter_map(|node| Some((*node, self.host_mut(*node).boot.take()?)));
+        let mut ended = Vec::new();
+        for (node, boot) in boots.collect::<Vec<_>>() {
+            self.observer().forget_process(node);
+            self.disk(node).power_off();
+            boot.process.kill();
+            ended.push(node);
+        }
+        if !ended.is_empty() {
+            // The tasks are dropped before time advances.
+            self.clock.sleep(Duration::from_millis(1)).await;
+        }
+        ended.into_iter().for_each(|node| self.disk(node).kill());
+    }
+
+    /// Unsynced writes are torn or lost, and the peers hear nothing until the next start.
+    pub async fn cut_power(&mut self, nodes: &[NodeId]) {
+        nodes.iter().for_each(|node| self.network.set_unplugged(ip(*node), true));
+        self.kill(nodes).await;
+        nodes.iter().for_each(|node| self.disk(*node).crash(self.random.next_u64()));
+    }
+
+    /// Kills the node and gives it an empty disk.
+    pub async fn wipe(&mut self, node: NodeId) {
+        self.kill(&[node]).await;
+        self.host_mut(node).disk = empty_disk();
+        self.observer().forget_disk(node);
+    }
+
+    /// Like SIGTERM, which ends a node at once if it is still starting.
+    pub async fn request_stop(&mut self, nodes: &[NodeId]) {
+        let mut starting = Vec::new();
+        for node in nodes {
+            match (self.status(*node), &self.hosts[node].boot) {
+                (NodeStatus::Starting, _) => starting.push(*node),
+                (NodeStatus::Running, Some(boot)) => {
+                    _ = boot.status.send_replace(NodeStatus::Stopping)
+                }
+                _ => {}
+            }
+        }
+        self.kill(&starting).await;
+    }
+
+    /// Stops the nodes in order.
+    pub async fn stop(&mut self, nodes: &[NodeId]) {
+        self.request_stop(nodes).await;
+        self.wait_for_exit(nodes).await;
+    }
+
+    async fn wait_for_exit(&mut self, nodes: &[NodeId]) {
+        self.set_paused(nodes, false);
+        let have_exited = |it: &Self| nodes.iter().all(|node| it.status(*node) == NodeStatus::Down);
+        self.wait_until(2 * SHUTDOWN_GRACE, "the nodes exit", have_exited).await;
+        self.kill(nodes).await;
+    }
+
+    pub fn set_paused(&self, nodes: &[NodeId], is_paused: bool) {
+        let boots = nodes.iter().filter_map(|node| self.hosts[node].boot.as_ref());
+        boots.for_each(|boot| boot.process.set_paused(is_paused));
+    }
+
+    pub fn step_wall_clock(&mut self, node: NodeId, step_ms: i64) {
+        let host = self.host_mut(node);
+        host.wall_offset_ms += step_ms;
+        host.boot.iter().for_each(|boot| boot.env.clock.step_wall(step_ms));
+    }
+
+    /// Sets the links from `node` to all other nodes. Clients are not affected.
+    pub fn set_links_from(&self, node: NodeId, link: LinkState) {
+        self.hosts.keys().for_each(|other| self.network.set_link(ip(node), ip(*other), link));
+    }
+
+    pub fn set_links_to(&self, node: NodeId, link: LinkState) {
+        self.hosts.keys().for_each(|other| self.network.set_link(ip(*other), ip(node), link));
+    }
+
+    /// Has a controller take a snapshot and drop the log before it, as if the log had grown long.
+    pub fn compact_metadata_log(&self, node: NodeId) {
+        if let (Some(boot), Some(quorum)) = (&self.hosts[&node].boot, self.quorum(node)) {
+            boot.env.tasks.spawn_control(async move { quorum.compact().await });
+        }
+    }
+
+    /// Ends all faults, and starts the nodes that are down.
+    pub async fn heal(&mut self) {
+        tracing::info!("heal");
+        self.network.open_all_links();
+        self.set_paused(&self.topology.nodes(), false);
+        self.hosts.values().for_each(|host| host.disk.set_call_duration(Duration::ZERO));
+        self.start_all().await;
+    }
+
+    pub fn quorum(&self, node: NodeId) -> Option<Arc<Quorum>> {
+        self.observer().quorum(node)
+    }
+
+    /// The highest term that any controller has reached.
+    pub fn term(&self) -> i32 {
+        self.observer().term()
+    }
+
+    /// The newest image that any node has had.
+    pub fn image(&self) -> Arc<Image> {
+        self.observer().newest_image()
+    }
+
+    pub fn active_controller(&self) -> NodeId {
+        self.observer().active_controller().expect("an active controller")
+    }
+
+    /// Waits until `condition` holds, and panics if that takes longer than `limit`.
+    pub async fn wait_until(&self, limit: Duration, what: &str, condition: impl Fn(&Self) -> bool) {
+        let deadline = self.clock.deadline_in(limit);
+        while !condition(self) {
+            assert!(self.clock.now() < deadline, "not within {limit:?}: {what}");
+            self.clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits until all nodes run, all controllers vote, all nodes see all brokers unfenced, and all
+    /// replicas are in sync.
+    pub async fn wait_until_complete(&self, limit: Duration) {
+        let deadline = self.clock.deadline_in(limit);
+        while let Some(defect) = self.find_defect() {
+            assert!(self.clock.now() < deadline, "after {limit:?}, {defect}");
+            self.clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn find_defect(&self) -> Option<String> {
+        let mut nodes = self.topology.nodes().into_iter();
+        match nodes.find(|node| self.status(*node) != NodeStatus::Running) {
+            Some(node) => Some(format!("node {node} is {:?}", self.status(node))),
+            None => self.observer().find_defect(&self.topology),
+        }
+    }
+
+    /// Asserts that a healed cluster becomes complete, and takes changes through every broker, in
+    /// time.
+    pub async fn verify_recovery(&self) {
+        let limit = RECOVERY_TIME + self.topology.session_timeout;
+        let mut client = self.client();
+        client.insist_until(self.clock.deadline_in(limit));
+        self.wait_until_complete(limit).await;
+        topics::change_metadata_through_each_broker(&mut client).await;
+    }
+}
+
+/// The main task of a node's process.
+async fn run_node(
+    options: NodeOptions,
+    env: Env,
+    disk: SimFiles,
+    status: watch::Sender<NodeStatus>,
+) {
+    let id = options.config.node.node_id;
+    let result = async {
+        let node = Node::start(options, env).await?;
+        status.send_replace(NodeStatus::Running);
+        // This task has a sender, so waiting cannot fail.
+        let _ = status.subscribe().wait_for(|status| *status == NodeStatus::Stopping).await;
+        node.shut_down(SHUTDOWN_GRACE).await
+    };
+    if let Err(error) = result.await {
+        assert!(!disk.has_power(), "node {id} failed while {:?}: {error}", *status.borrow());
+    }
+    status.send_replace(NodeStatus::Down);
+}

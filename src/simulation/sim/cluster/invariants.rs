@@ -1,0 +1,296 @@
+//! Looks into the nodes after each of their steps, and asserts the quorum's invariants:
+//!
+//! - There is one cluster id.
+//! - A term has one leader, and no two leaders accept changes at the same time.
+//! - An offset has the same committed record, and the same image, on every node at every time.
+//! - No node publishes metadata that is not committed.
+//! - Terms and broker epochs never fall, and neither do the offsets of a running process.
+//!
+//! The replicas that a step has changed go on to `partitions.rs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+
+use tokio::sync::watch;
+
+use super::partitions::PartitionChecks;
+use super::topology::{NodeId, Topology};
+use ottla_base::common::{BrokerId, Offset};
+use ottla_base::env::SimProcess;
+use ottla_base::machine::{Journal, JournalEntry, Leadership};
+use ottla_base::telemetry::Metrics;
+use ottla_metadata::{Image, Publisher};
+use ottla_node::testing::NodeProbe;
+use ottla_quorum::{Quorum, QuorumLeader};
+use ottla_replica::{ReplicaChange, Replicas};
+
+#[derive(Clone, Default)]
+pub struct SharedObserver(Arc<Mutex<ClusterObserver>>);
+
+impl SharedObserver {
+    pub fn lock(&self) -> MutexGuard<'_, ClusterObserver> {
+        self.0.lock().expect("no check has failed")
+    }
+}
+
+/// The running nodes, and what all nodes so far have shown.
+#[derive(Default)]
+pub struct ClusterObserver {
+    processes: BTreeMap<NodeId, ProcessView>,
+    history: History,
+    pub partitions: PartitionChecks,
+}
+
+#[derive(Default)]
+struct History {
+    cluster_id: Option<Arc<str>>,
+    leader_by_term: BTreeMap<i32, NodeId>,
+    term_by_node: BTreeMap<NodeId, i32>,
+    records: BTreeMap<Offset, JournalEntry>,
+    committed_end: Offset,
+    /// By end offset.
+    images: BTreeMap<Offset, Arc<Image>>,
+}
+
+#[derive(Default)]
+struct ProcessView {
+    quorum: Option<QuorumView>,
+    /// One for each of the node's roles.
+    images: Vec<ImageView>,
+    replicas: Weak<Replicas>,
+    metrics: Weak<Metrics>,
+}
+
+struct QuorumView {
+    quorum: Weak<Quorum>,
+    leader: watch::Receiver<QuorumLeader>,
+    leadership: watch::Receiver<Leadership>,
+    checked_end: Offset,
+}
+
+struct ImageView {
+    publisher: Weak<Publisher>,
+    applied: watch::Receiver<Offset>,
+    image: Arc<Image>,
+}
+
+/// Makes the first look at `receiver` count as a change.
+fn unseen<T>(mut receiver: watch::Receiver<T>) -> watch::Receiver<T> {
+    receiver.mark_changed();
+    receiver
+}
+
+fn take_change<T: Clone>(receiver: &mut watch::Receiver<T>) -> Option<T> {
+    receiver.has_changed().ok()?.then(|| receiver.borrow_and_update().clone())
+}
+
+impl ProcessView {
+    fn add_side(&mut self, probe: NodeProbe) {
+        self.metrics = probe.metrics;
+        self.images.extend(ImageView::new(probe.publisher));
+        if let Some(quorum) = probe.quorum.and_then(|quorum| quorum.upgrade()) {
+            self.quorum = Some(QuorumView::new(&quorum));
+        }
+    }
+}
+
+impl QuorumView {
+    fn new(quorum: &Arc<Quorum>) -> Self {
+        Self {
+            quorum: Arc::downgrade(quorum),
+            leader: unseen(quorum.leader()),
+            leadership: unseen(quorum.leadership()),
+            checked_end: 0,
+        }
+    }
+
+    fn accepts_changes(&self) -> bool {
+        self.quorum.upgrade().is_some_and(|quorum| quorum.check_ready().is_ok())
+    }
+}
+
+impl ImageView {
+    fn new(publisher: Weak<Publisher>) -> Option<Self> {
+        let applied = unseen(publisher.upgrade()?.applied_offset());
+        Some(Self { publisher, applied, image: Arc::default() })
+    }
+}
+
+impl ClusterObserver {
+    /// Checks whatever the last step of `process` has changed.
+    pub fn check_step(&mut self, node: NodeId, process: &SimProcess) {
+        let Self { processes, history, partitions } = self;
+        let view = processes.entry(node).or_default();
+        let mut changed = BTreeSet::new();
+        for exposed in process.take_exposed() {
+            if let Some(change) = exposed.downcast_ref::<ReplicaChange>() {
+                changed.insert((change.topic_id, change.index));
+            } else if let Some(replicas) = exposed.downcast_ref::<Weak<Replicas>>() {
+                view.replicas = replicas.clone();
+            } else {
+                let probe = *exposed.downcast::<NodeProbe>().expect("a probe");
+                let first = history.cluster_id.get_or_insert_with(|| probe.cluster_id.clone());
+                assert_eq!(*first, probe.cluster_id, "node {node} is in a second cluster");
+                view.add_side(probe);
+            }
+        }
+        let panics = view.metrics.upgrade().map_or(0, |metrics| metrics.handler_panics.get());
+        assert_eq!(panics, 0, "a handler of node {node} panicked");
+        let mut has_begun_to_lead = false;
+        if let Some(quorum) = &mut view.quorum {
+            history.check_records(node, quorum);
+            has_begun_to_lead = history.check_leader(node, quorum);
+        }
+        for image in &mut view.images {
+            history.check_image(node, image);
+        }
+        for (topic_id, index) in changed {
+            let topic = view.replicas.upgrade().and_then(|it| it.topics.by_id(topic_id));
+            match topic.and_then(|topic| topic.partition(index).ok()) {
+                Some(partition) => partitions.check_replica(node, &partition),
+                None => partitions.forget_replica(node, topic_id, index),
+            }
+        }
+        if let Some((_, newest)) = history.images.last_key_value() {
+            partitions.check_image(newest);
+        }
+        if has_begun_to_lead {
+            let leaders: Vec<_> = self.active_controllers().collect();
+            assert!(leaders.len() <= 1, "the leases of {leaders:?} overlap");
+        }
+    }
+
+    pub fn forget_process(&mut self, node: NodeId) {
+        self.processes.remove(&node);
+        self.partitions.forget_process(node);
+    }
+
+    /// A node with an empty disk is a new member, whose term begins anew.
+    pub fn forget_disk(&mut self, node: NodeId) {
+        self.history.term_by_node.remove(&node);
+    }
+
+    pub fn quorum(&self, node: NodeId) -> Option<Arc<Quorum>> {
+        self.processes.get(&node)?.quorum.as_ref()?.quorum.upgrade()
+    }
+
+    pub fn term(&self) -> i32 {
+        self.history.term_by_node.values().copied().max().unwrap_or(0)
+    }
+
+    pub fn newest_image(&self) -> Arc<Image> {
+        self.history.images.values().next_back().cloned().unwrap_or_default()
+    }
+
+    /// The image of the first side of `node` that has started.
+    pub fn image(&self, node: NodeId) -> Arc<Image> {
+        self.processes[&node].images[0].image.clone()
+    }
+
+    /// The images that any node has had, from `since` on.
+    pub fn images_since(&self, since: &Image) -> Vec<Arc<Image>> {
+        self.history.images.range(since.end_offset..).map(|(_, image)| image.clone()).collect()
+    }
+
+    /// Whether any image since `since` has shown `node` fenced.
+    pub fn was_fenced(&self, node: NodeId, since: &Image) -> bool {
+        let mut images = self.history.images.range(since.end_offset..);
+        images.any(|(_, image)| image.broker(BrokerId(node)).is_some_and(|it| it.is_fenced))
+    }
+
+    fn active_controllers(&self) -> impl Iterator<Item = NodeId> {
+        let is_active = |view: &ProcessView| view.quorum.iter().any(QuorumView::accepts_changes);
+        self.processes.iter().filter(move |(_, view)| is_active(view)).map(|(node, _)| *node)
+    }
+
+    pub fn active_controller(&self) -> Option<NodeId> {
+        self.active_controllers().next()
+    }
+
+    /// Whether the voters are exactly the controllers of `topology`, each with its present disk.
+    pub fn do_all_controllers_vote(&self, topology: &Topology) -> bool {
+        let keys = topology.controllers.iter().map(|node| Some(self.quorum(*node)?.key()));
+        let leader = self.active_controller().and_then(|node| self.quorum(node));
+        leader.is_some_and(|leader| {
+            leader.describe().voters.iter().map(|voter| Some(voter.key)).eq(keys)
+        })
+    }
+
+    /// Says what keeps the running nodes from being a complete cluster.
+    pub fn find_defect(&self, topology: &Topology) -> Option<String> {
+        if self.active_controller().is_none() {
+            return Some("no controller is active".to_owned());
+        }
+        if !self.do_all_controllers_vote(topology) {
+            return Some("a controller is not a voter".to_owned());
+        }
+        for (node, view) in &self.processes {
+            for ImageView { image, .. } in &view.images {
+                if image.end_offset < self.history.committed_end {
+                    return Some(format!("node {node} is behind, at offset {}", image.end_offset));
+                }
+            }
+        }
+        let image = self.newest_image();
+        let alive: Vec<_> = image.alive_brokers().map(|broker| broker.id.0).collect();
+        if alive != topology.brokers {
+            return Some(format!("only the brokers {alive:?} are unfenced"));
+        }
+        self.partitions.find_defect()
+    }
+}
+
+impl History {
+    /// Returns whether the node has begun to lead.
+    fn check_leader(&mut self, node: NodeId, view: &mut QuorumView) -> bool {
+        if let Some(QuorumLeader { epoch, node_id, .. }) = take_change(&mut view.leader) {
+            // It may be a term that the node has only heard of, and is free to forget.
+            let previous = self.term_by_node.get(&node).copied().unwrap_or(0);
+            assert!(epoch >= previous, "the term of node {node} fell from {previous} to {epoch}");
+            node_id.into_iter().for_each(|leader| self.record_leader(epoch, leader));
+        }
+        let Some(leadership) = take_change(&mut view.leadership) else { return false };
+        let own_term = self.term_by_node.entry(node).or_default();
+        *own_term = leadership.epoch.max(*own_term);
+        if leadership.is_leader {
+            self.record_leader(leadership.epoch, node);
+        }
+        leadership.is_leader
+    }
+
+    fn record_leader(&mut self, term: i32, leader: NodeId) {
+        let first = *self.leader_by_term.entry(term).or_insert(leader);
+        assert_eq!(first, leader, "term {term} has two leaders");
+    }
+
+    fn check_records(&mut self, node: NodeId, view: &mut QuorumView) {
+        let Some(quorum) = view.quorum.upgrade() else { return };
+        let end = quorum.high_watermark();
+        if end == view.checked_end {
+            return;
+        }
+        assert!(end > view.checked_end, "the committed offset of node {node} fell to {end}");
+        let from = view.checked_end.max(quorum.start_offset());
+        for entry in quorum.read(from, usize::MAX).expect("committed records") {
+            let first = self.records.entry(entry.position.0).or_insert_with(|| entry.clone());
+            assert_eq!(*first, entry, "node {node} committed another record");
+        }
+        view.checked_end = end;
+        self.committed_end = self.committed_end.max(end);
+    }
+
+    fn check_image(&mut self, node: NodeId, view: &mut ImageView) {
+        let publisher = take_change(&mut view.applied).and_then(|_| view.publisher.upgrade());
+        let Some(image) = publisher.map(|publisher| publisher.image()) else { return };
+        let before = std::mem::replace(&mut view.image, image.clone());
+        let end = image.end_offset;
+        assert!(end >= before.end_offset, "the image of node {node} went back to offset {end}");
+        assert!(end <= self.committed_end, "node {node} published the uncommitted offset {end}");
+        for broker in image.brokers() {
+            let previous = before.broker(broker.id).map_or(0, |broker| broker.epoch);
+            assert!(broker.epoch >= previous, "the epoch fell from {previous}: {broker:?}");
+        }
+        let first = self.images.entry(end).or_insert_with(|| image.clone());
+        assert_eq!(*first, image, "node {node} has another image");
+    }
+}

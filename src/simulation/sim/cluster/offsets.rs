@@ -1,0 +1,124 @@
+//! Committing a group's offsets and reading them back.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
+use kafka_protocol::messages::{
+    GroupId, OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use super::super::client::topic_name;
+use super::client::{ClusterClient, Destination};
+use super::{LEDGER_TOPIC, topics};
+use ottla_base::common::Offset;
+use ottla_metadata::GROUP_TOPIC;
+
+const GROUP: &str = "readers";
+const NO_OFFSET: Offset = -1;
+
+pub fn group_id(group: &'static str) -> GroupId {
+    GroupId(StrBytes::from_static_str(group))
+}
+
+/// The offset that `group` has committed for the ledger's first partition, once no transaction
+/// has one pending.
+pub async fn fetch_offset(client: &mut ClusterClient, group: &'static str) -> Option<Offset> {
+    let topic = OffsetFetchRequestTopics::default()
+        .with_name(topic_name(LEDGER_TOPIC))
+        .with_partition_indexes(vec![0]);
+    let groups = vec![
+        OffsetFetchRequestGroup::default()
+            .with_group_id(group_id(group))
+            .with_topics(Some(vec![topic])),
+    ];
+    let request = OffsetFetchRequest::default().with_groups(groups).with_require_stable(true);
+    let error_code = |response: &OffsetFetchResponse| match response.groups[0].error_code {
+        0 => response.groups[0].topics[0].partitions[0].error_code,
+        code => code,
+    };
+    let response =
+        client.request(Destination::GroupCoordinator(group), &request, 8, error_code).await?;
+    assert_eq!(error_code(&response), 0, "OffsetFetch of {group}");
+    Some(response.groups[0].topics[0].partitions[0].committed_offset)
+}
+
+/// A client that commits rising offsets without joining its group.
+pub struct OffsetCommitter {
+    client: ClusterClient,
+    last_offset: Offset,
+    acknowledged: Offset,
+    /// The offsets of commits that lacked a response. Each may still replace a later one.
+    in_doubt: BTreeSet<Offset>,
+}
+
+impl OffsetCommitter {
+    pub fn new(client: ClusterClient) -> Self {
+        Self { client, last_offset: 0, acknowledged: NO_OFFSET, in_doubt: BTreeSet::new() }
+    }
+
+    pub async fn run(mut self) -> Self {
+        while self.client.think().await && topics::create_ledger(&mut self.client).await.is_none() {
+        }
+        while self.client.think().await {
+            match self.client.below(2) {
+                0 => self.commit().await,
+                _ => self.read_back().await,
+            }
+        }
+        self
+    }
+
+    /// Asserts that a cluster without faults has the committed offset.
+    pub async fn verify(mut self) {
+        self.client.insist();
+        self.read_back().await;
+    }
+
+    pub async fn commit(&mut self) {
+        self.last_offset += 1;
+        let offset = self.last_offset;
+        let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+        let topic = OffsetCommitRequestTopic::default()
+            .with_name(topic_name(LEDGER_TOPIC))
+            .with_partitions(vec![partition]);
+        let request = OffsetCommitRequest::default()
+            .with_group_id(group_id(GROUP))
+            .with_generation_id_or_member_epoch(-1)
+            .with_topics(vec![topic]);
+        let lost_responses = self.client.lost_responses;
+        let coordinator = Destination::GroupCoordinator(GROUP);
+        let response = self.client.request(coordinator, &request, 8, |response| {
+            response.topics[0].partitions[0].error_code
+        });
+        let response = response.await;
+        if response.is_none() || self.client.lost_responses > lost_responses {
+            self.in_doubt.insert(offset);
+        }
+        if let Some(response) = response {
+            assert_eq!(response.topics[0].partitions[0].error_code, 0, "OffsetCommit");
+            self.acknowledged = offset;
+        }
+    }
+
+    async fn read_back(&mut self) {
+        let deposed = self.client.observer.lock().partitions.deposed_leaders(GROUP_TOPIC);
+        let Some(offset) = fetch_offset(&mut self.client, GROUP).await else { return };
+        let broker = self.client.last_broker;
+        // As in Kafka, a coordinator that has not heard of its successor answers from its old state.
+        if deposed.contains(&broker) && offset < self.acknowledged {
+            return;
+        }
+        let Self { acknowledged, in_doubt, .. } = self;
+        let is_possible = offset == *acknowledged || in_doubt.contains(&offset);
+        assert!(
+            is_possible,
+            "the committed offset on broker {broker} is {offset}, not {acknowledged} or {in_doubt:?}"
+        );
+    }
+}

@@ -1,0 +1,174 @@
+//! The nodes of a simulated cluster: their roles, addresses and settings.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use super::super::{DATA_DIR, node_options};
+use ottla_base::env::Random;
+use ottla_node::NodeOptions;
+
+pub type NodeId = i32;
+
+pub const BROKER_PORT: u16 = 9092;
+pub const CONTROLLER_PORT: u16 = 9093;
+/// Kafka's default.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(9);
+/// Most seeds use this one, since a run costs in proportion to its virtual time.
+const SHORT_SESSION_TIMEOUT: Duration = Duration::from_secs(4);
+
+#[derive(Debug, Clone)]
+pub struct Topology {
+    pub controllers: Vec<NodeId>,
+    pub brokers: Vec<NodeId>,
+    /// The nodes name the controllers as bootstrap servers instead of as static voters.
+    pub uses_bootstrap_servers: bool,
+    pub session_timeout: Duration,
+    pub replication: ReplicationSettings,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct ReplicationSettings {
+    /// The replication factor of the clients' topics. Internal topics choose their own.
+    pub factor: i16,
+    pub min_isr: i16,
+    /// Only this lets an acknowledged record survive the power loss of all its replicas.
+    pub flushes_every_append: bool,
+    pub lag_max: Duration,
+    pub fetch_wait_max: Duration,
+    pub imbalance_check_interval: Duration,
+}
+
+impl ReplicationSettings {
+    /// One replica that is flushed, and Kafka's timers.
+    const SINGLE: Self = Self {
+        factor: 1,
+        min_isr: 1,
+        flushes_every_append: true,
+        lag_max: Duration::from_secs(30),
+        fetch_wait_max: Duration::from_millis(500),
+        imbalance_check_interval: Duration::from_secs(300),
+    };
+
+    fn pick(random: &Random, broker_count: usize) -> Self {
+        let factor = [1_usize, 2, 2, 3, 3, 3][random.below(6) as usize].min(broker_count) as i16;
+        Self {
+            factor,
+            min_isr: factor.min(1 + random.below(2) as i16),
+            flushes_every_append: factor == 1 || random.below(2) == 0,
+            lag_max: Duration::from_millis(1_500 + random.below(2_000)),
+            // Each fetch that ends without records costs a round trip.
+            fetch_wait_max: Duration::from_secs(1),
+            imbalance_check_interval: Duration::from_secs([2, 300, 300][random.below(3) as usize]),
+        }
+    }
+}
+
+pub fn ip(node: NodeId) -> IpAddr {
+    [10, 0, 0, node as u8].into()
+}
+
+impl Topology {
+    pub fn new(controllers: &[NodeId], brokers: &[NodeId]) -> Self {
+        Self {
+            controllers: controllers.to_vec(),
+            brokers: brokers.to_vec(),
+            uses_bootstrap_servers: false,
+            session_timeout: SESSION_TIMEOUT,
+            replication: ReplicationSettings::SINGLE,
+        }
+    }
+
+    /// Gives the clients' topics `factor` replicas, which are not flushed.
+    pub fn replicated(self, factor: i16, min_isr: i16) -> Self {
+        let replication = ReplicationSettings {
+            factor,
+            min_isr,
+            flushes_every_append: false,
+            ..self.replication
+        };
+        Self { replication, ..self }
+    }
+
+    /// Three nodes with both roles.
+    pub fn combined() -> Self {
+        Self::new(&[1, 2, 3], &[1, 2, 3])
+    }
+
+    /// Three controllers and two brokers.
+    pub fn separate() -> Self {
+        Self::new(&[1, 2, 3], &[4, 5])
+    }
+
+    pub fn pick(random: &Random) -> Self {
+        let mut topology = match random.below(16) {
+            0..6 => Self::combined(),
+            6..9 => Self::separate(),
+            9 => Self::new(&[1, 2, 3, 4, 5], &[4, 5]),
+            10 => Self::new(&[1], &[2, 3]),
+            11 | 12 => Self::new(&[1], &[2, 3, 4, 5]),
+            13 => Self::new(&[1, 2, 3], &[1, 2, 3, 4]),
+            _ => Self::new(&[1], &[1, 2, 3]),
+        };
+        topology.replication = ReplicationSettings::pick(random, topology.brokers.len());
+        topology.uses_bootstrap_servers = random.below(4) == 0;
+        if random.below(8) > 0 {
+            topology.session_timeout = SHORT_SESSION_TIMEOUT;
+        }
+        topology
+    }
+
+    pub fn nodes(&self) -> Vec<NodeId> {
+        let only_brokers = self.brokers.iter().filter(|id| !self.controllers.contains(id));
+        self.controllers.iter().chain(only_brokers).copied().collect()
+    }
+
+    pub fn heartbeat_interval(&self) -> Duration {
+        (self.session_timeout / 4).min(Duration::from_secs(2))
+    }
+
+    pub fn node_options(&self, node: NodeId) -> NodeOptions {
+        let (mut roles, mut listeners) = (Vec::new(), Vec::new());
+        if self.brokers.contains(&node) {
+            roles.push("broker");
+            listeners.push(format!("PLAINTEXT://{}:{BROKER_PORT}", ip(node)));
+        }
+        let is_controller = self.controllers.contains(&node);
+        if is_controller {
+            roles.push("controller");
+            listeners.push(format!("CONTROLLER://{}:{CONTROLLER_PORT}", ip(node)));
+        }
+        let contact = |id: &NodeId| match self.uses_bootstrap_servers {
+            true => format!("{}:{CONTROLLER_PORT}", ip(*id)),
+            false => format!("{id}@{}:{CONTROLLER_PORT}", ip(*id)),
+        };
+        let contacts: Vec<_> = self.controllers.iter().map(contact).collect();
+        let contacts_key = match self.uses_bootstrap_servers {
+            true => "controller.quorum.bootstrap.servers",
+            false => "controller.quorum.voters",
+        };
+        let joins_by_itself = self.uses_bootstrap_servers && is_controller;
+        let replication = self.replication;
+        let flush_messages = if replication.flushes_every_append { 1 } else { i64::MAX };
+        let imbalance_seconds = replication.imbalance_check_interval.as_secs();
+        node_options(&[
+            ("node.id", &node.to_string()),
+            ("process.roles", &roles.join(",")),
+            ("listeners", &listeners.join(",")),
+            ("controller.listener.names", "CONTROLLER"),
+            (contacts_key, &contacts.join(",")),
+            ("controller.quorum.auto.join.enable", &joins_by_itself.to_string()),
+            ("broker.session.timeout.ms", &self.session_timeout.as_millis().to_string()),
+            ("broker.heartbeat.interval.ms", &self.heartbeat_interval().as_millis().to_string()),
+            ("log.dirs", DATA_DIR),
+            ("ottla.http.port", "-1"),
+            ("auto.create.topics.enable", "false"),
+            ("offsets.topic.num.partitions", "3"),
+            ("transaction.state.log.num.partitions", "3"),
+            ("log.flush.interval.messages", &flush_messages.to_string()),
+            ("min.insync.replicas", &replication.min_isr.to_string()),
+            ("replica.lag.time.max.ms", &replication.lag_max.as_millis().to_string()),
+            ("replica.fetch.wait.max.ms", &replication.fetch_wait_max.as_millis().to_string()),
+            ("leader.imbalance.check.interval.seconds", &imbalance_seconds.to_string()),
+        ])
+    }
+}

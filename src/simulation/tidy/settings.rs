@@ -1,0 +1,63 @@
+//! A setting that is documented as honoured has code that reads it.
+
+use std::collections::BTreeSet;
+
+use super::{assert_no_problems, leading_identifier, sources_under};
+
+/// Settings that are read under another name, because they are parsed together with others or are
+/// the default of a topic or group setting.
+#[rustfmt::skip]
+const READ_AS: &[(&str, &[&str])] = &[
+    ("has_broker_role",          &["process.roles"]),
+    ("has_authorizer",           &["authorizer.class.name"]),
+    ("validates_signed_tokens",  &["sasl.server.callback.handler.class"]),
+    ("fetches_own_token",        &["sasl.login.callback.handler.class"]),
+    ("scram_accounts",           &["ottla.scram.users"]),
+    ("switch_accounts",          &["ottla.sasl"]),
+    ("is_rack_aware",            &["replica.selector.class"]),
+    ("voters",                   &["controller.quorum.voters"]),
+    ("client",                   &["listener.security.protocol.map", "controller.listener.names"]),
+    ("advertised_for",           &["advertised.listeners"]),
+    ("connection_overrides",     &["max.connections.per.ip.overrides"]),
+    ("directories",              &["log.dir", "log.dirs"]),
+    ("cordoned_directories",     &["cordoned.log.dirs"]),
+    ("inter_broker",             &["inter.broker.listener.name", "security.inter.broker.protocol"]),
+    ("flush_ms",                 &["log.flush.interval.ms"]),
+    ("retention_ms",             &["log.retention.minutes", "log.retention.hours"]),
+    ("segment_ms",               &["log.roll.ms", "log.roll.hours"]),
+    ("segment_jitter_ms",        &["log.roll.jitter.ms", "log.roll.jitter.hours"]),
+    ("segment_size_bytes",           &["internal.segment.bytes"]),
+    ("session_timeout_ms",       &["group.consumer.session.timeout.ms", "group.consumer.min.session.timeout.ms", "group.consumer.max.session.timeout.ms"]),
+    ("heartbeat_interval_ms",    &["group.consumer.heartbeat.interval.ms", "group.consumer.min.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"]),
+    ("assignment_interval_ms",   &["group.consumer.assignment.interval.ms", "group.consumer.min.assignment.interval.ms", "group.consumer.max.assignment.interval.ms"]),
+];
+
+/// Whether a setting is validated and stored, but has no effect yet.
+fn is_unused_setting(key: &str) -> bool {
+    ottla_config::topic::UNUSED_TOPIC_KEYS.contains(&key)
+}
+
+#[test]
+fn every_honoured_setting_has_a_reader_outside_config() {
+    let mut fields_read = BTreeSet::new();
+    for source in sources_under("src") {
+        let is_test = ["test", "sim/", "fuzz"].iter().any(|part| source.path.contains(part));
+        if is_test
+            || ["src/config", "src/tools", "src/simulation"].iter().any(|it| source.is_in(it))
+        {
+            continue;
+        }
+        for (_, code) in source.code_lines().take_while(|(_, code)| *code != "mod tests {") {
+            fields_read.extend(code.split('.').skip(1).map(leading_identifier).map(str::to_owned));
+        }
+    }
+    let mut problems = Vec::new();
+    for (key, field) in ottla_config::key_fields().filter(|(key, _)| !is_unused_setting(key)) {
+        let alias = READ_AS.iter().find(|(_, keys)| keys.contains(&key));
+        let name = alias.map_or(field, |(name, _)| name);
+        if !fields_read.contains(name) {
+            problems.push(format!("{key}: nothing outside src/config/ reads `{name}`"));
+        }
+    }
+    assert_no_problems(problems);
+}

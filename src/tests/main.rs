@@ -1,0 +1,8 @@
+//! The tests that run the binary. They share one executable, which is linked only once.
+#![expect(clippy::disallowed_methods, reason = "a user of the binary has no `env` module")]
+
+mod common;
+mod local_cluster;
+mod rebalance;
+mod secured;
+mod threads;
