@@ -8,7 +8,7 @@
 //!   effect.
 //! - `table` has the macros, `key` parses values, and `value` converts them to field types.
 //! - `describe` builds DescribeConfigs entries, and `reference` generates the tables of
-//!   `docs/configuration.md`.
+//!   `docs/settings.md`.
 //!
 //! At startup, [`load()`] merges the file (`encoding`, `properties`), the environment (`variables`)
 //! and the arguments into a `static_config`. It resolves `providers`, applies `container_image`

@@ -1,4 +1,4 @@
-//! Generates the reference in `docs/configuration.md` from the key tables, and tests that it is
+//! Generates the reference in `docs/settings.md` from the key tables, and tests that it is
 //! current.
 
 use crate::topic::UNUSED_TOPIC_KEYS;
@@ -12,7 +12,7 @@ use super::topic::{self, TopicConfig};
 use super::{group, known};
 use ottla_base::env::generated_docs::assert_current;
 
-const PAGE: &str = "docs/configuration.md";
+const PAGE: &str = "docs/settings.md";
 
 /// At least this many keys must share a prefix for them to be abbreviated as `prefix.*`.
 const WILDCARD_KEYS_MIN: usize = 4;
