@@ -21,6 +21,7 @@ fn keyed_batch(key: &str, value: &str) -> bytes::Bytes {
 /// Fills both partitions with flushed, superseded records. Partition 1 gets more of them.
 async fn node_with_dirty_logs(configs: &[(&str, &str)]) -> TestNode {
     let node = TestNode::with_topic(configs);
+    node.use_manual_flusher();
     for (partition, count) in [(0, 6), (1, 12)] {
         for index in 0..count {
             let value = format!("{index} {}", "v".repeat(500));

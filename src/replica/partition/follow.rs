@@ -188,21 +188,22 @@ impl Partition {
         });
     }
 
-    /// Cuts the log. Blocks on the disk.
+    /// Cuts the log, unless the replica has left `position`. Returns `false` if the cut is still to
+    /// be made. Blocks on the disk.
     pub(crate) fn truncate(
         &self,
         position: FetchPosition,
         truncation: Truncation,
         now_ms: i64,
-    ) -> Result<(), TruncationError> {
+    ) -> Result<bool, TruncationError> {
         self.with_state(|state, wakeups| {
             let high_watermark = state.high_watermark();
             let damaged_from = state.damaged_from();
-            let Some(log) = log_at(state, position) else { return Ok(()) };
+            let Some(log) = log_at(state, position) else { return Ok(true) };
             let offset = cut_offset(log, truncation);
-            // A checkpoint may have the flushed offset by now. The next fetch repeats the cut.
+            // A queued flush has run since the preparation, and a checkpoint may have its offset.
             if !log.is_prepared_for_truncation(offset) {
-                return Ok(());
+                return Ok(false);
             }
             let cut = match truncation {
                 Truncation::RestartAt(_) => log.truncate_fully(offset, now_ms),
@@ -213,7 +214,7 @@ impl Partition {
             let (partition, from, to) = (self.name(), position.end_offset, log.end_offset());
             // A full disk has put the repair off.
             if to > offset {
-                return Ok(());
+                return Ok(false);
             }
             match to < high_watermark && damaged_from.is_none() {
                 true => tracing::warn!(%partition, from, to, high_watermark, "cutting committed records that the leader lacks"),
@@ -223,9 +224,9 @@ impl Partition {
             state.set_damaged_from(damaged_from.map(|offset| if to > from { to } else { offset.min(to) }));
             state.record_cut(to);
             state.waiters_mut().wake_all(wakeups);
-            let Some(future) = state.future_mut() else { return Ok(()) };
+            let Some(future) = state.future_mut() else { return Ok(true) };
             let dir_index = future.dir_index();
-            let Err(source) = future.truncate_to(to, now_ms) else { return Ok(()) };
+            let Err(source) = future.truncate_to(to, now_ms) else { return Ok(true) };
             // The move must not go on with a copy that is partly cut.
             state.take_future();
             Err(TruncationError { dir_index, source })

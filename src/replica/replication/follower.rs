@@ -12,6 +12,9 @@ use ottla_base::env::Env;
 use ottla_base::telemetry::Metrics;
 use ottla_storage::DiskError;
 
+/// A flush that was already queued can undo the preparation of a cut. Nothing queues another one.
+const TRUNCATION_ATTEMPTS_MAX: usize = 2;
+
 /// A cut that the response for `position` calls for.
 pub struct PendingTruncation {
     pub partition: Arc<Partition>,
@@ -85,27 +88,37 @@ impl ReplicaFollower {
     /// Cuts the logs on the blocking pool. Returns `false` if that has to be tried again later.
     pub async fn truncate(self: &Arc<Self>, truncations: Vec<PendingTruncation>) -> bool {
         let follower = self.clone();
-        let truncating = self.env.tasks.spawn_blocking(move || follower.truncate_now(&truncations));
+        let truncating = self.env.tasks.spawn_blocking(move || follower.truncate_now(truncations));
         truncating.await.unwrap_or(false)
     }
 
-    fn truncate_now(&self, truncations: &[PendingTruncation]) -> bool {
-        truncations
-            .iter()
-            .for_each(|it| it.partition.prepare_truncation(it.position, it.truncation));
-        if !self.log_dirs.write_checkpoints() {
-            return false;
-        }
-        for PendingTruncation { partition, position, truncation } in truncations {
-            if let Err(error) = partition.truncate(*position, *truncation, self.env.clock.wall_ms())
-            {
-                // Whatever the cause, only a startup can tell how far the cut got.
-                self.log_dirs.take_offline(error.dir_index, &error.source.to_string());
+    fn truncate_now(&self, mut truncations: Vec<PendingTruncation>) -> bool {
+        for _ in 0..TRUNCATION_ATTEMPTS_MAX {
+            for PendingTruncation { partition, position, truncation } in &truncations {
+                partition.prepare_truncation(*position, *truncation);
+            }
+            if !self.log_dirs.write_checkpoints() {
+                return false;
+            }
+            truncations.retain(|pending| !self.cut(pending));
+            // A damaged replica may have been cut, which changes what is stored about it.
+            self.log_dirs.notify_placement_changed();
+            if truncations.is_empty() {
+                return true;
             }
         }
-        // A damaged replica may have been cut, which changes what is stored about it.
-        self.log_dirs.notify_placement_changed();
-        true
+        false
+    }
+
+    /// Returns `false` if the cut is still to be made.
+    fn cut(&self, pending: &PendingTruncation) -> bool {
+        let PendingTruncation { partition, position, truncation } = pending;
+        let result = partition.truncate(*position, *truncation, self.env.clock.wall_ms());
+        result.unwrap_or_else(|error| {
+            // Whatever the cause, only a startup can tell how far the cut got.
+            self.log_dirs.take_offline(error.dir_index, &error.source.to_string());
+            true
+        })
     }
 
     fn handle_error(&self, partition: &Partition, error: &DiskError) {

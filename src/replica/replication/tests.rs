@@ -333,6 +333,21 @@ async fn a_replica_whose_log_was_removed_after_a_clean_shutdown_does_not_lead() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_cut_that_a_flush_has_overtaken_is_not_reported_as_made() {
+    let node = node(2, &[1, 2], &[]);
+    replicate(&node, position(&node), &[stored(0, 0), stored(1, 0)], 0);
+    let (partition, before, cut) = (node.partition(0), position(&node), Truncation::To(1));
+
+    partition.prepare_truncation(before, cut);
+    partition.with_log_mut(|log| log.flush().unwrap());
+    assert!(!partition.truncate(before, cut, 0).unwrap());
+    assert_eq!(position(&node).end_offset, 2);
+
+    truncate(&node, before, cut).await;
+    assert_eq!(position(&node).end_offset, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_repair_keeps_what_it_cuts_until_the_records_are_back() {
     let mut node = node(2, &[1, 2], &[]);
     node.use_manual_flusher();
