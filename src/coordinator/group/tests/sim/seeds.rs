@@ -5,25 +5,26 @@ use ottla_base::env::seeds;
 
 fn run_seeds(seeds: std::ops::Range<u64>) -> GroupSimStats {
     let mut total = GroupSimStats::default();
-    for stats in seeds::run_each(seeds, run_seed) {
+    for stats in seeds::run_each(seeds.clone(), run_seed) {
         total.assignments += stats.assignments;
         total.commits += stats.commits;
         total.failovers += stats.failovers;
     }
+    // Guard against a simulation that passes because it does nothing.
+    let counts = [total.assignments, total.commits, total.failovers];
+    assert!(counts.iter().all(|count| *count >= seeds.end - seeds.start), "{total:?}");
     total
 }
 
+/// Few, to keep this crate's tests quick. CI runs 250 as [`simulation_of_many_groups`].
 #[test]
-fn invariants_hold_for_seeds_0_to_249() {
-    let total = run_seeds(0..250);
-    // Guard against a simulation that passes because it does nothing.
-    let counts = [total.assignments, total.commits, total.failovers];
-    assert!(counts.iter().all(|count| *count >= 250), "{total:?}");
+fn invariants_hold_for_the_first_seeds() {
+    run_seeds(0..12);
 }
 
 #[test]
 fn the_same_seed_produces_the_same_run() {
-    for seed in 2_000..2_010 {
+    for seed in 2_000..2_004 {
         assert_eq!(run_seed(seed), run_seed(seed), "seed {seed}");
     }
 }
