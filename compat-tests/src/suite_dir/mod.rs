@@ -10,6 +10,7 @@ pub mod script;
 
 use crate::broker::settings::Settings;
 use crate::context::RunContext;
+use crate::wire::codec::to_hex;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,8 +20,8 @@ pub struct SuiteDir {
     pub path: PathBuf,
 }
 
-/// Files that cannot affect a recorded result.
-const NOT_HASHED: &[&str] = &["oracle.json", "expect.toml", "FINDINGS.md"];
+/// Files that cannot affect a recorded result. Neither can Markdown.
+const NOT_HASHED: &[&str] = &["oracle.json", "expect.toml", "set", "limit", "uses", "needs"];
 
 impl SuiteDir {
     pub fn for_client(context: &RunContext, name: &str) -> SuiteDir {
@@ -35,26 +36,27 @@ impl SuiteDir {
         Settings::from_dir(&self.path)
     }
 
-    /// Returns the suite's input files in sorted order.
-    fn sources(&self) -> Result<Vec<PathBuf>, String> {
-        let mut files = Vec::new();
-        collect_files(&self.path, &mut files)?;
-        // The `uses` file lists shared directories, one per line.
+    /// The suite's own folder, and those that it uses.
+    fn folders(&self) -> Vec<PathBuf> {
         let uses = std::fs::read_to_string(self.path.join("uses")).unwrap_or_default();
-        for shared in uses.split_whitespace() {
-            collect_files(&self.path.join(shared), &mut files)?;
+        let used = uses.split_whitespace().map(|folder| self.path.join(folder));
+        std::iter::once(self.path.clone()).chain(used).collect()
+    }
+
+    /// Returns the text of every input file, the shared code included.
+    pub fn source_text(&self) -> Result<String, String> {
+        let mut text = String::new();
+        for folder in self.folders() {
+            for path in input_files(&folder)? {
+                text.push_str(&String::from_utf8_lossy(&read(&path)?));
+            }
         }
-        files.retain(|path| !NOT_HASHED.iter().any(|name| path.ends_with(name)));
-        files.sort();
-        Ok(files)
+        Ok(text)
     }
 
     /// Returns the pinned versions whose names appear in the suite's input files.
     pub fn pins(&self, context: &RunContext) -> Result<BTreeMap<String, String>, String> {
-        let mut text = String::new();
-        for path in self.sources()? {
-            text.push_str(&read_lossy(&path)?);
-        }
+        let text = self.source_text()?;
         let is_mentioned = |name: &str| {
             text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == name)
         };
@@ -62,31 +64,50 @@ impl SuiteDir {
         Ok(pins.map(|(k, v)| (k.clone(), v.clone())).collect())
     }
 
-    /// Hashes the suite's input files, broker settings and pinned versions, to detect stale
-    /// recordings. The harness's Rust sources are not included.
-    pub fn hash(&self, context: &RunContext) -> Result<String, String> {
-        let mut hash = Sha256::new();
-        for path in self.sources()? {
-            let name = path.strip_prefix(&self.path).unwrap_or(&path);
-            hash.update(format!("{}\n{}\n", name.display(), read_lossy(&path)?));
-        }
-        hash.update(self.settings()?.to_properties());
-        for (name, version) in self.pins(context)? {
-            hash.update(format!("{name}={version}\n"));
-        }
-        Ok(crate::wire::codec::to_hex(&hash.finalize())[..16].to_string())
+    /// Hashes what selects and configures the tests, to detect stale recordings: the suite's
+    /// folders and its broker settings. Where the folders lie does not count, nor does the harness.
+    pub fn hash(&self) -> Result<String, String> {
+        let digests = self.folders().into_iter().map(|folder| folder_digest(&folder));
+        let mut digests = digests.collect::<Result<Vec<_>, _>>()?;
+        digests.sort();
+        let hash = Sha256::digest(digests.concat() + &self.settings()?.to_properties());
+        Ok(to_hex(&hash)[..16].to_string())
     }
 }
 
-fn collect_files(dir: &Path, files: &mut Vec<PathBuf>) -> Result<(), String> {
-    for entry in std::fs::read_dir(dir).map_err(|e| format!("{dir:?}: {e}"))?.flatten() {
+/// Shared code counts only through its file `version`, which is raised when its behaviour changes.
+/// So it can be tidied without recording every suite that uses it again.
+fn folder_digest(folder: &Path) -> Result<String, String> {
+    let version = folder.join("version");
+    let files = if version.exists() { vec![version] } else { input_files(folder)? };
+    let mut hash = Sha256::new();
+    for path in files {
+        hash.update(format!("{}\n", path.strip_prefix(folder).unwrap_or(&path).display()));
+        hash.update(read(&path)?);
+        hash.update("\n");
+    }
+    Ok(to_hex(&hash.finalize()))
+}
+
+/// Returns the files in sorted order. A subfolder with a `run.sh` belongs to another suite.
+fn input_files(folder: &Path) -> Result<Vec<PathBuf>, String> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(folder).map_err(|e| format!("{folder:?}: {e}"))?.flatten() {
         let path = entry.path();
-        if path.is_dir() { collect_files(&path, files)? } else { files.push(path) }
+        if path.is_dir() {
+            if !path.ends_with("__pycache__") && !path.join("run.sh").exists() {
+                files.extend(input_files(&path)?);
+            }
+        } else if !NOT_HASHED.iter().any(|name| path.ends_with(name))
+            && path.extension().is_none_or(|extension| extension != "md")
+        {
+            files.push(path);
+        }
     }
-    Ok(())
+    files.sort();
+    Ok(files)
 }
 
-fn read_lossy(path: &Path) -> Result<String, String> {
-    let bytes = std::fs::read(path).map_err(|e| format!("{path:?}: {e}"))?;
-    Ok(String::from_utf8_lossy(&bytes).to_string())
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    std::fs::read(path).map_err(|e| format!("{path:?}: {e}"))
 }

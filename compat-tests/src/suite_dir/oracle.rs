@@ -7,6 +7,8 @@ use crate::verdict::{TestResult, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+const RECORD_AGAIN: &str = "run `compat-tests/run --oracle --only NAME`";
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Oracle {
     /// The Kafka version that was recorded.
@@ -27,7 +29,7 @@ impl Oracle {
         Ok(Oracle {
             kafka: context.pin("KAFKA")?.into(),
             versions: suite_dir.pins(context)?,
-            hash: suite_dir.hash(context)?,
+            hash: suite_dir.hash()?,
             tests: tests.iter().map(|t| (t.name.clone(), t.verdict)).collect(),
         })
     }
@@ -58,9 +60,13 @@ impl Oracle {
         if self.kafka != kafka {
             return Ok(Some(format!("oracle.json is for Kafka {}, not {kafka}", self.kafka)));
         }
-        let stale = self.hash != suite_dir.hash(context)?;
-        Ok(stale
-            .then(|| "oracle.json is stale: run `compat-tests/run --oracle --only NAME`".into()))
+        for (name, recorded) in &self.versions {
+            if context.pins().get(name) != Some(recorded) {
+                return Ok(Some(format!("oracle.json is for {name}={recorded}: {RECORD_AGAIN}")));
+            }
+        }
+        let stale = self.hash != suite_dir.hash()?;
+        Ok(stale.then(|| format!("oracle.json is stale: {RECORD_AGAIN}")))
     }
 
     /// Records Kafka's results. If a current recording exists, verifies it instead. Returns the
