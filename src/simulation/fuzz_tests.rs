@@ -3,10 +3,10 @@
 use crate::fuzz_targets::TARGETS;
 use ottla_base::env::{Files, Random};
 
-/// Replays the inputs in `compat-tests/fuzz/findings/<target>/`.
+/// Replays the inputs in `compat-tests/protocol/fuzz/findings/<target>/`.
 #[test]
 fn past_findings_no_longer_panic() {
-    let findings = ottla_base::repository_root().join("compat-tests/fuzz/findings");
+    let findings = ottla_base::repository_root().join("compat-tests/protocol/fuzz/findings");
     for (name, run) in TARGETS {
         let dir = findings.join(name);
         for entry in Files::Real.list(&dir).unwrap_or_default() {

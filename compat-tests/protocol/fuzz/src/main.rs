@@ -3,7 +3,7 @@
 
 #![no_main]
 
-#[path = "../../../src/simulation/fuzz_targets.rs"]
+#[path = "../../../../src/simulation/fuzz_targets.rs"]
 mod fuzz_targets;
 
 use std::sync::OnceLock;
