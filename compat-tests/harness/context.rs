@@ -1,8 +1,28 @@
 //! The paths, pinned versions and tier that all suites of a run share.
 
-use crate::suite::Tier;
+use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+
+/// Selects the suites of a run. Each tier includes the lower ones.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Tier {
+    #[default]
+    Ci,
+    All,
+    Long,
+}
+
+impl Tier {
+    pub fn name(self) -> &'static str {
+        match self {
+            Tier::Ci => "ci",
+            Tier::All => "all",
+            Tier::Long => "long",
+        }
+    }
+}
 
 #[derive(Clone)]
 pub struct RunContext {
@@ -19,7 +39,8 @@ pub struct RunContext {
 
 impl RunContext {
     pub fn from_env() -> Result<RunContext, String> {
-        let root_dir = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
+        let mut root_dir = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
+        root_dir.pop();
         let path_from_env = |name: &str| std::env::var_os(name).map(PathBuf::from);
         let cache_dir = path_from_env("OTTLA_CACHE")
             .or_else(|| Some(path_from_env("HOME")?.join(".cache/ottla-compat")));
@@ -34,7 +55,7 @@ impl RunContext {
         pin.ok_or_else(|| format!("compat-tests/versions has no {name}"))
     }
 
-    /// All entries of the `versions` file, sorted by name so that they hash reproducibly.
+    /// All entries of the `versions` file.
     pub fn pins(&self) -> &BTreeMap<String, String> {
         &self.pins
     }
@@ -52,9 +73,13 @@ impl RunContext {
         self.kafka_dir().join("schemas")
     }
 
-    /// `OTTLA_BINARY` if it is set, otherwise the release build.
+    pub fn repository_dir(&self) -> &Path {
+        self.root_dir.parent().unwrap_or(&self.root_dir)
+    }
+
+    /// `OTTLA_BINARY`, which `run` sets to an absolute path, or else the release build.
     pub fn ottla_binary(&self) -> PathBuf {
-        let release_build = || self.root_dir.join("../target/release/ottla");
+        let release_build = || self.repository_dir().join("target/release/ottla");
         std::env::var_os("OTTLA_BINARY").map_or_else(release_build, PathBuf::from)
     }
 

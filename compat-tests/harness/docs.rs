@@ -1,10 +1,11 @@
 //! Tests that keep the generated sections of `docs/compatibility.md` current. Run them with
 //! `UPDATE_DOCS=1` to rewrite the sections.
 
-use crate::context::RunContext;
-use crate::suite::{self, Suite, SuiteKind, Tier};
+use crate::context::{RunContext, Tier};
+use crate::suite_dir::description::Kind;
 use crate::suite_dir::expect::{self, AllowedDifference};
 use crate::suite_dir::oracle::Oracle;
+use crate::suites::{self, Suite};
 use crate::verdict::Verdict;
 use ottla_base::env::generated_docs::assert_current;
 use ottla_protocol::api::{ApiKey, ListenerScope, supported_apis};
@@ -96,19 +97,19 @@ struct Catalog {
 impl Catalog {
     fn load() -> Catalog {
         let context = RunContext::from_env().unwrap();
-        let suites = suite::all(&context).unwrap();
+        let suites = suites::all(&context).unwrap();
         Catalog { context, suites }
     }
 
     fn suite(&self, name: &str) -> &Suite {
-        let suite = self.suites.iter().find(|suite| suite.dir.name == name);
+        let suite = self.suites.iter().find(|suite| suite.name() == name);
         suite.unwrap_or_else(|| panic!("unknown suite `{name}`; remove its row from docs.rs"))
     }
 
     /// Rejects a stale recording, so the page never shows a version that was not recorded.
     fn oracle(&self, suite: &Suite) -> Oracle {
-        Oracle::load_current(&self.context, &suite.dir)
-            .unwrap_or_else(|error| panic!("{}: {error}", suite.dir.name))
+        Oracle::load_current(&self.context, suite.dir())
+            .unwrap_or_else(|error| panic!("{}: {error}", suite.name()))
     }
 
     /// Formats the software, suite and tier columns.
@@ -120,7 +121,7 @@ impl Catalog {
             label = label.replace(&format!("{{{name}}}"), version.trim_start_matches('v'));
         }
         assert!(!label.contains('{'), "`{label}` names a version that is not pinned");
-        let tier = match self.suite(subject.suite).tier {
+        let tier = match self.suite(subject.suite).description.tier {
             Tier::Ci => "CI",
             Tier::All => "`--all`",
             Tier::Long => "`--long`",
@@ -132,7 +133,7 @@ impl Catalog {
         let rows = subjects.iter().map(|subject| {
             let suite = self.suite(subject.suite);
             let oracle = self.oracle(suite);
-            let allowed = expect::load(&suite.dir.path).unwrap();
+            let allowed = expect::load(&self.context, suite.dir()).unwrap();
             let total = oracle.tests.len();
             let passed = passing_tests(&oracle).count();
             let required = count_required(&oracle, &allowed);
@@ -146,7 +147,7 @@ impl Catalog {
         let mut counts: BTreeMap<String, BTreeMap<&str, usize>> = BTreeMap::new();
         for subject in recorded_subjects() {
             let suite = self.suite(subject.suite);
-            let allowed = expect::load(&suite.dir.path).unwrap();
+            let allowed = expect::load(&self.context, suite.dir()).unwrap();
             for test in passing_tests(&self.oracle(suite)) {
                 let Some(entry) = allowed.iter().find(|entry| entry.covers(test)) else { continue };
                 let cause = entry.waits_for.as_ref().unwrap_or(&entry.reason);
@@ -239,10 +240,10 @@ fn compatibility_page_is_current() {
 #[test]
 fn every_third_party_suite_is_on_the_compatibility_page() {
     for suite in Catalog::load().suites {
-        let name = suite.dir.name;
-        if matches!(suite.kind, SuiteKind::Client) || name.starts_with("kafka-tests") {
+        let name = suite.name();
+        if matches!(suite.description.kind, Kind::Client | Kind::Junit) {
             let is_listed = recorded_subjects().any(|subject| subject.suite == name);
-            assert!(is_listed, "add a row for `{name}` to compat-tests/src/docs.rs");
+            assert!(is_listed, "add a row for `{name}` to compat-tests/harness/docs.rs");
         }
     }
 }

@@ -28,11 +28,12 @@ pub fn count_tests(tests: &[TestResult]) -> (usize, usize) {
     count_verdicts(tests.iter().map(|t| &t.verdict))
 }
 
-/// Prints the table, the problems and the totals. Returns whether the run passed.
-pub fn print_summary(rows: &[ReportRow]) -> bool {
+/// Prints the table, the problems, what was not run, where the time went and the totals. Returns
+/// whether the run passed.
+pub fn print_summary(rows: &[ReportRow], not_run: &[String], elapsed: Duration) -> bool {
     println!(
         "\n{:<24} {:>13} {:>13} {:>18} {:>8}",
-        "client", "Kafka", "Ottla", "differences", "seconds"
+        "suite", "Kafka", "Ottla", "differences", "seconds"
     );
     for row in rows {
         let format_counts = |counts: Option<(usize, usize)>| {
@@ -63,8 +64,13 @@ pub fn print_summary(rows: &[ReportRow]) -> bool {
         rows.iter().map(|row| field(&row.comparison)).sum::<usize>()
     };
     let failed = sum(|comparison| comparison.problems.len());
+    println!();
+    not_run.iter().for_each(|suite| println!("NOT RUN {suite}"));
+    // The script `run` has timed what came before the harness.
+    let preparation = std::env::var("PREPARATION").map_or(String::new(), |text| text + ", ");
+    println!("time: {preparation}suites {} s", elapsed.as_secs());
     println!(
-        "\n{} differences are allowed for now by expect.toml",
+        "{} differences are allowed for now by expect.toml",
         sum(|comparison| comparison.allowed)
     );
     println!("{} passed, {failed} failed", sum(|comparison| comparison.passed));

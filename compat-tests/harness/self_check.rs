@@ -6,17 +6,16 @@ use crate::broker::{Broker, BrokerKind, ports};
 use crate::context::RunContext;
 use crate::proxy::Proxy;
 use crate::report::ReportRow;
-use crate::suite::{Suite, SuiteKind};
 use crate::suite_dir::compare::Comparison;
+use crate::suite_dir::description::Kind;
 use crate::suite_dir::script::Script;
+use crate::suites::{
+    Suite, compaction, differential, formats, metrics, restart, retention, scripts, tools, torture,
+};
 use crate::verdict::{TestResult, Verdict};
 use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;
-use crate::{
-    cluster, compaction, containers, differential, formats, metrics, restart, retention, tools,
-    torture,
-};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,45 +43,27 @@ pub fn fetch_capabilities(context: &RunContext) -> Result<Vec<String>, String> {
 }
 
 pub fn run(context: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<ReportRow, String> {
-    let tests = match suite.kind {
-        SuiteKind::Client => check_client_suite(context, suite, kind)?,
+    let dir = suite.dir();
+    let single = |name: &str, result| vec![TestResult::new(name, result)];
+    let planted = |result| single("planted anomalies are named", result);
+    let tests = match (suite.description.kind, suite.name()) {
+        _ if suite.description.has_self_check => scripts::self_check(context, dir, kind)?,
+        // Given an address, Kafka's own tests use that broker instead of starting a cluster.
+        (Kind::Client | Kind::Junit, _) => check_client_suite(context, suite, kind)?,
         // The probes corrupt their own responses.
-        SuiteKind::Probes => suite.run_script(context, kind, vec!["--self-check".into()])?,
+        (_, "probes") => scripts::run_on_broker(context, dir, kind, vec!["--self-check".into()])?,
         // Injecting differences requires both sets of tools and both brokers.
-        SuiteKind::Tools if kind == BrokerKind::Kafka => Vec::new(),
-        SuiteKind::Tools => tools::run(context, &suite.dir, kind, &["--self-check"])?,
-        SuiteKind::Differential => {
-            vec![TestResult::new("differences are found", differential::self_check(context))]
+        (_, "tools") if kind == BrokerKind::Ottla => {
+            tools::run(context, dir, kind, &["--self-check"])?
         }
-        SuiteKind::SideBySide(_) => {
-            vec![TestResult::new("other states are told apart", retention::self_check())]
-        }
-        // Given an address, these tests use that broker instead of starting a cluster.
-        SuiteKind::SingleBroker(_) if suite.dir.name.starts_with("kafka-tests") => {
-            check_client_suite(context, suite, kind)?
-        }
-        SuiteKind::SingleBroker(_) if suite.dir.name == "restart" => {
-            vec![TestResult::new("planted anomalies are named", restart::self_check())]
-        }
-        SuiteKind::SingleBroker(_) if suite.dir.name == "torture" => {
-            vec![TestResult::new("planted anomalies are named", torture::self_check())]
-        }
-        SuiteKind::SingleBroker(_) if suite.dir.name == "compaction" => {
-            vec![TestResult::new("planted anomalies are named", compaction::self_check())]
-        }
-        SuiteKind::SingleBroker(_)
-            if matches!(suite.dir.name.as_str(), "cluster" | "failover" | "security") =>
-        {
-            cluster::self_check(context, &suite.dir, kind)?
-        }
-        SuiteKind::Standalone(_) if suite.dir.name == "formats" => {
-            vec![TestResult::new("what is not as it was is told", formats::self_check(context))]
-        }
-        SuiteKind::Standalone(_) if suite.dir.name == "metrics" => metrics::self_check(context)?,
-        SuiteKind::Standalone(_) if suite.dir.name.starts_with("containers") => {
-            containers::self_check(context, &suite.dir)?
-        }
-        SuiteKind::SingleBroker(_) | SuiteKind::Standalone(_) => Vec::new(),
+        (_, "differential") => single("differences are found", differential::self_check(context)),
+        (_, "retention") => single("other states are told apart", retention::self_check()),
+        (_, "restart") => planted(restart::self_check()),
+        (_, "torture") => planted(torture::self_check()),
+        (_, "compaction") => planted(compaction::self_check()),
+        (_, "formats") => single("what is not as it was is told", formats::self_check(context)),
+        (_, "metrics") => metrics::self_check(context)?,
+        _ => Vec::new(),
     };
     let failed = tests.iter().filter(|t| t.verdict == Verdict::Fail);
     let problems: Vec<String> = failed.map(|t| format!("{}: {}", t.name, t.detail)).collect();
@@ -96,22 +77,17 @@ fn check_client_suite(
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
     let script = |bootstrap: String, label: &str, timeout: Duration| Script {
-        context,
-        suite_dir: &suite.dir,
-        bootstrap,
-        extra_args: Vec::new(),
-        broker_ctl: "false".into(),
-        label: label.into(),
         timeout,
+        ..Script::new(context, suite.dir(), label, bootstrap)
     };
     let dead_port_results =
         script(format!("127.0.0.1:{}", ports::find_free()?), "dead", DEAD_PORT_TIMEOUT)
             .run(is_pass)?;
     let corrupted_results = {
         let schemas = Arc::new(Schemas::load(&context.schemas_dir())?);
-        let settings = suite.dir.settings()?;
+        let settings = suite.dir().settings()?;
         let broker =
-            Broker::start(kind, context, &format!("{}-corrupted", suite.dir.name), &settings)?;
+            Broker::start(kind, context, &format!("{}-corrupted", suite.name()), &settings)?;
         let proxy = Proxy::serve_corrupting(schemas, broker.port)?;
         script(format!("127.0.0.1:{}", proxy.port), "corrupted", CORRUPTED_RUN_TIMEOUT)
             .run(is_fail)?
@@ -131,34 +107,4 @@ fn is_pass(test: &TestResult) -> bool {
 
 fn is_fail(test: &TestResult) -> bool {
     test.verdict == Verdict::Fail
-}
-
-/// Returns variants of `value` that each differ from it in one place, for testing comparisons.
-pub fn mutations(value: &Value) -> Vec<Value> {
-    match value {
-        Value::Object(fields) => fields
-            .iter()
-            .flat_map(|(name, inner)| {
-                mutations(inner).into_iter().map(move |inner| {
-                    let mut fields = fields.clone();
-                    fields.insert(name.clone(), inner);
-                    Value::Object(fields)
-                })
-            })
-            .collect(),
-        Value::Array(elements) => {
-            let mut variants = vec![Value::Array([elements.as_slice(), &[Value::Null]].concat())];
-            if let Some(first) = elements.first() {
-                let rest = &elements[1..];
-                variants.extend(
-                    mutations(first).into_iter().map(|c| Value::Array([&[c], rest].concat())),
-                );
-            }
-            variants
-        }
-        Value::Null => vec![json!("not null")],
-        Value::Bool(boolean) => vec![json!(!boolean), Value::Null],
-        Value::Number(_) => vec![json!(987_654), Value::Null],
-        Value::String(_) => vec![json!("changed"), Value::Null],
-    }
 }

@@ -97,7 +97,7 @@ def _():
     with Node("killed", AUTHORIZER | {"delegation.token.secret.key": shared.TOKEN_KEY}) as node:
         node.listen("SASL", "SASL_PLAINTEXT", MECHANISMS)
         (admin := node.start().admin()).create_topic("kept")
-        # Each user has its own mechanism, because Kafka can lose the other when it replays the removal (FINDINGS.md).
+        # Each user has its own mechanism, because Kafka can lose the other when it replays the removal.
         tokens, mechanisms = {}, {"kept": "SCRAM-SHA-512", "removed": "SCRAM-SHA-256"}
         for name, mechanism in mechanisms.items():
             acl.create(admin, Acl(f"User:{name}", Operation.ALL, "kept"))

@@ -3,8 +3,8 @@
 # Prints the directory of that program.
 set -eu
 here=$(dirname "$(readlink -f "$0")")
-"$here/../clients/confluent-kafka-python/setup.sh" >&2
-"$here/../tools/setup.sh" > /dev/null
+"$SUPPORT/python/setup.sh" >&2
+"$SUPPORT/kafka-tools/setup.sh" > /dev/null
 room=$OTTLA_CACHE/security-$FRANZ_GO-$(sha256sum < "$here/clients/franz.go" | head -c 12)
 if [ ! -f "$room/complete" ]; then
   rm -rf "$room"; mkdir -p "$room"; cp "$here/clients/franz.go" "$room"; cd "$room"

@@ -33,7 +33,7 @@ def entry(resource: Resource, operation: Operation = Operation.ALL, permission: 
 
 
 def make_shapes() -> dict[str, list[Acl]]:
-    """The ACLs of each user. ../README.md explains the names."""
+    """The ACLs of each user. README.md explains the names."""
     everything = [entry(resource) for resource in COVERED]
     shapes = {"nobody": [], "everything": everything}
     for resource in COVERED:

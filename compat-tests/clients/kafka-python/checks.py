@@ -118,7 +118,7 @@ def idempotent():
 
 
 class Member:
-    """Polls in its own thread and without a pause: a join that ends between two polls is never taken (FINDINGS.md)."""
+    """Polls in its own thread and without a pause: a join that ends between two polls is never taken."""
 
     def __init__(self, consumer):
         self.consumer, self.wanted = consumer, True

@@ -25,7 +25,7 @@ class SpawnedService:
         raise RuntimeError("needs a broker of its own")
 PY
 mkdir -p "$WORK/none"
-# a first answer that comes before `subscribe` has returned loses the subscription (FINDINGS.md)
+# a first answer that comes before `subscribe` has returned loses the subscription
 coproc FAR { exec "$room/python/bin/python" -B "$OLDPWD/far_bootstrap.py" "$1"; }
 read -r far <&"${FAR[0]}" || exit 2
 KAFKA_VERSION=$KAFKA KAFKA_URI=kafka://$far KAFKA_ROOT=$WORK/none PYTHONPATH=. timeout 400 \

@@ -1,5 +1,5 @@
 #!/bin/bash
-# run.sh HOST:PORT : node-rdkafka's own end-to-end specs, without those that FINDINGS.md names. It may hang at its exit.
+# run.sh HOST:PORT : node-rdkafka's own end-to-end specs, without those that README.md names. It may hang at its exit.
 set -u
 here=$(dirname "$(readlink -f "$0")")
 cd "$OTTLA_CACHE/node-rdkafka-$NODE_RDKAFKA/package" || exit 2

@@ -2,11 +2,10 @@
 # setup.sh : rskafka's own integration tests, which its crate carries, but for those that produce with one client and
 # read with another: they want a C library and a Java virtual machine inside, and each of those clients has a folder
 set -eu
-rust=$(dirname "$(readlink -f "$0")")/../../rust
 room=$OTTLA_CACHE/rskafka-$RSKAFKA
 [ -f "$room/complete" ] && exit 0
 rm -rf "$room"; mkdir -p "$room"; cd "$room"
-"$rust/source.sh" rskafka "$RSKAFKA"
+"$SUPPORT/rust/source.sh" rskafka "$RSKAFKA"
 python3 - <<'PY'
 import re
 
@@ -21,5 +20,5 @@ open(path, "w").write(text)
 PY
 # the release that its lock file names is refused by the Rust of today
 cargo update -q --manifest-path source/Cargo.toml -p rsasl --precise "$RSKAFKA_RSASL"
-"$rust/build.sh" --features full
+"$SUPPORT/rust/build.sh" --features full
 touch complete

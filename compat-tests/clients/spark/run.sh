@@ -2,7 +2,7 @@
 # run.sh HOST:PORT : batches and streams of Spark from and to Kafka, in one process; the checks are in Spark.java
 set -eu
 here=$(dirname "$(readlink -f "$0")") libs=$OTTLA_CACHE/spark-$SPARK/libs
-javac -nowarn -d "$WORK/classes" -cp "$libs/*" "$here/Spark.java" "$here/../../java/compat/Kit.java"
+javac -nowarn -d "$WORK/classes" -cp "$libs/*" "$here/Spark.java" "$SUPPORT/java/compat/Kit.java"
 cd "$WORK"
 # what Spark's own launcher opens of the Java runtime
 opens=()

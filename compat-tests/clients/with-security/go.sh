@@ -1,7 +1,7 @@
 #!/bin/bash
 # go.sh : the tests of confluent-kafka-go, kafka-go and franz-go
 set -u
-verdicts=$(dirname "$(readlink -f "$0")")/../../go/verdicts.sh
+verdicts=$SUPPORT/go/verdicts.sh
 
 go_test() { # go_test CLIENT PROGRAM PATTERN
   timeout 190 "$OTTLA_CACHE/$2" -test.v -test.timeout 180s -test.run "$3" > "$1.log" 2>&1

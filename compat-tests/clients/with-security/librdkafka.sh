@@ -2,14 +2,14 @@
 # librdkafka.sh : librdkafka's tests of ACLs, SASL and TLS, each in a process of its own
 set -u
 here=$(dirname "$(readlink -f "$0")")
-gcc -shared -fPIC -o one-broker.so "$here/../librdkafka-more/one-broker.c" || exit 2
+gcc -shared -fPIC -o one-broker.so "$SUPPORT/librdkafka/one-broker.c" || exit 2
 
 one() { # one NUMBER[/PART] LABEL HOST:PORT [SETTING]...
   local number=${1%/*} part=${1:5} scratch=$PWD/$1/$2 verdicts
   mkdir -p "$scratch"
   printf '%s\n' "metadata.broker.list=$3" test.topic.random=true test.timeout.multiplier=2 "${@:4}" > "$scratch/test.conf"
   verdicts=$(env ${part:+"SUBTESTS=$part"} WORK="$scratch" RDKAFKA_TEST_CONF="$scratch/test.conf" LD_PRELOAD="$PWD/one-broker.so" \
-    "$here/../librdkafka/run.sh" "$3" "$number")
+    "$SUPPORT/librdkafka/run.sh" "$3" "$number")
   # The runner also passes a test whose parts were all skipped.
   [ -z "$part" ] || grep -aq ': PASS (' "$scratch/runner.log" || verdicts=${verdicts/#PASS/SKIP}
   sed -E "s,^([A-Z]+) ([^ ]+),\1 librdkafka \2${part:+/$part} ($2)," <<< "$verdicts"
@@ -42,7 +42,7 @@ logins() {
 
 # If the broker answers before the client's first call of OpenSSL has returned, the client reports another error.
 handshake() ( # handshake LABEL HOST:PORT SETTING...
-  coproc FAR { exec python3 -B "$here/../kafka-python/far_bootstrap.py" "$2"; }
+  coproc FAR { exec python3 -B "$COMPAT_TESTS/clients/kafka-python/far_bootstrap.py" "$2"; }
   read -r far <&"${FAR[0]}"
   one 0097 "$1" "$far" "${@:3}"
 )

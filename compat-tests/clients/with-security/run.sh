@@ -32,7 +32,7 @@ listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_PLA
 # The broker must keep its own rights while a test puts an ACL on the cluster.
 super.users=User:ANONYMOUS
 sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER
-# With librdkafka's own 10000, its tokens are renewed either just in time or too late (FINDINGS.md).
+# With librdkafka's own 10000, its tokens are renewed either just in time or too late.
 connections.max.reauth.ms=12000
 ssl.keystore.type=PEM
 ssl.keystore.location=$KEYS/broker.pem

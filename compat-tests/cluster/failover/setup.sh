@@ -1,9 +1,9 @@
 #!/bin/bash
-# setup.sh : the tools of ../cluster, and the two jobs, compiled with the jars of ../clients/streams and ../clients/flink.
+# setup.sh : the tools of support/cluster, and the two jobs, compiled with the jars of `streams` and `flink`.
 # Prints the directory of the jobs, in which `streams` and `flink` are links to those jars.
 set -eu
 here=$(dirname "$(readlink -f "$0")")
-for other in cluster clients/streams clients/flink; do "$here/../$other/setup.sh" >&2; done
+for other in support/cluster clients/streams clients/flink/jobs; do "$COMPAT_TESTS/$other/setup.sh" >&2; done
 flink=$FLINK-$FLINK_CONNECTOR_KAFKA
 room=$OTTLA_CACHE/failover-$KAFKA_STREAMS-$flink-$(cat "$here"/jobs/*.java | sha256sum | head -c 12)
 compile() { javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC --release 17 -nowarn -proc:none -sourcepath "$here/jobs" -d . "$@"; }

@@ -105,7 +105,7 @@ def kill_one(choose: Callable[[Cluster], Node]) -> None:
 
 @only_on_ottla
 def commit_while_dead() -> None:
-    """Kafka drops the marker for a partition without a leader, and the transaction hangs (FINDINGS.md)."""
+    """Kafka drops the marker for a partition without a leader, and the transaction hangs."""
     with fault() as cluster:
         coordinator, victim = cluster.brokers[:2]
         commit = shared_workload().begin_straddling(coordinator)

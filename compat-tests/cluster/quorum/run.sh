@@ -1,4 +1,5 @@
 #!/bin/bash
 # run.sh kafka|BINARY [PATTERN | --self-check] : clusters of several processes under real faults
 here=$(dirname "$(readlink -f "$0")")
-exec "$here/launch" "$here/suite.py" "$@"
+. "${here%/compat-tests/*}/compat-tests/support/env"
+exec "$SUPPORT/cluster/launch" "$here/suite.py" "$@"

@@ -20,7 +20,7 @@ from itertools import pairwise
 Logs = list[dict[int, str]]
 # The value with which an audit marks the end of each partition.
 END_MARK = "v"
-# When it bumps its epoch, it sends records again under new sequences, so no broker can recognize them (FINDINGS.md).
+# When it bumps its epoch, it sends records again under new sequences, so no broker can recognize them.
 RENUMBERING_WRITER = "librdkafka-idempotent"
 
 

@@ -1,5 +1,6 @@
 """All nodes lose power at once, on ext4 disks that then forget whatever was not flushed."""
 
+import os
 import sys
 from pathlib import Path
 
@@ -9,7 +10,7 @@ from network import run
 from nodes import start
 from replicas import MIN_ISR, Broker, ReplicatedCluster
 
-POWER_OFF = Path(__file__).parent / "../faults/power_off.py"
+POWER_OFF = Path(os.environ["SUPPORT"]) / "disk/power_off.py"
 DISK_BYTES = 256 << 20
 
 

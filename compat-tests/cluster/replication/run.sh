@@ -3,9 +3,8 @@
 set -eu
 here=$(dirname "$(readlink -f "$0")")
 binary=$1; shift
-[ "${1:-}" != --long ] || { export IS_LONG=1; shift; }
-set -a; . "$here/../versions"; set +a
-export OTTLA_CACHE=${OTTLA_CACHE:-$HOME/.cache/ottla-compat}
+[ "${1:-}" != --long ] || { export TIER=long; shift; }
+. "${here%/compat-tests/*}/compat-tests/support/env"
 LOAD_PROGRAMS=$("$here/setup.sh")
 export LOAD_PROGRAMS
-exec "$here/../cluster/launch" "$here/suite.py" "$binary" "$@"
+exec "$SUPPORT/cluster/launch" "$here/suite.py" "$binary" "$@"

@@ -1,9 +1,9 @@
 #!/bin/bash
-# setup.sh : the clients and tools of ../cluster, Load.java compiled with the Java client (JAVA_CLIENT_NEW), and load.go
+# setup.sh : the clients and tools of support/cluster, Load.java compiled with the Java client (JAVA_CLIENT_NEW), and load.go
 # built with franz-go (FRANZ_GO). Prints the directory of the two programs.
 set -eu
 here=$(dirname "$(readlink -f "$0")")
-"$here/../cluster/setup.sh" > /dev/null
+"$SUPPORT/cluster/setup.sh" > /dev/null
 room=$OTTLA_CACHE/replication-$JAVA_CLIENT_NEW-$FRANZ_GO-$(cat "$here"/clients/{Load.java,load.go} | sha256sum | head -c 12)
 if [ ! -f "$room/complete" ]; then
   rm -rf "$room"; mkdir -p "$room"; cp "$here/clients/load.go" "$room"; cd "$room"

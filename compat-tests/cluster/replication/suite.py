@@ -20,7 +20,7 @@ CI_SECONDS, LONG_SECONDS, LONG_SEEDS = 300, 3600, 12
 
 def nemesis_tests() -> dict:
     seeds, seconds = SEEDS, CI_SECONDS
-    if "IS_LONG" in os.environ:
+    if os.environ.get("TIER") == "long":
         seeds, seconds = random.sample(range(1 << 32), LONG_SEEDS), LONG_SECONDS
     if seed := os.environ.get("OTTLA_FAULTS_SEED"):
         seeds, seconds = [int(seed)], seconds / len(seeds)

@@ -1,10 +1,6 @@
 """A cluster of the release before replication changes its binaries one by one, under load."""
 
 import os
-import sys
-from pathlib import Path
-
-sys.path.append(str(Path(__file__).resolve().parent.parent / "replication"))
 
 import ask
 from load import SPREAD, TOPIC, Load

@@ -10,7 +10,9 @@
 //! ```
 
 use super::SuiteDir;
+use super::description;
 use super::oracle::Oracle;
+use crate::context::RunContext;
 use crate::verdict::Verdict;
 use serde::Deserialize;
 use std::path::Path;
@@ -49,12 +51,14 @@ struct ExpectFile {
 const REJECTED_REASONS: &[&str] = &["flaky", "slow", "sometimes"];
 
 /// Returns a suite's entries, or an empty list if it has no `expect.toml`.
-pub fn load(dir: &Path) -> Result<Vec<AllowedDifference>, String> {
-    let entries = read(dir)?;
+pub fn load(context: &RunContext, suite_dir: &SuiteDir) -> Result<Vec<AllowedDifference>, String> {
+    let entries = read(&suite_dir.path)?;
     for entry in &entries {
         if let Some(name) = &entry.passes_in {
-            let other = SuiteDir { name: name.clone(), path: dir.with_file_name(name) };
-            if !must_pass(&other, &entry.test)? {
+            let suites = description::load_all(context)?;
+            let other = suites.iter().find(|suite| suite.dir.name == *name);
+            let other = other.ok_or_else(|| format!("expect.toml: there is no suite `{name}`"))?;
+            if !must_pass(&other.dir, &entry.test)? {
                 return Err(format!("expect.toml: {name} does not require `{}`", entry.test));
             }
         }

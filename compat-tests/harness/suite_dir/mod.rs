@@ -1,9 +1,11 @@
-//! A suite's directory and the files in it: `run.sh` (`script`), Kafka's recorded results
-//! (`oracle`) and the allowed differences (`expect`). `compare` decides whether a run passes.
+//! A suite's directory and the files in it: `suite.toml` (`description`), `run.sh` (`script`),
+//! Kafka's recorded results (`oracle`) and the allowed differences (`expect`).
+//! `compare` decides whether a run passes.
 //!
 //! A recording is used only while its hash matches the suite's inputs. Tests do not belong here.
 
 pub mod compare;
+pub mod description;
 pub mod expect;
 pub mod oracle;
 pub mod script;
@@ -14,40 +16,35 @@ use crate::wire::codec::to_hex;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+#[derive(Clone)]
 pub struct SuiteDir {
     pub name: String,
     pub path: PathBuf,
+    /// The other folders that its results depend on.
+    pub uses: Vec<PathBuf>,
+    /// The time limit of its script.
+    pub timeout: Duration,
 }
 
 /// Files that cannot affect a recorded result. Neither can Markdown.
-const NOT_HASHED: &[&str] = &["oracle.json", "expect.toml", "set", "limit", "uses", "needs"];
+const NOT_HASHED: &[&str] = &["oracle.json", "expect.toml", "suite.toml"];
 
 impl SuiteDir {
-    pub fn for_client(context: &RunContext, name: &str) -> SuiteDir {
-        SuiteDir { name: name.into(), path: context.root_dir.join("clients").join(name) }
-    }
-
-    pub fn built_in(context: &RunContext, name: &str) -> SuiteDir {
-        SuiteDir { name: name.into(), path: context.root_dir.join(name) }
-    }
-
     pub fn settings(&self) -> Result<Settings, String> {
         Settings::from_dir(&self.path)
     }
 
-    /// The suite's own folder, and those that it uses.
-    fn folders(&self) -> Vec<PathBuf> {
-        let uses = std::fs::read_to_string(self.path.join("uses")).unwrap_or_default();
-        let used = uses.split_whitespace().map(|folder| self.path.join(folder));
-        std::iter::once(self.path.clone()).chain(used).collect()
+    fn folders(&self) -> impl Iterator<Item = &PathBuf> {
+        std::iter::once(&self.path).chain(&self.uses)
     }
 
     /// Returns the text of every input file, the shared code included.
-    pub fn source_text(&self) -> Result<String, String> {
+    fn source_text(&self) -> Result<String, String> {
         let mut text = String::new();
         for folder in self.folders() {
-            for path in input_files(&folder)? {
+            for path in input_files(folder)? {
                 text.push_str(&String::from_utf8_lossy(&read(&path)?));
             }
         }
@@ -67,7 +64,7 @@ impl SuiteDir {
     /// Hashes what selects and configures the tests, to detect stale recordings: the suite's
     /// folders and its broker settings. Where the folders lie does not count, nor does the harness.
     pub fn hash(&self) -> Result<String, String> {
-        let digests = self.folders().into_iter().map(|folder| folder_digest(&folder));
+        let digests = self.folders().map(|folder| folder_digest(folder));
         let mut digests = digests.collect::<Result<Vec<_>, _>>()?;
         digests.sort();
         let hash = Sha256::digest(digests.concat() + &self.settings()?.to_properties());
@@ -110,4 +107,34 @@ fn input_files(folder: &Path) -> Result<Vec<PathBuf>, String> {
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {
     std::fs::read(path).map_err(|e| format!("{path:?}: {e}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Hashes a suite that uses shared code, in a new place, after writing `text` to `file`.
+    fn hash_after(file: &str, text: &str) -> String {
+        let root = tempfile::tempdir().unwrap();
+        let files = ["suite/run.sh", "suite/more/run.sh", "shared/version", "shared/code.sh"];
+        for (file, text) in files.map(|file| (file, "1")).into_iter().chain([(file, text)]) {
+            let path = root.path().join(file);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        }
+        let (path, uses) = (root.path().join("suite"), vec![root.path().join("shared")]);
+        SuiteDir { name: "suite".into(), path, uses, timeout: Duration::ZERO }.hash().unwrap()
+    }
+
+    #[test]
+    fn only_what_selects_and_configures_tests_changes_the_hash() {
+        let original = hash_after("suite/run.sh", "1");
+        for file in ["suite/run.sh", "suite/cases/new", "suite/broker.properties", "shared/version"]
+        {
+            assert_ne!(hash_after(file, "2"), original, "{file}");
+        }
+        for file in ["suite/README.md", "suite/suite.toml", "suite/more/run.sh", "shared/code.sh"] {
+            assert_eq!(hash_after(file, "2"), original, "{file}");
+        }
+    }
 }

@@ -1,6 +1,6 @@
-//! Runs a suite's `run.sh BOOTSTRAP` and parses its result lines: `PASS name`,
-//! `FAIL name -- reason` and `SKIP name -- reason`. The script's environment provides the pinned
-//! versions, the cache, a scratch directory and `$BROKER_CTL` (see `broker::control`).
+//! Runs a suite's `run.sh TARGET` and parses its result lines: `PASS name`,
+//! `FAIL name -- reason` and `SKIP name -- reason`. The script's environment provides what
+//! `support/env` exports, the tier, a scratch directory and `$BROKER_CTL` (see `broker::control`).
 
 use super::SuiteDir;
 use crate::context::RunContext;
@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 pub struct Script<'a> {
     pub context: &'a RunContext,
     pub suite_dir: &'a SuiteDir,
-    pub bootstrap: String,
-    /// Arguments after the bootstrap address.
+    /// The first argument: a broker's address, or what the script is to start.
+    pub target: String,
     pub extra_args: Vec<String>,
     pub broker_ctl: String,
     /// The suffix of the scratch directory's name.
@@ -23,7 +23,25 @@ pub struct Script<'a> {
     pub timeout: Duration,
 }
 
-impl Script<'_> {
+impl<'a> Script<'a> {
+    /// A script with the suite's time limit, no further argument and no broker to control.
+    pub fn new(
+        context: &'a RunContext,
+        suite_dir: &'a SuiteDir,
+        label: &str,
+        target: String,
+    ) -> Script<'a> {
+        Script {
+            context,
+            suite_dir,
+            target,
+            extra_args: Vec::new(),
+            broker_ctl: "false".into(),
+            label: label.into(),
+            timeout: suite_dir.timeout,
+        }
+    }
+
     /// Runs the script until it exits, times out, or prints a result for which `stop` returns true.
     pub fn run(
         &self,
@@ -71,7 +89,7 @@ impl Script<'_> {
         Ok(tests)
     }
 
-    fn scratch_dir(&self) -> Result<std::path::PathBuf, String> {
+    pub fn scratch_dir(&self) -> Result<std::path::PathBuf, String> {
         self.context.scratch_dir(&format!("{}-{}", self.suite_dir.name, self.label))
     }
 
@@ -81,10 +99,14 @@ impl Script<'_> {
         let script = self.suite_dir.path.join("run.sh");
         let mut command = Command::new(&script);
         command
-            .arg(&self.bootstrap)
+            .arg(&self.target)
             .args(&self.extra_args)
             .current_dir(&self.suite_dir.path)
             .envs(self.context.pins())
+            .env("REPOSITORY", self.context.repository_dir())
+            .env("COMPAT_TESTS", &self.context.root_dir)
+            .env("SUPPORT", self.context.root_dir.join("support"))
+            .env("TIER", self.context.tier.name())
             .env("OTTLA_CACHE", &self.context.cache_dir)
             .env("KAFKA_LIBS", self.context.kafka_jars())
             .env("WORK", &scratch)

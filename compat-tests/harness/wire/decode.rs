@@ -171,27 +171,3 @@ impl Reader<'_> {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::super::codec::encode;
-    use super::super::schema::Schemas;
-    use super::*;
-
-    #[test]
-    fn every_message_round_trips_at_every_version() {
-        let context = crate::context::RunContext::from_env().unwrap();
-        if !context.schemas_dir().exists() {
-            return; // The schemas exist only after `setup`; `run` exercises them too.
-        }
-        let schemas = Schemas::load(&context.schemas_dir()).unwrap();
-        for message in schemas.all() {
-            for version in message.valid.min..=message.valid.max {
-                let sample = crate::differential::sample::body(message, version, "sample");
-                let encoded = encode(message, version, &sample).unwrap();
-                let decoded = decode(message, version, &encoded.bytes).unwrap();
-                assert_eq!(encode(message, version, &decoded).unwrap().bytes, encoded.bytes);
-            }
-        }
-    }
-}

@@ -1,4 +1,6 @@
 #!/bin/bash
 # run.sh kafka | ottla BINARY | HOST:PORT "" [TESTS] : those of Kafka's own tests that take too long for CI
 here=$(dirname "$(readlink -f "$0")")
-CLASSES=$here/classes exec "$here/../kafka-tests/run.sh" "$@"
+. "${here%/compat-tests/*}/compat-tests/support/env"
+ensure_work
+CLASSES=$here/classes exec "$SUPPORT/kafka-junit/run.sh" "$@"

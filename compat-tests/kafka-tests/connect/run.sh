@@ -1,4 +1,6 @@
 #!/bin/bash
 # run.sh kafka | ottla BINARY | HOST:PORT "" [TESTS] : Kafka's own tests of Connect
 here=$(dirname "$(readlink -f "$0")")
-exec "$here/../kafka-tests-kit/run.sh" "$here/classes" "$@"
+. "${here%/compat-tests/*}/compat-tests/support/env"
+ensure_work
+exec "$SUPPORT/kafka-junit-kit/run.sh" "$here/classes" "$@"

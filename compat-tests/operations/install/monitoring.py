@@ -44,7 +44,7 @@ def every_query_has_data_and_a_full_disk_raises_its_alert(binary: Path) -> None:
     python = CACHE / f"confluent-kafka-{os.environ['CONFLUENT_KAFKA']}/bin/python"
     no_space = [f"--set=ottla.disk.reserve.bytes={2**60}", "--topic=t"]
     with broker(binary) as well, broker(binary, *no_space) as full, broker(binary, "--tls=auto") as secured:
-        run(python, REPOSITORY / "compat-tests/metrics/load.py", well["bootstrap"], f"http://{well['http']}/metrics", "0")
+        run(python, REPOSITORY / "compat-tests/operations/metrics/load.py", well["bootstrap"], f"http://{well['http']}/metrics", "0")
         producer = f"Producer({{'bootstrap.servers': '{full['bootstrap']}', 'retries': 0}})"
         run(python, "-c", f"from confluent_kafka import Producer; p = {producer}; p.produce('t', b'x'); p.flush()")
         settings = (RULES / "prometheus.yml").read_text().replace("15s", "1s")

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-REPOSITORY = Path(__file__).resolve().parents[2]
+REPOSITORY = Path(os.environ["REPOSITORY"])
 CACHE = Path(os.environ["OTTLA_CACHE"])
 PATIENCE_SECONDS = 90
 

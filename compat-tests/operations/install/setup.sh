@@ -1,7 +1,7 @@
 #!/bin/bash
 # setup.sh : Prometheus out of Debian's package, unpacked only, because installing it would start a server
 set -eu
-"$(dirname "$0")/../metrics/setup.sh"
+"$SUPPORT/python/setup.sh"
 [ -d "$OTTLA_CACHE/prometheus" ] && exit
 scratch=$(mktemp -d "$OTTLA_CACHE/prometheus-XXXXXX")
 trap 'rm -rf "$scratch"' EXIT

@@ -13,7 +13,9 @@ from pathlib import Path
 import case_file
 from case_file import Case
 from lane import Broker, Lane, surprise
-from programs import HOME, KafkaTools, Outcome
+from programs import KafkaTools, Outcome
+
+HOME = Path(__file__).resolve().parent
 
 
 @dataclass(frozen=True)

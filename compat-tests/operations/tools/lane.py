@@ -1,5 +1,6 @@
 """A lane is one set of tools on one broker, with names and a scratch folder of its own."""
 
+import os
 import random
 import re
 import shlex
@@ -9,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from case_file import Case
-from programs import HOME, Job, KafkaTools, Outcome, start_process
+from programs import Job, KafkaTools, Outcome, start_process
 
 UNTIL_SECONDS = 30
 
@@ -55,7 +56,7 @@ class Lane:
         self.folder.mkdir()
         places = {"DIR": str(self.folder), "DATA": self.broker.data, "BROKER": self.broker.address, "NAME": self.name}
         self.variables = {name: value for name, value in places.items() if value}
-        self.captures |= {"REPOSITORY": str(HOME.parents[1]), "BINARY": str(Path(self.binary or "").absolute())}
+        self.captures |= {"REPOSITORY": os.environ["REPOSITORY"], "BINARY": str(Path(self.binary or "").absolute())}
 
     def __str__(self) -> str:
         return f"{'Ottla' if self.binary else 'Kafka'}'s tool on {self.broker.name}"

@@ -1,4 +1,4 @@
 #!/bin/bash
 # run.sh kafka|BINARY [PATTERN] : more clients, the switches, crowds before the login, and clusters that turn security on
 here=$(dirname "$(readlink -f "$0")")
-exec "$here/../security/launch" "$here" "$@"
+exec "$(dirname "$here")/launch" "$here" "$@"

@@ -3,8 +3,8 @@
 # with sarama (SARAMA). Prints the directory of that program.
 set -eu
 here=$(dirname "$(readlink -f "$0")")
-"$here/../security/setup.sh" > /dev/null
-for client in kafka-python aiokafka kafkajs; do "$here/../clients/$client/setup.sh" >&2; done
+"$COMPAT_TESTS/security/setup.sh" > /dev/null
+for client in kafka-python aiokafka kafkajs; do "$COMPAT_TESTS/clients/$client/setup.sh" >&2; done
 room=$OTTLA_CACHE/security-more-$SARAMA-$(sha256sum < "$here/clients/sarama.go" | head -c 12)
 if [ ! -f "$room/complete" ]; then
   rm -rf "$room"; mkdir -p "$room"; cp "$here/clients/sarama.go" "$room"; cd "$room"

@@ -1,3 +1,3 @@
 #!/bin/bash
 # setup.sh : the load of the faults suite is made by confluent-kafka-python (CONFLUENT_KAFKA)
-exec "$(dirname "$0")/../clients/confluent-kafka-python/setup.sh"
+exec "$SUPPORT/python/setup.sh"

@@ -3,8 +3,8 @@
 # and copy.go built with franz-go (FRANZ_GO)
 set -eu
 here=$(dirname "$(readlink -f "$0")")
-"$here/../clients/confluent-kafka-python/setup.sh"
-"$here/../java/setup.sh" "$JAVA_CLIENT_NEW"
+"$SUPPORT/python/setup.sh"
+"$SUPPORT/java/setup.sh" "$JAVA_CLIENT_NEW"
 room=$OTTLA_CACHE/torture-$FRANZ_GO
 stamp=$(sha256sum < "$here/copy.go" | cut -c1-16)
 [ -f "$room/$stamp" ] && exit 0

@@ -3,9 +3,9 @@
 # (JAVA_CLIENT_NEW), and client.go built with franz-go (FRANZ_GO). Prints the directory of the two programs.
 set -eu
 here=$(dirname "$(readlink -f "$0")")
-"$here/../clients/confluent-kafka-python/setup.sh" >&2
-"$here/../java/setup.sh" "$JAVA_CLIENT_NEW" >&2
-"$here/../tools/setup.sh" > /dev/null
+"$SUPPORT/python/setup.sh" >&2
+"$SUPPORT/java/setup.sh" "$JAVA_CLIENT_NEW" >&2
+"$SUPPORT/kafka-tools/setup.sh" > /dev/null
 room=$OTTLA_CACHE/cluster-$JAVA_CLIENT_NEW-$FRANZ_GO-$(cat "$here"/clients/{Client.java,client.go} | sha256sum | head -c 12)
 if [ ! -f "$room/complete" ]; then
   rm -rf "$room"; mkdir -p "$room"; cp "$here/clients/client.go" "$room"; cd "$room"

@@ -1,9 +1,9 @@
 #!/bin/bash
 # run.sh CLASSES kafka | ottla BINARY | HOST:PORT "" [TESTS] : the tests that the file CLASSES lists, on the harness of
-# ../kafka-tests with what this folder adds. They run one at a time, since Streams and Connect keep the cores busy.
+# support/kafka-junit with what this folder adds. They run one at a time, since Streams and Connect keep the cores busy.
 set -eu
 here=$(dirname "$(readlink -f "$0")")
-base=$here/../kafka-tests
+base=${JUNIT_BASE:-$SUPPORT/kafka-junit}
 "$here/setup.sh"
 libs="$OTTLA_CACHE/kafka-tests-kit-$KAFKA_TESTS/libs/*:$OTTLA_CACHE/kafka-tests-$KAFKA_TESTS/libs/*"
 compile() { javac -J-XX:+UseSerialGC -J-XX:TieredStopAtLevel=1 --release 17 -nowarn -proc:none "$@" >&2; }

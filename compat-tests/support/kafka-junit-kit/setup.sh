@@ -2,7 +2,7 @@
 # setup.sh : the jars of Kafka's own tests, with those of Streams and Connect, in the cache
 set -eu
 here=$(dirname "$(readlink -f "$0")")
-"$here/../kafka-tests/setup.sh"
+"$SUPPORT/kafka-junit/setup.sh"
 room=$OTTLA_CACHE/kafka-tests-kit-$KAFKA_TESTS
 [ -f "$room/complete" ] && exit 0
 rm -rf "$room"; mkdir -p "$room"

@@ -1,6 +1,6 @@
 #!/bin/bash
 # run.sh kafka | ottla BINARY | HOST:PORT "" [TESTS] : Kafka's own tests, each with a cluster of real Kafka or of Ottla, or all
-# on one running broker. TESTS, a regular expression of Class.method, runs some. The list is in `classes`, or $CLASSES.
+# on one running broker. TESTS, a regular expression of Class.method, runs some. The file $CLASSES lists them.
 set -eu
 here=$(dirname "$(readlink -f "$0")")
 "$here/setup.sh"
@@ -20,7 +20,7 @@ for share in $(seq 0 $((shares - 1))); do
   WORK=$room java -Xmx768m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dshare="$share" -Dshares=$shares \
     -Dlog="$room/tests.log" -Djava.io.tmpdir="$room/tmp" -Dlog4j2.configurationFile="$here/log4j2.properties" \
     -Doracle.classes="$WORK/oracle:$KAFKA_LIBS/*" -cp "$WORK/classes:$libs/*" \
-    harness.Main "${CLASSES:-$here/classes}" "$1" "${2:-}" "${3:-}" "$WORK/taken" 2> "$room/stderr" &
+    harness.Main "$CLASSES" "$1" "${2:-}" "${3:-}" "$WORK/taken" 2> "$room/stderr" &
   running+=($!)
 done
 code=0

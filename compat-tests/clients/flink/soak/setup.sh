@@ -1,3 +1,3 @@
 #!/bin/bash
 # setup.sh : the jars of Flink, those of the short folder
-exec "$(dirname "$(readlink -f "$0")")/../flink/setup.sh"
+exec "$COMPAT_TESTS/clients/flink/jobs/setup.sh"

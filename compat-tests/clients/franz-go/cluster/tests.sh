@@ -7,4 +7,4 @@ cd "$WORK" || exit 2
 export KGO_SEEDS=$1 KGO_TEST_RF=3 KGO_TEST_RECORDS=5000 KGO_LOG_LEVEL=none
 "$OTTLA_CACHE/franz-go-kgo-$FRANZ_GO/kgo.test" -test.v -test.timeout 900s -test.parallel 2 \
   -test.run "${2:-^($(paste -sd '|' "$here/tests"))\$}" > tests.log 2>&1
-"$here/../go/verdicts.sh" tests.log
+"$SUPPORT/go/verdicts.sh" tests.log

@@ -9,7 +9,7 @@ cd "$WORK" || exit 2
 export KGO_SEEDS=$1 KGO_TEST_RF=1 KGO_TEST_RECORDS=5000 KGO_LOG_LEVEL=none
 go_test() { # go_test SECONDS LOG FLAG...
   timeout $(($1 + 10)) "$room/kgo.test" -test.v -test.timeout "$1s" -test.parallel 2 "${@:3}" > "$2" 2>&1
-  "$here/../../go/verdicts.sh" "$2"
+  "$SUPPORT/go/verdicts.sh" "$2"
 }
 # TestTxnEtl apart: where its chains do not end, nothing else does beside them
 go_test 180 tests.log -test.run "^($tests)\$" -test.skip '^TestTxnEtl$'

@@ -1,3 +1,3 @@
 #!/bin/bash
-# run.sh HOST:PORT : what Java programs do with client 3.0.2; the checks are in ../../java
-exec "$(dirname "$0")/../../java/run.sh" "$JAVA_CLIENT_3_0" "$1"
+# run.sh HOST:PORT : what Java programs do with client 3.0.2; the checks are in support/java
+exec "$SUPPORT/java/run.sh" "$JAVA_CLIENT_3_0" "$1"

@@ -1,3 +1,3 @@
 #!/bin/bash
 # setup.sh : Java client 4.0.2
-exec "$(dirname "$0")/../../java/setup.sh" "$JAVA_CLIENT_4_0"
+exec "$SUPPORT/java/setup.sh" "$JAVA_CLIENT_4_0"

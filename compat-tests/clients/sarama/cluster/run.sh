@@ -1,4 +1,5 @@
 #!/bin/bash
 # run.sh kafka|BINARY [PATTERN] : sarama's own functional tests on five brokers, which they stop and start
 here=$(dirname "$(readlink -f "$0")")
-exec "$here/../client-cluster-kit/run" "$1" 5 "$here/nodes.properties" "$here/tests.sh" "${@:2}"
+. "${here%/compat-tests/*}/compat-tests/support/env"
+exec "$SUPPORT/cluster/with-brokers" "$1" 5 "$here/nodes.properties" "$here/tests.sh" "${@:2}"

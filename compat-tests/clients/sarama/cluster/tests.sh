@@ -13,4 +13,4 @@ done | paste -sd , | sed 's/.*/[&]/' > proxies.json
 export TOXIPROXY_ADDR=http://127.0.0.1:8474 KAFKA_VERSION=$KAFKA PATH=$here/bin:$PATH
 curl -sf --noproxy '*' --retry 60 --retry-delay 1 --retry-connrefused "$TOXIPROXY_ADDR/proxies" > /dev/null || exit 2
 "$room/sarama.test" -test.v -test.timeout 900s -test.run "${2:-^($(paste -sd '|' "$here/tests"))\$}" > tests.log 2>&1
-"$here/../go/verdicts.sh" tests.log
+"$SUPPORT/go/verdicts.sh" tests.log

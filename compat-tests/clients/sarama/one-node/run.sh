@@ -15,7 +15,7 @@ for _ in {1..100}; do curl -sf "http://127.0.0.1:$control/proxies/kafka1" > prox
 export TOXIPROXY_ADDR=http://127.0.0.1:$control COMPAT_PROXY=127.0.0.1:$proxy KAFKA_VERSION=$KAFKA
 go_test() { # go_test SECONDS LIST
   timeout $(($1 + 10)) "$room/sarama.test" -test.v -test.timeout "$1s" -test.run "^($(paste -sd '|' "$here/$2"))\$" > "$2.log" 2>&1
-  "$here/../../go/verdicts.sh" "$2.log"
+  "$SUPPORT/go/verdicts.sh" "$2.log"
 }
 go_test 240 tests
 # apart: where no coordinator is to be found they go on until the time is over, and nothing else does beside them

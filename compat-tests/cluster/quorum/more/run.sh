@@ -1,4 +1,5 @@
 #!/bin/bash
 # run.sh kafka|BINARY [PATTERN] : the tests of clusters that take too long for CI
 here=$(dirname "$(readlink -f "$0")")
-exec "$here/../cluster/launch" "$here/suite.py" "$@"
+. "${here%/compat-tests/*}/compat-tests/support/env"
+MODULES=$(dirname "$here") exec "$SUPPORT/cluster/launch" "$here/suite.py" "$@"

@@ -1,3 +1,3 @@
 #!/bin/bash
-# setup.sh : the clients and tools of ../cluster
-exec "$(dirname "$(readlink -f "$0")")/../cluster/setup.sh"
+# setup.sh : the clients and tools of support/cluster
+exec "$SUPPORT/cluster/setup.sh"

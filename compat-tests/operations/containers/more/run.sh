@@ -2,4 +2,4 @@
 # run.sh BINARY|ARCHIVE.tar [PATTERN | --self-check] : Testcontainers for Node, Rust and .NET, Quarkus, compose files,
 # and the vendors' and modules' ways to turn on SASL and TLS
 here=$(dirname "$(readlink -f "$0")")
-exec "$here/../containers/launch" "$here/suite.py" "$@"
+exec "$(dirname "$here")/launch" "$here/suite.py" "$@"

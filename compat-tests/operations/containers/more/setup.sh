@@ -1,9 +1,10 @@
 #!/bin/bash
 # setup.sh : Testcontainers for Node and Rust, and Quarkus, in the cache, each with a program that starts the image;
-# a client that logs in; and the starters of ../containers
+# a client that logs in; and the starters of `containers`
 set -eu
 cd "$(dirname "$(readlink -f "$0")")"
-. ../containers/install.sh
+containers=$(dirname "$PWD")
+. "$containers/install.sh"
 
 build_node() {
   echo '{ "private": true }' > package.json
@@ -31,7 +32,7 @@ build_quarkus() {
   mvn -q -B test -Dquarkus.devservices.enabled=false -Dkafka.bootstrap.servers=localhost:0 -Dinput=/dev/null
 }
 
-../containers/setup.sh
+"$containers/setup.sh"
 install_starter login "$CONFLUENT_KAFKA"
 install_starter node "$TESTCONTAINERS_NODE"
 install_starter quarkus "$QUARKUS $MAVEN_RESOURCES_PLUGIN $MAVEN_COMPILER_PLUGIN $MAVEN_SUREFIRE_PLUGIN"

@@ -1,5 +1,6 @@
 """The suite `containers-more`."""
 
+import os
 from functools import partial
 
 import secured_modules
@@ -11,6 +12,8 @@ from local_cluster import check_local_cluster
 from modules import STARTERS, check_module
 from podman import IMAGE, NUMBERED_IMAGE, podman
 from runner import FORGETFUL_START, Defect, Test, main
+
+SHIPPED = f"{os.environ['REPOSITORY']}/deploy/compose"
 
 
 def node(image: str, mode: str) -> None:
@@ -55,10 +58,10 @@ TESTS: dict[str, Test] = {
         "compose/bitnami.yaml", outside="localhost:9094", topics={"orders": 3}, has_volume=True
     ).check,
     "compose: deploy/compose": ComposeFile(
-        "../../deploy/compose/compose.yaml", topics=TOPICS, has_volume=True
+        f"{SHIPPED}/compose.yaml", topics=TOPICS, has_volume=True
     ).check,
     "compose: three nodes of deploy/compose": ClusterComposeFile(
-        "../../deploy/compose/cluster.yaml", 3, is_replicated=True
+        f"{SHIPPED}/cluster.yaml", 3, is_replicated=True
     ).check,
     "compose: a controller and two brokers": ClusterComposeFile(
         "compose/separate-roles.yaml", 2, controllers=("controller",)

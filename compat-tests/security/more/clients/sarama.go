@@ -1,4 +1,4 @@
-// sarama LOGIN : writes a record with sarama, reads it and prints it. ../../security/real_clients.py describes the login.
+// sarama LOGIN : writes a record with sarama, reads it and prints it. ../../real_clients.py describes the login.
 package main
 
 import (

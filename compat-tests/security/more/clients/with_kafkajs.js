@@ -1,4 +1,4 @@
-// with_kafkajs.js LOGIN : writes a record, reads it in a group and prints it. ../../security/real_clients.py describes the login.
+// with_kafkajs.js LOGIN : writes a record, reads it in a group and prints it. ../../real_clients.py describes the login.
 const { readFileSync } = require('fs')
 const { Kafka, logLevel } = require('kafkajs')
 

@@ -1,6 +1,6 @@
 """with_python.py kafka-python|aiokafka LOGIN : writes a record, reads it in a group and prints it.
 
-../../security/real_clients.py describes the login."""
+../../real_clients.py describes the login."""
 
 import asyncio
 import json

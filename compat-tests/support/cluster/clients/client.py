@@ -9,7 +9,7 @@
 The answer is `done N RESULT` or `failed N REASON`. Members print `read GROUP VALUE` and `committed GROUP PARTITION
 OFFSET`. Producers have minutes to deliver, so an order fails only on an error that the client does not retry.
 
-Only the Java client adds the offsets. librdkafka can hang there after the group's coordinator was fenced (FINDINGS.md).
+Only the Java client adds the offsets. librdkafka can hang there after the group's coordinator was fenced.
 """
 
 import os

@@ -1,6 +1,6 @@
 //! Tests of the group coordinator. They use virtual time and no sockets. Most drive the machine
 //! directly (`fixture.rs`); `coordinator.rs` and `sim/` use runtimes (`coordinator_fixture.rs`).
-//! "Probe C051" and the like refer to the matching case in `compat-tests/probes`.
+//! "Probe C051" and the like refer to the matching case in `compat-tests/protocol/probes`.
 
 mod consumer_groups;
 mod coordinator;

@@ -2,7 +2,6 @@
 # run.sh HOST:PORT [TEST]... : those of librdkafka's own broker tests that are not in the lists of the other two folders and that
 # one broker can serve, or these; each in a process of its own, so that the tests that swap and close sockets disturb no
 # neighbour. Of 0081 and 0137 some parts are run, NUMBER/PART.
-here=$(dirname "$(readlink -f "$0")")
 source=$OTTLA_CACHE/librdkafka-$RDKAFKA_SYS/source
 room=$WORK
 bootstrap=$1; shift
@@ -28,17 +27,17 @@ END
 chmod +x "$KAFKA_PATH"/bin/*
 cp -r "$source/tests/java" "$room/java"
 javac -nowarn -d "$room/java" -cp "$KAFKA_LIBS/*" "$room"/java/*.java >&2 || exit 2
-gcc -shared -fPIC -o "$room/one-broker.so" "$here/one-broker.c" || exit 2
+gcc -shared -fPIC -o "$room/one-broker.so" "$SUPPORT/librdkafka/one-broker.c" || exit 2
 
 one() { # one HOST:PORT NUMBER[/PART]
   local number=${2%/*} part=${2#*/} scratch=$room/${TEST_SCENARIO:-default}/$2
   [ "$part" = "$number" ] && part= || export SUBTESTS=$part
   mkdir -p "$scratch/tests"
   ln -s "$source"/{src,mklove,Makefile.config} "$scratch/"; ln -s "$room/java" "$scratch/tests/java"
-  WORK=$scratch LD_PRELOAD=$room/one-broker.so "$here/../librdkafka/run.sh" "$1" "$number" |
+  WORK=$scratch LD_PRELOAD=$room/one-broker.so "$SUPPORT/librdkafka/run.sh" "$1" "$number" |
     sed -E "s,^([A-Z]+ [^ ]+),\1${part:+/$part},"
 }
-export -f one; export here source room
+export -f one; export source room
 
 # mostly they wait
 printf "$bootstrap %s\n" "$@" | xargs -P 6 -L 1 bash -c 'one "$@"' one

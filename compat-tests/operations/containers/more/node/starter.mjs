@@ -1,4 +1,4 @@
-// starter.mjs IMAGE default|kraft|sasl [SECRETS]: a starter (see ../../containers/modules.py) for Testcontainers for Node.
+// starter.mjs IMAGE default|kraft|sasl [SECRETS]: a starter (see ../../modules.py) for Testcontainers for Node.
 import { readFileSync } from "node:fs";
 import { text } from "node:stream/consumers";
 import { KafkaContainer } from "@testcontainers/kafka";

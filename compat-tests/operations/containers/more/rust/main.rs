@@ -1,4 +1,4 @@
-//! starter IMAGE: a starter (see ../../containers/modules.py) for Testcontainers for Rust.
+//! starter IMAGE: a starter (see ../../modules.py) for Testcontainers for Rust.
 
 use testcontainers_modules::kafka::apache::{KAFKA_PORT, Kafka};
 use testcontainers_modules::testcontainers::{ImageExt, runners::SyncRunner};

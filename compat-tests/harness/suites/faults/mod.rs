@@ -1,0 +1,120 @@
+//! The `faults` suite, which injects real faults: repeated SIGKILL (here), `power_loss`,
+//! `full_disk`, `io_errors` and `bit_flips`.
+//!
+//! Acknowledged data must survive, data that could not be stored must not be acknowledged, and the
+//! broker must log what happened. These are Ottla's own guarantees, so the tests are skipped on
+//! Kafka.
+
+mod bit_flips;
+mod full_disk;
+mod io_errors;
+mod power_loss;
+
+use crate::broker::{Broker, BrokerKind, StopSignal};
+use crate::context::{RunContext, Tier};
+use crate::suite_dir::SuiteDir;
+use crate::support::client::Client;
+use crate::support::ledger;
+use crate::support::load::Load;
+use crate::verdict::TestResult;
+
+const KILL_LOOP_TEST: &str = "kill -9 in a loop loses, doubles and moves nothing";
+
+/// Labelled counts of what a test exercised, printed next to its name.
+pub type ActivityCounts = Vec<(&'static str, usize)>;
+
+pub fn run(
+    context: &RunContext,
+    suite_dir: &SuiteDir,
+    kind: BrokerKind,
+) -> Result<Vec<TestResult>, String> {
+    let names = std::iter::once(KILL_LOOP_TEST).chain(power_loss::NAMES).chain(full_disk::NAMES);
+    let names = names.chain(io_errors::names()).chain(bit_flips::names());
+    if kind == BrokerKind::Kafka {
+        return Ok(names.map(TestResult::skipped_on_kafka).collect());
+    }
+    let scenario = FaultScenario { context, suite_dir, seed: seed() };
+    println!("    seed {}", scenario.seed);
+    let mut tests = vec![report_activity(KILL_LOOP_TEST, scenario.run_kill_loop())];
+    tests.extend(power_loss::run(&scenario));
+    tests.extend(full_disk::run(&scenario));
+    tests.extend(io_errors::run(&scenario));
+    tests.extend(bit_flips::run(&scenario));
+    Ok(tests)
+}
+
+/// Returns a fresh seed, or `OTTLA_FAULTS_SEED` to reproduce a run.
+pub fn seed() -> u64 {
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    let fresh = now.map_or(1, |since| since.as_nanos() as u64);
+    std::env::var("OTTLA_FAULTS_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(fresh)
+}
+
+pub struct FaultScenario<'a> {
+    pub context: &'a RunContext,
+    pub suite_dir: &'a SuiteDir,
+    pub seed: u64,
+}
+
+impl FaultScenario<'_> {
+    pub fn is_long(&self) -> bool {
+        self.context.tier == Tier::Long
+    }
+
+    /// Returns a seeded xorshift generator, which yields numbers below the bound it is called with.
+    pub fn random(&self, salt: u64) -> impl FnMut(u64) -> u64 + use<> {
+        let mut state = self.seed ^ salt.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
+        move |bound| {
+            state ^= state << 13;
+            state ^= state >> 7;
+            state ^= state << 17;
+            state % bound.max(1)
+        }
+    }
+
+    fn run_kill_loop(&self) -> Result<ActivityCounts, String> {
+        let mut broker = Broker::start(
+            BrokerKind::Ottla,
+            self.context,
+            "faults-kills",
+            &self.suite_dir.settings()?,
+        )?;
+        let mut client = Client::open(self.context, &broker.bootstrap())?;
+        // Use small segments, so that some kills interrupt a segment roll.
+        ledger::ensure_topic(&mut client, "kills", 4, &[("segment.bytes", "1048576")])?;
+        let (outages, records) = if self.is_long() { (200, 50_000) } else { (20, 500) };
+        let load = Load {
+            name: "kills",
+            outages,
+            records_between_outages: records,
+            records_per_second: if self.is_long() { 0 } else { 4000 },
+        };
+        let mut kills = 0;
+        let acked = load.run(self.context, &mut broker, |broker, _| {
+            kills += 1;
+            broker.restart(StopSignal::Kill)
+        })?;
+        if self.is_long() && acked < 10_000_000 {
+            return Err(format!("only {acked} records were acknowledged"));
+        }
+        Ok(vec![("kills", kills), ("records acknowledged", acked)])
+    }
+}
+
+/// Prints a test's counts and converts them to a result. A count of zero fails the test, because it
+/// did not exercise what it claims to.
+pub fn report_activity(
+    name: impl Into<String>,
+    result: Result<ActivityCounts, String>,
+) -> TestResult {
+    let name = name.into();
+    let result = result.and_then(|counts| {
+        let summary: Vec<String> = counts.iter().map(|(label, n)| format!("{n} {label}")).collect();
+        println!("    {name}: {}", summary.join(", "));
+        match counts.iter().find(|(_, count)| *count == 0) {
+            Some((label, _)) => Err(format!("no {label}")),
+            None => Ok(()),
+        }
+    });
+    TestResult::new(name, result)
+}

@@ -1,0 +1,194 @@
+//! The `metrics` suite: compares Ottla's `/metrics` with a recorded scrape of Kafka through the
+//! Prometheus JMX exporter. Both are taken after running the suite's `load.py`.
+
+mod compare;
+
+use crate::broker::settings::Settings;
+use crate::broker::{Broker, BrokerKind, ports};
+use crate::context::RunContext;
+use crate::verdict::{TestResult, Verdict};
+use crate::wire::codec::to_hex;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+use std::io::Write;
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+const KAFKA_SCRAPE_FILE: &str = "operations/metrics/kafka.txt";
+const LOAD_SCRIPT: &str = "operations/metrics/load.py";
+/// Kafka updates its group metrics once a minute.
+const KAFKA_PAUSE_SECONDS: u32 = 65;
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    let page = scrape_ottla(context)?;
+    let mut tests = compare_with_kafka(context, &page)?;
+    let pages = page + &scrape_ottla_with_tls(context)?;
+    for file in ["deploy/grafana/ottla.json", "deploy/prometheus/alerts.yml"] {
+        let queries = read(&context.repository_dir().join(file))?;
+        tests.push(TestResult::new(
+            format!("the metrics of {file} exist"),
+            check_queried_metrics_exist(&pages, &queries),
+        ));
+    }
+    Ok(tests)
+}
+
+/// Every query starts its selector with the job label, so metric names are found before `{job=`.
+fn check_queried_metrics_exist(page: &str, queries: &str) -> Result<(), String> {
+    let (selectors, _) = queries.rsplit_once("{job=").ok_or("there is no query")?;
+    let is_boundary = |c: char| !c.is_alphanumeric() && c != '_';
+    let mut names = selectors.split("{job=").filter_map(|text| text.rsplit(is_boundary).next());
+    // Prometheus generates `up` itself.
+    match names.find(|name| *name != "up" && !page.contains(&format!("# TYPE {name} "))) {
+        Some(name) => Err(format!("Ottla has no metric `{name}`")),
+        None => Ok(()),
+    }
+}
+
+/// Verifies that the real page passes and that each corruption of it is detected.
+pub fn self_check(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    let page = scrape_ottla(context)?;
+    let passes = |page: &str| {
+        compare_with_kafka(context, page)
+            .is_ok_and(|tests| tests.iter().all(|t| t.verdict == Verdict::Pass))
+    };
+    if !passes(&page) {
+        return Err("the unmodified page already fails".into());
+    }
+    let total = "\nkafka_server_brokertopicmetrics_bytesin_total ";
+    let corruptions = [
+        ("an empty page", String::new()),
+        ("a page twice", page.repeat(2)),
+        ("another name", page.replace("_leadercount", "_leader_count")),
+        ("another type", page.replace("_leadercount gauge", "_leadercount counter")),
+        ("another label", page.replace("networkProcessor=", "thread=")),
+        ("another quantile", page.replace("\"0.50\"", "\"0.5\"")),
+        ("another value", page.replace("_numgroups 2", "_numgroups 3")),
+        ("a lost total", page.replace(total, "\n# ")),
+        ("a total that stays zero", page.replace(total, &format!("{total}0\n# "))),
+        ("a lost alias", page.replace("kafka_server_brokermetadatametrics", "ottla")),
+    ];
+    let test = |(name, page): (&str, String)| match passes(&page) {
+        true => TestResult::fail(name, "no test fails"),
+        false => TestResult::pass(name),
+    };
+    Ok(corruptions.map(test).into())
+}
+
+/// Records a new scrape of Kafka. `rules` is the path of the exporter's `kafka-kraft-3_0_0.yml`.
+pub fn record(context: &RunContext, rules: &str) -> Result<(), String> {
+    let rules_hash = hash(&read(rules.as_ref())?);
+    let version = context.pin("JMX_EXPORTER")?;
+    let plugin = context.pin("MAVEN_DEPENDENCY_PLUGIN")?;
+    let work_dir = context.scratch_dir("exporter")?.display().to_string();
+    capture_stdout(Command::new("mvn").args(["-q", "-B"]).args([
+        format!("org.apache.maven.plugins:maven-dependency-plugin:{plugin}:copy"),
+        format!("-Dartifact=io.prometheus.jmx:jmx_prometheus_javaagent:{version}"),
+        format!("-DoutputDirectory={work_dir}"),
+    ]))?;
+    let http = format!("127.0.0.1:{}", ports::find_free()?);
+    let agent = format!("{work_dir}/jmx_prometheus_javaagent-{version}.jar={http}:{rules}");
+    let wrapper = vec!["env".into(), format!("JAVA_TOOL_OPTIONS=-javaagent:{agent}")];
+    let kafka =
+        Broker::start_wrapped(BrokerKind::Kafka, context, "metrics", &Settings::base(), wrapper)?;
+    let page = run_load_and_scrape(context, &kafka, &http, KAFKA_PAUSE_SECONDS)?;
+    let page = page.replace(&kafka.work_dir.display().to_string(), "");
+    drop(kafka);
+    let _ = std::fs::remove_dir_all(&context.work_dir);
+    let lines: Vec<&str> = page.lines().filter(|line| should_record(line)).collect();
+    let text =
+        format!("{}\n# rules {rules_hash}\n{}\n", fingerprint_line(context)?, lines.join("\n"));
+    std::fs::write(context.root_dir.join(KAFKA_SCRAPE_FILE), text)
+        .map_err(|e| format!("{KAFKA_SCRAPE_FILE}: {e}"))
+}
+
+/// Filters out most of Kafka's page: JVM metrics, and requests that were never sent.
+fn should_record(line: &str) -> bool {
+    let name = line.trim_start_matches("# TYPE ");
+    let is_unused =
+        line.contains("request=") && !line.contains("\"Produce\"") && line.ends_with(" 0.0");
+    !is_unused && (name.starts_with("kafka_") || name.starts_with("process_"))
+}
+
+/// The recording's first line, which identifies the inputs it depends on.
+fn fingerprint_line(context: &RunContext) -> Result<String, String> {
+    let [kafka, exporter, client] =
+        ["KAFKA", "JMX_EXPORTER", "CONFLUENT_KAFKA"].map(|name| context.pin(name));
+    let load =
+        hash(&(read(&context.root_dir.join(LOAD_SCRIPT))? + &Settings::base().to_properties()));
+    Ok(format!("# Kafka {}, JMX exporter {}, client {}, load {load}", kafka?, exporter?, client?))
+}
+
+fn compare_with_kafka(context: &RunContext, page: &str) -> Result<Vec<TestResult>, String> {
+    let record = read(&context.root_dir.join(KAFKA_SCRAPE_FILE))?;
+    if record.lines().next() != Some(&fingerprint_line(context)?) {
+        return Err(format!(
+            "{KAFKA_SCRAPE_FILE} is stale: run `compat-tests/run record-metrics RULES`"
+        ));
+    }
+    compare::compare_pages(
+        &record,
+        page,
+        &read(&context.root_dir.join("operations/metrics/differences"))?,
+    )
+}
+
+fn scrape_ottla(context: &RunContext) -> Result<String, String> {
+    let ottla = Broker::start(BrokerKind::Ottla, context, "metrics", &Settings::base())?;
+    let page = run_load_and_scrape(context, &ottla, &http_address(&ottla)?, 0)?;
+    std::fs::write(ottla.work_dir.join("page"), &page).map_err(|e| e.to_string())?;
+    Ok(page)
+}
+
+/// Only a broker with TLS has the metrics of certificates. Returns the whole HTTP response.
+fn scrape_ottla_with_tls(context: &RunContext) -> Result<String, String> {
+    let wrapper = vec!["env".into(), "OTTLA_TLS=auto".into()];
+    let settings = Settings::base();
+    let ottla = Broker::start_wrapped(BrokerKind::Ottla, context, "tls", &settings, wrapper)?;
+    let scrape = |mut stream: TcpStream| {
+        stream.set_read_timeout(Some(SCRAPE_TIMEOUT))?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
+        std::io::read_to_string(stream)
+    };
+    TcpStream::connect(http_address(&ottla)?).and_then(scrape).map_err(|e| format!("/metrics: {e}"))
+}
+
+fn http_address(ottla: &Broker) -> Result<String, String> {
+    let log = ottla.log();
+    let ready = log.lines().find_map(|line| line.strip_prefix("ottla ready ")).unwrap_or_default();
+    let ready: Value = serde_json::from_str(ready).map_err(|e| format!("the ready line: {e}"))?;
+    let http = ready["http"].as_str().and_then(|address| address.rsplit(':').next());
+    Ok(format!("127.0.0.1:{}", http.ok_or("the ready line names no HTTP port")?))
+}
+
+fn run_load_and_scrape(
+    context: &RunContext,
+    broker: &Broker,
+    http: &str,
+    pause_seconds: u32,
+) -> Result<String, String> {
+    let python = format!("confluent-kafka-{}/bin/python", context.pin("CONFLUENT_KAFKA")?);
+    let args = [broker.bootstrap(), format!("http://{http}/metrics"), pause_seconds.to_string()];
+    capture_stdout(
+        Command::new(context.cache_dir.join(python))
+            .arg(context.root_dir.join(LOAD_SCRIPT))
+            .args(args),
+    )
+}
+
+fn capture_stdout(command: &mut Command) -> Result<String, String> {
+    let output = command.output().map_err(|e| format!("{command:?}: {e}"))?;
+    let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    if output.status.success() { Ok(out.into()) } else { Err(format!("{command:?}: {out}{err}")) }
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    std::fs::read_to_string(path).map_err(|e| format!("{path:?}: {e}"))
+}
+
+fn hash(text: &str) -> String {
+    to_hex(&Sha256::digest(text))[..16].to_string()
+}

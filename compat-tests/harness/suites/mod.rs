@@ -1,0 +1,120 @@
+//! The suites: those in Rust, each in a module of its name, and in `scripts` the others. This file
+//! joins a suite's description to its code, and says what its results are compared with.
+
+pub mod compaction;
+pub mod differential;
+mod faults;
+pub mod formats;
+mod from_kafka;
+mod fuzz;
+mod hostile;
+mod jbod;
+pub mod metrics;
+pub mod restart;
+pub mod retention;
+pub mod scripts;
+mod simulation;
+mod tables;
+pub mod tools;
+pub mod torture;
+
+use crate::broker::{Broker, BrokerKind};
+use crate::context::RunContext;
+use crate::suite_dir::SuiteDir;
+use crate::suite_dir::description::{self, Description, Kind};
+use crate::verdict::TestResult;
+
+type Outcome = Result<Vec<TestResult>, String>;
+/// Runs a suite on one kind of broker.
+type RunFn = fn(&RunContext, &SuiteDir, BrokerKind) -> Outcome;
+
+/// What a suite's results on Ottla are compared with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reference {
+    /// Its results on Kafka, in `oracle.json`.
+    Recording,
+    /// Its results in a second run, on Kafka.
+    SecondRun,
+    /// It starts a Kafka beside the broker under test, and a difference fails a test.
+    LiveKafka,
+    /// Kafka takes no part, and every test must pass.
+    OwnAssertions,
+}
+
+pub struct Suite {
+    pub description: Description,
+    pub reference: Reference,
+    run: RunFn,
+}
+
+impl Suite {
+    pub fn dir(&self) -> &SuiteDir {
+        &self.description.dir
+    }
+
+    pub fn name(&self) -> &str {
+        &self.dir().name
+    }
+
+    pub fn run(&self, context: &RunContext, kind: BrokerKind) -> Outcome {
+        (self.run)(context, self.dir(), kind)
+    }
+}
+
+pub fn all(context: &RunContext) -> Result<Vec<Suite>, String> {
+    let to_suite = |description: Description| {
+        let (reference, run): (Reference, RunFn) = match description.kind {
+            Kind::Client => (Reference::Recording, run_client),
+            Kind::Nodes => (Reference::Recording, scripts::run_with_own_nodes),
+            Kind::Junit => (Reference::Recording, scripts::run_junit),
+            Kind::OttlaOnly => (Reference::OwnAssertions, scripts::run_with_own_nodes),
+            Kind::BuiltIn => built_in(&description.dir.name)?,
+        };
+        Ok(Suite { description, reference, run })
+    };
+    description::load_all(context)?.into_iter().map(to_suite).collect()
+}
+
+fn built_in(name: &str) -> Result<(Reference, RunFn), String> {
+    use Reference::{LiveKafka, OwnAssertions, Recording, SecondRun};
+    let entry: (Reference, RunFn) = match name {
+        "compaction" => (Recording, compaction::run),
+        "differential" => (LiveKafka, run_differential),
+        "faults" => (Recording, faults::run),
+        "formats" => (OwnAssertions, |context, _, _| formats::run(context)),
+        "from-kafka" => (Recording, from_kafka::run),
+        "fuzz" => (OwnAssertions, |context, _, _| fuzz::run(context)),
+        "fuzz-long" => (OwnAssertions, |context, _, _| fuzz::run_long(context)),
+        "hostile" => (Recording, hostile::run),
+        "jbod" => (Recording, jbod::run),
+        "metrics" => (OwnAssertions, |context, _, _| metrics::run(context)),
+        "probes" => (SecondRun, run_client),
+        "restart" => (Recording, restart::run),
+        "retention" => (LiveKafka, run_retention),
+        "simulation" => (OwnAssertions, |context, _, _| simulation::run(context)),
+        "tables" => (OwnAssertions, |context, _, _| tables::run(context)),
+        "tools" => (LiveKafka, |context, dir, kind| tools::run(context, dir, kind, &[])),
+        "tools-security" => (LiveKafka, tools::run_with_security),
+        "torture" => (Recording, torture::run),
+        _ => return Err(format!("`{name}` is not built in: add it to harness/suites/mod.rs")),
+    };
+    Ok(entry)
+}
+
+fn run_client(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> Outcome {
+    scripts::run_on_broker(context, suite_dir, kind, Vec::new())
+}
+
+fn run_differential(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> Outcome {
+    let settings = differential::settings(&suite_dir.path)?;
+    let kafka = Broker::start(BrokerKind::Kafka, context, "differential-oracle", &settings)?;
+    let other = Broker::start(kind, context, "differential", &settings)?;
+    differential::run(context, &kafka, &other)
+}
+
+fn run_retention(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> Outcome {
+    let settings = suite_dir.settings()?;
+    let mut kafka = Broker::start(BrokerKind::Kafka, context, "retention-oracle", &settings)?;
+    let mut other = Broker::start(kind, context, "retention", &settings)?;
+    retention::run(context, &mut kafka, &mut other)
+}
