@@ -35,8 +35,6 @@ const PARTITIONS: i32 = 4;
 const RECORDS_PER_SECOND: usize = 200;
 /// Spaces the faults three seconds apart.
 const RECORDS_BETWEEN_FAULTS: usize = 3 * RECORDS_PER_SECOND;
-/// Gives a three-minute run. `--long` injects ten times as many faults.
-const FAULTS: usize = 60;
 /// How long the copiers may take to finish after the last fault.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -91,9 +89,16 @@ fn run_workload(scenario: &FaultScenario<'_>, kind: BrokerKind) -> Result<Tortur
     let live_reads = work_dir.join("seen");
     let live_reader = start_live_reader(context, proxy.port, &live_reads, &copiers)?;
 
-    let mut faults =
-        FaultInjector { random: Box::new(scenario.random(1)), counts: BTreeMap::new() };
-    let outages = if context.tier == Tier::Long { 10 * FAULTS } else { FAULTS };
+    let mut faults = FaultInjector {
+        random: Box::new(scenario.random(1)),
+        deck: Vec::new(),
+        counts: BTreeMap::new(),
+    };
+    let outages = match context.tier {
+        Tier::Ci => 32,
+        Tier::All => 60,
+        Tier::Long => 600,
+    };
     let load = Load {
         name: "in",
         outages,
@@ -172,6 +177,8 @@ fn start_live_reader(
 
 struct FaultInjector {
     random: Box<dyn FnMut(u64) -> u64>,
+    /// The faults left of the current eight. Dealing them gives even a short run every kind.
+    deck: Vec<u8>,
     counts: BTreeMap<&'static str, usize>,
 }
 
@@ -184,7 +191,11 @@ impl FaultInjector {
         }
         let index = (self.random)(copiers.len() as u64) as usize;
         let copier = &mut copiers[index];
-        let label = match (self.random)(8) {
+        if self.deck.is_empty() {
+            self.deck.extend(0..8);
+        }
+        let drawn = (self.random)(self.deck.len() as u64) as usize;
+        let label = match self.deck.swap_remove(drawn) {
             0 | 1 => {
                 copier.replace()?;
                 "clients replaced"
