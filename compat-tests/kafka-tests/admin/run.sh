@@ -3,4 +3,4 @@
 here=$(dirname "$(readlink -f "$0")")
 . "${here%/compat-tests/*}/compat-tests/support/env"
 ensure_work
-exec "$SUPPORT/kafka-junit-kit/run.sh" "$here/classes" "$@"
+exec "$SUPPORT/kafka-junit/run.sh" "$here" KitMain ONE_NODE "$@"

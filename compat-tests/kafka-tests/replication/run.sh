@@ -3,4 +3,4 @@
 here=$(dirname "$(readlink -f "$0")")
 . "${here%/compat-tests/*}/compat-tests/support/env"
 ensure_work
-CLASSES=$here/classes exec "$COMPAT_TESTS/kafka-tests/cluster/run.sh" "$@"
+exec "$SUPPORT/kafka-junit/run.sh" "$here" KitMain SEVERAL_NODES "$@"

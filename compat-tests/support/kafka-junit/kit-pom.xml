@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Names what the tests of Streams and Connect need beyond the jars of support/kafka-junit/pom.xml. -->
+<!-- Names what the tests of Streams and Connect need beyond the jars of pom.xml. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>compat</groupId>

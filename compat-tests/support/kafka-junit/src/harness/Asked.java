@@ -1,32 +1,28 @@
 package harness;
 
-import java.io.DataInputStream;
-import java.io.DataOutputStream;
 import java.io.IOException;
 import java.net.Socket;
-import java.nio.ByteBuffer;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.stream.Collectors;
 
 import org.apache.kafka.common.Node;
 import org.apache.kafka.common.TopicPartition;
-import org.apache.kafka.common.protocol.ApiKeys;
-import org.apache.kafka.common.protocol.ByteBufferAccessor;
 import org.apache.kafka.common.protocol.Errors;
+import org.apache.kafka.common.requests.AbstractRequest;
+import org.apache.kafka.common.requests.AbstractResponse;
 import org.apache.kafka.common.requests.MetadataRequest;
 import org.apache.kafka.common.requests.MetadataResponse;
-import org.apache.kafka.common.requests.RequestHeader;
-import org.apache.kafka.common.requests.ResponseHeader;
 import org.apache.kafka.metadata.LeaderAndIsr;
 import org.apache.kafka.metadata.LeaderRecoveryState;
 
 /** A broker's view of the cluster, asked over the wire: stands for its metadata cache. */
 public final class Asked {
     private static final short VERSION = 12;
-    private static final int TIMEOUT_MS = 30_000;
 
     private final Cluster cluster;
     private final Cluster.Node node;
@@ -45,27 +41,22 @@ public final class Asked {
 
     public boolean led(String topic, int partitions) {
         var found = ask(List.of(topic)).topicMetadata().iterator().next().partitionMetadata();
-        return found.size() == partitions && found.stream().allMatch(one -> one.leaderId.isPresent());
+        return found.size() == partitions && found.stream()
+            .allMatch(one -> one.leaderId.isPresent() || !Mode.isOneNode() && !one.offlineReplicaIds.isEmpty());
     }
 
     /** One Metadata request; `topics` null is all. The view of a stopped broker is another's. */
-    private MetadataResponse ask(List<String> topics) {
+    MetadataResponse ask(List<String> topics) {
         Cluster.Node asked = node.isUp() ? node
             : cluster.brokers().filter(Cluster.Node::isUp).findFirst().orElse(node);
         MetadataRequest request = (topics == null ? MetadataRequest.Builder.allTopics()
             : new MetadataRequest.Builder(topics, false)).build(VERSION);
-        RequestHeader header = new RequestHeader(ApiKeys.METADATA, VERSION, "kafka-tests", 1);
-        try (Socket socket = new Socket("localhost", asked.ports.get(cluster.wanted().brokerListener))) {
-            socket.setSoTimeout(TIMEOUT_MS);
-            ByteBuffer bytes = request.serializeWithHeader(header);
-            DataOutputStream out = new DataOutputStream(socket.getOutputStream());
-            out.writeInt(bytes.remaining());
-            out.write(bytes.array(), bytes.arrayOffset() + bytes.position(), bytes.remaining());
-            out.flush();
-            DataInputStream in = new DataInputStream(socket.getInputStream());
-            ByteBuffer answer = ByteBuffer.wrap(in.readNBytes(in.readInt()));
-            ResponseHeader.parse(answer, ApiKeys.METADATA.responseHeaderVersion(VERSION));
-            return MetadataResponse.parse(new ByteBufferAccessor(answer), VERSION);
+        return (MetadataResponse) send(asked, request);
+    }
+
+    AbstractResponse send(Cluster.Node asked, AbstractRequest request) {
+        try (Socket socket = cluster.connect(asked)) {
+            return Wire.call(socket, request);
         } catch (IOException e) {
             throw new IllegalStateException(e);
         }
@@ -97,15 +88,25 @@ public final class Asked {
             case "hasAliveBroker" -> ask(List.of()).brokers().stream().anyMatch(one -> one.id() == (int) arguments[0]);
             case "getLeaderAndIsr" -> leaderAndIsr((String) arguments[0], (int) arguments[1]);
             case "getPartitionLeaderEndpoint" -> leader((String) arguments[0], (int) arguments[1]);
+            case "getPartitionReplicaEndpoints" -> liveReplicas((TopicPartition) arguments[0]);
             default -> throw Cluster.abort("the broker's process: MetadataCache." + method);
         };
     }
 
     private Optional<LeaderAndIsr> leaderAndIsr(String topic, int partition) {
         var found = find(ask(List.of(topic)), topic, partition);
-        return found == null || found.leaderId.isEmpty() ? Optional.empty() : Optional.of(new LeaderAndIsr(
-            found.leaderId.get(), found.leaderEpoch.orElse(0), found.inSyncReplicaIds, LeaderRecoveryState.RECOVERED,
-            0));
+        if (found == null || Mode.isOneNode() && found.leaderId.isEmpty()) {
+            return Optional.empty();
+        }
+        return Optional.of(new LeaderAndIsr(found.leaderId.orElse(LeaderAndIsr.NO_LEADER),
+            found.leaderEpoch.orElse(0), found.inSyncReplicaIds, LeaderRecoveryState.RECOVERED, 0));
+    }
+
+    private Map<Integer, Node> liveReplicas(TopicPartition partition) {
+        Mode.SEVERAL_NODES.require("the broker's process: MetadataCache.getPartitionReplicaEndpoints");
+        MetadataResponse answer = ask(List.of(partition.topic()));
+        return find(answer, partition.topic(), partition.partition()).replicaIds.stream()
+            .filter(answer.brokersById()::containsKey).collect(Collectors.toMap(id -> id, answer.brokersById()::get));
     }
 
     private Optional<Node> leader(String topic, int partition) {

@@ -1,11 +1,11 @@
 package harness;
 
 import java.io.IOException;
+import java.net.Socket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Comparator;
-import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -17,13 +17,12 @@ import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.common.Uuid;
 import org.opentest4j.TestAbortedException;
 
-/**
- * A cluster in other processes, started for one test and removed after it. It has one broker, however many a test asks
- * for: Ottla has no more yet. What Kafka does is recorded under the same condition.
- */
+/** A cluster in other processes, started for one test and removed after it. */
 public final class Cluster implements AutoCloseable {
+    /** In `Mode.ONE_NODE`. */
     public static final short BROKERS_MAX = 1;
     private static final long PATIENCE_MS = 60_000;
     /** How many brokers internal topics need. */
@@ -42,6 +41,7 @@ public final class Cluster implements AutoCloseable {
         public boolean combined;
         public boolean standalone;
         public int brokers = 1;
+        public int controllers = 1;
         public int disks = 1;
         public String brokerListener = "EXTERNAL";
         public String controllerListener = "CONTROLLER";
@@ -50,6 +50,22 @@ public final class Cluster implements AutoCloseable {
         public Map<String, String> settings = new TreeMap<>();
         public Map<Integer, Map<String, String>> ofNode = Map.of();
         public Map<String, Short> features = new TreeMap<>();
+        /** The directory ids of the first voters of a dynamic quorum. Empty for a static one. */
+        public Map<Integer, Uuid> initialVoters = Map.of();
+        /** The directory ids of controllers, where a test has chosen them. */
+        public Map<Integer, Uuid> directoryIds = new TreeMap<>();
+        /** The arguments of `--add-scram`. */
+        public List<String> scramUsers = List.of();
+        public String controllerProtocol = "PLAINTEXT";
+        /** Defaults for brokers only. */
+        public Map<String, String> brokerSettings = new TreeMap<>();
+
+        private void reduceToOneNode() {
+            brokers = Math.min(brokers, BROKERS_MAX);
+            controllers = 1;
+            combined &= brokers > 0;
+            directoryIds.clear();
+        }
     }
 
     public static final class Node {
@@ -79,10 +95,16 @@ public final class Cluster implements AutoCloseable {
     private final SortedMap<Integer, Node> nodes = new TreeMap<>();
     private final Wanted wanted;
     private final Path directory;
+    private final Plugins plugins = new Plugins();
     private boolean running;
 
     static void launchWith(Launcher with) {
         launcher = with;
+    }
+
+    /** A broker that the harness did not start has only its one plain listener. */
+    private static boolean hasHarnessListener() {
+        return Mode.isSecured() && launcher.given() == null;
     }
 
     /** Ends the running test as skipped. */
@@ -105,7 +127,7 @@ public final class Cluster implements AutoCloseable {
         refuse(wanted.settings);
         wanted.ofNode.values().forEach(Cluster::refuse);
         if (!wanted.brokerProtocol.equals("PLAINTEXT")) {
-            throw abort("a listener that is not PLAINTEXT");
+            Mode.SECURED.require("a listener that is not PLAINTEXT");
         }
         try {
             directory = Files.createDirectories(Path.of(System.getenv("WORK"), "cluster-" + ++count));
@@ -116,15 +138,21 @@ public final class Cluster implements AutoCloseable {
 
     /** From counts of brokers and controllers; ids are those that Kafka's tests expect: from 0 and from 3000. */
     public static Cluster of(Wanted wanted) {
+        if (Mode.isOneNode()) {
+            wanted.reduceToOneNode();
+        }
         if (wanted.standalone) {
-            throw abort("a quorum whose voters change");
+            Mode.SEVERAL_NODES.require("a quorum whose voters change");
+            int first = wanted.combined ? 0 : FIRST_CONTROLLER;
+            wanted.initialVoters = Map.of(first, wanted.directoryIds.computeIfAbsent(first, id -> Uuid.randomUuid()));
         }
         Cluster cluster = new Cluster(wanted);
-        for (int id = 0; id < Math.min(wanted.brokers, BROKERS_MAX); id++) {
-            cluster.add(id, true, wanted.combined);
+        int combined = wanted.combined ? wanted.controllers : 0;
+        for (int id = 0; id < Math.max(wanted.brokers, combined); id++) {
+            cluster.add(id, id < wanted.brokers, id < combined);
         }
-        if (!wanted.combined || wanted.brokers == 0) {
-            cluster.add(FIRST_CONTROLLER, false, true);
+        for (int index = combined; index < wanted.controllers; index++) {
+            cluster.add(FIRST_CONTROLLER + index, false, true);
         }
         cluster.assignPorts();
         return cluster;
@@ -141,10 +169,11 @@ public final class Cluster implements AutoCloseable {
         }
         settings.put("log.dirs", String.join(",", logs));
         settings.putIfAbsent("listener.security.protocol.map",
-            wanted.brokerListener + ":PLAINTEXT," + wanted.controllerListener + ":PLAINTEXT");
+            wanted.brokerListener + ":" + wanted.brokerProtocol + "," + wanted.controllerListener + ":" + wanted.controllerProtocol);
         String clients = wanted.brokerListener + "://localhost:0";
         String controllers = wanted.controllerListener + "://localhost:0";
         if (broker) {
+            wanted.brokerSettings.forEach(settings::putIfAbsent);
             settings.putIfAbsent("listeners", controller ? clients + "," + controllers : clients);
         } else {
             settings.put("listeners", controllers);
@@ -154,7 +183,11 @@ public final class Cluster implements AutoCloseable {
         settings.putIfAbsent("log.cleaner.dedupe.buffer.size", "2097152");
         settings.putIfAbsent("unstable.feature.versions.enable", "true");
         settings.putAll(wanted.ofNode.getOrDefault(id, Map.of()));
-        lower(settings);
+        if (Mode.isOneNode()) {
+            lower(settings);
+        } else if (!controller) {
+            settings.remove("controller.quorum.auto.join.enable");
+        }
     }
 
     public String log(int id, int disk) {
@@ -177,6 +210,11 @@ public final class Cluster implements AutoCloseable {
                     .map(one -> withPort(node, one.trim())).collect(Collectors.joining(",")));
             }
         }
+        if (!wanted.initialVoters.isEmpty()) {
+            String servers = controllerBootstrap();
+            nodes.values().forEach(node -> node.settings.put("controller.quorum.bootstrap.servers", servers));
+            return;
+        }
         String voters = nodes.values().stream().filter(Node::isController)
             .map(node -> node.id + "@localhost:" + controllerPort(node)).collect(Collectors.joining(","));
         nodes.values().forEach(node -> node.settings.putIfAbsent("controller.quorum.voters", voters));
@@ -198,7 +236,7 @@ public final class Cluster implements AutoCloseable {
     /** A broker in another process cannot load a class out of Kafka's test jars. */
     public static void refuse(Map<String, String> settings) {
         settings.forEach((key, value) -> {
-            if (value == null || !(key.contains("class") || key.contains("reporters"))) {
+            if (value == null || Plugins.isReplaced(key, value) || !(key.contains("class") || key.contains("reporters"))) {
                 return;
             }
             for (String name : value.replaceFirst("^class ", "").split(",")) {
@@ -280,10 +318,20 @@ public final class Cluster implements AutoCloseable {
         Properties all = new Properties();
         all.put("cluster.id", wanted.clusterId);
         wanted.features.forEach((name, level) -> all.put("feature." + name, "" + level));
+        wanted.directoryIds.forEach((id, uuid) -> all.put("directory." + id, uuid.toString()));
+        all.put("initial.controllers", wanted.initialVoters.entrySet().stream()
+            .map(one -> one.getKey() + "@localhost:" + controllerPort(nodes.get(one.getKey())) + ":" + one.getValue())
+            .collect(Collectors.joining(",")));
+        all.put("scram.users", String.join("\n", wanted.scramUsers));
+        all.put("login.file", Mode.isSecured() ? System.getProperty("java.security.auth.login.config", "") : "");
         store(all, "cluster.properties");
         for (Node node : nodes.values()) {
             Properties settings = new Properties();
             settings.putAll(node.settings);
+            if (hasHarnessListener()) {
+                HarnessListener.add(node, settings);
+                plugins.replace(node, settings);
+            }
             store(settings, "node-" + node.id + ".properties");
         }
     }
@@ -319,7 +367,12 @@ public final class Cluster implements AutoCloseable {
     }
 
     public Map<String, Object> clientSettings() {
-        return new HashMap<>(Map.of("bootstrap.servers", bootstrap()));
+        return hasHarnessListener() ? HarnessListener.clientSettings(this) : Map.of("bootstrap.servers", bootstrap());
+    }
+
+    /** For the harness's own requests. */
+    Socket connect(Node node) throws IOException {
+        return hasHarnessListener() ? HarnessListener.connect(node) : Wire.connect(node.ports.get(wanted.brokerListener));
     }
 
     public String bootstrap() {
@@ -333,6 +386,7 @@ public final class Cluster implements AutoCloseable {
 
     @Override
     public synchronized void close() {
+        plugins.close();
         if (running) {
             running = false;
             nodes.values().forEach(node -> node.up = false);

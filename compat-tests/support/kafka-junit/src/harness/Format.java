@@ -3,10 +3,12 @@ package harness;
 import java.io.IOException;
 import java.io.OutputStream;
 import java.io.PrintStream;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.Properties;
 
 import org.apache.kafka.metadata.storage.Formatter;
+import org.apache.kafka.raft.DynamicVoters;
 import org.apache.kafka.server.common.MetadataVersion;
 
 /** What `kafka-storage format` does with the directories of a node, be it Kafka's or Ottla's. */
@@ -45,8 +47,20 @@ public final class Format {
                 formatter.setFeatureLevel(key.substring("feature.".length()), level);
             }
         }
+        formatter.setScramArguments(cluster.getProperty("scram.users").lines().toList());
+        String voters = cluster.getProperty("initial.controllers");
+        String directoryId = cluster.getProperty("directory." + settings.getProperty("node.id"));
+        formatter.setHasDynamicQuorum(!voters.isEmpty());
+        // All other nodes of a dynamic quorum get --no-initial-controllers, like a voter whose disk was replaced.
+        if (directoryId != null && voters.contains(directoryId)) {
+            formatter.setInitialControllers(DynamicVoters.parse(voters));
+        }
         try {
             formatter.run();
+            if (directoryId != null) {
+                Path file = Path.of(metadata, "meta.properties");
+                Files.writeString(file, Files.readString(file).replaceFirst("(?<=directory.id=).*", directoryId));
+            }
         } catch (Exception e) {
             throw new IOException("not formatted: " + e, e);
         }

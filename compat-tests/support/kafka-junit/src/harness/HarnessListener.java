@@ -41,10 +41,8 @@ final class HarnessListener {
         settings.merge(key, item, (old, more) -> old + "," + more);
     }
 
-    /** A broker that the harness did not start has only its one plain listener. */
     static Socket connect(Cluster.Node node) throws IOException {
-        return Cluster.isGiven() ? Wire.connect(node.ports.values().iterator().next())
-            : Wire.logIn(node.ports.get(NAME), "PLAIN", "\0harness\0secret");
+        return Wire.logIn(node.ports.get(NAME), "PLAIN", "\0harness\0secret");
     }
 
     static Map<String, Object> clientSettings(Cluster cluster) {

@@ -31,8 +31,12 @@ public final class KitMain {
     /** - `arguments`: the file, the kind of broker and its binary, a regular expression of tests. */
     public static void main(String[] arguments) throws Exception {
         Cluster.launchWith(Launcher.of(arguments[1], arguments[2]));
-        OneReplica.install();
-        OneNode.install();
+        if (Mode.isOneNode()) {
+            OneReplica.install();
+            OneNode.install();
+        } else if (Mode.isSecured()) {
+            Adaptations.install();
+        }
         // A tool that fails must not take the other tests with it.
         Exit.setExitProcedure((status, message) -> {
             throw new IllegalStateException("exit with status " + status);

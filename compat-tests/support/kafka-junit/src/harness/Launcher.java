@@ -5,7 +5,8 @@ import java.nio.file.Path;
 
 /**
  * Starts and stops the nodes of one cluster. A cluster is a directory with `node-ID.properties` for each node, Kafka's
- * server.properties with ports already chosen, and `cluster.properties`: `cluster.id`, `feature.NAME=LEVEL`.
+ * server.properties with ports already chosen, and `cluster.properties`: `cluster.id`, `feature.NAME=LEVEL`,
+ * `directory.ID`, `initial.controllers`, `scram.users` and `login.file`.
  */
 interface Launcher {
     /** Returns once every node was started; whether it serves is asked over the wire. */

@@ -11,8 +11,8 @@ import java.util.Properties;
 import java.util.concurrent.TimeUnit;
 
 /**
- * Ottla: a process a node. Each is its own controller for now, also at the address of a node that is a controller only;
- * such a node is not started.
+ * Ottla: a process a node. In `Mode.ONE_NODE` the broker is its own controller, also at the address of a node that is a
+ * controller only; such a node is not started.
  */
 final class OttlaLauncher implements Launcher {
     private static final long PATIENCE_MS = 60_000;
@@ -27,26 +27,47 @@ final class OttlaLauncher implements Launcher {
 
     @Override
     public void start(Path directory) throws IOException {
-        for (int id : brokers(directory)) {
-            startNode(directory, id);
+        Map<Integer, Long> seen = new HashMap<>();
+        for (int id : ids(directory)) {
+            seen.put(id, launch(directory, id));
+        }
+        for (int id : seen.keySet()) {
+            awaitReady(directory, id, seen.get(id));
         }
     }
 
     @Override
     public void startNode(Path directory, int id) throws IOException {
+        awaitReady(directory, id, launch(directory, id));
+    }
+
+    private void awaitReady(Path directory, int id, long seen) throws IOException {
+        Path room = directory.resolve("ottla-" + id);
+        awaitReady(running.get(room), room.resolve("log"), (int) seen);
+    }
+
+    /** Returns the length of the node's log before this start. */
+    private long launch(Path directory, int id) throws IOException {
         Path room = Files.createDirectories(directory.resolve("ottla-" + id));
         Path log = room.resolve("log");
         Path config = room.resolve("server.properties");
-        Properties settings = alone(directory, load(node(directory, id)));
+        Properties settings = load(node(directory, id));
+        if (Mode.isOneNode()) {
+            settings = alone(directory, settings);
+        }
         try (var writer = Files.newBufferedWriter(config)) {
             settings.store(writer, null);
         }
         Format.run(load(directory.resolve("cluster.properties")), settings);
         long seen = Files.exists(log) ? Files.size(log) : 0;
-        Process process = new ProcessBuilder(binary.toString(), "--config", config.toString(), "--http-port", "-1")
-            .redirectErrorStream(true).redirectOutput(ProcessBuilder.Redirect.appendTo(log.toFile())).start();
-        running.put(room, process);
-        awaitReady(process, log, (int) seen);
+        ProcessBuilder command = new ProcessBuilder(binary.toString(), "--config", config.toString(), "--http-port", "-1")
+            .redirectErrorStream(true).redirectOutput(ProcessBuilder.Redirect.appendTo(log.toFile()));
+        String loginFile = load(directory.resolve("cluster.properties")).getProperty("login.file");
+        if (!loginFile.isEmpty()) {
+            command.environment().put("KAFKA_OPTS", "-Djava.security.auth.login.config=" + loginFile);
+        }
+        running.put(room, command.start());
+        return seen;
     }
 
     /** Until the line that says so stands in the log. */
@@ -73,7 +94,7 @@ final class OttlaLauncher implements Launcher {
 
     @Override
     public void stop(Path directory) throws IOException {
-        for (int id : brokers(directory)) {
+        for (int id : ids(directory)) {
             end(directory.resolve("ottla-" + id), true);
         }
     }
@@ -134,8 +155,11 @@ final class OttlaLauncher implements Launcher {
         return found;
     }
 
-    private static List<Integer> brokers(Path directory) throws IOException {
+    private static List<Integer> ids(Path directory) throws IOException {
         List<Path> files = new ArrayList<>(nodes(directory, "broker"));
+        if (!Mode.isOneNode()) {
+            files.addAll(nodes(directory, "controller"));
+        }
         files.addAll(nodes(directory, "broker,controller"));
         List<Integer> ids = new ArrayList<>();
         for (Path file : files) {

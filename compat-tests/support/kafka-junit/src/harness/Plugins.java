@@ -32,7 +32,7 @@ final class Plugins {
     private final Map<Integer, LoginRelay> relays = new HashMap<>();
 
     static boolean isReplaced(String key, String value) {
-        return key.endsWith(BUILDER) || AUTHORIZERS.contains(value);
+        return Mode.isSecured() && (key.endsWith(BUILDER) || AUTHORIZERS.contains(value));
     }
 
     void replace(Cluster.Node node, Properties settings) {

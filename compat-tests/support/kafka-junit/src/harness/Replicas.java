@@ -40,6 +40,7 @@ record Replicas(Cluster.Node node, Asked asked, MetadataCache metadata) {
     private static final short FETCH_VERSION = 12;
 
     ReplicaManager replicaManager() {
+        Mode.SEVERAL_NODES.require("the broker's process: BrokerServer.replicaManager");
         return stub(ReplicaManager.class, (method, arguments) -> switch (method) {
             case "metadataCache" -> metadata;
             case "localLog" -> log((TopicPartition) arguments[0], ANY_REPLICA);
@@ -49,6 +50,7 @@ record Replicas(Cluster.Node node, Asked asked, MetadataCache metadata) {
     }
 
     LogManager logManager() {
+        Mode.SEVERAL_NODES.require("the broker's process: BrokerServer.logManager");
         List<File> directories = Stream.of(node.settings.get("log.dirs").split(",")).map(File::new).toList();
         return stub(LogManager.class, "liveLogDirs", (method, arguments) -> CollectionConverters.asScala(directories));
     }

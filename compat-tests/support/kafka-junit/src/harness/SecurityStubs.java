@@ -55,8 +55,12 @@ final class SecurityStubs {
 
     /** Returns what a method of a node's class `type` returns. */
     Object call(Class<?> type, String method) {
+        // In every mode a node can say that it has no authorizer.
+        if (!method.equals("authorizerPlugin") || hasAuthorizer()) {
+            Mode.SECURED.require("the broker's process: " + type.getSimpleName() + "." + method);
+        }
         return switch (method) {
-            case "authorizerPlugin" -> node.settings.containsKey("authorizer.class.name")
+            case "authorizerPlugin" -> hasAuthorizer()
                 ? Option.apply(Plugin.wrapInstance(stub(Authorizer.class, this::authorize), null, "")) : Option.empty();
             case "tokenCache" -> stub(DelegationTokenCache.class, "tokens", (m, a) -> tokens());
             case "credentialProvider" -> credentials();
@@ -64,6 +68,10 @@ final class SecurityStubs {
                 (m, a) -> stub(ControllerMutationQuotaManager.class, "quota", (n, user) -> mutationQuota((String) user[0])));
             default -> throw Stubs.outOfReach(type, method);
         };
+    }
+
+    private boolean hasAuthorizer() {
+        return !node.settings.getOrDefault("authorizer.class.name", "").isEmpty();
     }
 
     private AbstractResponse send(Cluster.Node target, AbstractRequest.Builder<?> request) {

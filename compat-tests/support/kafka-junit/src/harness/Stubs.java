@@ -13,8 +13,6 @@ import kafka.server.KafkaApis;
 import kafka.server.KafkaConfig;
 import kafka.server.SharedServer;
 
-import org.apache.kafka.clients.admin.Admin;
-import org.apache.kafka.clients.admin.ListTopicsOptions;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.controller.Controller;
@@ -34,12 +32,12 @@ import org.mockito.Mockito;
 public final class Stubs {
     private Stubs() { }
 
-    private interface Answer {
+    interface Answer {
         /** - `method`: its name; null is an answer too. */
         Object to(String method, Object[] arguments) throws Throwable;
     }
 
-    private static <T> T stub(Class<T> type, Answer answer) {
+    static <T> T stub(Class<T> type, Answer answer) {
         return Mockito.mock(type, Mockito.withSettings().stubOnly().defaultAnswer(call -> {
             String method = call.getMethod().getName();
             return switch (method) {
@@ -52,7 +50,7 @@ public final class Stubs {
     }
 
     /** Knows one method; all others are out of reach. */
-    private static <T> T stub(Class<T> type, String known, Answer answer) {
+    static <T> T stub(Class<T> type, String known, Answer answer) {
         return stub(type, (method, arguments) -> {
             if (method.equals(known)) {
                 return answer.to(method, arguments);
@@ -61,7 +59,7 @@ public final class Stubs {
         });
     }
 
-    private static RuntimeException outOfReach(Class<?> type, String method) {
+    static RuntimeException outOfReach(Class<?> type, String method) {
         return Cluster.abort("the broker's process: " + type.getSimpleName() + "." + method);
     }
 
@@ -78,6 +76,7 @@ public final class Stubs {
         SocketServer socket = socket(node, config);
         Asked asked = new Asked(cluster, node);
         KRaftMetadataCache metadata = stub(KRaftMetadataCache.class, asked::call);
+        Replicas replicas = new Replicas(node, asked, metadata);
         SharedServer shared = shared();
         GroupCoordinator groups = stub(GroupCoordinator.class, "groupMetadataTopicConfigs", (m, a) -> {
             Properties settings = new Properties();
@@ -86,7 +85,8 @@ public final class Stubs {
             settings.put("segment.bytes", "" + config.groupCoordinatorConfig().offsetsTopicSegmentBytes());
             return settings;
         });
-        KafkaApis apis = stub(KafkaApis.class, "metadataCache", (m, a) -> metadata);
+        SecurityStubs security = new SecurityStubs(cluster, node);
+        KafkaApis apis = stub(KafkaApis.class, (m, a) -> m.equals("metadataCache") ? metadata : security.call(KafkaApis.class, m));
         BrokerLifecycleManager life = stub(BrokerLifecycleManager.class, "initialUnfenceFuture",
             (m, a) -> CompletableFuture.completedFuture(null));
         return stub(BrokerServer.class, (method, arguments) -> switch (method) {
@@ -100,12 +100,13 @@ public final class Stubs {
             case "startup" -> done(() -> cluster.up(node.id));
             case "brokerState" -> node.isUp() ? BrokerState.RUNNING : BrokerState.NOT_RUNNING;
             case "metadataCache" -> metadata;
+            case "replicaManager" -> replicas.replicaManager();
+            case "logManager" -> replicas.logManager();
             case "sharedServer" -> shared;
             case "groupCoordinator" -> groups;
             case "dataPlaneRequestProcessor" -> apis;
             case "lifecycleManager" -> life;
-            case "authorizerPlugin" -> authorizer(config);
-            default -> throw outOfReach(BrokerServer.class, method);
+            default -> security.call(BrokerServer.class, method);
         });
     }
 
@@ -114,8 +115,14 @@ public final class Stubs {
         SocketServer socket = socket(node, config);
         RaftLog log = stub(RaftLog.class, "endOffset", (m, a) -> new LogOffsetMetadata(0));
         var raft = stub(KafkaRaftManager.class, "raftLog", (m, a) -> log);
-        Controller ids = stub(Controller.class, "findAllTopicIds",
-            (m, a) -> CompletableFuture.completedFuture(topicIds(cluster)));
+        Controller ids = stub(Controller.class, (method, arguments) -> switch (method) {
+            case "findAllTopicIds" -> CompletableFuture.completedFuture(topicIds(cluster));
+            case "isActive" -> {
+                Mode.SECURED.require("the broker's process: Controller.isActive");
+                yield true;
+            }
+            default -> throw outOfReach(Controller.class, method);
+        });
         return stub(ControllerServer.class, (method, arguments) -> switch (method) {
             case "config" -> config;
             case "clusterId" -> cluster.wanted().clusterId;
@@ -123,10 +130,9 @@ public final class Stubs {
             case "shutdown" -> done(() -> cluster.stopNode(node.id));
             case "awaitShutdown" -> null;
             case "startup" -> done(() -> cluster.startNode(node.id));
-            case "authorizerPlugin" -> authorizer(config);
             case "raftManager" -> raft;
             case "controller" -> ids;
-            default -> throw outOfReach(ControllerServer.class, method);
+            default -> new SecurityStubs(cluster, node).call(ControllerServer.class, method);
         });
     }
 
@@ -135,21 +141,12 @@ public final class Stubs {
         return null;
     }
 
-    private static Map<String, Uuid> topicIds(Cluster cluster) throws Exception {
+    /** A test may ask as soon as any one broker knows a new topic, so the controller's ids are those of all brokers. */
+    private static Map<String, Uuid> topicIds(Cluster cluster) {
         Map<String, Uuid> ids = new HashMap<>();
-        try (Admin admin = Admin.create(cluster.clientSettings())) {
-            admin.listTopics(new ListTopicsOptions().listInternal(true)).listings().get()
-                .forEach(one -> ids.put(one.name(), one.topicId()));
-        }
+        cluster.brokers().flatMap(broker -> new Asked(cluster, broker).ask(null).topicMetadata().stream())
+            .forEach(one -> ids.put(one.topic(), one.topicId()));
         return ids;
-    }
-
-    private static scala.Option<?> authorizer(KafkaConfig config) {
-        String name = config.getString("authorizer.class.name");
-        if (name != null && !name.isEmpty()) {
-            throw Cluster.abort("an authorizer");
-        }
-        return scala.Option.empty();
     }
 
     /** Whether a broker has applied the controller's log: nothing on the wire says so, it is given the time for it. */

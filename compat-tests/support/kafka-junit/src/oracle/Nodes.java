@@ -75,6 +75,9 @@ public final class Nodes {
     }
 
     private static void start(Path directory) throws Exception {
+        String loginFile = load(directory.resolve("cluster.properties")).getProperty("login.file");
+        System.getProperties().compute("java.security.auth.login.config", (key, old) -> loginFile.isEmpty() ? null : loginFile);
+        javax.security.auth.login.Configuration.setConfiguration(null);
         List<Future<Void>> starting = new ArrayList<>();
         try (var files = Files.newDirectoryStream(directory, "node-*.properties")) {
             for (Path file : files) {

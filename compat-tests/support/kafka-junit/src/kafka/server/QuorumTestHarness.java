@@ -16,6 +16,7 @@ import kafka.utils.Logging;
 import kafka.utils.TestInfoUtils;
 
 import harness.Cluster;
+import harness.Mode;
 import harness.Stubs;
 
 import org.apache.kafka.clients.consumer.GroupProtocol;
@@ -37,8 +38,8 @@ import scala.jdk.javaapi.CollectionConverters;
 
 /**
  * Stands before Kafka's class of this name on the class path, the root of KafkaServerTestHarness and
- * IntegrationTestHarness: the controller and the first broker that a test makes are nodes of a cluster in other
- * processes; all more brokers are the first one again.
+ * IntegrationTestHarness: the controller and the brokers that a test makes are nodes of a cluster in other
+ * processes. In `Mode.ONE_NODE` all more brokers are the first one again.
  */
 public abstract class QuorumTestHarness implements Logging {
     private static final String CONTROLLER_ID = "1000";
@@ -98,7 +99,7 @@ public abstract class QuorumTestHarness implements Logging {
         return SecurityProtocol.PLAINTEXT;
     }
 
-    public Seq<SecurityProtocol> extraControllerSecurityProtocols() {
+    public scala.collection.Seq<SecurityProtocol> extraControllerSecurityProtocols() {
         return seq(List.of());
     }
 
@@ -171,6 +172,14 @@ public abstract class QuorumTestHarness implements Logging {
         settings.putIfAbsent("listener.security.protocol.map", "CONTROLLER:PLAINTEXT");
         settings.putIfAbsent("listeners", "CONTROLLER://localhost:0");
         settings.putIfAbsent("controller.listener.names", "CONTROLLER");
+        if (Mode.isSecured()) {
+            for (SecurityProtocol extra : CollectionConverters.asJava(extraControllerSecurityProtocols())) {
+                settings.merge("listener.security.protocol.map", "," + extra + ":" + extra, String::concat);
+                settings.merge("listeners", "," + extra + "://localhost:0", String::concat);
+                settings.merge("controller.listener.names", "," + extra, String::concat);
+            }
+            settings.put("log.segment.delete.delay.ms", "1000");
+        }
         settings.remove("metadata.log.dir");
         int id = Integer.parseInt(settings.get("node.id"));
         settings.put("log.dirs", cluster.log(id, 0));
@@ -198,7 +207,9 @@ public abstract class QuorumTestHarness implements Logging {
 
             @Override
             public Formatter setScramArguments(List<String> arguments) {
-                throw Cluster.abort("a listener that is not PLAINTEXT");
+                Mode.SECURED.require("a listener that is not PLAINTEXT");
+                wanted.scramUsers = arguments;
+                return this;
             }
 
             @Override
@@ -255,7 +266,9 @@ public abstract class QuorumTestHarness implements Logging {
         Map<String, String> settings = strings(config.originals());
         settings.put("process.roles", "broker");
         settings.putIfAbsent("node.id", "" + config.brokerId());
-        Cluster.lower(settings);
+        if (Mode.isOneNode()) {
+            Cluster.lower(settings);
+        }
         return node(config.brokerId(), settings);
     }
 
@@ -266,7 +279,7 @@ public abstract class QuorumTestHarness implements Logging {
                 readListener();
                 brokerId = config.brokerId();
             }
-            if (config.brokerId() == brokerId) { // perhaps with other settings than before
+            if (!Mode.isOneNode() || config.brokerId() == brokerId) { // perhaps with other settings than before
                 broker = Stubs.broker(cluster, brokerNode(config));
             }
             if (startup) {
@@ -280,7 +293,7 @@ public abstract class QuorumTestHarness implements Logging {
                 return;
             }
             if (test.securityProtocol() != SecurityProtocol.PLAINTEXT) {
-                throw Cluster.abort("a listener that is not PLAINTEXT");
+                Mode.SECURED.require("a listener that is not PLAINTEXT");
             }
             cluster.wanted().brokerListener = test.listenerName().value();
         }

@@ -8,18 +8,27 @@ import kafka.server.BrokerServer;
 import harness.Cluster;
 import harness.Stubs;
 
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.common.Uuid;
+
 /**
  * Stands before Kafka's class of this name on the class path, on which the embedded clusters of Streams and Connect are
- * built: a cluster in other processes, with the features of a fresh one. All more brokers are the first one again.
+ * built: a cluster in other processes, with the features of a fresh one. In `Mode.ONE_NODE` all more brokers are
+ * the first one again.
  */
 public final class KafkaClusterTestKit implements AutoCloseable {
     private final Cluster cluster;
+    private final TestKitNodes nodes;
     private final Map<Integer, BrokerServer> brokers = new TreeMap<>();
 
     public static final class Builder {
         private final Cluster.Wanted wanted = new Cluster.Wanted();
+        private final TestKitNodes nodes;
 
         public Builder(TestKitNodes nodes) {
+            this.nodes = nodes;
+            nodes.controllerNodes().forEach((id, node) -> wanted.directoryIds.put(id, node.metadataDirectoryId()));
+            wanted.controllers = nodes.controllerNodes().size();
             wanted.brokers = nodes.brokerNodes().size();
             wanted.clusterId = nodes.clusterId();
             wanted.brokerProtocol = nodes.brokerListenerProtocol().name;
@@ -31,17 +40,34 @@ public final class KafkaClusterTestKit implements AutoCloseable {
             return this;
         }
 
+        public Builder setStandalone(boolean standalone) {
+            wanted.standalone = standalone;
+            return this;
+        }
+
+        public Builder setInitialVoterSet(Map<Integer, Uuid> voters) {
+            wanted.initialVoters = voters;
+            return this;
+        }
+
         public KafkaClusterTestKit build() {
-            return new KafkaClusterTestKit(Cluster.of(wanted));
+            return new KafkaClusterTestKit(Cluster.of(wanted), nodes);
         }
     }
 
-    private KafkaClusterTestKit(Cluster cluster) {
+    private KafkaClusterTestKit(Cluster cluster, TestKitNodes nodes) {
         this.cluster = cluster;
-        BrokerServer broker = Stubs.broker(cluster, cluster.node(0));
-        for (int id = 0; id < cluster.wanted().brokers; id++) {
-            brokers.put(id, broker);
-        }
+        this.nodes = nodes;
+        cluster.brokers().forEach(node -> brokers.put(node.id, Stubs.broker(cluster, node)));
+        nodes.brokerNodes().keySet().forEach(id -> brokers.putIfAbsent(id, brokers.get(0)));
+    }
+
+    public TestKitNodes nodes() {
+        return nodes;
+    }
+
+    public Admin admin() {
+        return Admin.create(cluster.clientSettings());
     }
 
     /** The launcher formats a node before its first start. */

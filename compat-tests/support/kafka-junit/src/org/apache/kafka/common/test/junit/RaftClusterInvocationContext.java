@@ -16,6 +16,8 @@ import kafka.server.KafkaBroker;
 
 import harness.Asked;
 import harness.Cluster;
+import harness.Mode;
+import harness.PlainUsers;
 import harness.Stubs;
 import harness.Waiting;
 
@@ -47,8 +49,9 @@ public class RaftClusterInvocationContext implements TestTemplateInvocationConte
     public RaftClusterInvocationContext(String name, ClusterConfig config, boolean combined) {
         this.name = name;
         this.config = config;
-        // One test in both layouts of controllers says nothing new about a cluster elsewhere: it runs once, combined.
-        this.combined = combined || config.clusterTypes().contains(Type.CO_KRAFT);
+        // A test for both layouts runs once: with controllers that are nodes of their own, where there are several nodes.
+        this.combined = Mode.isOneNode() ? combined || config.clusterTypes().contains(Type.CO_KRAFT)
+            : !config.clusterTypes().contains(Type.KRAFT);
     }
 
     @Override
@@ -107,11 +110,16 @@ public class RaftClusterInvocationContext implements TestTemplateInvocationConte
             wanted.combined = combined;
             wanted.standalone = config.standalone();
             wanted.brokers = config.numBrokers();
+            wanted.controllers = config.numControllers();
             wanted.disks = config.numDisksPerBroker();
             wanted.brokerListener = config.brokerListenerName().value();
             wanted.controllerListener = config.controllerListenerName().value();
             wanted.brokerProtocol = config.brokerSecurityProtocol().name;
             wanted.settings.putAll(config.serverProperties());
+            if (Mode.isSecured()) {
+                wanted.controllerProtocol = config.controllerSecurityProtocol().name;
+                PlainUsers.addIfWanted(wanted);
+            }
             wanted.ofNode = config.perServerOverrideProperties();
             MetadataVersion metadata = config.metadataVersion();
             wanted.features.put(MetadataVersion.FEATURE_NAME, metadata.featureLevel());
@@ -253,21 +261,19 @@ public class RaftClusterInvocationContext implements TestTemplateInvocationConte
             return Collections.unmodifiableMap(controllers);
         }
 
-        /** With as many replicas as there are brokers at most. */
         @Override
         public void createTopic(String topic, int partitions, short replicas, Map<String, String> settings)
             throws InterruptedException {
-            short possible = (short) Math.min(replicas, Cluster.BROKERS_MAX);
+            short possible = Mode.isOneNode() ? (short) Math.min(replicas, Cluster.BROKERS_MAX) : replicas;
             ClusterInstance.super.createTopic(topic, partitions, possible, settings);
         }
 
-        /** All on the broker that there is. */
         @Override
         public void createTopicWithAssignment(String topic, Map<Integer, List<Integer>> assignment)
             throws InterruptedException {
             Map<Integer, List<Integer>> lowered = new TreeMap<>();
             assignment.keySet().forEach(partition -> lowered.put(partition, List.of(0)));
-            ClusterInstance.super.createTopicWithAssignment(topic, lowered);
+            ClusterInstance.super.createTopicWithAssignment(topic, Mode.isOneNode() ? lowered : assignment);
         }
 
         @Override
@@ -294,8 +300,9 @@ public class RaftClusterInvocationContext implements TestTemplateInvocationConte
         }
 
         @Override
-        public void waitAcls(AclBindingFilter filter, Collection<AccessControlEntry> entries) {
-            throw Cluster.abort("an authorizer");
+        public void waitAcls(AclBindingFilter filter, Collection<AccessControlEntry> entries) throws InterruptedException {
+            Mode.SECURED.require("an authorizer");
+            ClusterInstance.super.waitAcls(filter, entries);
         }
     }
 }
