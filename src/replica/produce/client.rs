@@ -1,11 +1,12 @@
-//! Produce requests. Batches are validated and appended on the caller's task.
+//! Produce requests. Each batch is admitted, checked and appended on the caller's task.
 //!
 //! The exception is a heavy batch, whose decompression exceeds the request's [`CheckBudget`]. It is
-//! validated on the blocking pool, so that it does not stall other connections.
+//! checked on the blocking pool, so that it does not stall other connections.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use arc_swap::Guard;
 use bytes::Bytes;
 
 use super::ReplicaWriter;
@@ -67,13 +68,14 @@ impl ReplicaWriter {
         };
         let mut results = Vec::with_capacity(appends.len());
         for (index, append) in appends.iter().enumerate() {
-            results.push(context.produce_partition(index, append));
-            if exceeded_check_budget(&results[index])
-                && let Ok(topic) = &append.topic
-            {
-                let checked = Box::pin(context.check_heavy_batch(topic, append)).await;
-                results[index] = context.validate_and_append(index, topic, append, Some(checked));
-            }
+            let result = match context.admit(index, append) {
+                Err(error) => PartitionAppendResult::rejected(error),
+                Ok(admitted) => match context.check(&admitted) {
+                    Check::Checked { batch, config } => context.append(&admitted, &batch, &config),
+                    Check::TooHeavy => Box::pin(context.check_heavy_and_append(admitted)).await,
+                },
+            };
+            results.push(result);
         }
         let work_bytes = CheckBudget::PER_REQUEST.work_bytes - context.budget.work_bytes;
         for _ in 0..work_bytes / STEP_WORK_BYTES {
@@ -92,92 +94,108 @@ struct ProduceContext<'a> {
     ack_tracker: AckTracker,
 }
 
+/// A batch that may be written to a local replica, if its contents are valid.
+struct AdmittedBatch<'a> {
+    /// The position of `append` in the request.
+    index: usize,
+    append: &'a PartitionAppend,
+    topic: &'a Topic,
+    partition: Arc<Partition>,
+    acks: RequiredAcks,
+    bytes: Bytes,
+}
+
+enum Check {
+    /// The batch or its fault, and the config that it was checked against.
+    Checked { batch: Result<CheckedBatch, BatchError>, config: Guard<Arc<TopicConfig>> },
+    /// The codec work exceeds what is left of the request's budget.
+    TooHeavy,
+}
+
 impl ProduceContext<'_> {
-    fn produce_partition(
-        &mut self,
+    /// Reports errors in Kafka's order: unknown partition, batch framing, `acks`, internal topic,
+    /// and a partition that has no replica here.
+    #[inline]
+    fn admit<'a>(
+        &self,
         index: usize,
-        append: &PartitionAppend,
-    ) -> PartitionAppendResult {
-        match &append.topic {
-            Ok(topic) => self.validate_and_append(index, topic, append, None),
-            Err(error) => PartitionAppendResult::rejected(error.clone()),
+        append: &'a PartitionAppend,
+    ) -> Result<AdmittedBatch<'a>, ReplicaError> {
+        let topic = append.topic.as_ref().map_err(Clone::clone)?;
+        let partition = topic.partition(append.partition);
+        if let Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition)) = partition {
+            return Err(ReplicaError::unknown_partition());
+        }
+        let bytes = batch::extract_single_batch(&append.records, self.params.version)?;
+        let Some(acks) = RequiredAcks::from_wire(self.params.acks) else {
+            return Err(ReplicaClientError::InvalidRequiredAcks(self.params.acks).into());
+        };
+        topic.counters.produce_requests.inc();
+        if topic.is_internal && !self.params.internal_topics_allowed {
+            return Err(ReplicaClientError::InternalTopic.into());
+        }
+        Ok(AdmittedBatch { index, append, topic, partition: partition?, acks, bytes })
+    }
+
+    /// Validates the batch's contents, and charges the codec work to the request's budget.
+    #[inline]
+    fn check(&mut self, admitted: &AdmittedBatch<'_>) -> Check {
+        let config = admitted.partition.config();
+        let rules = batch_rules(&config, &self.writer.memory, self.now_ms);
+        match batch::check_with_budget(&admitted.bytes, &rules, &mut self.budget) {
+            Err(BatchError::BudgetExceeded) => Check::TooHeavy,
+            batch => Check::Checked { batch, config },
         }
     }
 
-    /// Reports errors in Kafka's order: unknown partition, batch framing, `acks`, internal topic,
-    /// leadership and ISR, and finally the batch's contents.
-    ///
-    /// A heavy batch is first rejected with [`BatchError::BudgetExceeded`], and then passes through
-    /// here again with its validation result in `prechecked`.
-    fn validate_and_append(
+    /// Appends a valid batch or rejects an invalid one, and counts either in the metrics.
+    fn append(
         &mut self,
-        index: usize,
-        topic: &Topic,
-        append: &PartitionAppend,
-        prechecked: Option<Result<CheckedBatch, BatchError>>,
+        admitted: &AdmittedBatch<'_>,
+        checked: &Result<CheckedBatch, BatchError>,
+        config: &TopicConfig,
     ) -> PartitionAppendResult {
-        let partition = topic.partition(append.partition);
-        if let Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition)) = partition {
-            return PartitionAppendResult::rejected(RetriableReplicaError::UnknownPartition);
-        }
-        let bytes = match batch::extract_single_batch(&append.records, self.params.version) {
-            Ok(bytes) => bytes,
-            Err(error) => return PartitionAppendResult::rejected(error),
-        };
-        let Some(acks) = RequiredAcks::from_wire(self.params.acks) else {
-            let error = ReplicaClientError::InvalidRequiredAcks(self.params.acks);
-            return PartitionAppendResult::rejected(error);
-        };
-        if prechecked.is_none() {
-            topic.counters.produce_requests.inc();
-        }
-        if topic.is_internal && !self.params.internal_topics_allowed {
-            return PartitionAppendResult::rejected(ReplicaClientError::InternalTopic);
-        }
-        let partition = match partition {
-            Ok(partition) => partition,
-            Err(error) => return PartitionAppendResult::rejected(error),
-        };
-        let config = partition.config();
-        let checked = prechecked.unwrap_or_else(|| {
-            let rules = batch_rules(&config, &self.writer.memory, self.now_ms);
-            batch::check_with_budget(&bytes, &rules, &mut self.budget)
-        });
-        let result = match &checked {
+        let AdmittedBatch { index, append, topic, ref partition, acks, .. } = *admitted;
+        let result = match checked {
             Ok(batch) => {
                 let now_ms = self.now_ms;
                 let source = AppendSource::Client {
                     verification_guard: append.verification_guard,
-                    log_append_time_ms: log_append_time(&config, now_ms),
+                    log_append_time_ms: log_append_time(config, now_ms),
                 };
-                let params = AppendParams {
-                    batch,
-                    source,
-                    acks,
-                    leader_epoch: None,
-                    config: &config,
-                    now_ms,
-                };
-                self.ack_tracker.append_and_track(self.writer, index, &partition, &params)
+                let params =
+                    AppendParams { batch, source, acks, leader_epoch: None, config, now_ms };
+                self.ack_tracker.append_and_track(self.writer, index, partition, &params)
             }
-            Err(BatchError::BudgetExceeded) => {
-                return PartitionAppendResult::rejected(BatchError::BudgetExceeded);
-            }
-            Err(error) => reject_invalid_batch(&partition, acks, error),
+            Err(error) => reject_invalid_batch(partition, acks, error),
         };
-        self.update_counters(topic, append.records.len(), &checked, &result);
+        self.update_counters(topic, append.records.len(), checked, &result);
         result
     }
 
-    /// Validates a batch on the blocking pool, without a limit on the codec work.
-    async fn check_heavy_batch(
+    async fn check_heavy_and_append(
         &mut self,
-        topic: &Topic,
-        append: &PartitionAppend,
+        admitted: AdmittedBatch<'_>,
+    ) -> PartitionAppendResult {
+        let checked = self.check_heavy(&admitted).await;
+        // The replica may have been reassigned during the check.
+        match admitted.topic.partition(admitted.append.partition) {
+            Ok(partition) => {
+                let config = partition.config();
+                self.append(&AdmittedBatch { partition, ..admitted }, &checked, &config)
+            }
+            Err(error) => PartitionAppendResult::rejected(error),
+        }
+    }
+
+    /// Validates a batch on the blocking pool, without a limit on the codec work.
+    async fn check_heavy(
+        &mut self,
+        admitted: &AdmittedBatch<'_>,
     ) -> Result<CheckedBatch, BatchError> {
         let env = &self.writer.env;
-        let bytes = batch::extract_single_batch(&append.records, self.params.version)?;
-        let rules = batch_rules(&topic.config(), &self.writer.memory, self.now_ms);
+        let bytes = admitted.bytes.clone();
+        let rules = batch_rules(&admitted.topic.config(), &self.writer.memory, self.now_ms);
         let mut budget = self.budget.with_unlimited_work();
         let (clock, total_time) = (env.clock.clone(), self.params.heavy_check_time.clone());
         let check = move || {
@@ -241,13 +259,6 @@ impl ProduceContext<'_> {
             | BatchError::UnknownCodec(_) => {}
         }
     }
-}
-
-fn exceeded_check_budget(attempt: &PartitionAppendResult) -> bool {
-    matches!(
-        attempt.result,
-        Err(ReplicaError::Client(ReplicaClientError::Batch(BatchError::BudgetExceeded)))
-    )
 }
 
 /// As in Kafka, a leadership or ISR error takes precedence over the batch's error, and only some
