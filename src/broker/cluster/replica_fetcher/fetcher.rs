@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc::UnboundedReceiver;
 
+use super::pacing::CatchUpPacer;
 use super::session::FetchSession;
 use super::{FetcherCommand, FetcherContext, FetcherId, FetcherLane, PartitionKey};
 use crate::cluster::{BrokerPeers, describe_code};
@@ -55,6 +56,15 @@ struct FollowedPartition {
     backoff: RetryBackoff,
 }
 
+/// How a request to the leader has ended.
+enum Exchange {
+    Response(FetchResponse),
+    /// The connection failed, or the leader rejected the whole request.
+    Failed(String),
+    /// A partition was added or has a new leader epoch, which cannot wait for the response.
+    Interrupted,
+}
+
 impl Fetcher {
     pub fn new(
         context: Arc<FetcherContext>,
@@ -82,7 +92,7 @@ impl Fetcher {
         let mut may_wait = false;
         let is_catching_up = matches!(self.id.lane, FetcherLane::CatchingUp(_));
         let mut pacer = is_catching_up.then(|| self.context.pacer.clone());
-        loop {
+        while !commands.is_closed() {
             while let Ok(command) = commands.try_recv() {
                 self.apply(command);
             }
@@ -90,35 +100,25 @@ impl Fetcher {
             let resume_at = self.paused.values().min().copied();
             if self.session.is_empty() {
                 self.peers.disconnect(self.id.leader);
-                let command = match resume_at {
-                    Some(deadline) => clock.timeout_at(deadline, commands.recv()).await,
-                    None => Some(commands.recv().await),
-                };
-                match command {
-                    Some(Some(command)) => _ = self.apply(command),
-                    Some(None) => return,
-                    None => {}
-                }
+                self.wait_for_command(&mut commands, resume_at).await;
                 continue;
             }
             let wait_max = resume_at.map_or(Duration::MAX, |at| at.0.saturating_sub(clock.now().0));
-            let mut request = self.next_request(if may_wait { wait_max } else { Duration::ZERO });
-            if let Some(pacer) = &pacer {
-                request.max_bytes = request.max_bytes.min(pacer.response_bytes_max());
-            }
+            let wait_max = if may_wait { wait_max } else { Duration::ZERO };
+            let request = self.next_request(wait_max, pacer.as_ref());
             let exchange = self.exchange(&request, may_wait.then_some(&mut commands));
-            let (result, turn) = match &mut pacer {
+            let (exchange, turn) = match &mut pacer {
                 Some(pacer) => Box::pin(pacer.run(exchange)).await,
                 None => (exchange.await, None),
             };
-            may_wait = matches!(result, Some(Ok(_)));
-            match result {
-                Some(Ok(response)) => {
+            may_wait = matches!(exchange, Exchange::Response(_));
+            match exchange {
+                Exchange::Response(response) => {
                     backoff = RetryBackoff::default();
                     self.session.on_response(&request, response.session_id);
                     self.apply_response(response).await;
                 }
-                Some(Err(error)) => {
+                Exchange::Failed(error) => {
                     drop(turn);
                     self.peers.disconnect(self.id.leader);
                     let delay = backoff.next_delay(self.backoff_max());
@@ -126,22 +126,35 @@ impl Fetcher {
                     if delay == self.backoff_max() {
                         self.peers.warn(self.id.leader, &format_args!("Fetch: {error}"));
                     }
-                    let command = clock.timeout_at(clock.deadline_in(delay), commands.recv()).await;
-                    if let Some(command) = command.flatten() {
-                        self.apply(command);
-                    }
+                    self.wait_for_command(&mut commands, Some(clock.deadline_in(delay))).await;
                 }
-                None => {}
+                Exchange::Interrupted => {}
             }
         }
     }
 
-    /// Returns `None` if one of `commands` has added something that cannot wait for the response.
+    /// Applies the next command, unless `deadline` comes first.
+    async fn wait_for_command(
+        &mut self,
+        commands: &mut UnboundedReceiver<FetcherCommand>,
+        deadline: Option<Instant>,
+    ) {
+        let clock = &self.context.env.clock;
+        let command = match deadline {
+            Some(deadline) => clock.timeout_at(deadline, commands.recv()).await.flatten(),
+            None => commands.recv().await,
+        };
+        if let Some(command) = command {
+            self.apply(command);
+        }
+    }
+
+    /// Sends `request`, and applies any `commands` that arrive while it waits for the response.
     async fn exchange(
         &mut self,
         request: &FetchRequest,
         commands: Option<&mut UnboundedReceiver<FetcherCommand>>,
-    ) -> Option<Result<FetchResponse, String>> {
+    ) -> Exchange {
         let socket_timeout =
             millis(self.context.config.load().replication.replica_socket_timeout_ms);
         let timeout = millis(request.max_wait_ms) + socket_timeout.max(Duration::from_secs(1));
@@ -158,10 +171,14 @@ impl Fetcher {
         };
         tokio::select! {
             biased;
-            result = peers.try_call(leader, request, FETCH_VERSION, timeout) => Some(result.and_then(|response| {
-                check_code(response.error_code).map(|()| response).map_err(|code| code.name().to_owned())
-            })),
-            () = interruption => None,
+            result = peers.try_call(leader, request, FETCH_VERSION, timeout) => match result {
+                Ok(response) => match check_code(response.error_code) {
+                    Ok(()) => Exchange::Response(response),
+                    Err(code) => Exchange::Failed(code.name().to_owned()),
+                },
+                Err(error) => Exchange::Failed(error),
+            },
+            () = interruption => Exchange::Interrupted,
         }
     }
 
@@ -266,18 +283,22 @@ impl Fetcher {
         self.partitions.entry(key).and_modify(|followed| followed.position = Some(position));
     }
 
-    /// Under a memory ceiling, the fetchers of all leaders share one amount.
-    fn response_bytes_max(&self) -> i32 {
+    /// The lowest of the limits on a response. Under a memory ceiling, the fetchers of all leaders
+    /// share one amount.
+    fn response_bytes_max(&self, configured: i32, pacer: Option<&CatchUpPacer>) -> i32 {
         let context = &self.context;
+        let paced = pacer.map_or(i32::MAX, CatchUpPacer::response_bytes_max);
+        let bytes_max = configured.min(paced).min(RESPONSE_BYTES_MAX);
         let Some(total_bytes) = context.replicas.follower.response_bytes_max else {
-            return RESPONSE_BYTES_MAX;
+            return bytes_max;
         };
         let leader_count = context.publisher.image().alive_brokers().count().max(2) - 1;
         let per_leader = context.config.load().replication.num_replica_fetchers as usize;
-        (total_bytes / leader_count / per_leader).clamp(1, RESPONSE_BYTES_MAX as usize) as i32
+        let share = (total_bytes / leader_count / per_leader).max(1);
+        bytes_max.min(i32::try_from(share).unwrap_or(i32::MAX))
     }
 
-    fn next_request(&mut self, wait_max: Duration) -> FetchRequest {
+    fn next_request(&mut self, wait_max: Duration, pacer: Option<&CatchUpPacer>) -> FetchRequest {
         let context = &self.context;
         let settings = &context.config.load().replication;
         let mut request = FetchRequest {
@@ -290,7 +311,7 @@ impl Fetcher {
                 .as_micros()
                 .div_ceil(1_000) as i32,
             min_bytes: settings.replica_fetch_min_bytes,
-            max_bytes: settings.replica_fetch_response_max_bytes.min(self.response_bytes_max()),
+            max_bytes: self.response_bytes_max(settings.replica_fetch_response_max_bytes, pacer),
             ..FetchRequest::default()
         };
         self.session.complete_request(&mut request);
