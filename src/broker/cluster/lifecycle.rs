@@ -30,14 +30,14 @@ const SHUTDOWN_STEP: Duration = Duration::from_secs(1);
 /// This waits for a controller as long as it takes.
 ///
 /// # Errors
-/// The controller's rejection. An id that is in use counts as one only after `patience`.
+/// The controller's rejection. An id that is in use counts as one only after `timeout`.
 pub async fn register_broker(
     controller: &ControllerClient,
     registration: RegisterBrokerParams,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<i64, ControllerClientError> {
     let clock = controller.clock();
-    let give_up_at = clock.deadline_in(patience);
+    let give_up_at = clock.deadline_in(timeout);
     let mut has_warned = false;
     loop {
         match controller.submit(registration.clone(), clock.deadline_in(REGISTRATION_ATTEMPT)).await

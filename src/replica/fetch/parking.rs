@@ -1,9 +1,9 @@
 //! Keeps the cost of a follower's fetch proportional to the partitions that are written to.
 //!
 //! A follower's session may have thousands of partitions and be fetched for every single record. So
-//! a partition that it has all of is parked: left out of the fetches until the partition returns its
-//! ticket. Parking also ends after a while, so that the leader keeps hearing of the follower and
-//! nothing depends on a ticket but the latency.
+//! a partition whose records the follower all has is parked: the session leaves a ticket with it, and
+//! skips it until an append or another change drops the ticket. Parking also ends after a while, so
+//! that the leader keeps hearing of the follower and a lost wakeup would only cost latency.
 //!
 //! The fetch that acknowledges records parks their partition at once. The follower then learns the
 //! high watermark with the next records or when the parking ends, unless it has asked to be told.
@@ -64,12 +64,12 @@ impl ParkedPartitions {
         partitions.retain(|_| !positions.next().is_some_and(|at| session.try_park(at, self)));
     }
 
-    /// A waiter that a returned ticket wakes too.
+    /// A waiter that is also woken when a ticket of this session is dropped.
     pub(super) fn waiter(&self) -> FetchWaiter {
         FetchWaiter::with_notify(self.returned.notify.clone())
     }
 
-    /// Adds the partitions whose tickets have come back to the session and to `partitions`.
+    /// Adds the partitions whose tickets were dropped to the session and to `partitions`.
     pub(super) fn unpark_into(&self, partitions: &mut Vec<FetchPartition>) {
         let mut session = lock(&self.session);
         if session.epoch != self.epoch {
@@ -96,7 +96,7 @@ impl ParkedPartitions {
 }
 
 impl FetchSession {
-    /// Unparks the partitions whose tickets have come back or whose time is up.
+    /// Unparks the partitions whose tickets were dropped or whose time is up.
     pub(super) fn unpark_due(&mut self, params: Option<ParkingParams>, now: Instant) {
         let Some(returned) = &self.returned else { return };
         for position in returned.take() {
@@ -138,7 +138,7 @@ impl CachedPartition {
         }
     }
 
-    /// Returns whether the partition has taken the ticket `number`.
+    /// Parks the partition under the ticket `number` if it may be, and returns whether it is.
     fn leave_ticket(&mut self, number: u64, parking: &ParkedPartitions) -> bool {
         let is_acknowledgement = std::mem::take(&mut self.is_changed);
         let request = &self.request;

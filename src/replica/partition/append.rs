@@ -239,7 +239,8 @@ pub struct PendingAck {
     acks: RequiredAcks,
     last_offset: Offset,
     is_marker: bool,
-    /// Once this has changed, another leader's record may be at `last_offset`.
+    /// How often the replica had stopped leading before the append. If it has done so since, another
+    /// leader's record may be at `last_offset`.
     resignation_count: u32,
 }
 

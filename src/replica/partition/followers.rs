@@ -31,7 +31,7 @@ pub(super) struct Followers {
 
 pub(super) struct Follower {
     pub id: BrokerId,
-    /// The offsets that it reported last in this leader epoch, or -1.
+    /// The bounds of the follower's log at its latest fetch in this leader epoch, or -1.
     pub end_offset: Offset,
     pub start_offset: Offset,
     membership: Membership,
@@ -39,24 +39,25 @@ pub(super) struct Follower {
     leader_end_at_last_fetch: Option<Offset>,
     /// The latest time at which the leader had nothing that this follower now lacks.
     last_caught_up: Instant,
+    /// Present while the follower's fetch session has parked this partition.
     ticket: Option<ParkingTicket>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Membership {
+    /// The follower is not in the ISR, and the high watermark ignores it.
     Outside,
-    /// It keeps up, but under steady load could never reach a high watermark that does not wait.
-    Joining {
-        deadline: Instant,
-    },
-    /// It is in the ISR, or may be.
+    /// The follower keeps up, and the high watermark waits for it until `deadline`. Under steady
+    /// load it could otherwise never reach the high watermark, which it must to enter the ISR.
+    Joining { deadline: Instant },
+    /// The follower is in the ISR, or has been proposed for it.
     Member,
 }
 
 /// An ISR that the controller has been or will be asked for.
 struct Proposal {
     isr: Vec<(BrokerId, i64)>,
-    /// `None` once the controller has accepted it.
+    /// When to send the proposal next, or `None` once the controller has accepted it.
     send_at: Option<Instant>,
 }
 
@@ -125,7 +126,7 @@ impl Followers {
         awaited.map(|follower| follower.end_offset).min().unwrap_or(Offset::MAX)
     }
 
-    /// Keeps a ticket for a member of the ISR that has all of `log`. Returns whether `id` is one.
+    /// Parks the partition if `id` is in the ISR and has all of `log`. Returns whether it did.
     pub fn park(
         &mut self,
         id: BrokerId,
@@ -138,7 +139,7 @@ impl Followers {
         follower.map(|follower| follower.ticket = Some(ticket())).is_some()
     }
 
-    /// Returns the tickets of the followers whose logs no longer equal `log`.
+    /// Unparks the partition for the followers whose logs no longer equal `log`.
     pub fn unpark(&mut self, log: &Range<Offset>) {
         for follower in self.followers.iter_mut().filter(|follower| !follower.has_all_of(log)) {
             follower.ticket = None;
@@ -206,8 +207,8 @@ impl Followers {
         true
     }
 
-    /// Counts all lags from `now`, after a time in which this broker did not run.
-    pub fn forgive_lags(&mut self, now: Instant) {
+    /// Counts all lags from `now`. Call it after this broker was paused and served no fetches.
+    pub fn reset_lag_timers(&mut self, now: Instant) {
         self.followers.iter_mut().for_each(|follower| follower.last_caught_up = now);
     }
 

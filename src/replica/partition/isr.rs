@@ -109,7 +109,7 @@ impl Partition {
         })
     }
 
-    pub(crate) fn forgive_lags(&self, now: Instant) {
-        self.with_state(|state, _| state.followers_mut().map(|it| it.forgive_lags(now)));
+    pub(crate) fn reset_lag_timers(&self, now: Instant) {
+        self.with_state(|state, _| state.followers_mut().map(|it| it.reset_lag_timers(now)));
     }
 }

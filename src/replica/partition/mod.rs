@@ -6,7 +6,7 @@
 //! - `read.rs`: planning a fetch.
 //! - `follow.rs`: what a follower does with its leader's responses.
 //! - `followers.rs`, `isr.rs`: what a leader knows of its followers, and its changes of the ISR.
-//! - `parking.rs`: followers that have everything and are told when that ends.
+//! - `parking.rs`: lets the fetches of a follower skip the partition until it has new records.
 //! - `offsets.rs`: offset queries and DeleteRecords.
 //! - `maintenance.rs`: flushes, retention, compaction and checkpoints.
 //! - `future_log.rs`: the copy of the log that a move between directories builds.
@@ -187,7 +187,7 @@ impl Partition {
             state.apply_role(role, self.broker_id, now, wakeups);
             self.notify_leadership(state);
             self.advance_high_watermark(state, wakeups);
-            // A smaller ISR can fail those who wait for a commit.
+            // Below the minimum ISR, markers and coordinators fail instead of waiting for a commit.
             if state.role().is_leader
                 && state.role().isr().len() < state.role().min_isr(&self.config())
             {

@@ -1,5 +1,5 @@
-//! A partition's side of parking: a follower that has everything leaves a ticket here, and its fetch
-//! session does not look at the partition again until the ticket comes back.
+//! A partition's side of parking (`fetch/parking.rs`). The fetch session of a follower that has all
+//! records leaves a ticket here, and skips the partition until the ticket is dropped.
 
 use std::sync::{Arc, Mutex};
 
@@ -8,11 +8,11 @@ use tokio::sync::Notify;
 use super::Partition;
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset, lock};
 
-/// The tickets that have come back to one fetch session.
+/// The numbers of one fetch session's dropped tickets, whose partitions it has to read again.
 #[derive(Default)]
 pub struct ReturnedTickets {
     numbers: Mutex<Vec<u64>>,
-    /// Notified for each of them.
+    /// Wakes the session's waiting fetch whenever a ticket is dropped.
     pub notify: Arc<Notify>,
 }
 
@@ -22,7 +22,7 @@ impl ReturnedTickets {
     }
 }
 
-/// It comes back when it is dropped, so no end of a leadership can forget to return it.
+/// Dropping a ticket unparks its partition, so none stays parked when a leadership ends.
 pub(super) struct ParkingTicket {
     number: u64,
     returned: Arc<ReturnedTickets>,
@@ -35,7 +35,7 @@ impl Drop for ParkingTicket {
     }
 }
 
-/// What a follower has fetched.
+/// The position of the fetch that parks a partition.
 pub struct ParkingPosition {
     pub follower: BrokerId,
     pub leader_epoch: Option<LeaderEpoch>,
@@ -43,8 +43,8 @@ pub struct ParkingPosition {
 }
 
 impl Partition {
-    /// Takes the ticket `number` if the follower is in the ISR and has nothing to fetch. Returns
-    /// whether that is so.
+    /// Parks the partition under the ticket `number` if the follower is in the ISR and has nothing
+    /// to fetch. Returns whether it is parked.
     pub(crate) fn park_follower(
         &self,
         position: &ParkingPosition,

@@ -146,7 +146,7 @@ impl Partition {
         })
     }
 
-    /// Takes a follower's fetch as its word that it has all records before the fetch offset, unless
+    /// Treats a follower's fetch as the acknowledgement of all records before its offset, unless
     /// the read is going to fail or to diverge. Returns whether the ISR manager has work here.
     pub(crate) fn record_follower_fetch(
         &self,
@@ -313,6 +313,8 @@ fn select_replica(
     candidates.max_by_key(|follower| follower.end_offset).map(|follower| follower.id)
 }
 
+/// What ends the wait of a fetch for this partition. A parked partition is not read at all, so it
+/// has no waiter, and its ticket wakes the follower's fetch instead.
 fn wait_condition(params: &PartitionReadParams<'_>, read: &LogReadInfo) -> WaitCondition {
     let offset = params.fetch_offset;
     match (params.reader, params.isolation) {

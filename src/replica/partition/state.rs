@@ -104,11 +104,11 @@ impl PartitionState {
         now: Instant,
         wakeups: &mut PendingWakeups,
     ) {
-        // An operator's unclean election clears the lost directory to say that this log will do.
-        let is_pardoned = role.is_leader
+        // An operator's unclean election clears the lost directory: the damaged log is to lead.
+        let is_uncleanly_elected = role.is_leader
             && self.role.directory_id == LOST_DIRECTORY_ID
             && role.directory_id.is_nil();
-        if is_pardoned || !role.is_replicated() {
+        if is_uncleanly_elected || !role.is_replicated() {
             self.damaged_from = None;
         }
         role.is_leader &= self.damaged_from.is_none();

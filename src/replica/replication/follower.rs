@@ -15,7 +15,7 @@ use ottla_storage::DiskError;
 /// A flush that was already queued can undo the preparation of a cut. Nothing queues another one.
 const TRUNCATION_ATTEMPTS_MAX: usize = 2;
 
-/// A cut that the response for `position` calls for.
+/// A truncation that the leader's response to the fetch at `position` requires.
 pub struct PendingTruncation {
     pub partition: Arc<Partition>,
     pub position: FetchPosition,
@@ -63,7 +63,7 @@ impl ReplicaFollower {
     }
 
     /// Appends `records`, unless the replica has left `position`. Returns `false` after a failure,
-    /// which has been logged. A full disk is one that passes.
+    /// which has been logged. A full disk counts as a failure, but leaves the directory online.
     pub fn append(
         &self,
         partition: &Arc<Partition>,

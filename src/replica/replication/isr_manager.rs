@@ -102,7 +102,7 @@ impl IsrManager {
             let cutoff = Instant(now.0.saturating_sub(lag_max));
             for partition in self.topics.local_partitions() {
                 if was_paused {
-                    partition.forgive_lags(now);
+                    partition.reset_lag_timers(now);
                     continue;
                 }
                 let lagging = partition.shrink_isr(cutoff, now);

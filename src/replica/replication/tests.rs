@@ -137,7 +137,7 @@ async fn only_a_follower_that_lacks_records_leaves_the_isr_and_not_for_a_pause_o
     fetch_as(&node, 2, 1).await;
     node.env.clock.sleep(Duration::from_secs(40)).await;
     let (partition, now) = (node.partition(0), node.env.clock.now());
-    partition.forgive_lags(now);
+    partition.reset_lag_timers(now);
     assert_eq!(partition.shrink_isr(Instant(now.0 - Duration::from_secs(30)), now), []);
     assert_eq!(partition.shrink_isr(now + Duration::from_secs(1), now), [BrokerId(3)]);
     assert_eq!(members(&proposal(&node).unwrap()), [(1, -1), (2, -1)]);

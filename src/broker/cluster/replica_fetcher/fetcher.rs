@@ -26,7 +26,7 @@ use ottla_replica::{
     FetchPosition, FollowerStep, LeaderRecords, Partition, PendingTruncation, Truncation,
 };
 
-/// Later releases must keep serving it.
+/// Later releases must keep serving this version, or a rolling upgrade would stop replication.
 const FETCH_VERSION: i16 = 18;
 /// The task yields after appending this much.
 const APPEND_STEP_BYTES: usize = 256 << 10;
@@ -44,14 +44,14 @@ pub(super) struct Fetcher {
     session: FetchSession,
     /// The partitions whose next step has to be looked up.
     stale: BTreeSet<PartitionKey>,
-    /// The partitions that are left out until some time.
+    /// The partitions that are left out after an error, and when each of them resumes.
     paused: BTreeMap<PartitionKey, Instant>,
     truncations: Vec<PendingTruncation>,
 }
 
 struct FollowedPartition {
     partition: Arc<Partition>,
-    /// What the session has for it.
+    /// The position that the session fetches from, or `None` while the partition is not in it.
     position: Option<FetchPosition>,
     backoff: RetryBackoff,
 }
@@ -182,7 +182,7 @@ impl Fetcher {
         }
     }
 
-    /// Returns whether the leader has to be told at once.
+    /// Returns whether the command adds a partition or a leader epoch that the session lacks.
     fn apply(&mut self, command: FetcherCommand) -> bool {
         match command {
             FetcherCommand::Follow(partition) => {
@@ -264,9 +264,9 @@ impl Fetcher {
             return self.pause(key);
         };
         let config = self.context.config.load();
-        // Otherwise a follower learns the high watermark with the next records. But consumers may
-        // wait for it here, and a coordinator that takes over can serve only what it knows to be
-        // committed.
+        // A follower normally learns the high watermark with the next records. It asks for it at
+        // once if consumers may wait for it here, or if a coordinator may take over here, which can
+        // serve only what it knows to be committed.
         let wants_high_watermark = config.replication.is_rack_aware()
             || ottla_metadata::is_internal_topic(&partition.topic);
         let request = FetchPartition {
