@@ -54,6 +54,19 @@ macro_rules! error_codes {
 #[error("{0} is not an error code of Kafka 4.4")]
 pub struct UnknownErrorCode(pub i16);
 
+impl ErrorCode {
+    /// Reads the error field of a response.
+    ///
+    /// # Errors
+    /// Any code but NONE. As in Kafka, one that is not in the table is UNKNOWN_SERVER_ERROR.
+    pub fn check(code: i16) -> Result<(), Self> {
+        match Self::try_from(code).unwrap_or(Self::UnknownServerError) {
+            Self::None => Ok(()),
+            code => Err(code),
+        }
+    }
+}
+
 impl fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
@@ -222,5 +235,11 @@ mod tests {
         }
         assert_eq!(ErrorCode::try_from(137), Err(UnknownErrorCode(137)));
         assert_eq!(ErrorCode::ALL.len(), 138);
+    }
+
+    #[test]
+    fn a_code_of_a_later_release_is_an_unknown_server_error() {
+        let expected = [Ok(()), Err(ErrorCode::NotController), Err(ErrorCode::UnknownServerError)];
+        assert_eq!([0, 41, 137].map(ErrorCode::check), expected);
     }
 }
