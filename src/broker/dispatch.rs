@@ -168,13 +168,9 @@ impl<S: Role> Dispatcher<S> {
                 .map(|progress| (progress, RequestMeasurement { body_bytes, local_end, end: now }))
         });
         let (progress, measurement) = served.await;
-        let (reply, is_replicating) = match progress {
-            RequestProgress::AwaitingAcks(reply) => (reply, false),
-            RequestProgress::AwaitingReplicas(reply) => (reply, true),
-            RequestProgress::Done(_) => {
-                self.role.request_counters().record(key, sample, &measurement);
-                return progress;
-            }
+        let RequestProgress::Deferred { reply, holds_frame_charge } = progress else {
+            self.role.request_counters().record(key, sample, &measurement);
+            return progress;
         };
         let role = self.role.clone();
         let reply = Box::pin(async move {
@@ -183,10 +179,7 @@ impl<S: Role> Dispatcher<S> {
             role.request_counters().record(key, sample, &RequestMeasurement { end, ..measurement });
             reply
         });
-        match is_replicating {
-            true => RequestProgress::AwaitingReplicas(reply),
-            false => RequestProgress::AwaitingAcks(reply),
-        }
+        RequestProgress::Deferred { reply, holds_frame_charge }
     }
 }
 

@@ -100,10 +100,12 @@ pub enum RequestProgress {
     /// The request is complete.
     Done(Reply),
     /// A Produce is appended and awaits its acknowledgement. The next Produce may start.
-    AwaitingAcks(Pin<Box<dyn Future<Output = Reply> + Send>>),
-    /// The same, but the wait is for other brokers and holds nothing of the frame. Its memory is
-    /// released, because their fetches may need it.
-    AwaitingReplicas(Pin<Box<dyn Future<Output = Reply> + Send>>),
+    Deferred {
+        reply: Pin<Box<dyn Future<Output = Reply> + Send>>,
+        /// Set while it waits for a flush, so that a slow disk stops the reading. A wait for
+        /// followers gives the charge up, because their fetches may need the memory.
+        holds_frame_charge: bool,
+    },
 }
 
 /// How the connection responds to a request.

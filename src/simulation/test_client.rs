@@ -107,9 +107,7 @@ impl DispatchClient {
         };
         match progress {
             RequestProgress::Done(reply) => reply,
-            RequestProgress::AwaitingAcks(reply) | RequestProgress::AwaitingReplicas(reply) => {
-                reply.await
-            }
+            RequestProgress::Deferred { reply, .. } => reply.await,
         }
     }
 

@@ -82,16 +82,13 @@ pub async fn handle(
         ProduceResult::Delayed(delayed) => {
             let broker = broker.clone();
             let mut call = call.detach();
-            let is_waiting_for_flush = delayed.is_waiting_for_flush();
+            let holds_frame_charge = delayed.is_waiting_for_flush();
             release_frame(&mut call);
             let reply = Box::pin(async move {
                 let outcomes = delayed.wait().await;
                 to_reply(&broker, &call, &enrollments, outcomes, denied, throttle_time_ms)
             });
-            match is_waiting_for_flush {
-                true => RequestProgress::AwaitingAcks(reply),
-                false => RequestProgress::AwaitingReplicas(reply),
-            }
+            RequestProgress::Deferred { reply, holds_frame_charge }
         }
     }
 }

@@ -186,9 +186,7 @@ impl<S: Service> Connection<S> {
     async fn serve_versions(&mut self, request: ValidatedRequest) -> Result<bool, LoginError> {
         let reply = match Box::pin(self.service.call(self.to_incoming(request))).await {
             RequestProgress::Done(reply) => reply,
-            RequestProgress::AwaitingAcks(reply) | RequestProgress::AwaitingReplicas(reply) => {
-                reply.await
-            }
+            RequestProgress::Deferred { reply, .. } => reply.await,
         };
         let mut response = Vec::new();
         match reply {

@@ -54,8 +54,7 @@ const PROBATION: Duration = Duration::from_secs(1);
 /// The reply to a Produce that awaits its own acknowledgement or that of an earlier one.
 struct PendingReply {
     reply: Pin<Box<dyn Future<Output = Reply> + Send>>,
-    /// The response is built from the request frame, so the frame stays charged. With a slow disk
-    /// many of them are pending.
+    /// The frame is gone, but its charge is kept so that a slow disk stops the reading.
     _frame_charge: Option<MemoryCharge>,
 }
 
@@ -424,12 +423,9 @@ impl<S: Service> Connection<S> {
                 self.pending_acks.push_back(PendingReply { reply, _frame_charge: None });
                 Ok(())
             }
-            Ok(RequestProgress::AwaitingAcks(reply)) => {
-                self.pending_acks.push_back(PendingReply { reply, _frame_charge: frame });
-                Ok(())
-            }
-            Ok(RequestProgress::AwaitingReplicas(reply)) => {
-                self.pending_acks.push_back(PendingReply { reply, _frame_charge: None });
+            Ok(RequestProgress::Deferred { reply, holds_frame_charge }) => {
+                let _frame_charge = frame.filter(|_| holds_frame_charge);
+                self.pending_acks.push_back(PendingReply { reply, _frame_charge });
                 Ok(())
             }
             Err(panic) => {

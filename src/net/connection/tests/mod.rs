@@ -87,11 +87,12 @@ impl Service for FakeService {
         let Some(held) = held else { return RequestProgress::Done(self.reply_to(&incoming)) };
         let dropped = DropRecorder(self.events.clone(), id);
         if incoming.header.key == ApiKey::Produce {
-            return RequestProgress::AwaitingAcks(Box::pin(async move {
+            let reply = Box::pin(async move {
                 let _ = held.await;
                 std::mem::forget(dropped);
                 empty_reply(id)
-            }));
+            });
+            return RequestProgress::Deferred { reply, holds_frame_charge: true };
         }
         let _ = held.await;
         std::mem::forget(dropped);
