@@ -3,9 +3,8 @@
 //! - `listener.rs` accepts connections within the limits of `limits.rs`; `advertising.rs` chooses
 //!   the advertised host where none is configured.
 //! - `connection/` owns one connection. It reads into `frames.rs`, checks each frame with
-//!   `validation.rs` and calls the [`Service`], whose panics `panics.rs` catches. An invalid frame
-//!   closes the connection with a rate-limited warning. `connection/runtime.rs` keeps clients off
-//!   the control thread.
+//!   `validation.rs` and calls the [`Service`]. An invalid frame closes the connection with a
+//!   rate-limited warning. `connection/runtime.rs` keeps clients off the control thread.
 //! - On a secured listener, `connection/login.rs` comes first: the handshake of `tls.rs` on the
 //!   `handshake_workers.rs`, then the states of `sasl.rs` (with `error_response.rs`), all within the
 //!   bounds of `pending_logins.rs`.
@@ -37,7 +36,6 @@ mod handshake_workers;
 mod limits;
 mod listener;
 mod memory;
-mod panics;
 mod peers;
 mod pending_logins;
 mod response_queue;

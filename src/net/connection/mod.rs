@@ -9,11 +9,14 @@ use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
+use std::thread;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
 
 use super::events::{
@@ -22,7 +25,6 @@ use super::events::{
 use super::frames::FrameBuffer;
 use super::limits::{ConnectionSettings, ConnectionSlot, LimitKind, is_node_client_id};
 use super::memory::{MemoryCharge, MemoryPool, SMALL_BYTES};
-use super::panics::catch_panic;
 use super::pending_logins::PendingLogin;
 use super::response_queue::ResponseQueue;
 use super::sasl::SaslAuthenticator;
@@ -429,7 +431,9 @@ impl<S: Service> Connection<S> {
                 Ok(())
             }
             Err(panic) => {
-                let event = HandlerPanicked { api_key: key.name(), panic: &panic };
+                let formatted = panic.downcast_ref::<String>().map(String::as_str);
+                let panic = formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or("?");
+                let event = HandlerPanicked { api_key: key.name(), panic };
                 event.emit(&self.context.metrics);
                 Err(CloseReason::Panicked.into())
             }
@@ -473,19 +477,22 @@ impl<S: Service> Connection<S> {
     }
 
     /// Runs the service call while sending earlier responses and watching the socket. `charges` is
-    /// released early if the request waits for other clients. The inner error is a panic message.
+    /// released early if the request waits for other clients.
+    ///
+    /// A panic ends the request, not the process. Locks that were held are poisoned, though, and a
+    /// poisoned partition or machine lock stops the process.
     async fn call_service(
         &mut self,
         incoming: IncomingRequest,
         charges: &mut Option<RequestCharges>,
-    ) -> Result<Result<RequestProgress, String>, DisconnectReason> {
+    ) -> Result<thread::Result<RequestProgress>, DisconnectReason> {
         let waits_for_others = waits_for_other_clients(incoming.header.key);
         let service = self.service.clone();
-        let mut call = pin!(service.call(incoming));
-        let mut call = pin!(catch_panic(call.as_mut()));
+        let call = pin!(service.call(incoming));
+        let mut call = AssertUnwindSafe(call).catch_unwind();
         loop {
             let event = poll_fn(|cx| {
-                if let Poll::Ready(progress) = call.as_mut().poll(cx) {
+                if let Poll::Ready(progress) = call.poll_unpin(cx) {
                     return Poll::Ready(ConnectionEvent::CallFinished(progress));
                 }
                 if waits_for_others {

@@ -34,7 +34,7 @@ pub fn timer_at(context: &NetworkContext, deadline: Instant) -> BoxedTimer {
 
 /// An event that wakes a connection.
 pub enum ConnectionEvent {
-    CallFinished(Result<RequestProgress, String>),
+    CallFinished(std::thread::Result<RequestProgress>),
     /// The running request's response is no longer needed.
     CallAbandoned,
     Acked(Reply),
