@@ -21,6 +21,7 @@ use ottla_net::{IncomingRequest, RequestProgress, Service};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{OttlaQuorumRequest, OttlaQuorumResponse};
+use ottla_protocol::wire::WireResponse as _;
 use ottla_quorum::QuorumInbox;
 use ottla_security::Authorizer;
 
@@ -76,7 +77,10 @@ impl ControllerDispatcher {
             Ok(message) => OttlaQuorumResponse { error_code: 0, message },
             Err(code) => OttlaQuorumResponse { error_code: code as i16, ..Default::default() },
         };
-        RequestProgress::Done(encode_frame(&call.header, &response))
+        let version = call.header.version;
+        RequestProgress::Done(encode_frame(&call.header, &|out| {
+            response.encode_chunks(out, version)
+        }))
     }
 
     fn is_ready_for(&self, controller: &ControllerApis, incoming: &IncomingRequest) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BufMut;
@@ -12,24 +12,22 @@ use tracing::error;
 use super::authorization::{
     AccessContext, AccessDecision, Authorize, authorize_fetch, authorize_fetch_session,
 };
-use super::handlers::produce::ProduceQuota;
 use super::handlers::{
-    self, Call, Handler, RepeatLimitedItem, ResponseOf, Serving, api_versions, fetch, produce,
+    self, AnyCall, Call, Handler, RepeatLimitedItem, ResponseOf, Serving, api_versions, fetch,
+    produce,
 };
 use super::request_metrics::{RequestMeasurement, RequestSample};
-use super::throttling::{
-    RequestMeter, Throttled, charge_produce, excluding_waits, is_request_of_nodes, mute_after,
-    throttle_time_ms,
-};
+use super::throttling::{Meter, Throttled, is_request_of_nodes, mute_after, raise_throttle};
 use super::{Broker, Role};
-use ottla_base::common::lock;
 use ottla_base::env::Instant;
 use ottla_net::{CloseReason, IncomingRequest, Reply, RequestProgress, Service};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::header::{RequestHeader, write_response_header};
 use ottla_protocol::messages::{FetchRequest, FetchResponse, ProduceRequest};
-use ottla_protocol::wire::{ResponseChunks, WireOutput as _, WireRequest, WireResponse};
+use ottla_protocol::wire::{
+    DecodeError, EncodeError, ResponseChunks, WireOutput as _, WireRequest, WireResponse,
+};
 use ottla_security::Authorizer;
 
 /// How often one request may name the same item to describe (decision D10).
@@ -49,7 +47,7 @@ impl<S: Role> Dispatcher<S> {
 
     /// The authorization step of every API: applies the API's `rule` to the request.
     #[inline]
-    pub(super) fn authorize<R, T: 'static>(
+    pub(super) fn authorize<R: 'static, T: 'static>(
         &self,
         call: &mut Call<R>,
         rule: impl FnOnce(&mut R, AccessContext) -> AccessDecision<T>,
@@ -65,19 +63,22 @@ impl<S: Role> Dispatcher<S> {
         self.role.quotas().has_request_quotas().then(|| self.role.env().clock.now())
     }
 
-    /// Returns `None` for a request that is exempt from quotas: one that `is_of_nodes` from a client
-    /// that may act as a node, or one that precedes a login. A stranger must neither use up the
-    /// quota of a client id nor create an entry for each id that it invents.
-    fn meter<R>(
-        &self,
-        call: &Call<R>,
-        start: Instant,
-        is_of_nodes: bool,
-    ) -> Option<RequestMeter<'_>> {
+    /// Measures a request from its `start`, if it has one.
+    #[inline]
+    fn meter(&self, call: &AnyCall, start: Option<Instant>) -> Meter<'_> {
+        match start {
+            Some(start) if !self.is_exempt(call) => Meter::new(&*self.role, call, start),
+            _ => Meter::default(),
+        }
+    }
+
+    /// Quotas spare the requests of nodes, and those that precede a login. A stranger must neither
+    /// use up the quota of a client id nor create an entry for each id that it invents.
+    fn is_exempt(&self, call: &AnyCall) -> bool {
         let Call { session, peer, .. } = call;
-        let is_exempt = session.precedes_login()
-            || (is_of_nodes && session.may_act_as_node(*peer, self.authorizer.as_deref()));
-        (!is_exempt).then(|| RequestMeter::new(&*self.role, call, start))
+        session.precedes_login()
+            || is_request_of_nodes(call)
+                && session.may_act_as_node(*peer, self.authorizer.as_deref())
     }
 
     /// Serves an API that has a [`Handler`].
@@ -91,16 +92,15 @@ impl<S: Role> Dispatcher<S> {
             Err(reply) => return RequestProgress::Done(reply),
         };
         if let Some(item) = find_excessive_repeat(H::repeat_limited_items(&call.request)) {
-            let RequestHeader { key, version, .. } = &call.header;
-            let name = item.name.escape_ascii();
-            return refuse(format!(
-                "{key} v{version}: names `{name}` more than {REPEATS_MAX} times"
-            ));
+            return refuse_repeat(&call.header, item);
         }
-        let mut meter = start.and_then(|at| self.meter(&call, at, is_request_of_nodes(&call)));
-        let mut response = excluding_waits(&mut meter, pin!(self.respond::<H>(&mut call))).await;
-        let throttle = meter.as_mut().map_or(Duration::ZERO, RequestMeter::charge_time);
-        RequestProgress::Done(self.throttled_reply(&call.header, &mut response, throttle))
+        let mut meter = self.meter(&call, start);
+        let mut response = meter.excluding_waits(pin!(self.respond::<H>(&mut call))).await;
+        RequestProgress::Done(self.throttled_reply(
+            &call.header,
+            &mut response,
+            meter.charge_time(),
+        ))
     }
 
     /// Encodes a response after which the client must wait for at least `throttle`.
@@ -111,7 +111,7 @@ impl<S: Role> Dispatcher<S> {
         response: &mut (impl WireResponse + Throttled),
         throttle: Duration,
     ) -> Reply {
-        let throttle = response.raise_throttle(throttle);
+        let throttle = raise_throttle(response.throttle_time_ms(), throttle);
         mute_after(encode_response(&*self.role, header, response), throttle)
     }
 
@@ -192,46 +192,19 @@ impl Dispatcher {
             Ok(call) => call,
             Err(reply) => return RequestProgress::Done(reply),
         };
-        if let Some(start) = start {
-            return Box::pin(self.serve_measured_produce(call, body_bytes, start)).await;
-        }
+        let mut meter = self.meter(&call, start);
+        let quota = meter.charge_produce(&call, body_bytes);
         match self.authorize(&mut call, Authorize::authorize) {
             AccessDecision::Proceed(denied) => {
-                produce::handle(&self.role, &mut call, denied, ProduceQuota::default()).await
+                let handling = pin!(produce::handle(&self.role, &mut call, denied, quota));
+                meter.excluding_waits(handling).await
             }
             AccessDecision::Deny(response) => {
-                RequestProgress::Done(produce::denial_reply(&self.role, &call, response, 0))
+                let reply =
+                    produce::denial_reply(&self.role, &call, response, quota.throttle_time_ms);
+                RequestProgress::Done(reply)
             }
         }
-    }
-
-    /// The throttle time is settled before the append, so that the requests that start while this
-    /// one awaits its acknowledgement see its bytes.
-    async fn serve_measured_produce(
-        &self,
-        mut call: Call<ProduceRequest>,
-        body_bytes: usize,
-        start: Instant,
-    ) -> RequestProgress {
-        let throttle = charge_produce(&self.role.quotas, &call, body_bytes);
-        // As in Kafka, the time of a request without a response is free.
-        let has_response = call.request.acks != 0;
-        let mut meter = has_response.then(|| RequestMeter::new(&*self.role, &call, start));
-        let for_time = meter.as_mut().map_or(Duration::ZERO, RequestMeter::charge_time);
-        let throttle_time_ms = throttle_time_ms(throttle.max(for_time));
-        let denied = match self.authorize(&mut call, Authorize::authorize) {
-            AccessDecision::Proceed(denied) => denied,
-            AccessDecision::Deny(response) => {
-                let reply = produce::denial_reply(&self.role, &call, response, throttle_time_ms);
-                return RequestProgress::Done(reply);
-            }
-        };
-        let check_time = Arc::new(Mutex::new(Duration::ZERO));
-        let quota = ProduceQuota { throttle_time_ms, heavy_check_time: Some(check_time.clone()) };
-        let handling = pin!(produce::handle(&self.role, &mut call, denied, quota));
-        let progress = excluding_waits(&mut meter, handling).await;
-        meter.iter_mut().for_each(|meter| meter.add_time(*lock(&check_time)));
-        progress
     }
 
     /// Serves a Fetch, which is authorized once its session has supplied all partitions.
@@ -242,46 +215,37 @@ impl Dispatcher {
             Ok(call) => call,
             Err(reply) => return RequestProgress::Done(reply),
         };
-        let mut meter =
-            start.and_then(|at| self.meter(&call, at, fetch::is_follower(&call.request)));
+        let mut meter = self.meter(&call, start);
         // This rule only edits the request.
         let _ = self.authorize(&mut call, authorize_fetch_session);
-        let begun = excluding_waits(&mut meter, pin!(fetch::begin(broker, &call))).await;
+        let begun = meter.excluding_waits(pin!(fetch::begin(broker, &call))).await;
         let (mut params, pending) = match begun {
             Ok(fetch) => fetch,
             Err(response) => {
-                let throttle = meter.as_mut().map_or(Duration::ZERO, RequestMeter::charge_time);
-                return self.empty_fetch_reply(&call.header, response, throttle);
+                return self.empty_fetch_reply(&call.header, response, meter.charge_time());
             }
         };
-        if let Some(meter) = &meter {
-            params.max_bytes = params.max_bytes.min(meter.fetch_bytes_max());
-        }
+        params.max_bytes = params.max_bytes.min(meter.fetch_bytes_max());
         let decision = self.authorize(&mut call, |request, access| {
             authorize_fetch(request, &mut params.partitions, access)
         });
         let result = match decision {
             AccessDecision::Proceed(amendment) => {
                 let reader = &broker.replicas.reader;
-                let mut result = excluding_waits(&mut meter, pin!(reader.fetch(params))).await;
+                let mut result = meter.excluding_waits(pin!(reader.fetch(params))).await;
                 amendment.apply(&mut result);
                 result
             }
             AccessDecision::Deny(result) => result,
         };
-        let admission = meter.as_mut().map(|it| it.admit_fetch(fetch::size_bytes_min(&result)));
-        let throttle = match admission {
-            None => None,
-            Some(Ok(throttle)) => Some(throttle),
-            Some(Err(throttle)) => {
+        let throttle = match meter.admit_fetch(&result) {
+            Ok(throttle) => throttle,
+            Err(throttle) => {
                 return self.empty_fetch_reply(&call.header, fetch::withhold(pending), throttle);
             }
         };
         let finishing = pin!(fetch::finish(broker, &call, pending, result));
-        let mut response = excluding_waits(&mut meter, finishing).await;
-        let (Some(meter), Some(throttle)) = (&meter, throttle) else {
-            return RequestProgress::Done(encode_response(broker, &call.header, &response));
-        };
+        let mut response = meter.excluding_waits(finishing).await;
         let reply = self.throttled_reply(&call.header, &mut response, throttle);
         meter.charge_fetch_reply(&reply);
         RequestProgress::Done(reply)
@@ -321,6 +285,12 @@ pub(super) fn refuse(reason: String) -> RequestProgress {
     RequestProgress::Done(Reply::Close(CloseReason::BadRequest(reason)))
 }
 
+#[cold]
+fn refuse_repeat(header: &RequestHeader, item: RepeatLimitedItem) -> RequestProgress {
+    let (key, version, name) = (header.key, header.version, item.name.escape_ascii());
+    refuse(format!("{key} v{version}: names `{name}` more than {REPEATS_MAX} times"))
+}
+
 /// Finds an item that occurs more than [`REPEATS_MAX`] times. Real clients name an item once;
 /// repeats would let a small request allocate a huge response.
 fn find_excessive_repeat<'a>(
@@ -341,11 +311,13 @@ pub(super) fn decode_request<R: WireRequest>(incoming: IncomingRequest) -> Resul
     let IncomingRequest { header, mut body, peer, listener, session, .. } = incoming;
     match R::decode(&mut body, header.version).and_then(R::checked) {
         Ok(request) => Ok(Call { header, request, peer, listener, session }),
-        Err(error) => {
-            let reason = format!("{} v{}: {error}", header.key, header.version);
-            Err(Reply::Close(CloseReason::BadRequest(reason)))
-        }
+        Err(error) => Err(reject_body(header, error)),
     }
+}
+
+#[cold]
+fn reject_body(header: RequestHeader, error: DecodeError) -> Reply {
+    Reply::Close(CloseReason::BadRequest(format!("{} v{}: {error}", header.key, header.version)))
 }
 
 /// Encodes a complete response frame and counts its error codes.
@@ -355,15 +327,18 @@ pub(super) fn encode_response<R: WireResponse>(
     response: &R,
 ) -> Reply {
     role.request_counters().count_errors(header.key, header.version, response);
-    encode_frame(header, response)
+    encode_frame(header, &|out| response.encode_chunks(out, header.version))
 }
 
-#[inline]
-pub(super) fn encode_frame<R: WireResponse>(header: &RequestHeader, response: &R) -> Reply {
+/// Puts a frame around a body. It is not generic, so that all APIs share one copy.
+pub(super) fn encode_frame(
+    header: &RequestHeader,
+    encode_body: &dyn Fn(&mut ResponseChunks) -> Result<(), EncodeError>,
+) -> Reply {
     let mut chunks = ResponseChunks::new();
     chunks.buffer().put_i32(0); // The size is filled in below.
     write_response_header(header.key, header.version, header.correlation_id, chunks.buffer());
-    if let Err(error) = response.encode_chunks(&mut chunks, header.version) {
+    if let Err(error) = encode_body(&mut chunks) {
         error!(api_key = %header.key, version = header.version, %error, "cannot encode response");
         let reason = format!("the response cannot be encoded: {error}");
         return Reply::Close(CloseReason::BadRequest(reason));

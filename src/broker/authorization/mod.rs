@@ -36,7 +36,7 @@ use uuid::Uuid;
 
 use super::Role;
 use super::convert::AUTHORIZED_OPERATIONS_OMITTED;
-use super::handlers::Call;
+use super::handlers::AnyCall;
 use ottla_base::common::{TopicId, TopicName};
 use ottla_net::{ListenerInfo, is_node_client_id};
 use ottla_protocol::StrBytes;
@@ -120,7 +120,7 @@ pub struct AccessContext {
 }
 
 impl AccessContext {
-    pub fn new<R>(role: Arc<dyn Role>, authorizer: &Arc<dyn Authorizer>, call: &Call<R>) -> Self {
+    pub fn new(role: Arc<dyn Role>, authorizer: &Arc<dyn Authorizer>, call: &AnyCall) -> Self {
         Self {
             role,
             authorizer: authorizer.clone(),

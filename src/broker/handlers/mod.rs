@@ -78,6 +78,7 @@ mod update_features;
 mod update_raft_voter;
 pub mod write_txn_markers;
 
+use std::any::Any;
 use std::future::{Future, ready};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
@@ -106,13 +107,17 @@ pub type ErrorResponder<R> = fn(&Call<R>, ErrorCode) -> ResponseOf<R>;
 pub type Serving<'a, T = RequestProgress> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A decoded request with its header and the connection it arrived on.
-pub struct Call<R> {
+pub struct Call<R: ?Sized> {
     pub header: RequestHeader,
-    pub request: R,
     pub peer: SocketAddr,
     pub listener: Arc<ListenerInfo>,
     pub session: Session,
+    pub request: R,
 }
+
+/// A reference to any [`Call`] coerces to this. A function that does not look at the request takes
+/// it, so that it is compiled once and not for each API.
+pub type AnyCall = Call<dyn Any>;
 
 impl<R> Call<R> {
     /// A request that this broker makes in its own name.
