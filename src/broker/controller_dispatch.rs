@@ -77,10 +77,10 @@ impl ControllerDispatcher {
             Ok(message) => OttlaQuorumResponse { error_code: 0, message },
             Err(code) => OttlaQuorumResponse { error_code: code as i16, ..Default::default() },
         };
-        let version = call.header.version;
-        RequestProgress::Done(encode_frame(&call.header, &|out| {
-            response.encode_chunks(out, version)
-        }))
+        let reply = encode_frame(&call.header, response.error_code != 0, &|out| {
+            response.encode_chunks(out, call.header.version)
+        });
+        RequestProgress::Done(reply)
     }
 
     fn is_ready_for(&self, controller: &ControllerApis, incoming: &IncomingRequest) -> bool {

@@ -326,13 +326,14 @@ pub(super) fn encode_response<R: WireResponse>(
     header: &RequestHeader,
     response: &R,
 ) -> Reply {
-    role.request_counters().count_errors(header.key, header.version, response);
-    encode_frame(header, &|out| response.encode_chunks(out, header.version))
+    let has_error = role.request_counters().count_errors(header.key, header.version, response);
+    encode_frame(header, has_error, &|out| response.encode_chunks(out, header.version))
 }
 
 /// Puts a frame around a body. It is not generic, so that all APIs share one copy.
 pub(super) fn encode_frame(
     header: &RequestHeader,
+    has_error: bool,
     encode_body: &dyn Fn(&mut ResponseChunks) -> Result<(), EncodeError>,
 ) -> Reply {
     let mut chunks = ResponseChunks::new();
@@ -346,7 +347,7 @@ pub(super) fn encode_frame(
     let size = chunks.size_bytes() - 4;
     let (mut head, rest) = chunks.into_head_and_rest();
     head[..4].copy_from_slice(&(size as u32).to_be_bytes());
-    Reply::Frame { head: head.freeze(), rest, throttle: Duration::ZERO }
+    Reply::Frame { head: head.freeze(), rest, throttle: Duration::ZERO, has_error }
 }
 
 #[cfg(test)]

@@ -98,14 +98,19 @@ impl RequestCounters {
         counters.take_sample(number, clock.now())
     }
 
-    pub fn count_errors(&self, key: ApiKey, version: i16, response: &impl ErrorCodes) {
-        let Some(counters) = self.0.get(key as usize) else { return };
-        let mut successes = 0;
+    /// Counts the error codes of a response. Returns whether any is not NONE.
+    pub fn count_errors(&self, key: ApiKey, version: i16, response: &impl ErrorCodes) -> bool {
+        let Some(counters) = self.0.get(key as usize) else { return false };
+        let (mut successes, mut has_error) = (0, false);
         response.error_codes(version, &mut |code| match code {
             0 => successes += 1,
-            _ => counters.count_error(code),
+            _ => {
+                has_error = true;
+                counters.count_error(code);
+            }
         });
         counters.successes.fetch_add(successes, Relaxed);
+        has_error
     }
 
     pub fn record(

@@ -109,14 +109,21 @@ pub enum RequestProgress {
 /// How the connection responds to a request.
 pub enum Reply {
     /// Sends a frame: `head`, which starts with the size field, then `rest`. The connection starts
-    /// no request for `throttle` afterwards.
-    Frame { head: Bytes, rest: Vec<ResponseChunk>, throttle: Duration },
+    /// no request for `throttle` afterwards. A response with any code but NONE `has_error`.
+    Frame { head: Bytes, rest: Vec<ResponseChunk>, throttle: Duration, has_error: bool },
     /// Sends nothing (Produce with acks=0).
     NoResponse,
     /// Sends nothing either, and the connection starts no request for this long.
     Throttle(Duration),
     /// Closes the connection once all earlier responses are written.
     Close(CloseReason),
+}
+
+impl Reply {
+    /// A frame in one piece, without an error or a throttle time.
+    fn frame(head: Bytes) -> Self {
+        Self::Frame { head, rest: Vec::new(), throttle: Duration::ZERO, has_error: false }
+    }
 }
 
 /// Why the broker closes a connection, as shown in the log.

@@ -19,7 +19,6 @@ use crate::tls::{self, HandshakeError};
 use crate::validation::ValidatedRequest;
 use crate::{CloseReason, HandshakeWorkers, Reply, RequestProgress, SaslSettings, Service};
 use ottla_base::telemetry::Event as _;
-use ottla_protocol::wire::ResponseChunk;
 use ottla_security::Session;
 use ottla_security::sasl::SaslConfigError;
 use ottla_security::tls::ListenerTls;
@@ -188,22 +187,15 @@ impl<S: Service> Connection<S> {
             RequestProgress::Done(reply) => reply,
             RequestProgress::Deferred { reply, .. } => reply.await,
         };
-        let mut response = Vec::new();
         match reply {
-            Reply::Frame { head, rest, .. } => {
-                response.extend_from_slice(&head);
-                for chunk in rest {
-                    if let ResponseChunk::Bytes(bytes) = chunk {
-                        response.extend_from_slice(&bytes);
-                    }
-                }
+            // Only records are sent in further chunks.
+            Reply::Frame { head, has_error, .. } => {
+                self.write_now(&head).await?;
+                Ok(!has_error)
             }
-            Reply::Close(reason) => return Err(LoginError::Disconnected(reason.into())),
-            Reply::NoResponse | Reply::Throttle(_) => {}
+            Reply::Close(reason) => Err(LoginError::Disconnected(reason.into())),
+            Reply::NoResponse | Reply::Throttle(_) => Ok(true),
         }
-        self.write_now(&response).await?;
-        // The error code follows the size and the correlation id.
-        Ok(response.get(8..10).is_none_or(|code| code == [0, 0]))
     }
 
     async fn write_now(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -274,6 +266,6 @@ impl<S: Service> Connection<S> {
                 return Err(CloseReason::LoginFailed.into());
             }
         };
-        self.enqueue_reply(Reply::Frame { head, rest: Vec::new(), throttle: Duration::ZERO })
+        self.enqueue_reply(Reply::frame(head))
     }
 }

@@ -518,7 +518,7 @@ impl<S: Service> Connection<S> {
     fn enqueue_reply(&mut self, reply: Reply) -> Result<(), DisconnectReason> {
         match reply {
             Reply::Frame { .. } if self.discards_responses => Ok(()),
-            Reply::Frame { head, rest, throttle } => {
+            Reply::Frame { head, rest, throttle, .. } => {
                 let mut in_memory = head.len();
                 self.outbound.push(ResponseChunk::Bytes(head));
                 for chunk in rest {

@@ -64,7 +64,7 @@ fn empty_reply(id: i32) -> Reply {
     let mut head = BytesMut::new();
     head.put_i32(4);
     head.put_i32(id);
-    Reply::Frame { head: head.freeze(), rest: Vec::new(), throttle: Duration::ZERO }
+    Reply::frame(head.freeze())
 }
 
 impl Service for FakeService {

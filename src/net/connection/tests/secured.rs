@@ -59,7 +59,8 @@ impl Service for RecordingService {
         let size = (4 + body.len() as i32).to_be_bytes();
         let head =
             [&size, &incoming.header.correlation_id.to_be_bytes(), &body[..]].concat().into();
-        RequestProgress::Done(Reply::Frame { head, rest: Vec::new(), throttle: Duration::ZERO })
+        let (throttle, has_error) = (Duration::ZERO, code != 0);
+        RequestProgress::Done(Reply::Frame { head, rest: Vec::new(), throttle, has_error })
     }
 }
 
