@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn an_envelope_tells_a_token_login_and_a_nodes_own_request_from_others() {
-        let alice = |by_token| Session::authenticated(Principal::user("alice"), by_token);
+        let alice = |by_token| Session::from_login(Principal::user("alice"), by_token);
         for sent in [alice(false), alice(true), Session::anonymous(), Session::internal()] {
             let received = decode_principal(encode_principal(&sent).unwrap()).unwrap();
             let traits = |it: &Session| {

@@ -102,16 +102,23 @@ impl Event for ConnectionClosed<'_> {
 /// A TLS handshake with nothing to follow, a SASL login or a re-authentication has succeeded.
 pub struct LoginSucceeded<'a> {
     pub listener: &'a str,
-    pub is_reauthentication: bool,
-    /// Whether the client is too old to be told the lifetime of its session.
-    pub lacks_reauthentication: bool,
+    pub kind: LoginKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LoginKind {
+    First,
+    /// The first login of a client that is too old to be told the lifetime of its session.
+    WithoutReauthentication,
+    Reauthentication,
 }
 
 impl Event for LoginSucceeded<'_> {
     fn emit(self, metrics: &Metrics) {
-        let counter = if self.is_reauthentication { &metrics.relogins } else { &metrics.logins };
+        let is_first = self.kind != LoginKind::Reauthentication;
+        let counter = if is_first { &metrics.logins } else { &metrics.relogins };
         counter.with_label_values(&[self.listener]).inc();
-        if self.lacks_reauthentication {
+        if self.kind == LoginKind::WithoutReauthentication {
             metrics.logins_without_reauth.with_label_values(&[self.listener]).inc();
         }
     }

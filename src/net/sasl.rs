@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::error_response::write_error_response;
+use super::events::LoginKind;
 use super::validation::{ValidatedRequest, validate_frame};
 use ottla_base::common::quoted;
 use ottla_base::env::{Clock, Instant};
@@ -60,7 +61,7 @@ pub enum LoginStep {
     Success {
         response: Bytes,
         session: Session,
-        can_reauthenticate: bool,
+        kind: LoginKind,
     },
 }
 
@@ -263,11 +264,15 @@ impl SaslAuthenticator {
         let lifetime_ms = configured.map(|(_, ms)| *ms).into_iter().chain(remaining_ms).min();
         let expires_at = lifetime_ms.map(|ms| clock.deadline_in(Duration::from_millis(ms as u64)));
         let response = token_frame(header, final_bytes, lifetime_ms.unwrap_or(0))?;
-        let session = Session::authenticated(principal.clone(), is_token_authenticated);
+        let session = Session::from_login(principal.clone(), is_token_authenticated);
+        let kind = match header {
+            _ if self.login.is_some() => LoginKind::Reauthentication,
+            Some(header) if header.version > 0 => LoginKind::First,
+            _ => LoginKind::WithoutReauthentication,
+        };
         self.login = Some(Login { mechanism, principal, expires_at });
         self.state = LoginState::Complete;
-        let can_reauthenticate = header.is_some_and(|header| header.version > 0);
-        Ok(LoginStep::Success { response, session, can_reauthenticate })
+        Ok(LoginStep::Success { response, session, kind })
     }
 }
 

@@ -84,8 +84,13 @@ impl Session {
         Self::new(Principal::anonymous(), Origin::PendingLogin, false)
     }
 
-    /// Creates the session of a SASL login or of a client certificate.
-    pub fn authenticated(principal: Principal, is_token_authenticated: bool) -> Self {
+    /// Creates the session of a client that TLS has identified.
+    pub fn from_certificate(principal: Principal) -> Self {
+        Self::new(principal, Origin::Connection, false)
+    }
+
+    /// Creates the session of a SASL login.
+    pub fn from_login(principal: Principal, is_token_authenticated: bool) -> Self {
         Self::new(principal, Origin::Connection, is_token_authenticated)
     }
 
@@ -155,9 +160,10 @@ mod tests {
     fn only_a_login_without_a_token_may_ask_for_tokens() {
         let alice = || Principal::user("alice");
         for (session, is_allowed) in [
-            (Session::authenticated(alice(), false), true),
+            (Session::from_certificate(alice()), true),
+            (Session::from_login(alice(), false), true),
             (Session::forwarded(alice(), false), true),
-            (Session::authenticated(alice(), true), false),
+            (Session::from_login(alice(), true), false),
             (Session::forwarded(alice(), true), false),
             (Session::forwarded(Principal::anonymous(), false), false),
             (Session::anonymous(), false),

@@ -58,7 +58,7 @@ impl DispatchClient {
     pub fn user(node: &Node, name: &str) -> Self {
         let authorizer =
             ottla_node::testing::start_authorizer(node.context(), &node.broker().publisher);
-        let session = Session::authenticated(Principal::user(name), false);
+        let session = Session::from_certificate(Principal::user(name));
         Self { session, ..Self::new(node, authorizer) }
     }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tokio::io::AsyncWriteExt;
 
 use super::{Connection, DisconnectReason, PROBATION};
-use crate::events::{LoginFailed, LoginSucceeded};
+use crate::events::{LoginFailed, LoginKind, LoginSucceeded};
 use crate::frames::FrameSizeError;
 use crate::pending_logins::PendingLogin;
 use crate::sasl::{self, FrameRole, LoginRejection, LoginStep, SaslAuthenticator};
@@ -128,7 +128,7 @@ impl<S: Service> Connection<S> {
             if let Some(principal) = principal {
                 let principal =
                     principal.map_err(|error| LoginRejection::at_once(error.to_string()))?;
-                self.begin_session(Session::authenticated(principal, false), false);
+                self.begin_session(Session::from_certificate(principal), LoginKind::First);
             }
         }
         let Some(settings) = &security.sasl else { return Ok(()) };
@@ -143,9 +143,9 @@ impl<S: Service> Connection<S> {
                         authenticator.note_versions();
                     }
                 }
-                LoginStep::Success { response, session, can_reauthenticate } => {
+                LoginStep::Success { response, session, kind } => {
                     self.write_now(&response).await?;
-                    self.begin_session(session, !can_reauthenticate);
+                    self.begin_session(session, kind);
                     self.authenticator = authenticator.has_lifetime().then_some(authenticator);
                     return Ok(());
                 }
@@ -153,14 +153,9 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    fn begin_session(&mut self, session: Session, lacks_reauthentication: bool) {
+    fn begin_session(&mut self, session: Session, kind: LoginKind) {
         self.session = session;
-        let event = LoginSucceeded {
-            listener: &self.listener.name,
-            is_reauthentication: self.authenticator.is_some(),
-            lacks_reauthentication,
-        };
-        event.emit(&self.context.metrics);
+        LoginSucceeded { listener: &self.listener.name, kind }.emit(&self.context.metrics);
     }
 
     async fn read_login_frame(
@@ -253,8 +248,8 @@ impl<S: Service> Connection<S> {
         let Some(authenticator) = &mut self.authenticator else { return Ok(()) };
         let head = match authenticator.step(frame, &self.context.env.clock) {
             Ok(LoginStep::Respond(response)) => response,
-            Ok(LoginStep::Success { response, session, .. }) => {
-                self.begin_session(session, false);
+            Ok(LoginStep::Success { response, session, kind }) => {
+                self.begin_session(session, kind);
                 response
             }
             // A re-authentication begins with its handshake, so this is never asked.
