@@ -67,7 +67,7 @@ pub enum LoginStep {
 
 /// Why a login has failed. The connection is closed.
 pub struct LoginRejection {
-    /// For the log. Whatever the client wrote is escaped.
+    /// The text for the log, in which whatever the client wrote is escaped.
     pub reason: String,
     pub response: Option<Bytes>,
     /// Whether the response and the close wait for `connection.failed.authentication.delay.ms`.
@@ -109,7 +109,7 @@ struct Login {
 #[derive(PartialEq, Eq)]
 pub enum FrameRole {
     Request,
-    /// It is for [`SaslAuthenticator::step`].
+    /// The frame is part of a new login, and goes to [`SaslAuthenticator::step`].
     Reauthentication,
     Expired,
 }

@@ -206,7 +206,8 @@ fn session_params<'a>(broker: &Broker, call: &'a Call<FetchRequest>) -> FetchSes
     }
 }
 
-/// A returned ticket ends a wait, which would defeat a minimum size.
+/// A follower's idle partitions are parked unless it asks for a minimum size. Unparking one ends
+/// the wait, however few bytes there are.
 fn parking_params(request: &FetchRequest) -> Option<ParkingParams> {
     let follower = BrokerId(request.replica_state.replica_id);
     (follower.0 >= 0 && request.min_bytes <= 1)

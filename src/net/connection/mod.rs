@@ -121,9 +121,9 @@ pub struct Connection<S> {
     peer: SocketAddr,
     listener: Arc<ListenerInfo>,
     session: Session,
-    /// Until the connection starts to run.
+    /// The connection's place among those that have not logged in. The login takes it.
     pending_login: Option<Box<PendingLogin>>,
-    /// Only for a SASL session that has a lifetime.
+    /// Handles re-authentication, so it is kept only for a SASL session that has a lifetime.
     authenticator: Option<Box<SaslAuthenticator>>,
     service: Arc<S>,
     context: Arc<NetworkContext>,
