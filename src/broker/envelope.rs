@@ -10,9 +10,10 @@ use super::authorization::{AccessDecision, Authorize};
 use super::convert::{arc_str, wire_str};
 use super::dispatch::{decode_request, encode_response};
 use super::forwarding::{ForwardedHandler, is_from_inactive_controller};
-use super::handlers::{self, Call};
+use super::handlers::{self, AnyCall, Call};
 use super::{ControllerApis, Dispatcher, error_mapping};
 use crate::cluster::ControllerClientError;
+use ottla_base::common::Offset;
 use ottla_net::{IncomingRequest, RequestProgress, ValidatedRequest, validate_frame};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::header::{RequestHeader, write_response_header};
@@ -36,17 +37,22 @@ const NODE_PRINCIPAL_TYPE: &str = "Ottla:Node";
 ///
 /// # Errors
 /// A string has outgrown the protocol's limit by the replacement of invalid UTF-8.
-pub fn wrap<R: PeerRequest>(call: &Call<R>) -> Result<EnvelopeRequest, EncodeError> {
+pub fn wrap<R: PeerRequest + 'static>(call: &Call<R>) -> Result<EnvelopeRequest, EncodeError> {
     let RequestHeader { version, correlation_id, client_id, .. } = &call.header;
     let client_id = client_id.as_deref().unwrap_or_default();
     let mut request_data = BytesMut::new();
     write_request(&call.request, *version, *correlation_id, client_id, &mut request_data)?;
+    address_envelope(call, request_data.freeze())
+}
+
+/// Adds who has sent `request_data`.
+fn address_envelope(call: &AnyCall, request_data: Bytes) -> Result<EnvelopeRequest, EncodeError> {
     let client_host_address = match call.peer.ip().to_canonical() {
         IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
         IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
     };
     Ok(EnvelopeRequest {
-        request_data: request_data.freeze(),
+        request_data,
         request_principal: Some(encode_principal(&call.session)?),
         client_host_address,
     })
@@ -123,21 +129,31 @@ impl Dispatcher<ControllerApis> {
             true => H::handle(&self.role, &call).await,
             false => self.respond::<H>(&mut call).await,
         };
-        let RequestHeader { key, version, correlation_id, .. } = call.header;
+        let version = call.header.version;
         if is_from_inactive_controller(&response, version) {
             return error_response(ErrorCode::NotController);
         }
-        let mut response_data = BytesMut::new();
-        write_response_header(key, version, correlation_id, &mut response_data);
-        if let Err(error) = WireResponse::encode(&response, &mut response_data, version) {
-            tracing::error!(api_key = %key, version, %error, "cannot encode response");
-            return error_response(ErrorCode::UnknownServerError);
-        }
-        EnvelopeResponse {
-            response_data: Some(response_data.freeze()),
-            error_code: ErrorCode::None as i16,
-            metadata_offset: H::metadata_offset(&self.role),
-        }
+        let encode_body = |out: &mut BytesMut| WireResponse::encode(&response, out, version);
+        wrap_response(&call.header, &encode_body, H::metadata_offset(&self.role))
+    }
+}
+
+fn wrap_response(
+    header: &RequestHeader,
+    encode_body: &dyn Fn(&mut BytesMut) -> Result<(), EncodeError>,
+    metadata_offset: Offset,
+) -> EnvelopeResponse {
+    let RequestHeader { key, version, correlation_id, .. } = *header;
+    let mut response_data = BytesMut::new();
+    write_response_header(key, version, correlation_id, &mut response_data);
+    if let Err(error) = encode_body(&mut response_data) {
+        tracing::error!(api_key = %key, version, %error, "cannot encode response");
+        return error_response(ErrorCode::UnknownServerError);
+    }
+    EnvelopeResponse {
+        response_data: Some(response_data.freeze()),
+        metadata_offset,
+        ..Default::default()
     }
 }
 

@@ -1,15 +1,21 @@
 //! Passes a client's request from a broker to the active controller. The response returns only once
 //! this broker has applied the metadata that it tells of (decision D2).
 
+use std::fmt::Display;
 use std::marker::PhantomData;
+
+use bytes::Bytes;
 
 use super::handlers::{Call, ErrorResponder, Handler, RepeatLimitedItem, ResponseOf};
 use super::{Broker, ControllerApis, Role, envelope};
 use ottla_base::common::Offset;
 use ottla_base::env::Instant;
+use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::error_codes::ErrorCodes;
+use ottla_protocol::messages::EnvelopeRequest;
 use ottla_protocol::peer::{PeerRequest, read_response};
+use ottla_protocol::wire::EncodeError;
 
 /// The controller's handler of an API that brokers accept as well.
 pub trait ForwardedHandler: Handler<ControllerApis, Request: PeerRequest> + Sized {
@@ -67,37 +73,48 @@ pub async fn forward_until<H: ForwardedHandler>(
     if let Some(controller) = broker.active_local_controller() {
         let response = H::handle(controller, call).await;
         if !is_from_inactive_controller(&response, call.header.version) {
-            // The change is committed, so it is reported even if this broker cannot keep up.
-            let clock = &broker.env.clock;
-            let applied = broker.controller.wait_for_offset(H::metadata_offset(controller));
-            clock.timeout_at(clock.deadline_in(broker.request_timeout()), applied).await;
+            catch_up(broker, H::metadata_offset(controller)).await;
             return response;
         }
         if controller.is_sole_voter() {
             return response;
         }
     }
-    send_envelope(broker, call, deadline).await.unwrap_or_else(|code| H::error_response(call, code))
+    let code = match send_envelope(broker, H::KEY, envelope::wrap(call), deadline).await {
+        Ok(frame) => match read_response::<H::Request>(frame, call.header.version) {
+            Ok((_, response)) => return response,
+            Err(error) => log_failure(H::KEY, ErrorCode::UnknownServerError, &error),
+        },
+        Err(code) => code,
+    };
+    H::error_response(call, code)
 }
 
-async fn send_envelope<R: PeerRequest>(
+/// Waits until this broker has applied `offset`. The change is committed, so it is reported even
+/// if the broker cannot keep up.
+async fn catch_up(broker: &Broker, offset: Offset) {
+    let clock = &broker.env.clock;
+    let applied = broker.controller.wait_for_offset(offset);
+    clock.timeout_at(clock.deadline_in(broker.request_timeout()), applied).await;
+}
+
+/// Returns the frame of the response to the envelope's content. It is not generic, so that all
+/// APIs share one copy.
+async fn send_envelope(
     broker: &Broker,
-    call: &Call<R>,
+    key: ApiKey,
+    request: Result<EnvelopeRequest, EncodeError>,
     deadline: Instant,
-) -> Result<R::Response, ErrorCode> {
-    let failure = |code, error: &dyn std::fmt::Display| {
-        tracing::debug!(api_key = %R::KEY, %error, "cannot forward a request to the controller");
-        code
-    };
-    let request =
-        envelope::wrap(call).map_err(|error| failure(ErrorCode::InvalidRequest, &error))?;
+) -> Result<Bytes, ErrorCode> {
+    let request = request.map_err(|error| log_failure(key, ErrorCode::InvalidRequest, &error))?;
     let content = request.request_data.clone();
     let frame = broker.controller.forward(request, deadline).await;
-    let frame = frame.map_err(|error| failure(envelope::failure_code(&error, content), &error))?;
-    match read_response::<R>(frame, call.header.version) {
-        Ok((_, response)) => Ok(response),
-        Err(error) => Err(failure(ErrorCode::UnknownServerError, &error)),
-    }
+    frame.map_err(|error| log_failure(key, envelope::failure_code(&error, content), &error))
+}
+
+fn log_failure(key: ApiKey, code: ErrorCode, error: &dyn Display) -> ErrorCode {
+    tracing::debug!(api_key = %key, %error, "cannot forward a request to the controller");
+    code
 }
 
 /// Whether the request must go to another controller. The quorum's APIs say so with

@@ -51,17 +51,28 @@ pub fn write_request<R: PeerRequest>(
     client_id: &str,
     out: &mut BytesMut,
 ) -> Result<(), EncodeError> {
+    write_request_header(R::KEY, version, correlation_id, client_id, out)?;
+    request.encode_request(out, version)
+}
+
+fn write_request_header(
+    key: ApiKey,
+    version: i16,
+    correlation_id: i32,
+    client_id: &str,
+    out: &mut BytesMut,
+) -> Result<(), EncodeError> {
     let length = i16::try_from(client_id.len())
         .map_err(|_| EncodeError::TooLong { field: "client_id", length: client_id.len() })?;
-    out.put_i16(R::KEY as i16);
+    out.put_i16(key as i16);
     out.put_i16(version);
     out.put_i32(correlation_id);
     out.put_i16(length);
     out.put_slice(client_id.as_bytes());
-    if is_flexible(R::KEY, version) {
+    if is_flexible(key, version) {
         out.put_u8(0);
     }
-    request.encode_request(out, version)
+    Ok(())
 }
 
 /// Decodes a response frame, given without its size field. Returns its correlation id and body.
@@ -72,11 +83,17 @@ pub fn read_response<R: PeerRequest>(
     mut frame: Bytes,
     version: i16,
 ) -> Result<(i32, R::Response), DecodeError> {
-    let correlation_id = i32::read(&mut frame, WireFormat { version: 0, flexible: false })?;
-    if is_flexible(R::KEY, version) && R::KEY != ApiKey::ApiVersions {
-        codec::read_tagged_fields(&mut frame, |_, _| Ok(()))?;
-    }
+    let correlation_id = read_response_header(R::KEY, version, &mut frame)?;
     Ok((correlation_id, R::decode_response(frame, version)?))
+}
+
+/// Returns the correlation id.
+fn read_response_header(key: ApiKey, version: i16, frame: &mut Bytes) -> Result<i32, DecodeError> {
+    let correlation_id = i32::read(frame, WireFormat { version: 0, flexible: false })?;
+    if is_flexible(key, version) && key != ApiKey::ApiVersions {
+        codec::read_tagged_fields(frame, |_, _| Ok(()))?;
+    }
+    Ok(correlation_id)
 }
 
 fn is_flexible(key: ApiKey, version: i16) -> bool {
