@@ -74,8 +74,8 @@ impl ControllerDispatcher {
             Err(code) => Err(code),
         };
         let response = match message {
-            Ok(message) => OttlaQuorumResponse { error_code: 0, message },
-            Err(code) => OttlaQuorumResponse { error_code: code as i16, ..Default::default() },
+            Ok(message) => OttlaQuorumResponse::default().with_error_code(0).with_message(message),
+            Err(code) => OttlaQuorumResponse::default().with_error_code(code as i16),
         };
         let reply = encode_frame(&call.header, response.error_code != 0, &|out| {
             response.encode_chunks(out, call.header.version)

@@ -150,25 +150,22 @@ fn wrap_response(
         tracing::error!(api_key = %key, version, %error, "cannot encode response");
         return error_response(ErrorCode::UnknownServerError);
     }
-    EnvelopeResponse {
-        response_data: Some(response_data.freeze()),
-        metadata_offset,
-        ..Default::default()
-    }
+    EnvelopeResponse::default()
+        .with_response_data(Some(response_data.freeze()))
+        .with_metadata_offset(metadata_offset)
 }
 
 fn error_response(code: ErrorCode) -> EnvelopeResponse {
-    EnvelopeResponse { error_code: code as i16, ..EnvelopeResponse::default() }
+    EnvelopeResponse::default().with_error_code(code as i16)
 }
 
 fn encode_principal(session: &Session) -> Result<Bytes, EncodeError> {
     let Principal { principal_type, name } = session.principal();
     let principal_type = if session.is_internal() { NODE_PRINCIPAL_TYPE } else { principal_type };
-    let data = DefaultPrincipalData {
-        principal_type: wire_str(principal_type),
-        name: wire_str(name),
-        token_authenticated: session.is_token_authenticated(),
-    };
+    let data = DefaultPrincipalData::default()
+        .with_principal_type(wire_str(principal_type))
+        .with_name(wire_str(name))
+        .with_token_authenticated(session.is_token_authenticated());
     let mut bytes = BytesMut::new();
     bytes.put_i16(PRINCIPAL_VERSION);
     data.encode(&mut bytes, PRINCIPAL_VERSION)?;

@@ -52,7 +52,8 @@ macro_rules! schemas {
     };
 }
 
-/// Defines a struct and implements `Default` and `WireValue` for it.
+/// Defines a struct with `with_…` methods like kafka-protocol's, and implements `Default` and
+/// `WireValue` for it.
 macro_rules! define_struct {
     ($(#[$doc:meta])* $name:ident { $(
         $field:ident: $kind:tt, $versions:literal
@@ -62,6 +63,19 @@ macro_rules! define_struct {
         #[derive(Debug, Clone, PartialEq)]
         pub struct $name {
             $(pub $field: $crate::dsl::rust_type!($kind $(, null $null)?),)*
+        }
+
+        impl $name {
+            pastey::paste! {$(
+                #[inline]
+                pub fn [<with_ $field>](
+                    mut self,
+                    value: $crate::dsl::rust_type!($kind $(, null $null)?),
+                ) -> Self {
+                    self.$field = value;
+                    self
+                }
+            )*}
         }
 
         impl Default for $name {

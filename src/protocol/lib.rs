@@ -19,7 +19,8 @@
 //!
 //! - A body that the guard accepts decodes without error, within the memory that it was charged.
 //! - Only [`messages`] decides whether a message uses Ottla's codec or that of the kafka-protocol
-//!   library (decision D4). Other modules cannot tell the difference.
+//!   library (decision D4). Both kinds have the same traits and `with_…` methods. The library's
+//!   differ in that they wrap names and ids in newtypes, and cannot be written as struct literals.
 //!
 //! I/O, request handling and the mapping of errors to error codes do not belong here; see `net` and
 //! `broker`.

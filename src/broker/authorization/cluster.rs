@@ -1,6 +1,9 @@
 //! Authorization of the APIs for discovery and cluster administration.
 
-use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
+use super::{
+    AccessContext, AccessDecision, Authorize, cluster_rules, denial_message, open_rules,
+    take_denied,
+};
 use crate::handlers::{alter_partition_reassignments, elect_leaders, find_coordinator};
 use ottla_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
@@ -11,19 +14,14 @@ use ottla_protocol::messages::reassignments::{
 };
 use ottla_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, ApiVersionsRequest, BrokerId,
-    DescribeClusterRequest, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest,
-    ElectLeadersRequest, FindCoordinatorRequest, ListPartitionReassignmentsRequest,
-    UpdateFeaturesRequest,
+    DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest, ElectLeadersRequest,
+    FindCoordinatorRequest, ListPartitionReassignmentsRequest, UpdateFeaturesRequest,
 };
 use ottla_security::AclOperation::{Alter, ClusterAction, Describe};
 use ottla_security::Resource::{Cluster, Group, TransactionalId};
 
-/// Clients send ApiVersions before they authenticate, so it needs no permission.
-impl Authorize for ApiVersionsRequest {
-    fn authorize(&mut self, _: AccessContext) -> AccessDecision<Self::Response> {
-        AccessDecision::allow()
-    }
-}
+// Clients send ApiVersions before they authenticate, so it needs no permission.
+open_rules! { ApiVersionsRequest }
 
 impl Authorize for FindCoordinatorRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
@@ -72,20 +70,9 @@ impl Authorize for DescribeQuorumRequest {
     }
 }
 
-impl Authorize for UpdateFeaturesRequest {
-    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        AccessDecision::deny_if(access.denial(Alter, Cluster), |code| {
-            Self::Response::default().with_error_code(code).with_error_message(denial_message(code))
-        })
-    }
-}
-
-impl Authorize for DescribeLogDirsRequest {
-    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        AccessDecision::deny_if(access.denial(Describe, Cluster), |error_code| {
-            DescribeLogDirsResponse { error_code, ..Default::default() }
-        })
-    }
+cluster_rules! {
+    UpdateFeaturesRequest: Alter, with_error_message;
+    DescribeLogDirsRequest: Describe;
 }
 
 impl Authorize for AlterReplicaLogDirsRequest {
@@ -125,16 +112,19 @@ impl Authorize for AlterPartitionReassignmentsRequest {
 impl Authorize for ListPartitionReassignmentsRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         AccessDecision::deny_if(access.denial(Describe, Cluster), |error_code| {
-            let to_partition = |&partition_index| OngoingPartitionReassignment {
-                partition_index,
-                ..Default::default()
+            let to_partition = |&partition_index| {
+                OngoingPartitionReassignment::default().with_partition_index(partition_index)
             };
-            let topics = self.topics.iter().flatten().map(|topic| OngoingTopicReassignment {
-                name: topic.name.clone(),
-                partitions: topic.partition_indexes.iter().map(to_partition).collect(),
+            let topics = self.topics.iter().flatten().map(|topic| {
+                OngoingTopicReassignment::default()
+                    .with_name(topic.name.clone())
+                    .with_partitions(topic.partition_indexes.iter().map(to_partition).collect())
             });
             let (error_message, topics) = (denial_message(error_code), topics.collect());
-            Self::Response { error_code, error_message, topics, ..Default::default() }
+            Self::Response::default()
+                .with_error_code(error_code)
+                .with_error_message(error_message)
+                .with_topics(topics)
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Authorization of the APIs that describe or change configs.
 
-use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
+use super::{AccessContext, AccessDecision, Authorize, cluster_rules, denial_message, take_denied};
 use ottla_metadata::ConfigResourceType;
 use ottla_protocol::messages::describe_configs::{
     StreamedDescribeConfigsRequest, StreamedDescribeConfigsResponse,
@@ -68,12 +68,7 @@ impl Authorize for IncrementalAlterConfigsRequest {
     }
 }
 
-impl Authorize for ListConfigResourcesRequest {
-    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        let code = access.denial(DescribeConfigs, Resource::Cluster);
-        AccessDecision::deny_if(code, |code| Self::Response::default().with_error_code(code))
-    }
-}
+cluster_rules! { ListConfigResourcesRequest: DescribeConfigs; }
 
 /// The resource whose permissions protect a config resource.
 fn acl_resource(resource_type: i8, name: &str) -> Resource<'_> {

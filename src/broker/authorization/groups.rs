@@ -129,7 +129,12 @@ impl Authorize for DeleteGroupsRequest {
         self.groups_names.retain(|id| seen.insert(id.clone()));
         let denied = take_denied(&mut self.groups_names, |id| {
             let error_code = access.denial(Delete, Group(id))?;
-            Some(DeletableGroupResult { group_id: id.clone(), error_code, error_message: None })
+            Some(
+                DeletableGroupResult::default()
+                    .with_group_id(id.clone())
+                    .with_error_code(error_code)
+                    .with_error_message(None),
+            )
         });
         AccessDecision::append(denied, |response: &mut Self::Response| &mut response.results)
     }

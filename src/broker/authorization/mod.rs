@@ -55,6 +55,34 @@ pub trait Authorize: WireRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response>;
 }
 
+/// Declares that requests need no permission.
+macro_rules! open_rules {
+    ($($request:ident),*) => {$(
+        impl Authorize for $request {
+            fn authorize(&mut self, _: AccessContext) -> AccessDecision<Self::Response> {
+                AccessDecision::allow()
+            }
+        }
+    )*};
+}
+
+/// Each request needs one operation on the cluster. A method after it takes the error's message.
+macro_rules! cluster_rules {
+    ($($request:ident: $operation:ident $(, $with_message:ident)?;)*) => {$(
+        impl Authorize for $request {
+            fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+                let code = access.denial($operation, ottla_security::Resource::Cluster);
+                AccessDecision::deny_if(code, |code| {
+                    let response = Self::Response::default().with_error_code(code);
+                    response$(.$with_message(denial_message(code)))?
+                })
+            }
+        }
+    )*};
+}
+
+use {cluster_rules, open_rules};
+
 /// The result of authorizing a request whose response has the type `R`.
 #[must_use]
 pub enum AccessDecision<R> {

@@ -1,6 +1,6 @@
 //! Authorization of the APIs that nodes send to each other, and of those that add or remove nodes.
 
-use super::{AccessContext, AccessDecision, Authorize, denial_message};
+use super::{AccessContext, AccessDecision, Authorize, cluster_rules, denial_message};
 use crate::handlers::Call;
 use crate::handlers::fetch_metadata::MetadataFetchRequest;
 use ottla_protocol::error::ErrorCode;
@@ -15,38 +15,21 @@ use ottla_security::AclOperation::{Alter, ClusterAction};
 use ottla_security::Authorizer;
 use ottla_security::Resource::Cluster;
 
-/// Each request needs one operation on the cluster. A field after it takes the error's message.
-macro_rules! cluster_rules {
-    ($($request:ident: $operation:ident $(, $message:ident)?;)*) => {$(
-        impl Authorize for $request {
-            fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-                AccessDecision::deny_if(access.denial($operation, Cluster), |error_code| {
-                    Self::Response {
-                        error_code,
-                        $($message: denial_message(error_code),)?
-                        ..Default::default()
-                    }
-                })
-            }
-        }
-    )*};
-}
-
 cluster_rules! {
     AllocateProducerIdsRequest: ClusterAction;
     AlterPartitionRequest: ClusterAction;
     AssignReplicasToDirsRequest: ClusterAction;
     BrokerHeartbeatRequest: ClusterAction;
     BrokerRegistrationRequest: ClusterAction;
-    ControllerRegistrationRequest: ClusterAction, error_message;
+    ControllerRegistrationRequest: ClusterAction, with_error_message;
     EnvelopeRequest: ClusterAction;
     FetchSnapshotRequest: ClusterAction;
     MetadataFetchRequest: ClusterAction;
     UpdateRaftVoterRequest: ClusterAction;
-    AddRaftVoterRequest: Alter, error_message;
-    RemoveRaftVoterRequest: Alter, error_message;
-    UnregisterBrokerRequest: Alter, error_message;
-    UnregisterControllerRequest: Alter, error_message;
+    AddRaftVoterRequest: Alter, with_error_message;
+    RemoveRaftVoterRequest: Alter, with_error_message;
+    UnregisterBrokerRequest: Alter, with_error_message;
+    UnregisterControllerRequest: Alter, with_error_message;
 }
 
 /// The rule for the quorum's private API, which is that of Kafka's Vote. It applies before the

@@ -28,7 +28,7 @@ impl Authorize for OffsetCommitRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         if let Some(code) = access.denial(Read, Group(&self.group_id)) {
             let topics = self.topics.iter().map(|topic| commit_error(topic, code)).collect();
-            return AccessDecision::Deny(OffsetCommitResponse { topics, ..Default::default() });
+            return AccessDecision::Deny(OffsetCommitResponse::default().with_topics(topics));
         }
         let denied = take_denied(&mut self.topics, |topic| {
             let id = (access.version >= 10).then_some(topic.topic_id);
@@ -41,15 +41,15 @@ impl Authorize for OffsetCommitRequest {
 }
 
 fn commit_error(topic: &OffsetCommitRequestTopic, error_code: i16) -> OffsetCommitResponseTopic {
-    let partitions = topic.partitions.iter().map(|partition| OffsetCommitResponsePartition {
-        partition_index: partition.partition_index,
-        error_code,
+    let partitions = topic.partitions.iter().map(|partition| {
+        OffsetCommitResponsePartition::default()
+            .with_partition_index(partition.partition_index)
+            .with_error_code(error_code)
     });
-    OffsetCommitResponseTopic {
-        name: topic.name.clone(),
-        topic_id: topic.topic_id,
-        partitions: partitions.collect(),
-    }
+    OffsetCommitResponseTopic::default()
+        .with_name(topic.name.clone())
+        .with_topic_id(topic.topic_id)
+        .with_partitions(partitions.collect())
 }
 
 impl Authorize for TxnOffsetCommitRequest {
@@ -59,7 +59,7 @@ impl Authorize for TxnOffsetCommitRequest {
             .or_else(|| access.denial(Read, Group(&self.group_id)));
         if let Some(code) = code {
             let topics = self.topics.iter().map(|topic| txn_commit_error(topic, code)).collect();
-            return AccessDecision::Deny(TxnOffsetCommitResponse { topics, ..Default::default() });
+            return AccessDecision::Deny(TxnOffsetCommitResponse::default().with_topics(topics));
         }
         let denied = take_denied(&mut self.topics, |topic| {
             let id = (access.version >= 6).then_some(topic.topic_id);
@@ -75,15 +75,15 @@ fn txn_commit_error(
     topic: &TxnOffsetCommitRequestTopic,
     error_code: i16,
 ) -> TxnOffsetCommitResponseTopic {
-    let partitions = topic.partitions.iter().map(|partition| TxnOffsetCommitResponsePartition {
-        partition_index: partition.partition_index,
-        error_code,
+    let partitions = topic.partitions.iter().map(|partition| {
+        TxnOffsetCommitResponsePartition::default()
+            .with_partition_index(partition.partition_index)
+            .with_error_code(error_code)
     });
-    TxnOffsetCommitResponseTopic {
-        name: topic.name.clone(),
-        topic_id: topic.topic_id,
-        partitions: partitions.collect(),
-    }
+    TxnOffsetCommitResponseTopic::default()
+        .with_name(topic.name.clone())
+        .with_topic_id(topic.topic_id)
+        .with_partitions(partitions.collect())
 }
 
 impl Authorize for OffsetDeleteRequest {
@@ -119,7 +119,11 @@ impl Authorize for OffsetFetchRequest {
         let denied_groups = take_denied(&mut self.groups, |group| {
             let error_code = access.denial(Describe, Group(&group.group_id))?;
             let group_id = group.group_id.clone();
-            Some(OffsetFetchResponseGroup { group_id, topics: Vec::new(), error_code })
+            Some(
+                OffsetFetchResponseGroup::default()
+                    .with_group_id(group_id)
+                    .with_error_code(error_code),
+            )
         });
         let denied_topics: Vec<_> =
             self.groups.iter_mut().map(|group| take_denied_topics(group, &access)).collect();
@@ -147,19 +151,20 @@ fn take_denied_topics(
     Some(take_denied(group.topics.as_mut()?, |topic| {
         let id = (access.version >= 10).then_some(topic.topic_id);
         let error_code = access.topic_denial(Describe, &topic.name, id)?;
-        let partitions =
-            topic.partition_indexes.iter().map(|index| OffsetFetchResponsePartitions {
-                partition_index: *index,
-                committed_offset: NO_OFFSET,
-                committed_leader_epoch: -1,
-                metadata: Some(wire_str("")),
-                error_code,
-            });
-        Some(OffsetFetchResponseTopics {
-            name: topic.name.clone(),
-            topic_id: topic.topic_id,
-            partitions: partitions.collect(),
-        })
+        let partitions = topic.partition_indexes.iter().map(|index| {
+            OffsetFetchResponsePartitions::default()
+                .with_partition_index(*index)
+                .with_committed_offset(NO_OFFSET)
+                .with_committed_leader_epoch(-1)
+                .with_metadata(Some(wire_str("")))
+                .with_error_code(error_code)
+        });
+        Some(
+            OffsetFetchResponseTopics::default()
+                .with_name(topic.name.clone())
+                .with_topic_id(topic.topic_id)
+                .with_partitions(partitions.collect()),
+        )
     }))
 }
 

@@ -158,18 +158,19 @@ impl Authorize for ListOffsetsRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         let denied = take_denied(&mut self.topics, |topic| {
             let error_code = access.denial(Describe, Topic(&topic.name))?;
-            let partitions =
-                topic.partitions.iter().map(|partition| ListOffsetsPartitionResponse {
-                    partition_index: partition.partition_index,
-                    error_code,
-                    timestamp: -1,
-                    offset: NO_OFFSET,
-                    leader_epoch: -1,
-                });
-            Some(ListOffsetsTopicResponse {
-                name: topic.name.clone(),
-                partitions: partitions.collect(),
-            })
+            let partitions = topic.partitions.iter().map(|partition| {
+                ListOffsetsPartitionResponse::default()
+                    .with_partition_index(partition.partition_index)
+                    .with_error_code(error_code)
+                    .with_timestamp(-1)
+                    .with_offset(NO_OFFSET)
+                    .with_leader_epoch(-1)
+            });
+            Some(
+                ListOffsetsTopicResponse::default()
+                    .with_name(topic.name.clone())
+                    .with_partitions(partitions.collect()),
+            )
         });
         AccessDecision::append(denied, |response: &mut Self::Response| &mut response.topics)
     }

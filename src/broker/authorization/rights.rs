@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{AccessContext, AccessDecision, Authorize, denial_message};
+use super::{AccessContext, AccessDecision, Authorize, cluster_rules, denial_message, open_rules};
 use crate::convert::wire_str;
 use crate::handlers::create_delegation_token::token_owner;
 use ottla_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
@@ -23,27 +23,11 @@ use ottla_security::AclOperation::{
 };
 use ottla_security::Resource::{Cluster, DelegationToken, User};
 
-macro_rules! open_rules {
-    ($($request:ident),*) => {$(
-        impl Authorize for $request {
-            fn authorize(&mut self, _: AccessContext) -> AccessDecision<Self::Response> {
-                AccessDecision::allow()
-            }
-        }
-    )*};
-}
-
 open_rules! { SaslHandshakeRequest, SaslAuthenticateRequest }
 // The controller lets only a token's owner, requester and renewers do this. No ACL adds to them.
 open_rules! { RenewDelegationTokenRequest, ExpireDelegationTokenRequest }
 
-impl Authorize for DescribeAclsRequest {
-    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        AccessDecision::deny_if(access.denial(Describe, Cluster), |code| {
-            Self::Response::default().with_error_code(code).with_error_message(denial_message(code))
-        })
-    }
-}
+cluster_rules! { DescribeAclsRequest: Describe, with_error_message; }
 
 impl Authorize for CreateAclsRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {

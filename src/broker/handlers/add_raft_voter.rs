@@ -23,17 +23,16 @@ impl Handler<ControllerApis> for Api {
     ) -> AddRaftVoterResponse {
         match add_voter(controller, &call.request).await {
             Ok(()) => Self::error_response(call, ErrorCode::None),
-            Err(VoterRejection { code, message }) => AddRaftVoterResponse {
-                error_message: Some(wire_str(&message)),
-                ..Self::error_response(call, code)
-            },
+            Err(VoterRejection { code, message }) => {
+                Self::error_response(call, code).with_error_message(Some(wire_str(&message)))
+            }
         }
     }
 }
 
 impl ForwardedHandler for Api {
     fn error_response(_: &Call<AddRaftVoterRequest>, code: ErrorCode) -> AddRaftVoterResponse {
-        AddRaftVoterResponse { throttle_time_ms: 0, error_code: code as i16, error_message: None }
+        AddRaftVoterResponse::default().with_error_code(code as i16).with_error_message(None)
     }
 }
 

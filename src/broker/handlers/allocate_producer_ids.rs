@@ -20,14 +20,10 @@ impl Handler<ControllerApis> for Api {
             broker_epoch: call.request.broker_epoch,
         };
         match error_mapping::node_result(controller.submit(params).await) {
-            Ok(block) => AllocateProducerIdsResponse {
-                producer_id_start: block.first.0,
-                producer_id_len: block.count,
-                ..Default::default()
-            },
-            Err(code) => {
-                AllocateProducerIdsResponse { error_code: code as i16, ..Default::default() }
-            }
+            Ok(block) => AllocateProducerIdsResponse::default()
+                .with_producer_id_start(block.first.0)
+                .with_producer_id_len(block.count),
+            Err(code) => AllocateProducerIdsResponse::default().with_error_code(code as i16),
         }
     }
 }

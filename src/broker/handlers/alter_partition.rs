@@ -30,18 +30,20 @@ impl Handler<ControllerApis> for Api {
         let mut results = match error_mapping::node_result(controller.submit(params).await) {
             Ok(results) => results.into_iter(),
             Err(code) => {
-                return AlterPartitionResponse { error_code: code as i16, ..Default::default() };
+                return AlterPartitionResponse::default().with_error_code(code as i16);
             }
         };
         let topics = request.topics.iter().map(|topic| {
             let partitions =
                 topic.partitions.iter().zip(&mut results).map(|(requested, result)| {
                     let response = to_response(request.broker_id, result);
-                    PartitionResponse { partition_index: requested.partition_index, ..response }
+                    response.with_partition_index(requested.partition_index)
                 });
-            TopicResponse { topic_id: topic.topic_id, partitions: partitions.collect() }
+            TopicResponse::default()
+                .with_topic_id(topic.topic_id)
+                .with_partitions(partitions.collect())
         });
-        AlterPartitionResponse { topics: topics.collect(), ..Default::default() }
+        AlterPartitionResponse::default().with_topics(topics.collect())
     }
 }
 
@@ -61,14 +63,12 @@ fn to_change(topic_id: TopicId, partition: &PartitionData) -> IsrChange {
 
 fn to_response(leader_id: i32, result: Result<AlteredPartition, ErrorCode>) -> PartitionResponse {
     match result {
-        Ok(partition) => PartitionResponse {
-            leader_id,
-            leader_epoch: partition.leader_epoch.0,
-            isr: partition.isr.iter().map(|id| id.0).collect(),
-            leader_recovery_state: partition.is_recovering.into(),
-            partition_epoch: partition.partition_epoch,
-            ..Default::default()
-        },
-        Err(code) => PartitionResponse { error_code: code as i16, ..Default::default() },
+        Ok(partition) => PartitionResponse::default()
+            .with_leader_id(leader_id)
+            .with_leader_epoch(partition.leader_epoch.0)
+            .with_isr(partition.isr.iter().map(|id| id.0).collect())
+            .with_leader_recovery_state(partition.is_recovering.into())
+            .with_partition_epoch(partition.partition_epoch),
+        Err(code) => PartitionResponse::default().with_error_code(code as i16),
     }
 }

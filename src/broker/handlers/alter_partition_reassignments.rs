@@ -37,12 +37,10 @@ impl Handler<ControllerApis> for Api {
         let params = ReassignPartitionsParams { topics: topics.collect(), may_change_factor };
         let outcome = controller.submit_within(params, Some(request.timeout_ms)).await;
         match error_mapping::response_or_failure(outcome) {
-            Ok(results) => AlterPartitionReassignmentsResponse {
-                allow_replication_factor_change: may_change_factor,
-                error_message: None,
-                responses: results.iter().map(to_topic_response).collect(),
-                ..Default::default()
-            },
+            Ok(results) => AlterPartitionReassignmentsResponse::default()
+                .with_allow_replication_factor_change(may_change_factor)
+                .with_error_message(None)
+                .with_responses(results.iter().map(to_topic_response).collect()),
             Err((code, message)) => {
                 error_response(request, code as i16, message.as_deref().map(wire_str))
             }
@@ -78,20 +76,21 @@ pub fn error_response(
     error_message: Option<StrBytes>,
 ) -> AlterPartitionReassignmentsResponse {
     let responses = request.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|partition| ReassignablePartitionResponse {
-            partition_index: partition.partition_index,
-            error_code,
-            error_message: error_message.clone(),
+        let partitions = topic.partitions.iter().map(|partition| {
+            ReassignablePartitionResponse::default()
+                .with_partition_index(partition.partition_index)
+                .with_error_code(error_code)
+                .with_error_message(error_message.clone())
         });
-        ReassignableTopicResponse { name: topic.name.clone(), partitions: partitions.collect() }
+        ReassignableTopicResponse::default()
+            .with_name(topic.name.clone())
+            .with_partitions(partitions.collect())
     });
     let responses = responses.collect();
-    AlterPartitionReassignmentsResponse {
-        error_code,
-        error_message,
-        responses,
-        ..Default::default()
-    }
+    AlterPartitionReassignmentsResponse::default()
+        .with_error_code(error_code)
+        .with_error_message(error_message)
+        .with_responses(responses)
 }
 
 fn to_reassignment(partition: &ReassignablePartition) -> Reassignment {
@@ -105,11 +104,12 @@ fn to_topic_response(results: &PartitionResults) -> ReassignableTopicResponse {
         let (code, message) = error_mapping::item_code_and_message(result);
         let has_message = code != ErrorCode::NoReassignmentInProgress;
         let error_message = message.as_deref().filter(|_| has_message).map(wire_str);
-        ReassignablePartitionResponse {
-            partition_index: *index,
-            error_code: code as i16,
-            error_message,
-        }
+        ReassignablePartitionResponse::default()
+            .with_partition_index(*index)
+            .with_error_code(code as i16)
+            .with_error_message(error_message)
     });
-    ReassignableTopicResponse { name: wire_str(&results.topic), partitions: partitions.collect() }
+    ReassignableTopicResponse::default()
+        .with_name(wire_str(&results.topic))
+        .with_partitions(partitions.collect())
 }

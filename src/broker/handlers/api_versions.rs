@@ -22,22 +22,23 @@ impl<S: Role> Handler<S> for Api {
     async fn handle(role: &S, call: &Call<ApiVersionsRequest>) -> ApiVersionsResponse {
         let version = call.header.version;
         if let Some(code) = validation_error(role, call) {
-            return ApiVersionsResponse { error_code: code as i16, ..Default::default() };
+            return ApiVersionsResponse::default().with_error_code(code as i16);
         }
         let served = api::supported_apis().filter(|spec| match call.listener.is_controller {
             true => spec.scope.has_controller(),
             false => spec.scope.has_broker(),
         });
-        let api_keys = served.map(|spec| ApiVersion {
-            api_key: spec.key as i16,
-            min_version: spec.advertised_min_version(),
-            max_version: spec.max_version,
+        let api_keys = served.map(|spec| {
+            ApiVersion::default()
+                .with_api_key(spec.key as i16)
+                .with_min_version(spec.advertised_min_version())
+                .with_max_version(spec.max_version)
         });
         let api_keys = api_keys.collect();
         with_features(
             &role.image(),
             version,
-            ApiVersionsResponse { api_keys, ..Default::default() },
+            ApiVersionsResponse::default().with_api_keys(api_keys),
         )
     }
 }
@@ -46,16 +47,15 @@ impl<S: Role> Handler<S> for Api {
 /// ApiVersions (KIP-511).
 pub fn unsupported_version_response() -> ApiVersionsResponse {
     let spec = ApiKey::ApiVersions.spec();
-    let api_keys = spec.map(|spec| ApiVersion {
-        api_key: spec.key as i16,
-        min_version: spec.min_version,
-        max_version: spec.max_version,
+    let api_keys = spec.map(|spec| {
+        ApiVersion::default()
+            .with_api_key(spec.key as i16)
+            .with_min_version(spec.min_version)
+            .with_max_version(spec.max_version)
     });
-    ApiVersionsResponse {
-        error_code: ErrorCode::UnsupportedVersion as i16,
-        api_keys: api_keys.into_iter().collect(),
-        ..Default::default()
-    }
+    ApiVersionsResponse::default()
+        .with_error_code(ErrorCode::UnsupportedVersion as i16)
+        .with_api_keys(api_keys.into_iter().collect())
 }
 
 fn validation_error(role: &impl Role, call: &Call<ApiVersionsRequest>) -> Option<ErrorCode> {
@@ -93,10 +93,11 @@ fn with_features(
     // The controller finalizes the security feature by itself, so no tool needs to see it.
     let finalized =
         image.features().filter(|(name, level)| *level > 0 && ***name != *SECURITY_FEATURE);
-    let finalized = finalized.map(|(name, level)| FinalizedFeatureKey {
-        name: wire_str(name),
-        max_version_level: level,
-        min_version_level: level,
+    let finalized = finalized.map(|(name, level)| {
+        FinalizedFeatureKey::default()
+            .with_name(wire_str(name))
+            .with_max_version_level(level)
+            .with_min_version_level(level)
     });
     // Replication is no subject for a single broker, which thus lists only features of Kafka.
     let is_cluster = image.has_replication() || image.brokers().nth(1).is_some();
@@ -105,17 +106,16 @@ fn with_features(
             && (is_cluster || feature.name != REPLICATION_FEATURE)
             && feature.name != SECURITY_FEATURE
     });
-    let supported = supported.map(|feature| SupportedFeatureKey {
-        name: wire_str(feature.name),
-        min_version: feature.min,
-        max_version: feature.max,
+    let supported = supported.map(|feature| {
+        SupportedFeatureKey::default()
+            .with_name(wire_str(feature.name))
+            .with_min_version(feature.min)
+            .with_max_version(feature.max)
     });
-    ApiVersionsResponse {
-        supported_features: supported.collect(),
-        finalized_features_epoch: image.end_offset - 1,
-        finalized_features: finalized.collect(),
-        ..response
-    }
+    response
+        .with_supported_features(supported.collect())
+        .with_finalized_features_epoch(image.end_offset - 1)
+        .with_finalized_features(finalized.collect())
 }
 
 #[cfg(test)]

@@ -26,12 +26,12 @@ impl Handler<ControllerApis> for Api {
     ) -> AssignReplicasToDirsResponse {
         let request = &call.request;
         if let Err(code) = assign(controller, request).await {
-            return AssignReplicasToDirsResponse { error_code: code as i16, ..Default::default() };
+            return AssignReplicasToDirsResponse::default().with_error_code(code as i16);
         }
         let image = controller.image();
         let broker = BrokerId(request.broker_id);
         let directories = request.directories.iter().map(|dir| dir_response(&image, broker, dir));
-        AssignReplicasToDirsResponse { directories: directories.collect(), ..Default::default() }
+        AssignReplicasToDirsResponse::default().with_directories(directories.collect())
     }
 }
 
@@ -73,9 +73,13 @@ fn dir_response(image: &Image, broker: BrokerId, dir: &DirectoryData) -> Directo
                 Some(Some(it)) if !it.replicas.contains(&broker) => ErrorCode::NotLeaderOrFollower,
                 Some(Some(_)) => ErrorCode::None,
             };
-            PartitionResponse { partition_index, error_code: code as i16 }
+            PartitionResponse::default()
+                .with_partition_index(partition_index)
+                .with_error_code(code as i16)
         });
-        TopicResponse { topic_id: requested.topic_id, partitions: partitions.collect() }
+        TopicResponse::default()
+            .with_topic_id(requested.topic_id)
+            .with_partitions(partitions.collect())
     });
-    DirectoryResponse { id: dir.id, topics: topics.collect() }
+    DirectoryResponse::default().with_id(dir.id).with_topics(topics.collect())
 }

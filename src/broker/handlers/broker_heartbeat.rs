@@ -22,14 +22,12 @@ impl Handler<ControllerApis> for Api {
     ) -> BrokerHeartbeatResponse {
         match heartbeat(controller, &call.request).await {
             Ok(BrokerHeartbeatResult { is_caught_up, is_fenced, should_shut_down }) => {
-                BrokerHeartbeatResponse {
-                    is_caught_up,
-                    is_fenced,
-                    should_shut_down,
-                    ..Default::default()
-                }
+                BrokerHeartbeatResponse::default()
+                    .with_is_caught_up(is_caught_up)
+                    .with_is_fenced(is_fenced)
+                    .with_should_shut_down(should_shut_down)
             }
-            Err(code) => BrokerHeartbeatResponse { error_code: code as i16, ..Default::default() },
+            Err(code) => BrokerHeartbeatResponse::default().with_error_code(code as i16),
         }
     }
 }

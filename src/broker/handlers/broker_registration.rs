@@ -19,10 +19,10 @@ impl Handler<ControllerApis> for Api {
         call: &Call<BrokerRegistrationRequest>,
     ) -> BrokerRegistrationResponse {
         match register(controller, &call.request).await {
-            Ok(broker_epoch) => BrokerRegistrationResponse { broker_epoch, ..Default::default() },
-            Err(code) => {
-                BrokerRegistrationResponse { error_code: code as i16, ..Default::default() }
+            Ok(broker_epoch) => {
+                BrokerRegistrationResponse::default().with_broker_epoch(broker_epoch)
             }
+            Err(code) => BrokerRegistrationResponse::default().with_error_code(code as i16),
         }
     }
 }

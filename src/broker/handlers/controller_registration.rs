@@ -19,7 +19,7 @@ impl Handler<ControllerApis> for Api {
         call: &Call<ControllerRegistrationRequest>,
     ) -> ControllerRegistrationResponse {
         let code = register(controller, &call.request).await.err().unwrap_or(ErrorCode::None);
-        ControllerRegistrationResponse { error_code: code as i16, ..Default::default() }
+        ControllerRegistrationResponse::default().with_error_code(code as i16)
     }
 }
 

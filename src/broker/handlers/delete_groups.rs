@@ -16,12 +16,13 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<DeleteGroupsRequest>) -> DeleteGroupsResponse {
         let ids = call.request.groups_names.iter().map(|name| arc_str(name)).collect();
         let deleted = broker.groups.delete_groups(ids).await;
-        let results = deleted.into_iter().map(|(id, outcome)| DeletableGroupResult {
-            group_id: wire_str(&id),
-            error_code: error_mapping::group_result_code(&outcome),
-            // Kafka sends a message only when a plugin fails (KIP-1331).
-            error_message: None,
+        let results = deleted.into_iter().map(|(id, outcome)| {
+            DeletableGroupResult::default()
+                .with_group_id(wire_str(&id))
+                .with_error_code(error_mapping::group_result_code(&outcome))
+                // Kafka sends a message only when a plugin fails (KIP-1331).
+                .with_error_message(None)
         });
-        DeleteGroupsResponse { results: results.collect(), ..DeleteGroupsResponse::default() }
+        DeleteGroupsResponse::default().with_results(results.collect())
     }
 }

@@ -40,15 +40,14 @@ impl Handler for Api {
         };
         let has_cordons = supports_cordons(&broker.image());
         let results = dirs.into_iter().map(|dir| dir_result(dir, has_cordons)).collect();
-        DescribeLogDirsResponse { results, ..DescribeLogDirsResponse::default() }
+        DescribeLogDirsResponse::default().with_results(results)
     }
 }
 
 fn dir_result(dir: LogDirDescription, has_cordons: bool) -> DescribeLogDirsResult {
-    let result =
-        DescribeLogDirsResult { log_dir: wire_str(&dir.path), ..DescribeLogDirsResult::default() };
+    let result = DescribeLogDirsResult::default().with_log_dir(wire_str(&dir.path));
     let Some(online) = dir.online else {
-        return DescribeLogDirsResult { error_code: ErrorCode::KafkaStorageError as i16, ..result };
+        return result.with_error_code(ErrorCode::KafkaStorageError as i16);
     };
     let bytes = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
@@ -57,26 +56,24 @@ fn dir_result(dir: LogDirDescription, has_cordons: bool) -> DescribeLogDirsResul
         let name = &log.partition.topic;
         match topics.last_mut().filter(|last| *last.name == **name) {
             Some(topic) => topic.partitions.push(partition_result(log)),
-            None => topics.push(DescribeLogDirsTopic {
-                name: wire_str(name),
-                partitions: vec![partition_result(log)],
-            }),
+            None => topics.push(
+                DescribeLogDirsTopic::default()
+                    .with_name(wire_str(name))
+                    .with_partitions(vec![partition_result(log)]),
+            ),
         }
     }
-    DescribeLogDirsResult {
-        topics,
-        is_cordoned: has_cordons && online.is_cordoned,
-        total_bytes: bytes(online.space.total_bytes),
-        usable_bytes: bytes(online.space.usable_bytes),
-        ..result
-    }
+    result
+        .with_topics(topics)
+        .with_is_cordoned(has_cordons && online.is_cordoned)
+        .with_total_bytes(bytes(online.space.total_bytes))
+        .with_usable_bytes(bytes(online.space.usable_bytes))
 }
 
 fn partition_result(log: &LogDescription) -> DescribeLogDirsPartition {
-    DescribeLogDirsPartition {
-        partition_index: log.partition.partition,
-        partition_size: i64::try_from(log.size_bytes).unwrap_or(i64::MAX),
-        offset_lag: log.offset_lag,
-        is_future_key: log.is_future,
-    }
+    DescribeLogDirsPartition::default()
+        .with_partition_index(log.partition.partition)
+        .with_partition_size(i64::try_from(log.size_bytes).unwrap_or(i64::MAX))
+        .with_offset_lag(log.offset_lag)
+        .with_is_future_key(log.is_future)
 }

@@ -29,10 +29,8 @@ impl Handler<ControllerApis> for Api {
         let params = ElectLeadersParams { election_type: request.election_type, topics };
         let outcome = controller.submit_within(params, Some(request.timeout_ms)).await;
         match error_mapping::response_or_failure(outcome) {
-            Ok(results) => ElectLeadersResponse {
-                replica_election_results: results.iter().map(to_topic_result).collect(),
-                ..Default::default()
-            },
+            Ok(results) => ElectLeadersResponse::default()
+                .with_replica_election_results(results.iter().map(to_topic_result).collect()),
             Err((code, message)) => {
                 error_response(request, code as i16, message.as_deref().map(wire_str))
             }
@@ -53,28 +51,31 @@ pub fn error_response(
     message: Option<StrBytes>,
 ) -> ElectLeadersResponse {
     let topics = request.topic_partitions.iter().flatten().map(|topic| {
-        let partitions = topic.partitions.iter().map(|index| PartitionResult {
-            partition_id: *index,
-            error_code,
-            error_message: message.clone(),
+        let partitions = topic.partitions.iter().map(|index| {
+            PartitionResult::default()
+                .with_partition_id(*index)
+                .with_error_code(error_code)
+                .with_error_message(message.clone())
         });
-        ReplicaElectionResult { topic: topic.topic.clone(), partition_result: partitions.collect() }
+        ReplicaElectionResult::default()
+            .with_topic(topic.topic.clone())
+            .with_partition_result(partitions.collect())
     });
-    ElectLeadersResponse {
-        throttle_time_ms: 0,
-        error_code,
-        replica_election_results: topics.collect(),
-    }
+    ElectLeadersResponse::default()
+        .with_error_code(error_code)
+        .with_replica_election_results(topics.collect())
 }
 
 fn to_topic_result(results: &PartitionResults) -> ReplicaElectionResult {
     let partitions = results.partitions.iter().map(|(index, result)| {
         let (code, message) = error_mapping::item_code_and_message(result);
         let error_message = message.as_deref().map(wire_str);
-        PartitionResult { partition_id: *index, error_code: code as i16, error_message }
+        PartitionResult::default()
+            .with_partition_id(*index)
+            .with_error_code(code as i16)
+            .with_error_message(error_message)
     });
-    ReplicaElectionResult {
-        topic: wire_str(&results.topic),
-        partition_result: partitions.collect(),
-    }
+    ReplicaElectionResult::default()
+        .with_topic(wire_str(&results.topic))
+        .with_partition_result(partitions.collect())
 }

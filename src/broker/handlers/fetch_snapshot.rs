@@ -25,10 +25,8 @@ impl Handler<ControllerApis> for Api {
         call: &Call<FetchSnapshotRequest>,
     ) -> FetchSnapshotResponse {
         let request = &call.request;
-        let error_response = |code: ErrorCode| FetchSnapshotResponse {
-            error_code: code as i16,
-            ..Default::default()
-        };
+        let error_response =
+            |code: ErrorCode| FetchSnapshotResponse::default().with_error_code(code as i16);
         if !controller.accepts_cluster_id(request.cluster_id.as_deref()) {
             return error_response(ErrorCode::InconsistentClusterId);
         }
@@ -41,25 +39,28 @@ impl Handler<ControllerApis> for Api {
             false => Err(ErrorCode::UnknownTopicOrPartition),
         };
         let leader = leader_hint(controller);
-        let partition = PartitionSnapshotResponse {
-            index: requested.partition,
-            current_leader: LeaderIdAndEpoch { leader_id: leader.id, leader_epoch: leader.epoch },
-            ..result.unwrap_or_else(|code| PartitionSnapshotResponse {
-                error_code: code as i16,
-                ..Default::default()
+        let partition = result
+            .unwrap_or_else(|code| {
+                PartitionSnapshotResponse::default().with_error_code(code as i16)
             })
-        };
-        let node_endpoints = leader.endpoint.iter().map(|endpoint| NodeEndpoint {
-            node_id: leader.id,
-            host: wire_str(&endpoint.host),
-            port: endpoint.port,
+            .with_index(requested.partition)
+            .with_current_leader(
+                LeaderIdAndEpoch::default()
+                    .with_leader_id(leader.id)
+                    .with_leader_epoch(leader.epoch),
+            );
+        let node_endpoints = leader.endpoint.iter().map(|endpoint| {
+            NodeEndpoint::default()
+                .with_node_id(leader.id)
+                .with_host(wire_str(&endpoint.host))
+                .with_port(endpoint.port)
         });
         let name = wire_str(&topic.name);
-        FetchSnapshotResponse {
-            topics: vec![TopicSnapshotResponse { name, partitions: vec![partition] }],
-            node_endpoints: node_endpoints.collect(),
-            ..Default::default()
-        }
+        FetchSnapshotResponse::default()
+            .with_topics(vec![
+                TopicSnapshotResponse::default().with_name(name).with_partitions(vec![partition]),
+            ])
+            .with_node_endpoints(node_endpoints.collect())
     }
 }
 
@@ -75,11 +76,9 @@ async fn read_chunk(
     let bytes_max = max_bytes.clamp(1, RESPONSE_BYTES_MAX) as usize;
     let chunk = controller.quorum.fetch_snapshot(id, position, bytes_max).await;
     let chunk = chunk.map_err(|error| error_mapping::fetch_snapshot_code(&error))?;
-    Ok(PartitionSnapshotResponse {
-        snapshot_id,
-        size: chunk.size as i64,
-        position: requested.position,
-        unaligned_records: chunk.bytes,
-        ..Default::default()
-    })
+    Ok(PartitionSnapshotResponse::default()
+        .with_snapshot_id(snapshot_id)
+        .with_size(chunk.size as i64)
+        .with_position(requested.position)
+        .with_unaligned_records(chunk.bytes))
 }

@@ -47,7 +47,9 @@ impl Handler for Api {
                 let outcome = outcome.map(|params| lookups.push(params));
                 partition_response(requested.partition_index, outcome.map(|()| ListedOffset::NONE))
             });
-            ListOffsetsTopicResponse { name: name.clone(), partitions: partitions.collect() }
+            ListOffsetsTopicResponse::default()
+                .with_name(name.clone())
+                .with_partitions(partitions.collect())
         });
         let mut topics: Vec<_> = topics.collect();
         let results = broker.replicas.reader.list_offsets(lookups).await;
@@ -59,7 +61,7 @@ impl Handler for Api {
             let outcome = result.map_err(|error| error_mapping::list_offsets_code(&error, version));
             *partition = partition_response(partition.partition_index, outcome);
         }
-        ListOffsetsResponse { topics, ..ListOffsetsResponse::default() }
+        ListOffsetsResponse::default().with_topics(topics)
     }
 }
 
@@ -112,11 +114,10 @@ fn partition_response(
         Ok(result) => (ErrorCode::None, result),
         Err(code) => (code, ListedOffset::NONE),
     };
-    ListOffsetsPartitionResponse {
-        partition_index,
-        error_code: code as i16,
-        timestamp: result.timestamp,
-        offset: result.offset,
-        leader_epoch: result.leader_epoch.0,
-    }
+    ListOffsetsPartitionResponse::default()
+        .with_partition_index(partition_index)
+        .with_error_code(code as i16)
+        .with_timestamp(result.timestamp)
+        .with_offset(result.offset)
+        .with_leader_epoch(result.leader_epoch.0)
 }

@@ -51,7 +51,7 @@ impl Handler<ControllerApis> for Api {
                 .filter_map(|it| ongoing(image.topic(&it.name)?, it.partition_indexes.iter()))
                 .collect(),
         };
-        ListPartitionReassignmentsResponse { error_message: None, topics, ..Default::default() }
+        ListPartitionReassignmentsResponse::default().with_error_message(None).with_topics(topics)
     }
 }
 
@@ -61,7 +61,9 @@ impl ForwardedHandler for Api {
         code: ErrorCode,
     ) -> ListPartitionReassignmentsResponse {
         let error_code = code as i16;
-        ListPartitionReassignmentsResponse { error_code, error_message: None, ..Default::default() }
+        ListPartitionReassignmentsResponse::default()
+            .with_error_code(error_code)
+            .with_error_message(None)
     }
 }
 
@@ -72,14 +74,18 @@ fn ongoing<'a>(
     let numbers = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect();
     let partitions = indexes.filter_map(|index| {
         let partition = topic.partition(*index).filter(|it| it.is_reassigning())?;
-        Some(OngoingPartitionReassignment {
-            partition_index: *index,
-            replicas: numbers(&partition.replicas),
-            adding_replicas: numbers(&partition.adding_replicas),
-            removing_replicas: numbers(&partition.removing_replicas),
-        })
+        Some(
+            OngoingPartitionReassignment::default()
+                .with_partition_index(*index)
+                .with_replicas(numbers(&partition.replicas))
+                .with_adding_replicas(numbers(&partition.adding_replicas))
+                .with_removing_replicas(numbers(&partition.removing_replicas)),
+        )
     });
     let partitions: Vec<_> = partitions.collect();
-    (!partitions.is_empty())
-        .then(|| OngoingTopicReassignment { name: wire_str(&topic.name), partitions })
+    (!partitions.is_empty()).then(|| {
+        OngoingTopicReassignment::default()
+            .with_name(wire_str(&topic.name))
+            .with_partitions(partitions)
+    })
 }

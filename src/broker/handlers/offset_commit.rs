@@ -34,7 +34,7 @@ impl Handler for Api {
             transaction: None,
         });
         let topics = outcomes.await.iter().map(topic_response).collect();
-        OffsetCommitResponse { topics, ..OffsetCommitResponse::default() }
+        OffsetCommitResponse::default().with_topics(topics)
     }
 }
 
@@ -53,11 +53,12 @@ fn to_commit_topic(topic: &OffsetCommitRequestTopic) -> OffsetCommitTopic {
 fn topic_response(topic: &OffsetTopicResult) -> OffsetCommitResponseTopic {
     let partitions = topic.partitions.iter().map(|(partition_index, outcome)| {
         let error_code = error_mapping::group_result_code(outcome);
-        OffsetCommitResponsePartition { partition_index: *partition_index, error_code }
+        OffsetCommitResponsePartition::default()
+            .with_partition_index(*partition_index)
+            .with_error_code(error_code)
     });
-    OffsetCommitResponseTopic {
-        name: wire_str(&topic.name),
-        topic_id: topic.id.0,
-        partitions: partitions.collect(),
-    }
+    OffsetCommitResponseTopic::default()
+        .with_name(wire_str(&topic.name))
+        .with_topic_id(topic.id.0)
+        .with_partitions(partitions.collect())
 }

@@ -9,7 +9,6 @@ use ottla_base::common::TopicId;
 use ottla_coordinator::group::{
     FetchedOffset, FetchedTopicOffsets, GroupError, OffsetFetchParams, OffsetFetchTopic,
 };
-use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::offsets::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchResponseGroup,
     OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
@@ -54,7 +53,7 @@ impl Handler for Api {
             let params = group_params(group, request.require_stable, version);
             groups.push(group_response(group, broker.groups.fetch_offsets(params).await));
         }
-        OffsetFetchResponse { groups, ..OffsetFetchResponse::default() }
+        OffsetFetchResponse::default().with_groups(groups)
     }
 }
 
@@ -97,11 +96,12 @@ fn single_group_response(
     let response = OffsetFetchResponse::default();
     match outcome {
         Ok(topics) => {
-            let topics = topics.iter().map(|topic| OffsetFetchResponseTopic {
-                name: wire_str(&topic.name),
-                partitions: topic.partitions.iter().map(single_group_partition).collect(),
+            let topics = topics.iter().map(|topic| {
+                OffsetFetchResponseTopic::default()
+                    .with_name(wire_str(&topic.name))
+                    .with_partitions(topic.partitions.iter().map(single_group_partition).collect())
             });
-            OffsetFetchResponse { topics: topics.collect(), ..response }
+            response.with_topics(topics.collect())
         }
         Err(error) => {
             single_group_error(request, error_mapping::group_code(&error) as i16, version)
@@ -116,35 +116,37 @@ pub fn single_group_error(
     version: i16,
 ) -> OffsetFetchResponse {
     if version >= 2 {
-        return OffsetFetchResponse { error_code, ..Default::default() };
+        return OffsetFetchResponse::default().with_error_code(error_code);
     }
     let topics = request.topics.iter().flatten();
     let topics = topics.map(|topic| single_group_topic_error(topic, error_code)).collect();
-    OffsetFetchResponse { topics, ..Default::default() }
+    OffsetFetchResponse::default().with_topics(topics)
 }
 
 pub fn single_group_topic_error(
     topic: &OffsetFetchRequestTopic,
     error_code: i16,
 ) -> OffsetFetchResponseTopic {
-    let partitions = topic.partition_indexes.iter().map(|index| OffsetFetchResponsePartition {
-        partition_index: *index,
-        committed_offset: -1,
-        committed_leader_epoch: -1,
-        metadata: Some(wire_str("")),
-        error_code,
+    let partitions = topic.partition_indexes.iter().map(|index| {
+        OffsetFetchResponsePartition::default()
+            .with_partition_index(*index)
+            .with_committed_offset(-1)
+            .with_committed_leader_epoch(-1)
+            .with_metadata(Some(wire_str("")))
+            .with_error_code(error_code)
     });
-    OffsetFetchResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
+    OffsetFetchResponseTopic::default()
+        .with_name(topic.name.clone())
+        .with_partitions(partitions.collect())
 }
 
 fn single_group_partition(partition: &FetchedOffset) -> OffsetFetchResponsePartition {
-    OffsetFetchResponsePartition {
-        partition_index: partition.partition,
-        committed_offset: partition.offset,
-        committed_leader_epoch: partition.leader_epoch,
-        metadata: Some(wire_str(&partition.metadata)),
-        error_code: error_mapping::group_result_code(&partition.result),
-    }
+    OffsetFetchResponsePartition::default()
+        .with_partition_index(partition.partition)
+        .with_committed_offset(partition.offset)
+        .with_committed_leader_epoch(partition.leader_epoch)
+        .with_metadata(Some(wire_str(&partition.metadata)))
+        .with_error_code(error_mapping::group_result_code(&partition.result))
 }
 
 fn group_params(
@@ -177,30 +179,26 @@ fn group_response(
 ) -> OffsetFetchResponseGroup {
     let group_id = group.group_id.clone();
     match outcome {
-        Ok(topics) => OffsetFetchResponseGroup {
-            group_id,
-            topics: topics.iter().map(topic_response).collect(),
-            error_code: ErrorCode::None as i16,
-        },
-        Err(error) => OffsetFetchResponseGroup {
-            group_id,
-            topics: Vec::new(),
-            error_code: error_mapping::group_code(&error) as i16,
-        },
+        Ok(topics) => OffsetFetchResponseGroup::default()
+            .with_group_id(group_id)
+            .with_topics(topics.iter().map(topic_response).collect()),
+        Err(error) => OffsetFetchResponseGroup::default()
+            .with_group_id(group_id)
+            .with_error_code(error_mapping::group_code(&error) as i16),
     }
 }
 
 fn topic_response(topic: &FetchedTopicOffsets) -> OffsetFetchResponseTopics {
-    let partitions = topic.partitions.iter().map(|partition| OffsetFetchResponsePartitions {
-        partition_index: partition.partition,
-        committed_offset: partition.offset,
-        committed_leader_epoch: partition.leader_epoch,
-        metadata: Some(wire_str(&partition.metadata)),
-        error_code: error_mapping::group_result_code(&partition.result),
+    let partitions = topic.partitions.iter().map(|partition| {
+        OffsetFetchResponsePartitions::default()
+            .with_partition_index(partition.partition)
+            .with_committed_offset(partition.offset)
+            .with_committed_leader_epoch(partition.leader_epoch)
+            .with_metadata(Some(wire_str(&partition.metadata)))
+            .with_error_code(error_mapping::group_result_code(&partition.result))
     });
-    OffsetFetchResponseTopics {
-        name: wire_str(&topic.name),
-        topic_id: topic.id.0,
-        partitions: partitions.collect(),
-    }
+    OffsetFetchResponseTopics::default()
+        .with_name(wire_str(&topic.name))
+        .with_topic_id(topic.id.0)
+        .with_partitions(partitions.collect())
 }

@@ -21,10 +21,9 @@ impl Handler<ControllerApis> for Api {
     ) -> RemoveRaftVoterResponse {
         match remove_voter(controller, &call.request).await {
             Ok(()) => Self::error_response(call, ErrorCode::None),
-            Err(VoterRejection { code, message }) => RemoveRaftVoterResponse {
-                error_message: Some(wire_str(&message)),
-                ..Self::error_response(call, code)
-            },
+            Err(VoterRejection { code, message }) => {
+                Self::error_response(call, code).with_error_message(Some(wire_str(&message)))
+            }
         }
     }
 }
@@ -34,11 +33,7 @@ impl ForwardedHandler for Api {
         _: &Call<RemoveRaftVoterRequest>,
         code: ErrorCode,
     ) -> RemoveRaftVoterResponse {
-        RemoveRaftVoterResponse {
-            throttle_time_ms: 0,
-            error_code: code as i16,
-            error_message: None,
-        }
+        RemoveRaftVoterResponse::default().with_error_code(code as i16).with_error_message(None)
     }
 }
 

@@ -48,7 +48,7 @@ impl Handler for Api {
             .groups
             .commit_in_transaction(params, enroll_offsets_partition(broker, request, version));
         let topics = outcomes.await.iter().map(|topic| topic_response(topic, version)).collect();
-        TxnOffsetCommitResponse { topics, ..TxnOffsetCommitResponse::default() }
+        TxnOffsetCommitResponse::default().with_topics(topics)
     }
 }
 
@@ -99,11 +99,12 @@ fn topic_response(topic: &OffsetTopicResult, version: i16) -> TxnOffsetCommitRes
         if version < 2 && error_code == ErrorCode::CoordinatorLoadInProgress as i16 {
             error_code = ErrorCode::CoordinatorNotAvailable as i16;
         }
-        TxnOffsetCommitResponsePartition { partition_index: *partition_index, error_code }
+        TxnOffsetCommitResponsePartition::default()
+            .with_partition_index(*partition_index)
+            .with_error_code(error_code)
     });
-    TxnOffsetCommitResponseTopic {
-        name: wire_str(&topic.name),
-        topic_id: topic.id.0,
-        partitions: partitions.collect(),
-    }
+    TxnOffsetCommitResponseTopic::default()
+        .with_name(wire_str(&topic.name))
+        .with_topic_id(topic.id.0)
+        .with_partitions(partitions.collect())
 }

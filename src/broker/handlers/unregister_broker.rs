@@ -21,10 +21,8 @@ impl Handler<ControllerApis> for Api {
         let params = UnregisterBrokerParams { id: BrokerId(call.request.broker_id) };
         match controller.submit(params).await {
             Ok(Ok(())) => UnregisterBrokerResponse::default(),
-            Ok(Err(error)) => UnregisterBrokerResponse {
-                error_message: Some(wire_str(&error.to_string())),
-                ..Self::error_response(call, error_mapping::controller_code(&error))
-            },
+            Ok(Err(error)) => Self::error_response(call, error_mapping::controller_code(&error))
+                .with_error_message(Some(wire_str(&error.to_string()))),
             Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
         }
     }
@@ -35,10 +33,6 @@ impl ForwardedHandler for Api {
         _: &Call<UnregisterBrokerRequest>,
         code: ErrorCode,
     ) -> UnregisterBrokerResponse {
-        UnregisterBrokerResponse {
-            throttle_time_ms: 0,
-            error_code: code as i16,
-            error_message: None,
-        }
+        UnregisterBrokerResponse::default().with_error_code(code as i16).with_error_message(None)
     }
 }

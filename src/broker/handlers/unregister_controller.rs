@@ -21,10 +21,8 @@ impl Handler<ControllerApis> for Api {
         let params = UnregisterControllerParams { id: BrokerId(call.request.controller_id) };
         match controller.submit(params).await {
             Ok(Ok(())) => UnregisterControllerResponse::default(),
-            Ok(Err(error)) => UnregisterControllerResponse {
-                error_message: Some(wire_str(&error.to_string())),
-                ..Self::error_response(call, error_mapping::controller_code(&error))
-            },
+            Ok(Err(error)) => Self::error_response(call, error_mapping::controller_code(&error))
+                .with_error_message(Some(wire_str(&error.to_string()))),
             Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
         }
     }
@@ -35,10 +33,8 @@ impl ForwardedHandler for Api {
         _: &Call<UnregisterControllerRequest>,
         code: ErrorCode,
     ) -> UnregisterControllerResponse {
-        UnregisterControllerResponse {
-            throttle_time_ms: 0,
-            error_code: code as i16,
-            error_message: None,
-        }
+        UnregisterControllerResponse::default()
+            .with_error_code(code as i16)
+            .with_error_message(None)
     }
 }

@@ -22,13 +22,14 @@ impl Handler<ControllerApis> for Api {
     ) -> UpdateRaftVoterResponse {
         let code = update_voter(controller, &call.request).await.err().unwrap_or(ErrorCode::None);
         let leader = leader_hint(controller);
-        let current_leader = CurrentLeader {
-            leader_id: leader.id,
-            leader_epoch: leader.epoch,
-            host: leader.endpoint.as_ref().map(|it| wire_str(&it.host)).unwrap_or_default(),
-            port: leader.endpoint.map_or(0, |it| it.port.into()),
-        };
-        UpdateRaftVoterResponse { throttle_time_ms: 0, error_code: code as i16, current_leader }
+        let current_leader = CurrentLeader::default()
+            .with_leader_id(leader.id)
+            .with_leader_epoch(leader.epoch)
+            .with_host(leader.endpoint.as_ref().map(|it| wire_str(&it.host)).unwrap_or_default())
+            .with_port(leader.endpoint.map_or(0, |it| it.port.into()));
+        UpdateRaftVoterResponse::default()
+            .with_error_code(code as i16)
+            .with_current_leader(current_leader)
     }
 }
 

@@ -46,7 +46,7 @@ pub fn to_response(
     }
     let results =
         results.into_iter().map(|(producer_id, topics)| marker_result(producer_id, topics));
-    WriteTxnMarkersResponse { markers: results.collect() }
+    WriteTxnMarkersResponse::default().with_markers(results.collect())
 }
 
 /// The error codes of one producer's markers, by topic and partition.
@@ -71,13 +71,15 @@ fn partition_markers(
 }
 
 fn marker_result(producer_id: i64, topics: CodesByTopic) -> WritableTxnMarkerResult {
-    let partition = |(partition_index, code)| WritableTxnMarkerPartitionResult {
-        partition_index,
-        error_code: code as i16,
+    let partition = |(partition_index, code)| {
+        WritableTxnMarkerPartitionResult::default()
+            .with_partition_index(partition_index)
+            .with_error_code(code as i16)
     };
-    let topics = topics.into_iter().map(|(name, partitions)| WritableTxnMarkerTopicResult {
-        name: wire_str(&name),
-        partitions: partitions.into_iter().map(partition).collect(),
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        WritableTxnMarkerTopicResult::default()
+            .with_name(wire_str(&name))
+            .with_partitions(partitions.into_iter().map(partition).collect())
     });
-    WritableTxnMarkerResult { producer_id, topics: topics.collect() }
+    WritableTxnMarkerResult::default().with_producer_id(producer_id).with_topics(topics.collect())
 }

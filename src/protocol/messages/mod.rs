@@ -2,8 +2,10 @@
 //! each: Ottla's own on hot paths and where kafka-protocol lags behind Kafka 4.4, and the library's
 //! otherwise.
 //!
-//! Both kinds are plain structs with public fields and `Default`. The library's are
-//! `#[non_exhaustive]`, so start from `default()` and assign fields or chain the `with_…` methods.
+//! Both kinds are plain structs with public fields, and a response of either is built from
+//! `default()` with its `with_…` methods. Only those of Produce and Fetch are struct literals, so
+//! that the hot paths build no defaults just to replace them.
+//!
 //! Nested structs are in [`produce`], [`fetch`] and so on, or in the library's modules, which are
 //! re-exported here.
 
