@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 use super::authorization::{AccessDecision, Authorize};
 use super::convert::{arc_str, wire_str};
 use super::dispatch::{decode_request, encode_response};
+use super::error_mapping::Outcome;
 use super::forwarding::{ForwardedHandler, is_from_inactive_controller};
 use super::handlers::{self, AnyCall, Call};
 use super::{ControllerApis, Dispatcher, error_mapping};
@@ -65,6 +66,16 @@ pub fn failure_code(error: &ControllerClientError, content: Bytes) -> ErrorCode 
     match is_unreadable && validate_frame(content, FORWARDED_BYTES_MAX).is_ok() {
         true => ErrorCode::UnsupportedVersion,
         false => error_mapping::forwarding_code(error),
+    }
+}
+
+/// Adds a message to the `code` of a failed envelope, if that tells of an old controller.
+pub fn failure_outcome(code: ErrorCode) -> Outcome {
+    let message =
+        "The active controller is of a release without this API. Upgrade all nodes first.";
+    match code {
+        ErrorCode::UnsupportedVersion => Outcome::new(code, message),
+        _ => Outcome::bare(code),
     }
 }
 

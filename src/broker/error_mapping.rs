@@ -2,6 +2,7 @@
 //! no `_` arm, so a new variant does not compile until it has a code here.
 
 use super::controller_apis::ControllerCallError;
+use super::convert::wire_str;
 use super::txn_enrollment::PartitionEnrollment;
 use crate::cluster::ControllerClientError;
 use ottla_base::machine::{JournalProducerError, SubmitError};
@@ -10,11 +11,59 @@ use ottla_controller::{BrokerRequestError, ControllerError, PartitionRequestErro
 use ottla_coordinator::group::consumer::ConsumerGroupError;
 use ottla_coordinator::group::{GroupClientError, GroupError, RetriableGroupError};
 use ottla_coordinator::txn::{RetriableTxnError, TxnCoordinatorError, TxnError};
+use ottla_protocol::StrBytes;
 use ottla_protocol::batch::BatchError;
 use ottla_protocol::error::ErrorCode;
 use ottla_quorum::{FetchSnapshotError, VoterChangeError};
 use ottla_replica::{FetchSessionError, ReplicaClientError, ReplicaError, RetriableReplicaError};
 use ottla_storage::LogClientError;
+
+/// The error fields of a response, or of one of its items.
+#[derive(Debug, Clone)]
+pub struct Outcome {
+    pub code: i16,
+    pub message: Option<StrBytes>,
+}
+
+impl Outcome {
+    pub fn new(code: ErrorCode, message: &str) -> Self {
+        Self { code: code as i16, message: Some(wire_str(message)) }
+    }
+
+    /// An outcome without a message.
+    pub fn bare(code: ErrorCode) -> Self {
+        Self { code: code as i16, message: None }
+    }
+
+    pub fn of<T, E>(result: &Result<T, E>) -> Self
+    where
+        Self: for<'a> From<&'a E>,
+    {
+        result.as_ref().map_or_else(Self::from, |_| Self::bare(ErrorCode::None))
+    }
+}
+
+impl From<&ControllerError> for Outcome {
+    fn from(error: &ControllerError) -> Self {
+        Self::new(controller_code(error), &error.to_string())
+    }
+}
+
+impl From<&SecurityError> for Outcome {
+    fn from(error: &SecurityError) -> Self {
+        match security_code(error) {
+            // Kafka never sends a message with this code.
+            code @ ErrorCode::UnknownServerError => Self::bare(code),
+            code => Self::new(code, &error.to_string()),
+        }
+    }
+}
+
+impl From<VoterChangeError> for Outcome {
+    fn from(error: VoterChangeError) -> Self {
+        Self::new(voter_change_code(&error), &error.to_string())
+    }
+}
 
 pub fn group_code(error: &GroupError) -> ErrorCode {
     match error {
@@ -237,7 +286,7 @@ pub fn controller_code(error: &ControllerError) -> ErrorCode {
 }
 
 /// The code for a rejected change of ACLs, SCRAM credentials, delegation tokens or client quotas.
-pub fn security_code(error: &SecurityError) -> ErrorCode {
+fn security_code(error: &SecurityError) -> ErrorCode {
     match error {
         SecurityError::Acl(error) => match error {
             AclError::NetworksUnsupported => ErrorCode::UnsupportedVersion,
@@ -295,7 +344,7 @@ pub fn forwarding_code(error: &ControllerClientError) -> ErrorCode {
     }
 }
 
-pub fn voter_change_code(error: &VoterChangeError) -> ErrorCode {
+fn voter_change_code(error: &VoterChangeError) -> ErrorCode {
     match error {
         VoterChangeError::NotLeader => ErrorCode::NotLeaderOrFollower,
         VoterChangeError::TimedOut(_) => ErrorCode::RequestTimedOut,
@@ -315,21 +364,15 @@ pub fn fetch_snapshot_code(error: &FetchSnapshotError) -> ErrorCode {
     }
 }
 
-/// The error code and message for one item of a request to the controller.
-pub fn item_code_and_message(outcome: &Result<(), ControllerError>) -> (ErrorCode, Option<String>) {
-    match outcome {
-        Ok(()) => (ErrorCode::None, None),
-        Err(error) => (controller_code(error), Some(error.to_string())),
-    }
-}
-
-/// The response of a request that the controller may fail as a whole, or the code and the message
-/// of that failure.
-pub fn response_or_failure<T>(
-    outcome: Result<Result<T, ControllerError>, ControllerCallError>,
-) -> Result<T, (ErrorCode, Option<String>)> {
-    let response = outcome.map_err(|error| (controller_call_code(&error), None))?;
-    response.map_err(|error| (controller_code(&error), Some(error.to_string())))
+/// The response of a request that the controller may fail as a whole, or that failure.
+pub fn response_or_failure<T, E>(
+    result: Result<Result<T, E>, ControllerCallError>,
+) -> Result<T, Outcome>
+where
+    Outcome: for<'a> From<&'a E>,
+{
+    let response = result.map_err(|error| Outcome::bare(controller_call_code(&error)))?;
+    response.map_err(|error| Outcome::from(&error))
 }
 
 /// The code for a failed producer id allocation. It is retriable unless the ids are exhausted.

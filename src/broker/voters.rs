@@ -4,7 +4,7 @@
 use uuid::Uuid;
 
 use super::ControllerApis;
-use super::error_mapping::voter_change_code;
+use super::error_mapping::Outcome;
 use ottla_base::common::format_address;
 use ottla_metadata::Endpoint;
 use ottla_protocol::error::ErrorCode;
@@ -13,18 +13,6 @@ use ottla_quorum::{ReplicaDescription, ReplicaKey, VoterChangeError};
 
 /// The longest host name that DNS allows.
 const HOST_BYTES_MAX: usize = 255;
-
-/// Why the voters were not changed.
-pub struct VoterRejection {
-    pub code: ErrorCode,
-    pub message: String,
-}
-
-impl From<VoterChangeError> for VoterRejection {
-    fn from(error: VoterChangeError) -> Self {
-        Self { code: voter_change_code(&error), message: error.to_string() }
-    }
-}
 
 /// The quorum's leader, as a response names it to a node that asked another controller.
 pub struct LeaderHint {
@@ -64,19 +52,19 @@ pub fn check_voter(
     verb: &str,
     cluster_id: Option<&str>,
     key: ReplicaKey,
-) -> Result<ReplicaKey, VoterRejection> {
+) -> Result<ReplicaKey, Outcome> {
     if !controller.accepts_cluster_id(cluster_id) {
         let given = cluster_id.unwrap_or_default();
         let own = &controller.cluster_id;
         let message = format!("The given id \"{given}\" doesn't match the cluster id \"{own}\"");
-        return Err(VoterRejection { code: ErrorCode::InconsistentClusterId, message });
+        return Err(Outcome::new(ErrorCode::InconsistentClusterId, &message));
     }
     if !controller.quorum.describe().is_leader {
         return Err(VoterChangeError::NotLeader.into());
     }
     if key.node_id < 0 || key.directory_id == Uuid::nil() {
         let message = format!("{verb} voter request didn't include a valid voter");
-        return Err(VoterRejection { code: ErrorCode::InvalidRequest, message });
+        return Err(Outcome::new(ErrorCode::InvalidRequest, &message));
     }
     Ok(key)
 }
@@ -88,18 +76,18 @@ pub fn check_voter(
 pub fn quorum_address(
     controller: &ControllerApis,
     listeners: &[Listener],
-) -> Result<String, VoterRejection> {
+) -> Result<String, Outcome> {
     let name = controller.endpoints.first().map_or("CONTROLLER", |endpoint| &endpoint.name);
     let is_usable = |listener: &&Listener| {
         listener.name.eq_ignore_ascii_case(name)
             && (1..=HOST_BYTES_MAX).contains(&listener.host.len())
             && listener.port != 0
     };
-    let listener = listeners.iter().find(is_usable).ok_or_else(|| VoterRejection {
-        code: ErrorCode::InvalidRequest,
-        message: format!(
+    let Some(listener) = listeners.iter().find(is_usable) else {
+        let message = format!(
             "Add voter request didn't include the endpoint for the default listener {name}"
-        ),
-    })?;
+        );
+        return Err(Outcome::new(ErrorCode::InvalidRequest, &message));
+    };
     Ok(format_address(&listener.host, listener.port))
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::{Call, Handler};
 use crate::ControllerApis;
-use crate::convert::wire_str;
+use crate::error_mapping::Outcome;
 use crate::forwarding::ForwardedHandler;
-use crate::voters::{VoterRejection, check_voter, quorum_address};
+use crate::voters::{check_voter, quorum_address};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use ottla_quorum::ReplicaKey;
@@ -23,8 +23,8 @@ impl Handler<ControllerApis> for Api {
     ) -> AddRaftVoterResponse {
         match add_voter(controller, &call.request).await {
             Ok(()) => Self::error_response(call, ErrorCode::None),
-            Err(VoterRejection { code, message }) => {
-                Self::error_response(call, code).with_error_message(Some(wire_str(&message)))
+            Err(Outcome { code, message }) => {
+                AddRaftVoterResponse::default().with_error_code(code).with_error_message(message)
             }
         }
     }
@@ -39,7 +39,7 @@ impl ForwardedHandler for Api {
 async fn add_voter(
     controller: &ControllerApis,
     request: &AddRaftVoterRequest,
-) -> Result<(), VoterRejection> {
+) -> Result<(), Outcome> {
     let key = ReplicaKey { node_id: request.voter_id, directory_id: request.voter_directory_id };
     let key = check_voter(controller, "Add", request.cluster_id.as_deref(), key)?;
     let address = quorum_address(controller, &request.listeners)?;

@@ -6,10 +6,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::security_requests::{Outcome, submit};
+use super::security_requests::submit;
 use super::{Call, Handler};
 use crate::ControllerApis;
 use crate::convert::{arc_str, optional_arc_str, optional_wire_str, wire_str};
+use crate::envelope::failure_outcome;
+use crate::error_mapping::Outcome;
 use crate::forwarding::ForwardedHandler;
 use ottla_base::env::Env;
 use ottla_controller::security::{AlterQuotasParams, QuotaAlteration, RawQuotaEntity};
@@ -49,7 +51,7 @@ impl ForwardedHandler for Api {
         call: &Call<AlterClientQuotasRequest>,
         code: ErrorCode,
     ) -> AlterClientQuotasResponse {
-        failure(call, &code.into())
+        failure(call, &failure_outcome(code))
     }
 }
 

@@ -3,6 +3,7 @@
 use super::incremental_alter_configs::{ResourceOrder, rejections_on_broker};
 use super::{Call, Handler};
 use crate::convert::wire_str;
+use crate::error_mapping::Outcome;
 use crate::forwarding::{ForwardedHandler, forward};
 use crate::{Broker, ControllerApis, error_mapping};
 use ottla_controller::{AlterConfigResult, NewConfigs, ReplaceConfigsParams};
@@ -91,10 +92,10 @@ fn to_new_configs(resource: &AlterConfigsResource) -> NewConfigs {
 }
 
 fn resource_response(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
-    let (code, message) = error_mapping::item_code_and_message(&result.result);
+    let Outcome { code, message } = Outcome::of(&result.result);
     AlterConfigsResourceResponse::default()
-        .with_error_code(code as i16)
-        .with_error_message(message.map(|message| wire_str(&message)))
+        .with_error_code(code)
+        .with_error_message(message)
         .with_resource_type(result.kind)
         .with_resource_name(wire_str(&result.name))
 }

@@ -3,6 +3,7 @@
 
 use super::{Call, Handler};
 use crate::convert::{arc_str, wire_str};
+use crate::error_mapping::Outcome;
 use crate::forwarding::{ForwardedHandler, forward};
 use crate::partition_memory::PartitionMemoryError;
 use crate::{Broker, ControllerApis, error_mapping};
@@ -41,9 +42,7 @@ impl Handler<ControllerApis> for Api {
                 .with_allow_replication_factor_change(may_change_factor)
                 .with_error_message(None)
                 .with_responses(results.iter().map(to_topic_response).collect()),
-            Err((code, message)) => {
-                error_response(request, code as i16, message.as_deref().map(wire_str))
-            }
+            Err(Outcome { code, message }) => error_response(request, code, message),
         }
     }
 }
@@ -101,13 +100,12 @@ fn to_reassignment(partition: &ReassignablePartition) -> Reassignment {
 
 fn to_topic_response(results: &PartitionResults) -> ReassignableTopicResponse {
     let partitions = results.partitions.iter().map(|(index, result)| {
-        let (code, message) = error_mapping::item_code_and_message(result);
-        let has_message = code != ErrorCode::NoReassignmentInProgress;
-        let error_message = message.as_deref().filter(|_| has_message).map(wire_str);
+        let Outcome { code, message } = Outcome::of(result);
+        let has_message = code != ErrorCode::NoReassignmentInProgress as i16;
         ReassignablePartitionResponse::default()
             .with_partition_index(*index)
-            .with_error_code(code as i16)
-            .with_error_message(error_message)
+            .with_error_code(code)
+            .with_error_message(message.filter(|_| has_message))
     });
     ReassignableTopicResponse::default()
         .with_name(wire_str(&results.topic))

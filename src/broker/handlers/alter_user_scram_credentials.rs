@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::security_requests::{Outcome, submit};
+use super::security_requests::submit;
 use super::{Call, Handler};
 use crate::ControllerApis;
 use crate::convert::{arc_str, wire_str};
+use crate::envelope::failure_outcome;
+use crate::error_mapping::Outcome;
 use crate::forwarding::ForwardedHandler;
 use ottla_controller::security::{AlterCredentialsParams, CredentialAlteration, NewCredential};
 use ottla_protocol::error::ErrorCode;
@@ -37,7 +39,7 @@ impl Handler<ControllerApis> for Api {
 
 impl ForwardedHandler for Api {
     fn error_response(call: &AlterCall, code: ErrorCode) -> AlterUserScramCredentialsResponse {
-        failure(call, &code.into())
+        failure(call, &failure_outcome(code))
     }
 }
 

@@ -1,8 +1,10 @@
 //! CreateAcls (key 30): adds ACLs (KIP-140). v1 adds prefixes (KIP-290), and v3 users (KIP-373).
 
-use super::security_requests::{Outcome, submit};
+use super::security_requests::submit;
 use super::{Call, Handler};
 use crate::convert::arc_str;
+use crate::envelope::failure_outcome;
+use crate::error_mapping::Outcome;
 use crate::forwarding::ForwardedHandler;
 use crate::{ControllerApis, Role};
 use ottla_controller::security::{AclError, CreateAclsParams};
@@ -42,7 +44,7 @@ impl Handler<ControllerApis> for Api {
 
 impl ForwardedHandler for Api {
     fn error_response(call: &Call<CreateAclsRequest>, code: ErrorCode) -> CreateAclsResponse {
-        failure(call, code.into())
+        failure(call, failure_outcome(code))
     }
 }
 

@@ -1,10 +1,12 @@
 //! DeleteAcls (key 31): removes the ACLs that filters select, and lists them (KIP-140).
 
 use super::create_acls::check_authorizer;
-use super::security_requests::{Outcome, submit};
+use super::security_requests::submit;
 use super::{Call, Handler};
 use crate::ControllerApis;
 use crate::convert::{optional_arc_str, wire_str};
+use crate::envelope::failure_outcome;
+use crate::error_mapping::Outcome;
 use crate::forwarding::ForwardedHandler;
 use ottla_controller::security::{AclError, DeleteAclsParams};
 use ottla_protocol::error::ErrorCode;
@@ -45,7 +47,7 @@ impl Handler<ControllerApis> for Api {
 
 impl ForwardedHandler for Api {
     fn error_response(call: &Call<DeleteAclsRequest>, code: ErrorCode) -> DeleteAclsResponse {
-        failure(call, code.into())
+        failure(call, failure_outcome(code))
     }
 }
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::security_requests::Outcome;
 use super::{Call, Handler};
 use crate::Broker;
 use crate::convert::{arc_str, optional_wire_str, wire_str};
+use crate::error_mapping::Outcome;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::describe_client_quotas_request::ComponentData;
 use ottla_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};

@@ -2,6 +2,7 @@
 
 use super::{Call, Handler};
 use crate::convert::{arc_str, wire_str};
+use crate::error_mapping::Outcome;
 use crate::forwarding::ForwardedHandler;
 use crate::{ControllerApis, error_mapping};
 use ottla_controller::{ElectLeadersParams, PartitionResults};
@@ -31,9 +32,7 @@ impl Handler<ControllerApis> for Api {
         match error_mapping::response_or_failure(outcome) {
             Ok(results) => ElectLeadersResponse::default()
                 .with_replica_election_results(results.iter().map(to_topic_result).collect()),
-            Err((code, message)) => {
-                error_response(request, code as i16, message.as_deref().map(wire_str))
-            }
+            Err(Outcome { code, message }) => error_response(request, code, message),
         }
     }
 }
@@ -68,12 +67,11 @@ pub fn error_response(
 
 fn to_topic_result(results: &PartitionResults) -> ReplicaElectionResult {
     let partitions = results.partitions.iter().map(|(index, result)| {
-        let (code, message) = error_mapping::item_code_and_message(result);
-        let error_message = message.as_deref().map(wire_str);
+        let Outcome { code, message } = Outcome::of(result);
         PartitionResult::default()
             .with_partition_id(*index)
-            .with_error_code(code as i16)
-            .with_error_message(error_message)
+            .with_error_code(code)
+            .with_error_message(message)
     });
     ReplicaElectionResult::default()
         .with_topic(wire_str(&results.topic))

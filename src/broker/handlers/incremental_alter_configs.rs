@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Call, Handler};
 use crate::convert::wire_str;
+use crate::error_mapping::Outcome;
 use crate::forwarding::{ForwardedHandler, forward};
 use crate::{Broker, ControllerApis, error_mapping, loggers};
 use ottla_base::common::BrokerId;
@@ -202,10 +203,10 @@ fn to_config_edits(resource: &AlterConfigsResource) -> ConfigEdits {
 }
 
 fn resource_response(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
-    let (code, message) = error_mapping::item_code_and_message(&result.result);
+    let Outcome { code, message } = Outcome::of(&result.result);
     AlterConfigsResourceResponse::default()
-        .with_error_code(code as i16)
-        .with_error_message(message.map(|message| wire_str(&message)))
+        .with_error_code(code)
+        .with_error_message(message)
         .with_resource_type(result.kind)
         .with_resource_name(wire_str(&result.name))
 }

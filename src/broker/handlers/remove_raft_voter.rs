@@ -3,9 +3,9 @@
 
 use super::{Call, Handler};
 use crate::ControllerApis;
-use crate::convert::wire_str;
+use crate::error_mapping::Outcome;
 use crate::forwarding::ForwardedHandler;
-use crate::voters::{VoterRejection, check_voter};
+use crate::voters::check_voter;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use ottla_quorum::ReplicaKey;
@@ -21,8 +21,8 @@ impl Handler<ControllerApis> for Api {
     ) -> RemoveRaftVoterResponse {
         match remove_voter(controller, &call.request).await {
             Ok(()) => Self::error_response(call, ErrorCode::None),
-            Err(VoterRejection { code, message }) => {
-                Self::error_response(call, code).with_error_message(Some(wire_str(&message)))
+            Err(Outcome { code, message }) => {
+                RemoveRaftVoterResponse::default().with_error_code(code).with_error_message(message)
             }
         }
     }
@@ -40,7 +40,7 @@ impl ForwardedHandler for Api {
 async fn remove_voter(
     controller: &ControllerApis,
     request: &RemoveRaftVoterRequest,
-) -> Result<(), VoterRejection> {
+) -> Result<(), Outcome> {
     let key = ReplicaKey { node_id: request.voter_id, directory_id: request.voter_directory_id };
     let key = check_voter(controller, "Remove", request.cluster_id.as_deref(), key)?;
     Ok(controller.quorum.remove_voter(key).await?)

@@ -1,7 +1,6 @@
 //! UnregisterBroker (key 64): removes a broker that is gone for good from the cluster (KIP-631).
 
 use super::{Call, Handler};
-use crate::convert::wire_str;
 use crate::forwarding::ForwardedHandler;
 use crate::{ControllerApis, error_mapping};
 use ottla_base::common::BrokerId;
@@ -19,11 +18,12 @@ impl Handler<ControllerApis> for Api {
         call: &Call<UnregisterBrokerRequest>,
     ) -> UnregisterBrokerResponse {
         let params = UnregisterBrokerParams { id: BrokerId(call.request.broker_id) };
-        match controller.submit(params).await {
-            Ok(Ok(())) => UnregisterBrokerResponse::default(),
-            Ok(Err(error)) => Self::error_response(call, error_mapping::controller_code(&error))
-                .with_error_message(Some(wire_str(&error.to_string()))),
-            Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
+        let response = UnregisterBrokerResponse::default();
+        match error_mapping::response_or_failure(controller.submit(params).await) {
+            Ok(()) => response,
+            Err(failure) => {
+                response.with_error_code(failure.code).with_error_message(failure.message)
+            }
         }
     }
 }

@@ -1,7 +1,6 @@
 //! UnregisterController (key 94): removes the registration of a controller that is gone for good.
 
 use super::{Call, Handler};
-use crate::convert::wire_str;
 use crate::forwarding::ForwardedHandler;
 use crate::{ControllerApis, error_mapping};
 use ottla_base::common::BrokerId;
@@ -19,11 +18,12 @@ impl Handler<ControllerApis> for Api {
         call: &Call<UnregisterControllerRequest>,
     ) -> UnregisterControllerResponse {
         let params = UnregisterControllerParams { id: BrokerId(call.request.controller_id) };
-        match controller.submit(params).await {
-            Ok(Ok(())) => UnregisterControllerResponse::default(),
-            Ok(Err(error)) => Self::error_response(call, error_mapping::controller_code(&error))
-                .with_error_message(Some(wire_str(&error.to_string()))),
-            Err(error) => Self::error_response(call, error_mapping::controller_call_code(&error)),
+        let response = UnregisterControllerResponse::default();
+        match error_mapping::response_or_failure(controller.submit(params).await) {
+            Ok(()) => response,
+            Err(failure) => {
+                response.with_error_code(failure.code).with_error_message(failure.message)
+            }
         }
     }
 }

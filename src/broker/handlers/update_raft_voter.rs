@@ -3,9 +3,10 @@
 use std::cmp::Ordering;
 
 use super::{Call, Handler};
+use crate::ControllerApis;
 use crate::convert::wire_str;
+use crate::error_mapping::Outcome;
 use crate::voters::{check_voter, leader_hint, quorum_address};
-use crate::{ControllerApis, error_mapping};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::raft_voters::CurrentLeader;
 use ottla_protocol::messages::{UpdateRaftVoterRequest, UpdateRaftVoterResponse};
@@ -20,7 +21,7 @@ impl Handler<ControllerApis> for Api {
         controller: &ControllerApis,
         call: &Call<UpdateRaftVoterRequest>,
     ) -> UpdateRaftVoterResponse {
-        let code = update_voter(controller, &call.request).await.err().unwrap_or(ErrorCode::None);
+        let failure = update_voter(controller, &call.request).await.err();
         let leader = leader_hint(controller);
         let current_leader = CurrentLeader::default()
             .with_leader_id(leader.id)
@@ -28,7 +29,7 @@ impl Handler<ControllerApis> for Api {
             .with_host(leader.endpoint.as_ref().map(|it| wire_str(&it.host)).unwrap_or_default())
             .with_port(leader.endpoint.map_or(0, |it| it.port.into()));
         UpdateRaftVoterResponse::default()
-            .with_error_code(code as i16)
+            .with_error_code(failure.map_or(0, |it| it.code))
             .with_current_leader(current_leader)
     }
 }
@@ -36,22 +37,21 @@ impl Handler<ControllerApis> for Api {
 async fn update_voter(
     controller: &ControllerApis,
     request: &UpdateRaftVoterRequest,
-) -> Result<(), ErrorCode> {
+) -> Result<(), Outcome> {
     let cluster_id = request.cluster_id.as_deref();
     if controller.accepts_cluster_id(cluster_id) {
         match request.current_leader_epoch.cmp(&leader_hint(controller).epoch) {
-            Ordering::Less => return Err(ErrorCode::FencedLeaderEpoch),
-            Ordering::Greater => return Err(ErrorCode::UnknownLeaderEpoch),
+            Ordering::Less => return Err(Outcome::bare(ErrorCode::FencedLeaderEpoch)),
+            Ordering::Greater => return Err(Outcome::bare(ErrorCode::UnknownLeaderEpoch)),
             Ordering::Equal => {}
         }
     }
     let key = ReplicaKey { node_id: request.voter_id, directory_id: request.voter_directory_id };
-    let key = check_voter(controller, "Update", cluster_id, key).map_err(|it| it.code)?;
-    let address = quorum_address(controller, &request.listeners).map_err(|it| it.code)?;
+    let key = check_voter(controller, "Update", cluster_id, key)?;
+    let address = quorum_address(controller, &request.listeners)?;
     let versions = &request.kraft_version_feature;
     if !(0..=versions.max_supported_version).contains(&versions.min_supported_version) {
-        return Err(ErrorCode::InvalidRequest);
+        return Err(Outcome::bare(ErrorCode::InvalidRequest));
     }
-    let updated = controller.quorum.update_voter(key, address).await;
-    updated.map_err(|error| error_mapping::voter_change_code(&error))
+    Ok(controller.quorum.update_voter(key, address).await?)
 }
