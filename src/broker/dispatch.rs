@@ -129,7 +129,6 @@ impl<S: Role> Dispatcher<S> {
             AccessDecision::Proceed(amendment) => {
                 let mut response = H::handle(&self.role, call).await;
                 amendment.apply(&mut response);
-                H::add_secrets(&self.role, &mut response);
                 response
             }
             AccessDecision::Deny(response) => response,

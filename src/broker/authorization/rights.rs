@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use super::{AccessContext, AccessDecision, Authorize, cluster_rules, denial_message, open_rules};
 use crate::convert::wire_str;
 use crate::handlers::create_delegation_token::token_owner;
+use crate::handlers::describe_delegation_token::TokenQuery;
 use ottla_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use ottla_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use ottla_protocol::messages::create_acls_response::AclCreationResult;
@@ -14,9 +15,8 @@ use ottla_protocol::messages::describe_user_scram_credentials_response::Describe
 use ottla_protocol::messages::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
     CreateDelegationTokenRequest, DeleteAclsRequest, DescribeAclsRequest,
-    DescribeClientQuotasRequest, DescribeDelegationTokenRequest,
-    DescribeUserScramCredentialsRequest, ExpireDelegationTokenRequest, RenewDelegationTokenRequest,
-    SaslAuthenticateRequest, SaslHandshakeRequest,
+    DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest, ExpireDelegationTokenRequest,
+    RenewDelegationTokenRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use ottla_security::AclOperation::{
     Alter, AlterConfigs, CreateTokens, Describe, DescribeConfigs, DescribeTokens,
@@ -131,17 +131,16 @@ impl Authorize for CreateDelegationTokenRequest {
 }
 
 /// A listed token includes its HMAC, so whoever sees it can log in as its owner.
-impl Authorize for DescribeDelegationTokenRequest {
+impl Authorize for TokenQuery {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        AccessDecision::amend(move |response: &mut Self::Response| {
-            let (image, client) = (access.role.image(), &access.client.principal);
-            response.tokens.retain(|listed| {
-                let Some(token) = image.token(&listed.token_id) else { return false };
-                [&token.owner, &token.requester].contains(&client)
-                    || token.renewers.contains(client)
-                    || access.allows(Describe, DelegationToken(&token.id))
-                    || access.allows(DescribeTokens, User(&token.owner.to_string()))
-            });
-        })
+        let (image, client) = (access.role.image(), &access.client.principal);
+        let visible = image.tokens().filter(|token| {
+            [&token.owner, &token.requester].contains(&client)
+                || token.renewers.contains(client)
+                || access.allows(Describe, DelegationToken(&token.id))
+                || access.allows(DescribeTokens, User(&token.owner.to_string()))
+        });
+        self.visible_ids = Some(visible.map(|token| token.id.clone()).collect());
+        AccessDecision::allow()
     }
 }

@@ -1,53 +1,68 @@
-//! DescribeDelegationToken (key 41): lists tokens with their HMACs (KIP-48). Authorization removes
-//! those that the client may not see, before any HMAC is computed.
+//! DescribeDelegationToken (key 41): lists tokens with their HMACs (KIP-48). Authorization first
+//! selects those that the client may see.
 
 use std::collections::HashSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
 
 use super::create_delegation_token::to_principal;
 use super::{Call, ErrorResponder, Handler};
 use crate::Role;
 use crate::convert::wire_str;
+use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
 use ottla_protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
+use ottla_protocol::wire::{DecodeError, WireRequest};
 use ottla_security::Principal;
 use ottla_security::sasl::{DelegationToken, token_hmac};
+
+/// A request, and what authorization leaves of the tokens, which the request does not name.
+pub struct TokenQuery {
+    request: DescribeDelegationTokenRequest,
+    /// `None` without an authorizer.
+    pub visible_ids: Option<HashSet<Arc<str>>>,
+}
+
+impl WireRequest for TokenQuery {
+    const KEY: ApiKey = ApiKey::DescribeDelegationToken;
+    type Response = DescribeDelegationTokenResponse;
+
+    fn decode(body: &mut Bytes, version: i16) -> Result<Self, DecodeError> {
+        Ok(Self { request: WireRequest::decode(body, version)?, visible_ids: None })
+    }
+}
 
 pub struct Api;
 
 impl<S: Role> Handler<S> for Api {
     const TOKEN_REFUSAL: Option<ErrorResponder<Self::Request>> =
         Some(|_, code| DescribeDelegationTokenResponse::default().with_error_code(code as i16));
-    type Request = DescribeDelegationTokenRequest;
+    type Request = TokenQuery;
 
-    async fn handle(
-        role: &S,
-        call: &Call<DescribeDelegationTokenRequest>,
-    ) -> DescribeDelegationTokenResponse {
+    async fn handle(role: &S, call: &Call<TokenQuery>) -> DescribeDelegationTokenResponse {
+        let TokenQuery { request, visible_ids } = &call.request;
+        let (config, image) = (role.config(), role.image());
         let response = DescribeDelegationTokenResponse::default();
-        if role.config().security.delegation_token_secret_key().is_none() {
+        let Some(secret_key) = config.security.delegation_token_secret_key() else {
             return response.with_error_code(ErrorCode::DelegationTokenAuthDisabled as i16);
-        }
-        let owners: Option<HashSet<Principal>> = call.request.owners.as_ref().map(|owners| {
+        };
+        let owners: Option<HashSet<Principal>> = request.owners.as_ref().map(|owners| {
             owners.iter().map(|it| to_principal(&it.principal_type, &it.principal_name)).collect()
         });
-        let image = role.image();
-        // As in Kafka, a token's requester and its renewers count as owners here.
         let tokens = image.tokens().filter(|token| {
+            // As in Kafka, a token's requester and its renewers count as owners here.
             let mut parties = [&token.owner, &token.requester].into_iter().chain(&token.renewers);
-            owners.as_ref().is_none_or(|owners| parties.any(|party| owners.contains(party)))
+            visible_ids.as_ref().is_none_or(|ids| ids.contains(&token.id))
+                && owners.as_ref().is_none_or(|owners| parties.any(|party| owners.contains(party)))
         });
-        response.with_tokens(tokens.map(|token| describe(token, call.header.version)).collect())
-    }
-
-    fn add_secrets(role: &S, response: &mut DescribeDelegationTokenResponse) {
-        let config = role.config();
-        let Some(secret_key) = config.security.delegation_token_secret_key() else { return };
-        for token in &mut response.tokens {
-            token.hmac = token_hmac(secret_key, &token.token_id).into();
-        }
+        let tokens = tokens.map(|token| {
+            describe(token, call.header.version).with_hmac(token_hmac(secret_key, &token.id).into())
+        });
+        response.with_tokens(tokens.collect())
     }
 }
 

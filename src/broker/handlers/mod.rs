@@ -34,7 +34,7 @@ mod describe_acls;
 mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
-mod describe_delegation_token;
+pub mod describe_delegation_token;
 mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
@@ -203,9 +203,6 @@ pub trait Handler<S = Broker> {
         role: &S,
         call: &Call<Self::Request>,
     ) -> impl Future<Output = ResponseOf<Self::Request>> + Send;
-
-    /// Adds secrets to a listing, once authorization has removed the entries that are hidden.
-    fn add_secrets(_role: &S, _response: &mut ResponseOf<Self::Request>) {}
 }
 
 macro_rules! handlers {
