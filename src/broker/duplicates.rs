@@ -1,26 +1,13 @@
 //! Duplicate items in requests. Where Kafka reads a request into a map, a duplicate is processed
 //! once and appears once in the response.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::hash::Hash;
 
 use indexmap::IndexMap;
 use indexmap::map::Entry;
 
-/// Groups per-partition values by topic, in order of first occurrence. The last value of a
-/// duplicate wins, and topics without partitions are dropped.
-pub fn dedup_partitions<T: Hash + Eq, V>(
-    topics: impl IntoIterator<Item = (T, impl IntoIterator<Item = (i32, V)>)>,
-) -> IndexMap<T, IndexMap<i32, V>> {
-    let mut merged: IndexMap<T, IndexMap<i32, V>> = IndexMap::new();
-    for (topic, partitions) in topics {
-        merged.entry(topic).or_default().extend(partitions);
-    }
-    merged.retain(|_, partitions| !partitions.is_empty());
-    merged
-}
-
-/// Joins the entries of a response that are for the same topic, at the position of the first.
+/// Joins the entries of a message that are for the same topic, at the position of the first.
 pub fn merge_topics<T, K: Hash + Eq, P>(
     topics: Vec<T>,
     key: impl Fn(&T) -> K,
@@ -40,6 +27,7 @@ pub fn merge_topics<T, K: Hash + Eq, P>(
 }
 
 /// Like [`merge_topics`], but lists each partition once, and drops topics without partitions.
+/// A duplicate keeps its first position and its last value.
 pub fn merge_partitions<T, K: Hash + Eq, P>(
     topics: Vec<T>,
     key: impl Fn(&T) -> K,
@@ -48,8 +36,9 @@ pub fn merge_partitions<T, K: Hash + Eq, P>(
 ) -> Vec<T> {
     let mut merged = merge_topics(topics, key, &partitions);
     merged.retain_mut(|topic| {
-        let (partitions, mut seen) = (partitions(topic), HashSet::new());
-        partitions.retain(|partition| seen.insert(index(partition)));
+        let partitions = partitions(topic);
+        let by_index: IndexMap<i32, P> = partitions.drain(..).map(|it| (index(&it), it)).collect();
+        partitions.extend(by_index.into_values());
         !partitions.is_empty()
     });
     merged
@@ -68,13 +57,14 @@ mod tests {
 
     #[test]
     fn a_duplicate_partition_keeps_its_first_position_and_last_value() {
-        let merged = dedup_partitions([
+        let topics = vec![
             ('u', vec![(1, 10), (0, 11), (1, 12)]),
             ('e', vec![]),
             ('t', vec![(0, 13)]),
             ('u', vec![(0, 14), (2, 15)]),
-        ]);
-        assert_eq!(format!("{merged:?}"), "{'u': {1: 12, 0: 14, 2: 15}, 't': {0: 13}}");
+        ];
+        let merged = merge_partitions(topics, |it| it.0, |it| &mut it.1, |it| it.0);
+        assert_eq!(merged, [('u', vec![(1, 12), (0, 14), (2, 15)]), ('t', vec![(0, 13)])]);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::{Call, Handler};
 use crate::Broker;
 use crate::convert::arc_str;
-use crate::duplicates::dedup_partitions;
+use crate::duplicates::merge_partitions;
 use crate::error_mapping;
 use ottla_base::common::TopicPartition;
 use ottla_coordinator::txn::{
@@ -148,15 +148,7 @@ fn topic_partitions(topic: &AddPartitionsToTxnTopic) -> impl Iterator<Item = Top
 /// Kafka lists each partition once when the partitions have individual results. When all share one
 /// result, it mirrors the request, duplicates included.
 pub fn dedup_topics(topics: &[AddPartitionsToTxnTopic]) -> Vec<AddPartitionsToTxnTopic> {
-    let merged = dedup_partitions(
-        topics.iter().map(|topic| (&topic.name, topic.partitions.iter().map(|index| (*index, ())))),
-    );
-    let topics = merged.into_iter().map(|(name, partitions)| {
-        AddPartitionsToTxnTopic::default()
-            .with_name(name.clone())
-            .with_partitions(partitions.into_keys().collect())
-    });
-    topics.collect()
+    merge_partitions(topics.to_vec(), |it| it.name.clone(), |it| &mut it.partitions, |index| *index)
 }
 
 pub fn topic_results(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Call, Handler};
 use crate::Broker;
-use crate::duplicates::dedup_partitions;
+use crate::duplicates::merge_partitions;
 use crate::error_mapping;
 use ottla_base::common::RetryBackoff;
 use ottla_base::env::Instant;
@@ -26,18 +26,16 @@ impl Handler for Api {
     type Request = DeleteRecordsRequest;
 
     async fn handle(broker: &Broker, call: &Call<DeleteRecordsRequest>) -> DeleteRecordsResponse {
-        let offsets_by_topic = dedup_partitions(call.request.topics.iter().map(|topic| {
-            (
-                &topic.name,
-                topic
-                    .partitions
-                    .iter()
-                    .map(|partition| (partition.partition_index, partition.offset)),
-            )
-        }));
-        let topics = offsets_by_topic.into_iter().map(|(name, offsets)| {
-            let partitions = offsets.into_iter().map(|(index, offset)| {
-                let outcome = delete_records(broker, name, index, offset);
+        let merged = merge_partitions(
+            call.request.topics.clone(),
+            |it| it.name.clone(),
+            |it| &mut it.partitions,
+            |it| it.partition_index,
+        );
+        let topics = merged.iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|partition| {
+                let index = partition.partition_index;
+                let outcome = delete_records(broker, &topic.name, index, partition.offset);
                 let (code, low_watermark) = match outcome {
                     Ok(low_watermark) => (ErrorCode::None, low_watermark),
                     Err(code) => (code, NO_LOW_WATERMARK),
@@ -48,7 +46,7 @@ impl Handler for Api {
                     .with_error_code(code as i16)
             });
             DeleteRecordsTopicResult::default()
-                .with_name(name.clone())
+                .with_name(topic.name.clone())
                 .with_partitions(partitions.collect())
         });
         let mut topics: Vec<_> = topics.collect();

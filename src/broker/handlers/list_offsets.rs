@@ -6,11 +6,11 @@ use std::collections::HashSet;
 use super::{Call, Handler};
 use crate::Broker;
 use crate::convert::current_epoch;
-use crate::duplicates::dedup_partitions;
+use crate::duplicates::merge_partitions;
 use crate::error_mapping;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::list_offsets::{
-    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopic, ListOffsetsTopicResponse,
 };
 use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use ottla_replica::{IsolationLevel, ListOffsetParams, ListedOffset, OffsetRequester, OffsetSpec};
@@ -31,11 +31,14 @@ impl Handler for Api {
         });
         let duplicates = duplicate_partitions(request);
         let mut lookups = Vec::new();
-        let merged = dedup_partitions(request.topics.iter().map(|topic| {
-            (&topic.name, topic.partitions.iter().map(|entry| (entry.partition_index, entry)))
-        }));
-        let topics = merged.into_iter().map(|(name, partitions)| {
-            let partitions = partitions.into_values().map(|requested| {
+        let merged = merge_partitions(
+            request.topics.clone(),
+            |it| it.name.clone(),
+            |it| &mut it.partitions,
+            |it| it.partition_index,
+        );
+        let topics = merged.iter().map(|ListOffsetsTopic { name, partitions }| {
+            let partitions = partitions.iter().map(|requested| {
                 let outcome = match requester {
                     // As in Fetch, an unknown isolation level fails every partition.
                     None => Err(ErrorCode::UnknownServerError),
