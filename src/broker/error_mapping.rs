@@ -3,7 +3,7 @@
 
 use super::controller_apis::ControllerCallError;
 use super::convert::wire_str;
-use super::txn_enrollment::PartitionEnrollment;
+use super::transactions::enrollment::PartitionEnrollment;
 use crate::cluster::ControllerClientError;
 use ottla_base::machine::{JournalProducerError, SubmitError};
 use ottla_controller::security::{AclError, ScramError, SecurityError, TokenError};

@@ -18,9 +18,7 @@
 //! - `leader_hints.rs`: the current leaders in Produce and Fetch responses (KIP-951).
 //! - `auto_create.rs`: automatic topic creation. `internal_topics.rs`: the replicas of the
 //!   coordinators' topics.
-//! - `txn_enrollment.rs`, `txn_remote_enrollment.rs`: the check that precedes a transactional write
-//!   (KIP-890). `txn_marker_channel.rs` takes markers to their leaders, and `txn_markers.rs` writes
-//!   them to the local partitions.
+//! - `transactions/`: the check before a transactional write, and the delivery of markers.
 //! - `throttling.rs`: what a request costs of its client's quotas, and the throttle time.
 //! - `fetch_memory.rs`, `partition_memory.rs`: limits under a memory ceiling.
 //! - `loggers.rs`, `request_metrics.rs`: dynamic log levels; metrics per API key.
@@ -28,7 +26,9 @@
 //! Invariants: a handler receives only the parts of a request that the client is authorized for.
 //! Every address that a client should connect to comes from `Role::endpoint_for`.
 //!
-//! State, and rules that a lower module can enforce itself, do not belong here.
+//! The only state here is that of work in progress, such as queued markers, topics being created or
+//! grown and reserved memory, and the request counters. None of it outlives the process. Other
+//! state, and rules that a lower module can enforce itself, do not belong here.
 
 mod authorization;
 mod auto_create;
@@ -50,10 +50,7 @@ mod partition_memory;
 mod request_metrics;
 mod role;
 mod throttling;
-mod txn_enrollment;
-mod txn_marker_channel;
-mod txn_markers;
-mod txn_remote_enrollment;
+mod transactions;
 mod voters;
 
 use std::sync::Arc;
@@ -81,8 +78,7 @@ pub use dispatch::Dispatcher;
 pub use fetch_memory::FetchMemoryLimit;
 pub use partition_memory::PartitionMemoryLimit;
 pub use request_metrics::RequestCounters;
-pub use txn_marker_channel::MarkerChannel;
-pub use txn_markers::LocalMarkerWriter;
+pub use transactions::{LocalMarkerWriter, MarkerChannel};
 
 /// Tries the files that a proposed configuration names, and says what is wrong. It blocks.
 pub type ConfigCheck = Arc<dyn Fn(&BrokerConfig) -> Result<(), String> + Send + Sync>;

@@ -15,7 +15,7 @@ use crate::dispatch::encode_response;
 use crate::error_mapping::{self, PartitionProduceError};
 use crate::leader_hints::LeaderHints;
 use crate::throttling::mute_after;
-use crate::txn_enrollment::{
+use crate::transactions::enrollment::{
     EnrollmentTarget, PartitionEnrollment, TransactionalWriter, enroll_partitions,
 };
 use ottla_base::common::{NO_OFFSET, TopicId, VerificationGuard};

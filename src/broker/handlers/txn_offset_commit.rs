@@ -6,7 +6,7 @@ use super::{Call, Handler};
 use crate::Broker;
 use crate::convert::{arc_str, optional_arc_str, wire_str};
 use crate::error_mapping;
-use crate::txn_enrollment::{
+use crate::transactions::enrollment::{
     EnrollmentTarget, PartitionEnrollment, TransactionalWriter, enroll_partitions,
 };
 use ottla_base::common::{ProducerEpoch, ProducerId, TopicId};

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::Broker;
-use super::convert::wire_str;
-use super::txn_enrollment::{PartitionEnrollment, TransactionalWriter};
+use super::enrollment::{PartitionEnrollment, TransactionalWriter};
+use crate::Broker;
+use crate::convert::wire_str;
 use ottla_base::common::TopicPartition;
 use ottla_coordinator::txn::{
     RetriableTxnError, TxnCoordinatorError, TxnError, partitions_by_topic,

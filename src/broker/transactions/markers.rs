@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 
-use super::error_mapping;
+use crate::error_mapping;
 use ottla_base::common::{TopicPartition, TxnEnd};
 use ottla_base::env::Env;
 use ottla_config::BrokerConfig;

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use imbl::OrdSet;
 use tokio::sync::oneshot;
 
-use super::convert::wire_str;
-use super::txn_markers::LocalMarkerWriter;
+use super::markers::LocalMarkerWriter;
 use crate::cluster::BrokerPeers;
+use crate::convert::wire_str;
 use ottla_base::common::{BrokerId, TopicPartition, TxnEnd};
 use ottla_coordinator::txn::{MarkerWriter, PartitionsToRetry, TxnMarkers, partitions_by_topic};
 use ottla_metadata::{Image, PartitionRegistration};

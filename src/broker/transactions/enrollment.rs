@@ -9,8 +9,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::txn_remote_enrollment::enroll_remotely;
-use super::{Broker, Role};
+use super::remote_enrollment::enroll_remotely;
+use crate::{Broker, Role};
 use ottla_base::common::{TopicPartition, TransactionalId, VerificationGuard};
 use ottla_coordinator::txn::{
     AddPartitionsParams, ProducerIdAndEpoch, RetriableTxnError, TransactionVersion,
