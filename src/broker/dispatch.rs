@@ -17,7 +17,7 @@ use super::handlers::{
     produce,
 };
 use super::request_metrics::{RequestMeasurement, RequestSample};
-use super::throttling::{Meter, Throttled, is_request_of_nodes, mute_after, raise_throttle};
+use super::throttling::{Meter, is_request_of_nodes, mute_after, raise_throttle};
 use super::{Broker, Role};
 use ottla_base::env::Instant;
 use ottla_net::{CloseReason, IncomingRequest, Reply, RequestProgress, Service};
@@ -82,10 +82,7 @@ impl<S: Role> Dispatcher<S> {
     }
 
     /// Serves an API that has a [`Handler`].
-    pub(super) async fn serve<H: Handler<S>>(&self, incoming: IncomingRequest) -> RequestProgress
-    where
-        ResponseOf<H::Request>: Throttled,
-    {
+    pub(super) async fn serve<H: Handler<S>>(&self, incoming: IncomingRequest) -> RequestProgress {
         let start = self.start_measuring();
         let mut call = match decode_request::<H::Request>(incoming) {
             Ok(call) => call,
@@ -108,7 +105,7 @@ impl<S: Role> Dispatcher<S> {
     fn throttled_reply(
         &self,
         header: &RequestHeader,
-        response: &mut (impl WireResponse + Throttled),
+        response: &mut impl WireResponse,
         throttle: Duration,
     ) -> Reply {
         let throttle = raise_throttle(response.throttle_time_ms(), throttle);

@@ -16,8 +16,7 @@ use ottla_base::env::{Clock, Instant};
 use ottla_net::{Reply, is_node_client_id};
 use ottla_protocol::api::{ApiKey, ListenerScope};
 use ottla_protocol::header::RequestHeader;
-use ottla_protocol::messages::describe_configs::StreamedDescribeConfigsResponse;
-use ottla_protocol::messages::{self, ProduceRequest};
+use ottla_protocol::messages::ProduceRequest;
 use ottla_replica::FetchResult;
 use ottla_security::quota::{Client, ClientQuotas, MutationQuota};
 
@@ -227,68 +226,10 @@ pub fn mute_after(mut reply: Reply, throttle: Duration) -> Reply {
     reply
 }
 
-/// A response that a client may be throttled after.
-#[diagnostic::on_unimplemented(note = "list the response in `broker/throttling.rs`")]
-pub trait Throttled {
-    /// `None` if no version of the response has the field.
-    fn throttle_time_ms(&mut self) -> Option<&mut i32>;
-}
-
 /// Puts `throttle` in a response's `field`, unless that has a longer time from the controller.
 /// Returns the longer one.
 pub fn raise_throttle(field: Option<&mut i32>, throttle: Duration) -> Duration {
     let Some(field) = field.filter(|ms| **ms != 0 || !throttle.is_zero()) else { return throttle };
     *field = throttle_time_ms(throttle).max(*field);
     Duration::from_millis(*field as u64)
-}
-
-macro_rules! throttled_responses {
-    (with_field { $($with:ident)* } without_field { $($without:ident)* }) => {
-        $(impl Throttled for messages::$with {
-            fn throttle_time_ms(&mut self) -> Option<&mut i32> {
-                Some(&mut self.throttle_time_ms)
-            }
-        })*
-
-        $(impl Throttled for messages::$without {
-            fn throttle_time_ms(&mut self) -> Option<&mut i32> {
-                None
-            }
-        })*
-    };
-}
-
-throttled_responses! {
-    with_field {
-        AddOffsetsToTxnResponse AddPartitionsToTxnResponse AddRaftVoterResponse
-        AllocateProducerIdsResponse AlterClientQuotasResponse AlterConfigsResponse
-        AlterPartitionReassignmentsResponse AlterPartitionResponse AlterReplicaLogDirsResponse
-        AlterUserScramCredentialsResponse ApiVersionsResponse AssignReplicasToDirsResponse
-        BrokerHeartbeatResponse BrokerRegistrationResponse ConsumerGroupDescribeResponse
-        ConsumerGroupHeartbeatResponse ControllerRegistrationResponse CreateAclsResponse
-        CreateDelegationTokenResponse CreatePartitionsResponse CreateTopicsResponse
-        DeleteAclsResponse DeleteGroupsResponse DeleteRecordsResponse DeleteTopicsResponse
-        DescribeAclsResponse DescribeClientQuotasResponse DescribeClusterResponse
-        DescribeDelegationTokenResponse DescribeGroupsResponse DescribeLogDirsResponse
-        DescribeProducersResponse DescribeTopicPartitionsResponse DescribeTransactionsResponse
-        DescribeUserScramCredentialsResponse ElectLeadersResponse EndTxnResponse
-        ExpireDelegationTokenResponse FetchResponse FetchSnapshotResponse FindCoordinatorResponse
-        HeartbeatResponse IncrementalAlterConfigsResponse InitProducerIdResponse JoinGroupResponse
-        LeaveGroupResponse ListConfigResourcesResponse ListGroupsResponse ListOffsetsResponse
-        ListPartitionReassignmentsResponse ListTransactionsResponse MetadataResponse
-        OffsetCommitResponse OffsetDeleteResponse OffsetFetchResponse OffsetForLeaderEpochResponse
-        RemoveRaftVoterResponse RenewDelegationTokenResponse SyncGroupResponse
-        TxnOffsetCommitResponse UnregisterBrokerResponse UnregisterControllerResponse
-        UpdateFeaturesResponse UpdateRaftVoterResponse
-    }
-    without_field {
-        DescribeQuorumResponse SaslAuthenticateResponse SaslHandshakeResponse
-        WriteTxnMarkersResponse
-    }
-}
-
-impl Throttled for StreamedDescribeConfigsResponse {
-    fn throttle_time_ms(&mut self) -> Option<&mut i32> {
-        Some(&mut self.throttle_time_ms)
-    }
 }

@@ -219,6 +219,10 @@ macro_rules! describe {
             };
         }
 
+        impl $crate::wire::ThrottleField for $name {
+            $($crate::dsl::throttle_field! { $field })*
+        }
+
         impl $crate::error_codes::ErrorCodes for $name {
             #[inline]
             fn error_codes(&self, _version: i16, _visit: &mut impl FnMut(i16)) {
@@ -230,6 +234,16 @@ macro_rules! describe {
             }
         }
     };
+}
+
+/// Expands to the method of `ThrottleField` if this is that field.
+macro_rules! throttle_field {
+    (throttle_time_ms) => {
+        fn throttle_time_ms(&mut self) -> Option<&mut i32> {
+            Some(&mut self.throttle_time_ms)
+        }
+    };
+    ($other:ident) => {};
 }
 
 /// Expands to a [`Field`](crate::schema::Field).
@@ -347,5 +361,5 @@ macro_rules! or {
 
 pub(crate) use {
     default_value, define_struct, describe, field, impl_message_codec, kind, messages, or,
-    rust_type, schemas,
+    rust_type, schemas, throttle_field,
 };

@@ -125,7 +125,7 @@ pub trait WireRequest: Sized {
 }
 
 /// A response body.
-pub trait WireResponse: ErrorCodes + Sized {
+pub trait WireResponse: ErrorCodes + ThrottleField + Sized {
     /// Appends the body, without the header, to `out`.
     ///
     /// # Errors
@@ -138,6 +138,14 @@ pub trait WireResponse: ErrorCodes + Sized {
     /// The same as [`WireResponse::encode`].
     fn encode_chunks(&self, out: &mut ResponseChunks, version: i16) -> Result<(), EncodeError> {
         self.encode(out.buffer(), version)
+    }
+}
+
+/// Implemented for every struct of the schema table.
+pub trait ThrottleField {
+    /// `None` if no version of the message has the field.
+    fn throttle_time_ms(&mut self) -> Option<&mut i32> {
+        None
     }
 }
 

@@ -9,7 +9,7 @@ use super::describe_configs_response::DescribeConfigsResult;
 use crate::api::ApiKey;
 use crate::error_codes::ErrorCodes;
 use crate::wire::{
-    DecodeError, EncodeError, ResponseChunks, WireOutput, WireRequest, WireResponse,
+    DecodeError, EncodeError, ResponseChunks, ThrottleField, WireOutput, WireRequest, WireResponse,
 };
 use ottla_base::common::varint;
 
@@ -29,7 +29,7 @@ impl WireRequest for StreamedDescribeConfigsRequest {
 
 /// A `DescribeConfigsResponse` whose results are already encoded for one version.
 pub struct StreamedDescribeConfigsResponse {
-    pub throttle_time_ms: i32,
+    throttle_time_ms: i32,
     error_codes: Vec<i16>,
     results: Result<Bytes, String>,
 }
@@ -71,6 +71,10 @@ impl StreamedDescribeConfigsResponse {
         }
         Ok(())
     }
+}
+
+impl ThrottleField for StreamedDescribeConfigsResponse {
+    crate::dsl::throttle_field! { throttle_time_ms }
 }
 
 impl ErrorCodes for StreamedDescribeConfigsResponse {
