@@ -16,7 +16,7 @@ from processes import CACHE, REPOSITORY, broker, run
 
 RELEASE = REPOSITORY / "deploy/release"
 NOTICES = "THIRD-PARTY-LICENSES.txt"
-PACKAGE = ["cargo", "package", f"--manifest-path={REPOSITORY}/Cargo.toml", "--package=ottla", "--locked", "--allow-dirty"]
+MANIFEST = f"--manifest-path={REPOSITORY}/Cargo.toml"
 # Kept between runs, so that only the first one compiles the dependencies.
 BUILDS = f"--target-dir={CACHE}/install-target"
 
@@ -33,6 +33,13 @@ def release(binary: Path) -> Path:
 def release_file(binary: Path, suffix: str) -> Path:
     [file] = release(binary).glob(f"*{suffix}")
     return file
+
+
+def package(*options: str) -> str:
+    """Packs every crate of the workspace that is published."""
+    members = json.loads(run("cargo", "metadata", MANIFEST, "--no-deps", "--format-version=1", "--quiet"))["packages"]
+    unpublished = [f"--exclude={crate['name']}" for crate in members if crate["publish"] == []]
+    return run("cargo", "package", MANIFEST, "--workspace", *unpublished, "--locked", "--allow-dirty", *options)
 
 
 def check_broker_and_tools(program: str, *options: str) -> None:
@@ -54,9 +61,10 @@ def checksums_cover_every_file(binary: Path) -> None:
 
 def the_contents_name_crates_libraries_and_packages(binary: Path) -> None:
     contents = release_file(binary, ".contents.txt").read_text()
-    for line in (r"crate tokio \S+: MIT", "C library OpenSSL", "C library librdkafka", "package bash "):
+    for line in (r"crate tokio \S+: MIT", "C library AWS-LC", "C library Zstandard", "package bash "):
         assert re.search(f"^{line}", contents, re.MULTILINE), f"no {line}"
     assert "proptest" not in contents, "a crate of the tests is listed"
+    assert "C library OpenSSL" not in contents, "there is a second library of cryptography"
 
 
 def the_image_has_both_lines_of_tags_and_the_licences(binary: Path) -> None:
@@ -79,8 +87,7 @@ def pip_installs_the_command_from_the_wheel(binary: Path) -> None:
 def the_wheel_claims_the_glibc_that_the_binary_needs(binary: Path) -> None:
     symbols, name = run("objdump", "--dynamic-syms", binary), release_file(binary, ".whl").name
     minor = max(map(int, re.findall(r"GLIBC_2\.(\d+)", symbols)))
-    # A build with OPENSSL_NO_VENDOR needs a library that manylinux does not promise.
-    assert ("-linux_" if "(OPENSSL_" in symbols else f"-manylinux_2_{minor}_") in name, name
+    assert f"-manylinux_2_{minor}_" in name, name
 
 
 def the_tarball_installs_a_unit_that_systemd_accepts(binary: Path) -> None:
@@ -88,7 +95,7 @@ def the_tarball_installs_a_unit_that_systemd_accepts(binary: Path) -> None:
         return re.sub(r"(?<=[ =])/(usr/local|etc)/", rf"{Path.cwd()}/root/\1/", text)
 
     run("tar", "xf", release_file(binary, ".tar.gz"), "--strip-components=1")
-    assert "Magnus Edenhill" in Path(NOTICES).read_text(), "librdkafka's copyright is missing"
+    assert "Yann Collet" in Path(NOTICES).read_text(), "LZ4's copyright is missing"
     for source, target in re.findall(r"sudo install (.+) /(\S+)", Path("docs/install.md").read_text()):
         run("install", *shlex.split(source), f"root/{target}")
     assert "Creating user 'ottla'" in run("systemd-sysusers", f"--root={Path.cwd()}/root", "--dry-run")
@@ -101,17 +108,17 @@ def the_tarball_installs_a_unit_that_systemd_accepts(binary: Path) -> None:
 
 
 def the_crate_is_small_and_packs_without_warnings(_: Path) -> None:
-    report = run(*PACKAGE, "--no-verify", "--target-dir=target")
+    report = package("--no-verify", "--target-dir=target")
     assert "warning" not in report, report
-    [crate] = Path("target/package").glob("*.crate")
+    [crate] = Path("target/package").glob("ottla-[0-9]*.crate")
     with tarfile.open(crate) as archive:
         names = {name.split("/")[1] for name in archive.getnames()}
     assert {"LICENSE", "README.md", "Cargo.lock"} <= names and not {"deploy", ".ci"} & names, names
-    assert crate.stat().st_size < 2_000_000, report
+    assert sum(packed.stat().st_size for packed in crate.parent.glob("*.crate")) < 2_000_000, report
 
 
 def cargo_builds_the_packed_crate(_: Path) -> None:
-    run(*PACKAGE, BUILDS)
+    package(BUILDS)
 
 
 def cargo_installs_from_git(_: Path) -> None:
