@@ -101,23 +101,12 @@ impl Image {
 
     fn register_broker(&mut self, record: &records::RegisterBrokerRecord) {
         let id = BrokerId(record.broker_id);
-        let endpoint = |endpoint: &records::BrokerEndpoint| Endpoint {
-            name: endpoint.name.clone(),
-            host: endpoint.host.clone(),
-            port: endpoint.port,
-            security_protocol: endpoint.security_protocol,
-        };
-        let feature = |feature: &records::BrokerFeature| FeatureRange {
-            name: feature.name.clone(),
-            min: feature.min_supported_version,
-            max: feature.max_supported_version,
-        };
         let broker = BrokerRegistration {
             id,
             epoch: record.broker_epoch,
             incarnation_id: record.incarnation_id,
-            endpoints: record.end_points.iter().map(endpoint).collect(),
-            features: record.features.iter().map(feature).collect(),
+            endpoints: record.end_points.iter().map(to_endpoint).collect(),
+            features: record.features.iter().map(to_feature_range).collect(),
             rack: record.rack.clone(),
             is_fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,
@@ -129,22 +118,11 @@ impl Image {
 
     fn register_controller(&mut self, record: &records::RegisterControllerRecord) {
         let id = BrokerId(record.controller_id);
-        let endpoint = |endpoint: &records::ControllerEndpoint| Endpoint {
-            name: endpoint.name.clone(),
-            host: endpoint.host.clone(),
-            port: endpoint.port,
-            security_protocol: endpoint.security_protocol,
-        };
-        let feature = |feature: &records::ControllerFeature| FeatureRange {
-            name: feature.name.clone(),
-            min: feature.min_supported_version,
-            max: feature.max_supported_version,
-        };
         let controller = ControllerRegistration {
             id,
             incarnation_id: record.incarnation_id,
-            endpoints: record.end_points.iter().map(endpoint).collect(),
-            features: record.features.iter().map(feature).collect(),
+            endpoints: record.end_points.iter().map(to_endpoint).collect(),
+            features: record.features.iter().map(to_feature_range).collect(),
         };
         self.controllers.insert(id, Arc::new(controller));
     }
@@ -256,6 +234,16 @@ impl Image {
             ),
         }
     }
+}
+
+fn to_endpoint(endpoint: &records::NodeEndpoint) -> Endpoint {
+    let records::NodeEndpoint { name, host, port, security_protocol } = endpoint.clone();
+    Endpoint { name, host, port, security_protocol }
+}
+
+fn to_feature_range(feature: &records::NodeFeature) -> FeatureRange {
+    let (min, max) = (feature.min_supported_version, feature.max_supported_version);
+    FeatureRange { name: feature.name.clone(), min, max }
 }
 
 fn partition_from_record(record: &records::PartitionRecord) -> PartitionRegistration {

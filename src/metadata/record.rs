@@ -54,24 +54,13 @@ impl Image {
 impl BrokerRegistration {
     /// A registration record that includes all later changes.
     pub fn to_record(&self) -> records::RegisterBrokerRecord {
-        let endpoint = |endpoint: &Endpoint| records::BrokerEndpoint {
-            name: endpoint.name.clone(),
-            host: endpoint.host.clone(),
-            port: endpoint.port,
-            security_protocol: endpoint.security_protocol,
-        };
-        let feature = |feature: &FeatureRange| records::BrokerFeature {
-            name: feature.name.clone(),
-            min_supported_version: feature.min,
-            max_supported_version: feature.max,
-        };
         records::RegisterBrokerRecord {
             broker_id: self.id.0,
             is_migrating_zk_broker: false,
             incarnation_id: self.incarnation_id,
             broker_epoch: self.epoch,
-            end_points: self.endpoints.iter().map(endpoint).collect(),
-            features: self.features.iter().map(feature).collect(),
+            end_points: self.endpoints.iter().map(to_node_endpoint).collect(),
+            features: self.features.iter().map(to_node_feature).collect(),
             rack: self.rack.clone(),
             fenced: self.is_fenced,
             in_controlled_shutdown: self.in_controlled_shutdown,
@@ -83,23 +72,12 @@ impl BrokerRegistration {
 
 impl ControllerRegistration {
     pub fn to_record(&self) -> records::RegisterControllerRecord {
-        let endpoint = |endpoint: &Endpoint| records::ControllerEndpoint {
-            name: endpoint.name.clone(),
-            host: endpoint.host.clone(),
-            port: endpoint.port,
-            security_protocol: endpoint.security_protocol,
-        };
-        let feature = |feature: &FeatureRange| records::ControllerFeature {
-            name: feature.name.clone(),
-            min_supported_version: feature.min,
-            max_supported_version: feature.max,
-        };
         records::RegisterControllerRecord {
             controller_id: self.id.0,
             incarnation_id: self.incarnation_id,
             zk_migration_ready: false,
-            end_points: self.endpoints.iter().map(endpoint).collect(),
-            features: self.features.iter().map(feature).collect(),
+            end_points: self.endpoints.iter().map(to_node_endpoint).collect(),
+            features: self.features.iter().map(to_node_feature).collect(),
         }
     }
 }
@@ -135,6 +113,16 @@ impl PartitionRegistration {
             last_known_elr: non_empty(&self.last_known_elr),
         }
     }
+}
+
+fn to_node_endpoint(endpoint: &Endpoint) -> records::NodeEndpoint {
+    let Endpoint { name, host, port, security_protocol } = endpoint.clone();
+    records::NodeEndpoint { name, host, port, security_protocol }
+}
+
+fn to_node_feature(range: &FeatureRange) -> records::NodeFeature {
+    let FeatureRange { name, min, max } = range.clone();
+    records::NodeFeature { name, min_supported_version: min, max_supported_version: max }
 }
 
 fn to_raw_ids(ids: &[BrokerId]) -> Vec<i32> {

@@ -19,7 +19,7 @@ pub(crate) fn broker(id: i32, epoch: i64) -> MetadataRecord {
         broker_id: id,
         broker_epoch: epoch,
         incarnation_id: Uuid::from_u128(id as u128 + 100),
-        end_points: vec![records::BrokerEndpoint {
+        end_points: vec![records::NodeEndpoint {
             name: "PLAINTEXT".into(),
             host: "localhost".into(),
             port: 9092,

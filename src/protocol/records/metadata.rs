@@ -149,8 +149,8 @@ messages! {
         is_migrating_zk_broker: bool, "2+";
         incarnation_id: uuid, "0+";
         broker_epoch: int64, "0+";
-        end_points: [BrokerEndpoint], "0+";
-        features: [BrokerFeature], "0+";
+        end_points: [NodeEndpoint], "0+";
+        features: [NodeFeature], "0+";
         rack: text, "0+", null "0+";
         fenced: bool, "0+" = true;
         in_controlled_shutdown: bool, "1+";
@@ -158,14 +158,14 @@ messages! {
         cordoned_log_dirs: [uuid], "4+", null "4+", tag 1 = None;
     }
 
-    struct BrokerEndpoint {
+    struct NodeEndpoint {
         name: text, "0+";
         host: text, "0+";
         port: uint16, "0+";
         security_protocol: int16, "0+";
     }
 
-    struct BrokerFeature {
+    struct NodeFeature {
         name: text, "0+";
         min_supported_version: int16, "0+";
         max_supported_version: int16, "0+";
@@ -354,21 +354,8 @@ messages! {
         controller_id: int32, "0+";
         incarnation_id: uuid, "0+";
         zk_migration_ready: bool, "0+";
-        end_points: [ControllerEndpoint], "0+";
-        features: [ControllerFeature], "0+";
-    }
-
-    struct ControllerEndpoint {
-        name: text, "0+";
-        host: text, "0+";
-        port: uint16, "0+";
-        security_protocol: int16, "0+";
-    }
-
-    struct ControllerFeature {
-        name: text, "0+";
-        min_supported_version: int16, "0+";
-        max_supported_version: int16, "0+";
+        end_points: [NodeEndpoint], "0+";
+        features: [NodeFeature], "0+";
     }
 
     /// A controller was permanently removed from the cluster.

@@ -102,7 +102,7 @@ impl Disk {
             disk.format(&dir, id, id);
             let mut records = metadata(33, &[1], topics);
             let (name, host) = ("QUORUM".into(), "registered".into());
-            let end_points = vec![ControllerEndpoint { name, host, ..Default::default() }];
+            let end_points = vec![NodeEndpoint { name, host, ..Default::default() }];
             let controller =
                 RegisterControllerRecord { controller_id: 1, end_points, ..Default::default() };
             records.insert(2, controller.into());
