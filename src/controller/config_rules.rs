@@ -72,10 +72,7 @@ impl KafkaConfigRules {
         {
             return cache.config.clone();
         }
-        let empty = ConfigMap::new();
-        let values = |configs: Option<&Arc<Configs>>| {
-            configs.map_or(empty.clone(), |configs| (**configs).clone())
-        };
+        let values = |configs: Option<&Arc<Configs>>| configs.cloned().unwrap_or_default();
         // Invalid values are ignored here; they were reported when they entered the image.
         let config = Arc::new(self.static_config.with_dynamic(&values(cluster), &values(broker)).0);
         *cache = Some(CachedConfig {
@@ -144,22 +141,21 @@ impl ConfigRules for KafkaConfigRules {
         let settings = proposed.settings.iter().filter(is_checked);
         let settings: ConfigMap =
             settings.map(|(name, value)| (name.clone(), value.clone())).collect();
-        let validate_broker = |scope| {
-            let checked = self.effective_config(proposed.image).check_dynamic(scope, &settings);
-            checked.map_err(|error| InvalidRequestError::BrokerConfig(error.to_string()).into())
-        };
         match resource.kind {
             ConfigResourceType::Topic => self
                 .validate_topic(proposed.image, &settings)
                 .map_err(|error| InvalidConfigError::Value(error.to_string()).into()),
-            ConfigResourceType::Broker if proposed.is_for_other_node => {
+            ConfigResourceType::Broker => {
                 let scope = dynamic_scope(resource);
-                let checked = settings
-                    .iter()
-                    .try_for_each(|(key, value)| scope.check_stored_value(key, value));
+                let checked = if proposed.is_for_other_node {
+                    settings
+                        .iter()
+                        .try_for_each(|(key, value)| scope.check_stored_value(key, value))
+                } else {
+                    self.effective_config(proposed.image).check_dynamic(scope, &settings)
+                };
                 checked.map_err(|error| InvalidRequestError::BrokerConfig(error.to_string()).into())
             }
-            ConfigResourceType::Broker => validate_broker(dynamic_scope(resource)),
             // Client metrics are not implemented, so every key is unknown.
             ConfigResourceType::ClientMetrics => first_key.map_or(Ok(()), |key| {
                 let text = format!("Unknown client metrics configuration: {key}");

@@ -1,12 +1,10 @@
 //! CreatePartitions. A topic can only grow, and its existing partitions are not moved.
 
-use std::collections::BTreeSet;
-
 use super::brokers::ControllerSoftState;
-use super::create_topics::PARTITIONS_MAX;
+use super::create_topics::{PARTITIONS_MAX, distinct_topics};
 use super::error::{
-    ControllerError, InvalidRequestError, PartitionCountError, PlacementError,
-    ReplicaAssignmentError, SizeLimitError,
+    ControllerError, InvalidRequestError, PartitionCountError, ReplicaAssignmentError,
+    SizeLimitError,
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::placement;
@@ -26,32 +24,23 @@ impl ControllerRequest for CreatePartitionsParams {
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         let random = Random::seeded(cx.seed);
-        let mut names = BTreeSet::new();
-        let mut duplicates = BTreeSet::new();
-        for topic in &self.topics {
-            if !names.insert(&topic.name) {
-                duplicates.insert(&topic.name);
-            }
-        }
+        let topics = distinct_topics(&self.topics, |topic| &topic.name);
         let added = |topic: &NewPartitions| {
             image
                 .topic(&topic.name)
                 .map_or(0, |existing| topic.count.saturating_sub(existing.partition_count()))
         };
-        let unique_topics = self.topics.iter().filter(|topic| !duplicates.contains(&topic.name));
-        let total: i64 = unique_topics.map(|topic| i64::from(added(topic).max(0))).sum();
+        let unique_topics = topics.iter().filter(|(_, is_repeated)| !is_repeated);
+        let total: i64 = unique_topics.map(|(topic, _)| i64::from(added(topic).max(0))).sum();
         if total > PARTITIONS_MAX {
             return ControllerResult::without_records(reject_all(
                 self,
                 SizeLimitError::AdditionalPartitions,
             ));
         }
-        let mut plan = ControllerResult::without_records(Vec::with_capacity(names.len()));
-        for topic in &self.topics {
-            if !names.remove(&topic.name) {
-                continue; // A duplicate gets only one result.
-            }
-            let result = if duplicates.contains(&topic.name) {
+        let mut plan = ControllerResult::without_records(Vec::with_capacity(topics.len()));
+        for (topic, is_repeated) in topics {
+            let result = if is_repeated {
                 Err(InvalidRequestError::DuplicateTopic.into())
             } else {
                 add_partitions(image, topic, &random)
@@ -111,15 +100,7 @@ fn add_partitions(
             random,
         )?,
     };
-    let mut records = Vec::with_capacity(partitions.len());
-    for (index, replicas) in (current..).zip(partitions) {
-        let replication_factor = replicas.len() as i32;
-        match placement::new_partition_record(image, topic.id, index, replicas) {
-            Some(record) => records.push(record),
-            None => return Err(PlacementError::NoneActive(replication_factor).into()),
-        }
-    }
-    Ok(records)
+    Ok(placement::new_partition_records(image, topic.id, current, partitions)?)
 }
 
 fn validate_assignments(

@@ -1,6 +1,8 @@
 //! CreateTopics. Each topic is validated independently, with the checks in Kafka's order.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+
+use indexmap::IndexMap;
 
 use super::brokers::ControllerSoftState;
 use super::config::ProposedConfigs;
@@ -32,25 +34,17 @@ impl ControllerRequest for CreateTopicsParams {
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         let random = Random::seeded(cx.seed);
-        let mut topic_names = BTreeSet::new();
-        let mut duplicates = BTreeSet::new();
-        for topic in &self.topics {
-            if !topic_names.insert(&topic.name) {
-                duplicates.insert(&topic.name);
-            }
-        }
-        let unique_topics = self.topics.iter().filter(|topic| !duplicates.contains(&topic.name));
-        let total: i64 = unique_topics.map(|topic| requested_partition_count(topic, cx)).sum();
+        let topics = distinct_topics(&self.topics, |topic| &topic.name);
+        let unique_topics = topics.iter().filter(|(_, is_repeated)| !is_repeated);
+        let total: i64 = unique_topics.map(|(topic, _)| requested_partition_count(topic, cx)).sum();
         if total > PARTITIONS_MAX {
             return ControllerResult::without_records(reject_all(self, SizeLimitError::Partitions));
         }
-        let collisions = Collisions::find(topic_names.iter().copied(), image.topics());
-        let mut plan = ControllerResult::without_records(Vec::with_capacity(topic_names.len()));
-        for topic in &self.topics {
-            if !topic_names.remove(&topic.name) {
-                continue; // A duplicate gets only one result.
-            }
-            let result = if duplicates.contains(&topic.name) {
+        let collisions =
+            Collisions::find(self.topics.iter().map(|topic| &topic.name), image.topics());
+        let mut plan = ControllerResult::without_records(Vec::with_capacity(topics.len()));
+        for (topic, is_repeated) in topics {
+            let result = if is_repeated {
                 Err(InvalidRequestError::DuplicateTopic.into())
             } else {
                 create_topic(image, topic, &collisions, cx, &random)
@@ -70,6 +64,17 @@ impl ControllerRequest for CreateTopicsParams {
         }
         plan
     }
+}
+
+/// The first entry for each name, in request order, and whether the request repeats that name. A
+/// repeated topic is rejected, with only one result.
+pub(super) fn distinct_topics<T>(topics: &[T], name: fn(&T) -> &TopicName) -> Vec<(&T, bool)> {
+    let mut by_name: IndexMap<&TopicName, (&T, bool)> = IndexMap::new();
+    for topic in topics {
+        let entry = by_name.entry(name(topic));
+        entry.and_modify(|(_, is_repeated)| *is_repeated = true).or_insert((topic, false));
+    }
+    by_name.into_values().collect()
 }
 
 fn reject_all(request: &CreateTopicsParams, error: SizeLimitError) -> Vec<CreateTopicResult> {
@@ -139,13 +144,7 @@ fn topic_records(
             value: Some(value.into()),
         })
     }));
-    for (index, replicas) in partitions.into_iter().enumerate() {
-        let replication_factor = replicas.len() as i32;
-        match placement::new_partition_record(image, id, index as i32, replicas) {
-            Some(record) => records.push(record),
-            None => return Err(PlacementError::NoneActive(replication_factor).into()),
-        }
-    }
+    records.extend(placement::new_partition_records(image, id, 0, partitions)?);
     Ok(records)
 }
 

@@ -151,24 +151,28 @@ pub(super) fn validate_manual_assignment(
     }
 }
 
-/// The record for a new partition whose ISR is its active replicas, or `None` if none is active.
-pub(super) fn new_partition_record(
+/// The records for new partitions, numbered from `start`. Each one's ISR is its active replicas.
+pub(super) fn new_partition_records(
     image: &Image,
     topic: TopicId,
-    index: i32,
-    replicas: Vec<BrokerId>,
-) -> Option<MetadataRecord> {
-    let isr: Vec<_> = replicas.iter().copied().filter(|id| is_active(image, *id)).collect();
-    let leader = *isr.first()?;
-    let partition = PartitionRegistration {
-        directories: replicas.iter().map(|id| default_directory(image, *id)).collect(),
-        replicas,
-        isr,
-        leader: Some(leader),
-        leader_epoch: LeaderEpoch(0),
-        ..PartitionRegistration::default()
-    };
-    Some(MetadataRecord::Partition(partition.to_record(topic.0, index)))
+    start: i32,
+    partitions: Vec<Vec<BrokerId>>,
+) -> Result<Vec<MetadataRecord>, PlacementError> {
+    let mut records = Vec::with_capacity(partitions.len());
+    for (index, replicas) in (start..).zip(partitions) {
+        let isr: Vec<_> = replicas.iter().copied().filter(|id| is_active(image, *id)).collect();
+        let leader = *isr.first().ok_or(PlacementError::NoneActive(replicas.len() as i32))?;
+        let partition = PartitionRegistration {
+            directories: replicas.iter().map(|id| default_directory(image, *id)).collect(),
+            replicas,
+            isr,
+            leader: Some(leader),
+            leader_epoch: LeaderEpoch(0),
+            ..PartitionRegistration::default()
+        };
+        records.push(partition.to_record(topic.0, index).into());
+    }
+    Ok(records)
 }
 
 /// Whether the broker may join an ISR and lead: it is registered, unfenced and not in controlled
