@@ -133,6 +133,7 @@ impl ConfigRules for KafkaConfigRules {
         proposed: &ProposedConfigs<'_>,
     ) -> Result<(), ControllerError> {
         let first_key = proposed.set_keys.first();
+        // A request may have 100 000 keys. Searching their list for each would take minutes.
         let set_keys: BTreeSet<_> = proposed.set_keys.iter().collect();
         // An invalid setting written by another version must not block unrelated changes.
         let is_checked = |(name, value): &(&String, &String)| {

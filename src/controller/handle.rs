@@ -99,7 +99,8 @@ impl ControllerHandle {
     }
 
     /// A node waits for at most one client. A client is never handed the turn, because it could not
-    /// pass it on while its runtime is stuck.
+    /// pass it on while its runtime is stuck. So the first client in the queue polls for the turn,
+    /// which its holder keeps for one decision or one step of the driver.
     async fn wait_for_turn(&self, is_from_node: bool) -> [Option<MutexGuard<'_, ()>>; 2] {
         if is_from_node {
             return [Some(self.turn.lock().await), None];

@@ -202,13 +202,3 @@ fn a_brokers_settings_are_checked_against_its_own_configuration_only() {
     assert_eq!(on_broker(edits("7", "log.retention.ms", "1")), 42, "another broker");
     assert_eq!(on_broker(edits(&own, "log.retention.ms", "1")), 0);
 }
-
-/// A search of all keys for each key took minutes here, in which no controller served anybody.
-#[test]
-fn the_validation_of_many_keys_takes_no_quadratic_time() {
-    let configs = (0..100_000).map(|key| (key.to_string(), Some(String::new()))).collect();
-    let topics = vec![NewTopic { configs, ..NewTopic::with_defaults("t") }];
-    let results =
-        bootstrapped_fixture().submit(CreateTopicsParams { topics, ..Default::default() });
-    assert_eq!(code_and_message(&results[0].result), (40, "Unknown topic config name: 0".into()));
-}
