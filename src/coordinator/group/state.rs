@@ -260,7 +260,7 @@ impl GroupMachine {
         &self,
         group_id: &GroupId,
     ) -> impl Iterator<Item = (&OffsetKey, &CommittedOffset)> {
-        let range = self.offsets.range(OffsetKey::range_from_group(group_id));
+        let range = self.offsets.range(OffsetKey::min_for_group(group_id.clone())..);
         range
             .take_while(|(key, _)| key.group_id == *group_id)
             .map(|(key, committed)| (key, &committed.value))
@@ -386,10 +386,6 @@ impl OffsetKey {
 
     fn min_for_group(group_id: GroupId) -> Self {
         Self::new(group_id, "".into(), i32::MIN)
-    }
-
-    fn range_from_group(group_id: &GroupId) -> std::ops::RangeFrom<Self> {
-        Self::min_for_group(group_id.clone())..
     }
 }
 

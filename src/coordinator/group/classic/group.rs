@@ -328,13 +328,8 @@ impl ClassicGroup {
         self.pending_sync.clear();
     }
 
-    /// Recomputes the subscribed topics after the members have changed outside a rebalance.
-    pub fn refresh_subscribed_topics(&mut self) {
-        self.subscribed_topics = self.compute_subscribed_topics();
-    }
-
     /// Returns `None` if the protocol type is not `consumer` or a member's metadata is malformed.
-    fn compute_subscribed_topics(&self) -> Option<BTreeSet<TopicName>> {
+    pub fn compute_subscribed_topics(&self) -> Option<BTreeSet<TopicName>> {
         if !self.has_consumer_protocol_type() {
             return None;
         }

@@ -218,8 +218,8 @@ impl GroupDecider<'_> {
         let Some(member) = group.remove_member(member_id) else { return };
         self.cancel_session_timer(group, member_id);
         if let Some(ticket) = member.awaiting_join {
-            let error = GroupClientError::UnknownMember.into();
-            let rejection = JoinGroupError { member_id: MemberId::default(), error };
+            let rejection =
+                JoinGroupError::new(MemberId::default(), GroupClientError::UnknownMember);
             self.decision.respond(ticket, Err(rejection));
         }
         if let Some(ticket) = member.awaiting_sync {

@@ -62,7 +62,7 @@ impl GroupDecider<'_> {
         for member in group.members.values() {
             let (subscription, assigned) = self
                 .upgrade_member(member, &protocol)
-                .map_err(|reason| reject(reason.message()))?;
+                .map_err(|reason| reject(&reason.to_string()))?;
             members.push((member.id.clone(), Arc::new(subscription), Arc::new(assigned)));
         }
 
@@ -193,7 +193,7 @@ impl GroupDecider<'_> {
                     ))
                 })?;
         }
-        classic.refresh_subscribed_topics();
+        classic.subscribed_topics = classic.compute_subscribed_topics();
 
         // Collect the ids first: the tombstones remove the members from the draft.
         let members: Vec<MemberId> = draft.group.members.keys().cloned().collect();
@@ -218,21 +218,15 @@ impl GroupDecider<'_> {
 }
 
 /// Why a member prevents the upgrade of its classic group. The messages are Kafka's.
+#[derive(Debug, thiserror::Error)]
 enum GroupUpgradeError {
+    #[error("the embedded consumer protocol is malformed.")]
     Malformed,
+    #[error(
+        "an unsupported custom assignor is in use. Please refer to the documentation or switch to \
+         a default assignor before re-attempting the upgrade."
+    )]
     CustomAssignor,
-}
-
-impl GroupUpgradeError {
-    fn message(&self) -> &'static str {
-        match self {
-            Self::Malformed => "the embedded consumer protocol is malformed.",
-            Self::CustomAssignor => {
-                "an unsupported custom assignor is in use. Please refer to the documentation or switch to \
-                 a default assignor before re-attempting the upgrade."
-            }
-        }
-    }
 }
 
 fn to_classic_member(id: &MemberId, member: &ConsumerMember) -> ClassicMember {

@@ -45,10 +45,7 @@ impl GroupDecider<'_> {
         let stale_member = match &consumer {
             Some(group) => group.validate_offset_commit(params)?,
             None => {
-                match params.transaction {
-                    None => self.validate_classic_commit(groups, params)?,
-                    Some(_) => self.validate_transactional_commit(groups, params)?,
-                }
+                self.validate_classic_commit(groups, params)?;
                 None
             }
         };
@@ -90,25 +87,6 @@ impl GroupDecider<'_> {
         Ok(results)
     }
 
-    /// Validates a TxnOffsetCommit to a classic group, which may be in any state. A client that
-    /// identifies itself must be a member of the current generation; clients that predate KIP-447
-    /// commit anonymously.
-    fn validate_transactional_commit(
-        &self,
-        groups: &ClassicGroups,
-        params: &OffsetCommitParams,
-    ) -> Result<(), GroupError> {
-        let is_unmanaged = params.generation_id < 0;
-        let Some(group) = groups.get(&params.group_id) else {
-            return self.validate_commit_without_members(params);
-        };
-        if is_unmanaged && (params.is_anonymous() || group.state == ClassicGroupState::Empty) {
-            return Ok(());
-        }
-        group.validate_member(&params.member_id, params.group_instance_id.as_ref())?;
-        Ok(group.validate_generation(params.generation_id)?)
-    }
-
     /// Validates a commit to a group that is empty or does not exist yet. Only a commit without a
     /// generation is valid; it creates the group if necessary.
     fn validate_commit_without_members(
@@ -126,8 +104,9 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// Validates an OffsetCommit to a classic group. Members of the current generation may commit,
-    /// and so may any client without a generation while the group is empty.
+    /// Validates a commit to a classic group. Members of the current generation may commit, and so
+    /// may any client without a generation while the group is empty. A TxnOffsetCommit is accepted
+    /// in any state, and also anonymously, as clients that predate KIP-447 send it.
     fn validate_classic_commit(
         &mut self,
         groups: &ClassicGroups,
@@ -140,12 +119,18 @@ impl GroupDecider<'_> {
         if is_unmanaged && group.state == ClassicGroupState::Empty {
             return Ok(());
         }
+        let is_transactional = params.transaction.is_some();
         if is_unmanaged && params.is_anonymous() {
-            return Err(GroupClientError::UnknownMember.into());
+            return if is_transactional {
+                Ok(())
+            } else {
+                Err(GroupClientError::UnknownMember.into())
+            };
         }
         group.validate_member(&params.member_id, params.group_instance_id.as_ref())?;
         group.validate_generation(params.generation_id)?;
         match group.state {
+            _ if is_transactional => Ok(()),
             // The member knows the new generation but has not received its assignment yet.
             ClassicGroupState::CompletingRebalance => {
                 Err(RetriableGroupError::RebalanceInProgress.into())
