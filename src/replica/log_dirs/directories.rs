@@ -22,7 +22,7 @@ use crate::topics::TopicTable;
 use ottla_base::common::{Quota, TopicId, TopicPartition};
 use ottla_base::env::{DiskSpace, Env, Instant};
 use ottla_base::telemetry::{Metrics, RateLimit};
-use ottla_storage::{CheckpointOffsets, DiskError, Log, StorageError};
+use ottla_storage::{CheckpointOffsets, DiskError, Log, LogDir, StorageError};
 
 /// The directory index of a replica whose log may be in a directory that is missing or offline.
 pub(super) const NO_DIR: usize = usize::MAX;
@@ -374,25 +374,26 @@ impl LogDirectories {
     /// Checkpoints the start offset, high watermark and recovery point of every log. Returns
     /// whether that succeeded in all directories that are online.
     pub(crate) fn write_checkpoints(&self) -> bool {
-        let mut is_complete = true;
         let partitions = self.topics.local_partitions();
-        for (dir_index, dir) in self.dirs.iter().enumerate().filter(|(_, dir)| !dir.is_offline()) {
-            let rows =
-                partitions.iter().filter_map(|partition| partition.checkpoint_row(dir_index));
-            if let Err(error) = dir.storage().write_checkpoints(rows) {
-                self.handle_dir_error(dir_index, &error);
-                is_complete = false;
-            }
-        }
-        is_complete
+        self.write_in_online_dirs(|dir_index, storage| {
+            storage
+                .write_checkpoints(partitions.iter().filter_map(|it| it.checkpoint_row(dir_index)))
+        })
     }
 
     /// Stores each directory's list of damaged logs. Returns whether that succeeded in all
     /// directories that are online.
     pub(super) fn write_damaged_logs(&self, by_dir: &[CheckpointOffsets]) -> bool {
+        self.write_in_online_dirs(|index, storage| storage.write_damaged_logs(&by_dir[index]))
+    }
+
+    fn write_in_online_dirs(
+        &self,
+        write: impl Fn(usize, &LogDir) -> Result<(), DiskError>,
+    ) -> bool {
         let mut is_complete = true;
         for (dir_index, dir) in self.dirs.iter().enumerate().filter(|(_, dir)| !dir.is_offline()) {
-            if let Err(error) = dir.storage().write_damaged_logs(&by_dir[dir_index]) {
+            if let Err(error) = write(dir_index, dir.storage()) {
                 self.handle_dir_error(dir_index, &error);
                 is_complete = false;
             }

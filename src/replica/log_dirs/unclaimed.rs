@@ -64,9 +64,7 @@ impl UnclaimedLogs {
 
     /// The first `count_max` partitions by name, for a log line.
     pub fn first_partitions(&self, count_max: usize) -> String {
-        let mut names: Vec<_> = self.logs.keys().collect();
-        names.sort();
-        names.iter().take(count_max).map(ToString::to_string).collect::<Vec<_>>().join(",")
+        self.logs.keys().take(count_max).map(ToString::to_string).collect::<Vec<_>>().join(",")
     }
 
     pub fn set_preferred_dir(&mut self, name: TopicPartition, dir_index: usize) {

@@ -73,9 +73,9 @@ pub(super) struct FollowerProgress {
     pub now: Instant,
 }
 
-/// What is to be done about a partition's ISR.
-pub(super) enum IsrStep {
-    Propose(Vec<(BrokerId, i64)>),
+/// What a partition's ISR needs of the ISR manager.
+pub enum IsrStep<P> {
+    Propose(P),
     /// Look again after [`PROPOSAL_RETRY_DELAY`].
     Wait,
     Settled,
@@ -227,7 +227,7 @@ impl Followers {
         is_anyone_joining
     }
 
-    pub fn next_step(&mut self, now: Instant) -> IsrStep {
+    pub fn next_step(&mut self, now: Instant) -> IsrStep<Vec<(BrokerId, i64)>> {
         let is_anyone_joining = self.expire_joins(now);
         match &mut self.proposal {
             Some(Proposal { isr, send_at: Some(send_at) }) if *send_at <= now => {

@@ -33,33 +33,26 @@ pub enum ProposalOutcome {
     Unknown,
 }
 
-/// What a partition needs of the ISR manager.
-pub enum IsrWork {
-    Propose(IsrProposal),
-    Wait,
-    Settled,
-}
-
 impl Partition {
-    pub(crate) fn next_isr_work(&self, now: Instant) -> IsrWork {
+    pub(crate) fn next_isr_step(&self, now: Instant) -> IsrStep<IsrProposal> {
         self.with_state(|state, wakeups| {
             let leader_epoch = state.role().leader_epoch;
-            let Some(followers) = state.followers_mut() else { return IsrWork::Settled };
+            let Some(followers) = state.followers_mut() else { return IsrStep::Settled };
             let partition_epoch = followers.partition_epoch();
             let step = followers.next_step(now);
             // A follower may have run out of time to join.
             self.advance_high_watermark(state, wakeups);
             let (topic_id, index) = (self.topic_id, self.index);
             match step {
-                IsrStep::Propose(isr) => IsrWork::Propose(IsrProposal {
+                IsrStep::Propose(isr) => IsrStep::Propose(IsrProposal {
                     topic_id,
                     index,
                     leader_epoch,
                     partition_epoch,
                     isr,
                 }),
-                IsrStep::Wait => IsrWork::Wait,
-                IsrStep::Settled => IsrWork::Settled,
+                IsrStep::Wait => IsrStep::Wait,
+                IsrStep::Settled => IsrStep::Settled,
             }
         })
     }

@@ -55,9 +55,8 @@ pub(super) use append::{
     AppendError, AppendParams, AppendSource, AppendedBatch, PendingAck, RequiredAcks,
 };
 pub use follow::{FetchPosition, FollowerStep, LeaderRecords, Truncation};
-pub(super) use followers::PROPOSAL_RETRY_DELAY;
+pub(super) use followers::{IsrStep, PROPOSAL_RETRY_DELAY};
 pub(super) use future_log::{FutureLog, MoveError};
-pub(super) use isr::IsrWork;
 pub use isr::{IsrProposal, ProposalOutcome};
 pub(super) use maintenance::{FlushRound, FlushScope};
 pub use offsets::{ListedOffset, OffsetRequester, OffsetSpec};

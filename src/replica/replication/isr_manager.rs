@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::partition::{IsrProposal, IsrWork, PROPOSAL_RETRY_DELAY, Partition, ProposalOutcome};
+use crate::partition::{IsrProposal, IsrStep, PROPOSAL_RETRY_DELAY, Partition, ProposalOutcome};
 use crate::topics::TopicTable;
 use ottla_base::common::{TopicId, lock};
 use ottla_base::env::{Clock, Instant};
@@ -64,10 +64,10 @@ impl IsrManager {
             let mut proposals = Vec::new();
             let mut unsettled = Vec::new();
             for (key, partition) in watched {
-                match partition.next_isr_work(now) {
-                    IsrWork::Propose(proposal) => proposals.push((partition.clone(), proposal)),
-                    IsrWork::Wait => {}
-                    IsrWork::Settled => continue,
+                match partition.next_isr_step(now) {
+                    IsrStep::Propose(proposal) => proposals.push((partition.clone(), proposal)),
+                    IsrStep::Wait => {}
+                    IsrStep::Settled => continue,
                 }
                 unsettled.push((key, partition));
             }

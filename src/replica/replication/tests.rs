@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::PendingTruncation;
 use crate::fetch::{FetchParams, FetchResult};
 use crate::partition::{
-    FetchPosition, FetchReader, FollowerStep, IsrProposal, IsrWork, LeaderRecords, ProposalOutcome,
+    FetchPosition, FetchReader, FollowerStep, IsrProposal, IsrStep, LeaderRecords, ProposalOutcome,
     Truncation,
 };
 use crate::produce::PartitionAppendResult;
@@ -62,9 +62,9 @@ fn high_watermark(node: &TestNode) -> Offset {
 }
 
 fn proposal(node: &TestNode) -> Option<IsrProposal> {
-    match node.partition(0).next_isr_work(node.env.clock.now()) {
-        IsrWork::Propose(proposal) => Some(proposal),
-        IsrWork::Wait | IsrWork::Settled => None,
+    match node.partition(0).next_isr_step(node.env.clock.now()) {
+        IsrStep::Propose(proposal) => Some(proposal),
+        IsrStep::Wait | IsrStep::Settled => None,
     }
 }
 
