@@ -2,7 +2,7 @@
 //! (`auto.create.topics.enable`), the coordinators' internal topics, and the initial ones.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -13,6 +13,7 @@ use super::handlers::{Call, create_topics};
 use super::internal_topics::{MIN_ISR_KEY, automatic_factor, automatic_min_isr};
 use super::partition_memory::PartitionMemoryError;
 use super::{Broker, ControllerApis, Role};
+use ottla_base::common::lock;
 use ottla_base::env::Instant;
 use ottla_base::telemetry::RateLimit;
 use ottla_config::ConfigSource;
@@ -74,7 +75,7 @@ impl AutoCreations {
     }
 
     fn names(&self) -> MutexGuard<'_, BTreeSet<Arc<str>>> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.names)
     }
 }
 

@@ -1,11 +1,11 @@
 //! Implements [`ConfigRules`] with the key tables of the `config` module.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use super::config::{ConfigRules, ProposedConfigs};
 use super::error::{ControllerError, InvalidConfigError, InvalidRequestError};
-use ottla_base::common::BrokerId;
+use ottla_base::common::{BrokerId, lock};
 use ottla_config::{
     BrokerConfig, ConfigEntry, ConfigError, ConfigMap, ConfigType, DynamicScope, TopicConfig,
     broker_key, topic, validate_group_setting,
@@ -65,7 +65,7 @@ impl KafkaConfigRules {
     fn effective_config(&self, image: &Image) -> Arc<BrokerConfig> {
         let cluster = image.configs(&ConfigResource::all_brokers());
         let broker = image.configs(&ConfigResource::broker(self.node_id));
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = lock(&self.cache);
         if let Some(cache) = &*cache
             && is_same_arc(&cache.cluster_overrides, cluster)
             && is_same_arc(&cache.broker_overrides, broker)

@@ -2,11 +2,11 @@
 //! broker. A shard serves requests while this broker leads the partition.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::ArcSwap;
 
-use ottla_base::common::BrokerId;
+use ottla_base::common::{BrokerId, lock};
 use ottla_base::machine::{Journal, Machine, Runtime};
 use ottla_metadata::MetadataDelta;
 
@@ -89,6 +89,6 @@ impl<M: Machine> Shards<M> {
     }
 
     fn lock(&self) -> MutexGuard<'_, ()> {
-        self.update_lock.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.update_lock)
     }
 }

@@ -1,14 +1,14 @@
 //! Publishes committed metadata on this broker. Records are applied to the image, then subscribers
 //! are notified in order, and only then do readers see the new image.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use arc_swap::{ArcSwap, Guard};
 use tokio::sync::watch;
 
 use super::delta::MetadataDelta;
 use super::image::Image;
-use ottla_base::common::Offset;
+use ottla_base::common::{Offset, lock};
 use ottla_base::machine::{CommitSink, JournalEntry, JournalRecord, Record};
 use ottla_protocol::records::metadata::MetadataRecord;
 
@@ -64,7 +64,7 @@ impl Publisher {
     /// receives the delta from an empty image to the current one, so a late subscriber misses
     /// nothing.
     pub fn subscribe(&self, subscriber: impl MetadataSubscriber) {
-        let mut subscribers = self.subscribers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut subscribers = lock(&self.subscribers);
         let current = self.image.load_full();
         if current.end_offset > 0 {
             subscriber.on_metadata_update(&MetadataDelta::between(Arc::default(), current));
@@ -73,7 +73,7 @@ impl Publisher {
     }
 
     pub fn unsubscribe_all(&self) {
-        self.subscribers.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        lock(&self.subscribers).clear();
     }
 
     /// Applies committed entries, which must be in order and without gaps. Entries that are already
@@ -82,7 +82,7 @@ impl Publisher {
     /// # Errors
     /// [`PublishError`], in which case nothing is published.
     pub fn publish(&self, entries: &[JournalEntry]) -> Result<(), PublishError> {
-        let subscribers = self.subscribers.lock().unwrap_or_else(PoisonError::into_inner);
+        let subscribers = lock(&self.subscribers);
         let before = self.image.load_full();
         let mut after = (*before).clone();
         for entry in entries {
@@ -115,7 +115,7 @@ impl Publisher {
         end_offset: Offset,
         records: &[JournalRecord],
     ) -> Result<(), PublishError> {
-        let subscribers = self.subscribers.lock().unwrap_or_else(PoisonError::into_inner);
+        let subscribers = lock(&self.subscribers);
         let mut after = Image::default();
         for record in records {
             if let Some(record) = decode_record(record, end_offset)? {
@@ -130,7 +130,7 @@ impl Publisher {
     /// Adopts the image of another publisher of the same log, and shares its memory. An image that
     /// is not newer than the current one is ignored.
     pub fn publish_image(&self, image: Arc<Image>) {
-        let subscribers = self.subscribers.lock().unwrap_or_else(PoisonError::into_inner);
+        let subscribers = lock(&self.subscribers);
         let before = self.image.load_full();
         if image.end_offset > before.end_offset {
             self.notify_and_store(&subscribers, before, image);

@@ -8,14 +8,14 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use super::ListenerInfo;
 use super::pending_logins::{Eviction, PendingLogins};
-use ottla_base::common::{Quota, TokenBucket};
+use ottla_base::common::{Quota, TokenBucket, lock};
 use ottla_base::env::Clock;
 
 /// Extra connections above the memory ceiling's limit, for the health check and local tools.
@@ -257,7 +257,7 @@ impl ConnectionQuotas {
     }
 
     fn lock_state(&self) -> MutexGuard<'_, ConnectionQuotaState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

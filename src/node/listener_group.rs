@@ -1,13 +1,14 @@
 //! The open listeners of one role. The broker and the controller have separate memory pools, so
 //! that clients at their limit cannot hold up the quorum (decision D11).
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::task::JoinHandle;
 
 use super::error::NodeError;
 use super::listeners::BoundListener;
 use super::{NodeContext, settings};
+use ottla_base::common::lock;
 use ottla_base::env::Instant;
 use ottla_config::EndPoint;
 use ottla_net::{self as net, MemoryPool, Service, ShutdownSignal, WarningRateLimits};
@@ -116,7 +117,7 @@ impl ListenerGroup {
     }
 
     fn listeners(&self) -> MutexGuard<'_, Option<Vec<OpenListener>>> {
-        self.listeners.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.listeners)
     }
 }
 

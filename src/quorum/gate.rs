@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::{Bytes, BytesMut};
 use tokio::sync::{Notify, watch};
@@ -10,7 +10,7 @@ use tokio::sync::{Notify, watch};
 use super::batches;
 use super::lease::Lease;
 use super::types::{Proposal, Raft};
-use ottla_base::common::Offset;
+use ottla_base::common::{Offset, lock};
 use ottla_base::machine::{AppendMode, JournalBatch, JournalError, Leadership, NotReadyError};
 
 /// The size limit of one batch, enough for 10,000 records of 800 bytes.
@@ -61,7 +61,7 @@ impl ProposalGate {
     }
 
     fn lock(&self) -> MutexGuard<'_, GateState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub fn leadership(&self) -> watch::Receiver<Leadership> {

@@ -1,9 +1,10 @@
 //! The entrance for messages from other members. It checks who is speaking to whom, and passes the
 //! request to the discovery or to the running member.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
+use ottla_base::common::lock;
 
 use super::codec::{self, DecodeError, VersionedMessage};
 use super::discovery::Newcomer;
@@ -31,7 +32,7 @@ pub(super) enum Recipient {
 
 impl QuorumInbox {
     pub(super) fn attach(&self, recipient: Recipient) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = recipient;
+        *lock(&self.0) = recipient;
     }
 
     /// Returns the answer to `message`. The future may be dropped at any time.
@@ -44,7 +45,7 @@ impl QuorumInbox {
             Err(DecodeError::Version(_)) => return Ok(codec::encode_version_refusal()),
             Err(DecodeError::Malformed) => return Err(InvalidMessage),
         };
-        let recipient = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let recipient = lock(&self.0).clone();
         let mut sender = Sender::default();
         let mut result = Err(Refusal::NotReady);
         match recipient {

@@ -2,13 +2,14 @@
 //! promised not to elect anybody else. `promise.rs` is the followers' side.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use super::message::HeartbeatResponse;
 use super::types::{LogId, Membership, ReplicaKey, is_majority, is_voter};
+use ottla_base::common::lock;
 use ottla_base::env::{Clock, Instant};
 
 /// How long a leader relies on a promise, counted from when it asked. It is shorter than the
@@ -96,7 +97,7 @@ impl Lease {
     }
 
     fn lock(&self) -> MutexGuard<'_, LeaseState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Whether nobody else can be the leader at this instant.

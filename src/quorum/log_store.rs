@@ -4,10 +4,11 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader, StorageIOError};
+use ottla_base::common::lock;
 
 use super::frame::WalFrame;
 use super::state::CommittedState;
@@ -31,7 +32,7 @@ impl SharedRaftLog {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, RaftLog> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

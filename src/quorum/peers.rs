@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use super::codec::{self, DecodeError};
 use super::config::{MemberConfig, VoterSource};
 use super::message::{Message, Refusal, Request, Response, Sender, VersionRange};
 use super::types::{Membership, ReplicaKey};
+use ottla_base::common::lock;
 use ottla_base::env::{Env, Instant};
 
 /// The time limit of a call that is answered from memory.
@@ -122,7 +123,7 @@ impl Peers {
     }
 
     fn lock(&self) -> MutexGuard<'_, PeersState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// How this member introduces itself.

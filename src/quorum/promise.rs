@@ -7,7 +7,7 @@
 //!
 //! openraft has a lease of its own, which knows no resignation. `responder.rs` overrides it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use super::lease::Lease;
 use super::log_store::SharedRaftLog;
 use super::types::{ReplicaKey, Vote};
+use ottla_base::common::lock;
 use ottla_base::env::{Clock, Instant};
 
 pub(super) const PROMISE: Duration = Duration::from_secs(1);
@@ -99,7 +100,7 @@ impl Promises {
     }
 
     fn lock(&self) -> MutexGuard<'_, PromiseState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     fn binding_promise(&self, state: &PromiseState) -> Option<Promise> {

@@ -2,7 +2,7 @@
 //! the sink, and keeps them for `Journal::read`.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -12,7 +12,7 @@ use super::batches;
 use super::checkpoint::CheckpointId;
 use super::types::{LogId, Proposal, ProposalResult, RaftEntry, StoredMembership};
 use super::wal;
-use ottla_base::common::Offset;
+use ottla_base::common::{Offset, lock};
 use ottla_base::machine::{CommitSink, JournalEntry, JournalError, JournalRecord};
 use ottla_protocol::batch::{BatchError, BatchHeader};
 
@@ -97,7 +97,7 @@ impl CommittedState {
     }
 
     fn lock(&self) -> MutexGuard<'_, CommittedStateInner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 
     pub fn committed_in_leadership(&self) -> watch::Receiver<Offset> {

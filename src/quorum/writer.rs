@@ -4,7 +4,7 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -14,6 +14,7 @@ use super::error::QuorumError;
 use super::frame::WalFrame;
 use super::types::ReplicaKey;
 use super::wal::RecoveredWal;
+use ottla_base::common::lock;
 use ottla_base::env::{Clock, File, FileLock, Files, OpenMode, Tasks, is_resource_shortage};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -297,7 +298,7 @@ impl WalWriter {
         match self {
             // The thread keeps receiving while any sender exists, and this is one.
             Self::Thread(sender) => drop(sender.send(Box::new(job))),
-            Self::Inline(file) => job(&mut file.lock().unwrap_or_else(PoisonError::into_inner)),
+            Self::Inline(file) => job(&mut lock(file)),
         }
     }
 

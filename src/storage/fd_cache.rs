@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use super::segment_files::SegmentFiles;
+use ottla_base::common::lock;
 use ottla_base::env::is_resource_shortage;
 
 /// Caching more open segments than this brings no speedup.
@@ -105,7 +106,7 @@ impl FdCache {
     }
 
     fn lock_queue(&self) -> MutexGuard<'_, VecDeque<Weak<SegmentFiles>>> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.queue)
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use uuid::Uuid;
@@ -25,7 +25,7 @@ use super::locked_dir::{self, LockedDir};
 use super::log::{Log, LogConfig, LogDirContext};
 use super::meta_properties::MetaProperties;
 use super::partition_metadata::encode_partition_metadata;
-use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid};
+use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid, lock};
 use ottla_base::env::{FileLock, Files, Random};
 
 /// The file that tells the next startup that this directory had an I/O failure.
@@ -316,13 +316,13 @@ impl LogDir {
 
     /// Takes the checkpoint writers' lock. The guarded flag says whether the directory is closed.
     pub(super) fn lock_checkpoints(&self) -> std::sync::MutexGuard<'_, bool> {
-        self.is_closed.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.is_closed)
     }
 
     pub(super) fn checkpoint_cache(
         &self,
     ) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, Vec<u8>>> {
-        self.checkpoint_cache.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.checkpoint_cache)
     }
 }
 

@@ -14,7 +14,7 @@ use super::file_names::{CUT_SUFFIX, DELETED_SUFFIX, FileKind, LogLocation, segme
 use super::flush::FlushPlan;
 use super::mmap::MappedIndex;
 use super::txn_index::{self, AbortedTxn};
-use ottla_base::common::Offset;
+use ottla_base::common::{Offset, lock};
 use ottla_base::env::{File, Files, OpenMode, too_many_open_files};
 
 /// The files of one segment. Readers hold a reference, so they can continue while the log rolls,
@@ -385,7 +385,7 @@ impl SegmentFiles {
     }
 
     fn lock_handles(&self) -> MutexGuard<'_, SegmentHandles> {
-        self.handles.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.handles)
     }
 }
 

@@ -14,6 +14,8 @@ use std::time::Duration;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 
+use crate::common::lock;
+
 const QUEUE_BYTES_MAX: usize = 1 << 20;
 /// The memory that a queued line needs in addition to its text.
 const LINE_OVERHEAD_BYTES: usize = size_of::<Vec<u8>>();
@@ -100,7 +102,7 @@ impl BackgroundWriter {
 
 impl LineChannel {
     fn lock(&self) -> MutexGuard<'_, LineQueue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.queue)
     }
 
     fn enqueue(&self, line: &[u8]) -> MutexGuard<'_, LineQueue> {

@@ -3,10 +3,11 @@
 //! There are too many kinds of state to account for individually, so this measures the process's
 //! memory instead. Code that adds such state checks [`Headroom`] first (decision D12).
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::{Env, Instant, heap};
+use crate::common::lock;
 
 /// How long a measurement is reused. Requests add only a few megabytes of state in this time.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
@@ -87,7 +88,7 @@ impl MemoryMeter {
     }
 
     fn sample(&self) -> MutexGuard<'_, MemorySample> {
-        let mut sample = self.sample.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sample = lock(&self.sample);
         if self.is_due(&mut sample.last_reading, SAMPLE_INTERVAL) {
             sample.state_bytes = self.measure();
         }

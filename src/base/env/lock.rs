@@ -5,13 +5,14 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use rustix::fs::{FlockOperation, fcntl_lock, flock, fstatfs};
 use rustix::io::Errno;
 
 use super::Files;
 use super::files_sim::SimLock;
+use crate::common::lock;
 
 /// The `statfs` magic numbers of NFS, CIFS and SMB2. Their servers treat `flock` and POSIX locks as
 /// the same lock, so taking the second would fail.
@@ -33,7 +34,7 @@ impl From<fs::Metadata> for FileId {
 /// closing any descriptor of a file releases the process's POSIX lock on it.
 fn locked_files() -> MutexGuard<'static, BTreeMap<FileId, fs::File>> {
     static LOCKED_FILES: Mutex<BTreeMap<FileId, fs::File>> = Mutex::new(BTreeMap::new());
-    LOCKED_FILES.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&LOCKED_FILES)
 }
 
 /// An exclusive lock on a file, released on drop.

@@ -7,7 +7,7 @@ use std::future::Future;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep};
 
 use super::{Random, SimNet, Stream, TraceHash};
+use crate::common::lock;
 
 /// A writer waits while this many of its bytes are unread.
 const STREAM_BUFFER_BYTES: usize = 256 << 10;
@@ -111,7 +112,7 @@ impl SimNetwork {
     }
 
     fn state(&self) -> MutexGuard<'_, NetworkState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// The network as the host with address `ip` sees it.

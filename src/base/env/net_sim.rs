@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::mpsc;
 
 use super::net::Stream;
 #[cfg(any(test, feature = "testing"))]
 use super::net_links::Uplink;
+use crate::common::lock;
 
 /// The buffer size of a stream in each direction.
 const STREAM_BUFFER_BYTES: usize = 1 << 16;
@@ -91,7 +92,7 @@ impl SimNet {
     }
 
     fn ports(&self) -> MutexGuard<'_, SimPorts> {
-        self.ports.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.ports)
     }
 }
 

@@ -1,10 +1,10 @@
 //! Randomness from the kernel, or from a seeded generator where results must be reproducible.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use uuid::Uuid;
 
-use crate::common::format_uuid;
+use crate::common::{format_uuid, lock};
 
 /// A source of random numbers. Clones share one sequence.
 #[derive(Clone)]
@@ -22,7 +22,7 @@ impl Random {
         match self {
             Self::Os => uuid::Uuid::new_v4().as_u64_pair().1 ^ uuid::Uuid::new_v4().as_u64_pair().0,
             Self::Seeded(state) => {
-                let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut state = lock(state);
                 split_mix(&mut state)
             }
         }

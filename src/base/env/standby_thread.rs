@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
+use crate::common::lock;
+
 /// A job starts well within this time if the pool has a thread for it.
 const STALL_TIMEOUT: Duration = Duration::from_millis(20);
 
@@ -97,7 +99,7 @@ impl PoolMonitor {
     }
 
     fn lock(&self) -> MutexGuard<'_, PoolBacklog> {
-        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.backlog)
     }
 }
 

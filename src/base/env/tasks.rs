@@ -7,7 +7,7 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use super::random::Random;
 #[cfg(any(test, feature = "testing"))]
 use super::scheduler::{SimProcess, SimThread};
 use super::standby_thread::StandbyThread;
+use crate::common::lock;
 
 const BLOCKING_DELAY_US_MAX: u64 = 3_000;
 
@@ -291,7 +292,7 @@ pub fn try_map_parallel<T: Send, R: Send, E: Send>(
     let helpers = threads.min(items.len()) - 1;
     let remaining = Mutex::new(items.into_iter().enumerate());
     let failed = AtomicBool::new(false);
-    let next_item = || remaining.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let next_item = || lock(&remaining).next();
     let span = tracing::Span::current();
     let worker = || {
         let _entered = span.enter();

@@ -1,7 +1,9 @@
 //! Rate limiting for warnings that a peer can trigger at will.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
+
+use crate::common::lock;
 
 /// Allows one log line per interval and counts the suppressed ones.
 ///
@@ -29,7 +31,7 @@ impl RateLimit {
     /// If a line may be logged now, returns the number of lines suppressed since the previous one.
     /// `now` is monotonic time, as in `env::Instant`.
     pub fn try_acquire(&self, now: Duration) -> Option<u64> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         if now < state.next_allowed_at {
             state.suppressed += 1;
             return None;

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use imbl::OrdSet;
 use tokio::sync::oneshot;
@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use super::markers::LocalMarkerWriter;
 use crate::cluster::BrokerPeers;
 use crate::convert::wire_str;
-use ottla_base::common::{BrokerId, TopicPartition, TxnEnd};
+use ottla_base::common::{BrokerId, TopicPartition, TxnEnd, lock};
 use ottla_coordinator::txn::{MarkerWriter, PartitionsToRetry, TxnMarkers, partitions_by_topic};
 use ottla_metadata::{Image, PartitionRegistration};
 use ottla_protocol::error::ErrorCode;
@@ -190,7 +190,7 @@ impl MarkerChannel {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerId, VecDeque<QueuedMarker>>> {
-        self.0.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.queues)
     }
 }
 

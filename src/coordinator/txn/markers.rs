@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use imbl::OrdSet;
@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use super::coordinator::{TxnCoordinator, TxnCoordinatorInner};
 use super::end_txn::MarkersWritten;
 use super::types::TxnMarkers;
-use ottla_base::common::{TopicPartition, TransactionalId};
+use ottla_base::common::{TopicPartition, TransactionalId, lock};
 use ottla_base::machine::{Position, RuntimeState};
 use ottla_metadata::Image;
 
@@ -92,7 +92,7 @@ impl MarkerQueue {
     }
 
     fn lock(&self) -> MutexGuard<'_, PendingMarkers> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.pending)
     }
 
     /// Spawns a task for each batch of queued markers until the coordinator is dropped. A slow

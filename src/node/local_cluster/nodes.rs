@@ -1,12 +1,13 @@
 //! Starts, stops and kills the nodes of a local cluster, and keeps track of their states.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use serde::Serialize;
 use tokio::sync::{Barrier, watch};
 
 use crate::{ControlThread, Node, NodeError, StopMode, StopSignal};
 use crate::{NodeOptions, TopicSpec};
+use ottla_base::common::lock;
 use ottla_base::env::Env;
 use ottla_base::telemetry::Metrics;
 use ottla_broker::cluster::ControllerClient;
@@ -323,7 +324,7 @@ impl LocalNodes {
     }
 
     fn status(&self) -> MutexGuard<'_, ClusterStatus> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.status)
     }
 
     async fn wait_for(&self, condition: impl Fn(&ClusterStatus) -> bool) {
@@ -355,7 +356,7 @@ impl NodeRun {
 
 impl LocalNode {
     fn running(&self) -> MutexGuard<'_, Option<Node>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.running)
     }
 }
 

@@ -15,7 +15,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::watch;
 
@@ -23,6 +23,7 @@ use super::faults::{FaultInjector, FileOp};
 use super::files::{DirEntry, OpenMode};
 use super::shortage::fatal_sync_error;
 use super::trace_hash::TraceHash;
+use crate::common::lock;
 
 const ROOT_INODE: usize = 0;
 const ENOSPC: i32 = 28;
@@ -300,7 +301,7 @@ impl SimDisk {
 /// The simulated counterparts of the methods of `Files`.
 impl SimFiles {
     fn state(&self) -> MutexGuard<'_, SimDisk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub(super) fn open(&self, path: &Path, mode: OpenMode) -> io::Result<SimFile> {

@@ -5,7 +5,7 @@ pub mod adder;
 mod journal_contract;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::watch;
 
@@ -14,7 +14,7 @@ use super::{
     AppendMode, EntryKind, Journal, JournalBatch, JournalEntry, JournalError, JournalRecord,
     Leadership, NotReadyError, Position, Record, Ticket,
 };
-use crate::common::Offset;
+use crate::common::{Offset, lock};
 use crate::env::{Clock, Env, Files, Net, Random, Tasks};
 
 pub use journal_contract::assert_journal_contract;
@@ -93,7 +93,7 @@ impl MemoryJournal {
     }
 
     fn lock(&self) -> MutexGuard<'_, MemoryLog> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 
     /// Turns automatic commits off, so that only [`MemoryJournal::commit_to`] commits.
