@@ -30,8 +30,8 @@ pub struct ControllerApis {
     pub cluster_id: Arc<str>,
     pub env: Env,
     pub config: Arc<ArcSwap<BrokerConfig>>,
-    /// Publishes what this node's member of the quorum knows to be committed.
-    pub publisher: Arc<Publisher>,
+    /// What this node's member of the quorum knows to be committed.
+    pub committed_metadata: Arc<Publisher>,
     pub handle: ControllerHandle,
     pub quorum: Arc<Quorum>,
     /// The advertised endpoints of this node's controller listeners.

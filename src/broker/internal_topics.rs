@@ -60,7 +60,7 @@ fn has_grown(topic: &TopicImage) -> bool {
 impl Broker {
     /// Adds replicas to the internal partitions that this broker leads, until the future is dropped.
     pub async fn grow_internal_topics(self: Arc<Self>) {
-        let mut applied = self.publisher.applied_offset();
+        let mut applied = self.applied_metadata.applied_offset();
         let mut has_seen_growth = false;
         loop {
             if let Some(request) = self.plan_min_isr(&mut has_seen_growth) {

@@ -91,7 +91,8 @@ pub struct Broker {
     pub metrics: Arc<Metrics>,
     pub config: Arc<ArcSwap<BrokerConfig>>,
     pub config_check: ConfigCheck,
-    pub publisher: Arc<Publisher>,
+    /// What this broker has applied, which may lag behind what is committed.
+    pub applied_metadata: Arc<Publisher>,
     pub replicas: Arc<Replicas>,
     pub groups: Arc<GroupCoordinator>,
     pub txns: Arc<TxnCoordinator>,
@@ -148,6 +149,6 @@ impl Broker {
 
     /// The latest cluster metadata that this broker has applied.
     pub fn image(&self) -> Arc<Image> {
-        self.publisher.image()
+        self.applied_metadata.image()
     }
 }

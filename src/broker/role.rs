@@ -51,9 +51,9 @@ pub trait Role: Send + Sync + 'static {
     }
 }
 
-/// Implements [`Role`] for a struct with the fields of the same names and a `publisher`.
+/// Implements [`Role`] for a struct with fields of the same names, and an image in `$metadata`.
 macro_rules! impl_role {
-    ($role:ty) => {
+    ($role:ty, $metadata:ident) => {
         impl Role for $role {
             fn id(&self) -> BrokerId {
                 self.id
@@ -72,7 +72,7 @@ macro_rules! impl_role {
             }
 
             fn image(&self) -> Arc<Image> {
-                self.publisher.image()
+                self.$metadata.image()
             }
 
             #[inline]
@@ -88,5 +88,5 @@ macro_rules! impl_role {
     };
 }
 
-impl_role!(super::Broker);
-impl_role!(super::ControllerApis);
+impl_role!(super::Broker, applied_metadata);
+impl_role!(super::ControllerApis, committed_metadata);

@@ -72,19 +72,20 @@ impl BrokerServer {
         let NodeContext { id, env, config, live_config, metrics, budget, security, .. } =
             &**context;
         #[cfg(any(test, feature = "testing"))]
-        crate::testing::observe(&link.cluster_id, metrics, &link.publisher, None);
+        crate::testing::observe(&link.cluster_id, metrics, &link.applied_metadata, None);
         security.mark_caught_up();
-        let authorizer = authorizer::for_broker(context, &link.committed);
-        let quotas = client_quotas::for_broker(context, &link.committed);
+        let authorizer = authorizer::for_broker(context, &link.committed_metadata);
+        let quotas = client_quotas::for_broker(context, &link.committed_metadata);
         let rates = context.connection_rates.clone();
-        link.committed.subscribe(client_quotas::track_addresses(rates, env.clone()));
-        let image = link.publisher.image();
+        link.committed_metadata.subscribe(client_quotas::track_addresses(rates, env.clone()));
+        let image = link.applied_metadata.image();
         metadata_dir::warn_about_unenforced_acls(&image, config);
         live_config.store(Arc::new(settings::with_dynamic(config, &image)));
         security.certificates.configure(&live_config.load());
         let mut endpoints = registration.endpoints.iter();
         if let Some(own) = endpoints.find(|it| *it.name == *config.listeners.inter_broker) {
-            link.publisher.subscribe(membership::watch_reachability(config.clone(), own.clone()));
+            link.applied_metadata
+                .subscribe(membership::watch_reachability(config.clone(), own.clone()));
         }
         let starts_alone = registration.is_caught_up;
         let (replicas, epoch) = load_and_register(context, &link, log_dirs, registration).await?;
@@ -99,7 +100,7 @@ impl BrokerServer {
         let cleaner = LogCleaner::start(env, metrics, &replicas, cleaner_config);
         let connector = &security.to_brokers;
         let fetchers =
-            ReplicaFetchers::new(connector, live_config, &link.publisher, &replicas, epoch);
+            ReplicaFetchers::new(connector, live_config, &link.applied_metadata, &replicas, epoch);
         let fetchers = Arc::new(fetchers);
         let subscriber = BrokerMetadataPublisher::new(
             context,
@@ -110,7 +111,7 @@ impl BrokerServer {
             authorizer.clone(),
         );
         let listener_changes = subscriber.listener_changes();
-        let publisher = link.publisher.clone();
+        let publisher = link.applied_metadata.clone();
         publisher.subscribe(abort_if_replaced(context));
         publisher.subscribe(context.track_cluster_size());
         let subscribing = env.tasks.spawn_blocking(move || publisher.subscribe(subscriber));
@@ -164,7 +165,7 @@ impl BrokerServer {
         });
         let (broker, epoch) = (self.broker.clone(), self.lifecycle.epoch());
         async move {
-            let mut applied = broker.publisher.applied_offset();
+            let mut applied = broker.applied_metadata.applied_offset();
             while !broker.image().has_replication() && applied.changed().await.is_ok() {}
             let lag_max_ms = broker.config.load().replication.replica_lag_time_max_ms;
             let lag_max = Duration::from_millis(lag_max_ms.clamp(0, i32::MAX.into()) as u64);
@@ -203,7 +204,7 @@ impl BrokerServer {
         let (broker, epoch) = (self.broker.clone(), self.lifecycle.epoch());
         let closed = self.context.env.tasks.spawn_blocking(move || {
             // This waits for a change that is being applied, which could create another log.
-            broker.publisher.unsubscribe_all();
+            broker.applied_metadata.unsubscribe_all();
             broker.replicas.lifecycle.close(epoch)
         });
         closed.await.map_err(NodeError::Close)?.map_err(|error| NodeError::Storage(error.into()))
@@ -224,7 +225,7 @@ fn assemble_broker(
         env: env.clone(),
         metrics: metrics.clone(),
         config: live_config.clone(),
-        publisher: link.publisher.clone(),
+        applied_metadata: link.applied_metadata.clone(),
         replicas,
         groups: coordinators.groups,
         txns: coordinators.txns,
@@ -250,7 +251,7 @@ async fn load_and_register(
     log_dirs: LogDirs,
     mut registration: RegisterBrokerParams,
 ) -> Result<(Arc<Replicas>, i64), NodeError> {
-    let image = link.publisher.image();
+    let image = link.applied_metadata.image();
     let registered = image.broker(context.id).cloned();
     // The first records of a sole voter's cluster have registered this very process.
     let own = registered.as_ref().filter(|broker| broker.incarnation_id == context.incarnation_id);

@@ -34,7 +34,7 @@ pub struct NodeContext {
     /// The request frames of the broker's listeners.
     pub frame_pool: MemoryPool,
     pub headroom: Headroom,
-    pub quotas: Arc<ConnectionQuotas>,
+    pub connection_limits: Arc<ConnectionQuotas>,
     pub connection_rates: Arc<ConnectionRates>,
     pub security: NodeSecurity,
     /// Set when shutdown begins.
@@ -62,7 +62,10 @@ impl NodeContext {
             budget,
             headroom: budget.headroom(&env, &frame_pool),
             frame_pool,
-            quotas: ConnectionQuotas::new(limits, PendingLogins::new(budget.login_bytes())),
+            connection_limits: ConnectionQuotas::new(
+                limits,
+                PendingLogins::new(budget.login_bytes()),
+            ),
             connection_rates: client_quotas::connection_rates(&config),
             security,
             draining: Arc::default(),
@@ -74,17 +77,21 @@ impl NodeContext {
     /// Applies the live settings to the connection limits. This may look up host names.
     pub fn configure_quotas(&self) {
         let config = self.live_config.load_full();
-        self.quotas.configure(settings::connection_limits(&config, &self.env.net, self.budget));
+        self.connection_limits.configure(settings::connection_limits(
+            &config,
+            &self.env.net,
+            self.budget,
+        ));
     }
 
     /// A subscriber that keeps the connection reserves in step with the registered nodes.
     pub fn track_cluster_size(&self) -> impl Fn(&MetadataDelta) + Send + Sync + use<> {
-        let quotas = self.quotas.clone();
+        let limits = self.connection_limits.clone();
         move |delta| {
             let image = &delta.after;
             let brokers = image.brokers().count();
             let others = image.controllers().filter(|node| image.broker(node.id).is_none());
-            quotas.set_cluster_size(ClusterSize { nodes: brokers + others.count(), brokers });
+            limits.set_cluster_size(ClusterSize { nodes: brokers + others.count(), brokers });
         }
     }
 }

@@ -23,31 +23,31 @@ pub struct ControllerLink {
     pub cluster_id: Arc<str>,
     /// What is known to be committed. Its subscribers never wait, so users, quotas and the
     /// withdrawal of rights follow this one.
-    pub committed: Arc<Publisher>,
+    pub committed_metadata: Arc<Publisher>,
     /// What the broker has applied, which may lag while it works on directories.
-    pub publisher: Arc<Publisher>,
+    pub applied_metadata: Arc<Publisher>,
     pub client: ControllerClient,
     /// This node's own controller, if it has one.
     pub local: Option<Arc<ControllerApis>>,
     /// Whether the configured controllers have turned out to be those of another cluster.
     is_foreign: Option<watch::Receiver<bool>>,
-    /// The tasks that feed `committed`, unless the node's own controller does.
+    /// The tasks that feed `committed_metadata`, unless the node's own controller does.
     fetching: TaskGroup,
-    /// The task that feeds `publisher`.
+    /// The task that feeds `applied_metadata`.
     applying: TaskGroup,
 }
 
 impl ControllerLink {
     /// Follows the controller of this node, beginning with its current image.
     pub fn local(context: &NodeContext, apis: &Arc<ControllerApis>) -> Self {
-        let publisher = Arc::new(Publisher::new());
-        publisher.publish_image(apis.publisher.image());
+        let applied = Arc::new(Publisher::new());
+        applied.publish_image(apis.committed_metadata.image());
         Self {
             cluster_id: apis.cluster_id.clone(),
-            client: client_for(&context.security.to_controllers, apis, publisher.clone()),
-            applying: start_applying(context, &apis.publisher, &publisher),
-            committed: apis.publisher.clone(),
-            publisher,
+            client: client_for(&context.security.to_controllers, apis, applied.clone()),
+            applying: start_applying(context, &apis.committed_metadata, &applied),
+            committed_metadata: apis.committed_metadata.clone(),
+            applied_metadata: applied,
             local: Some(apis.clone()),
             is_foreign: None,
             fetching: TaskGroup::default(),
@@ -63,14 +63,14 @@ impl ControllerLink {
             Some(cluster_id) => cluster_id.into(),
             None => cluster::discover_cluster_id(connector, &contacts).await.into(),
         };
-        let (committed, publisher) = (Arc::new(Publisher::new()), Arc::new(Publisher::new()));
+        let (committed, applied) = (Arc::new(Publisher::new()), Arc::new(Publisher::new()));
         context.security.follow(&committed);
         let observer =
             MetadataObserver::new(connector, *id, cluster_id.clone(), contacts, committed.clone());
         let client = ControllerClient::new(
             connector,
             cluster_id.clone(),
-            publisher.clone(),
+            applied.clone(),
             observer.leader(),
             None,
         );
@@ -78,9 +78,18 @@ impl ControllerLink {
         let mut fetching = TaskGroup::default();
         fetching.push(env.tasks.spawn_essential(observer.run()));
         fetching.push(env.tasks.spawn_control(abort_on_unreadable_record(&committed)));
-        let applying = start_applying(context, &committed, &publisher);
+        let applying = start_applying(context, &committed, &applied);
         let local = None;
-        Self { cluster_id, committed, publisher, client, local, is_foreign, fetching, applying }
+        Self {
+            cluster_id,
+            committed_metadata: committed,
+            applied_metadata: applied,
+            client,
+            local,
+            is_foreign,
+            fetching,
+            applying,
+        }
     }
 
     /// Waits until the image has everything that was committed before the call. No log may be
@@ -140,6 +149,6 @@ impl Drop for ControllerLink {
     /// Subscribers hold the publisher in turn. Without breaking that cycle, a node that has stopped
     /// or failed to start would keep its files and threads until the process exits.
     fn drop(&mut self) {
-        self.publisher.unsubscribe_all();
+        self.applied_metadata.unsubscribe_all();
     }
 }

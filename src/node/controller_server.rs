@@ -58,14 +58,14 @@ impl PendingController {
         endpoints: Vec<Endpoint>,
     ) -> Result<Self, NodeError> {
         let NodeContext { env, config, budget, security, .. } = &**context;
-        security.follow(&dirs.metadata.publisher);
+        security.follow(&dirs.metadata.committed_metadata);
         if config.listeners.controller.iter().any(|it| it.protocol != SecurityProtocol::Plaintext) {
             match &dirs.imported {
                 Some(imported) => security.trust_initial_users(imported.initial_users()),
                 None => security.trust_logged_image(dirs.metadata.logged_image()),
             }
         }
-        let authorizer = authorizer::start(context, &dirs.metadata.publisher);
+        let authorizer = authorizer::start(context, &dirs.metadata.committed_metadata);
         let inbox = QuorumInbox::default();
         let dispatcher = ControllerDispatcher::new(env.clone(), inbox.clone(), authorizer.clone());
         let dispatcher = Arc::new(dispatcher);
@@ -124,7 +124,8 @@ impl PendingController {
     ) -> Result<ControllerServer, NodeError> {
         let Self { context, dirs, member, discovery, listeners, dispatcher, endpoints } = self;
         let NodeContext { env, config, .. } = &*context;
-        let MetadataDir { log, publisher, dedicated_parent, import_rollback, .. } = dirs.metadata;
+        let MetadataDir { log, dedicated_parent, import_rollback, .. } = dirs.metadata;
+        let committed = dirs.metadata.committed_metadata;
         let abort_tasks = env.tasks.clone();
         let quorum_config = QuorumConfig {
             member,
@@ -140,24 +141,24 @@ impl PendingController {
             on_fatal: Arc::new(move |error: &QuorumError| exit_on_fatal_error(error, &abort_tasks)),
         };
         let quorum = Quorum::open(quorum_config, log, env.clone()).await?;
-        if let Some(error) = publisher.failure().borrow().clone() {
+        if let Some(error) = committed.failure().borrow().clone() {
             return Err(error.into());
         }
 
         let settings = ControllerConfig::new(config, own_broker.map(|broker| broker.id));
         let settings = Arc::new(ArcSwap::from_pointee(settings));
         let runtime =
-            ottla_controller::new_runtime(quorum.clone(), publisher.clone(), env.clone(), settings);
+            ottla_controller::new_runtime(quorum.clone(), committed.clone(), env.clone(), settings);
         let runtime = Arc::new(runtime);
         let apis = Arc::new(ControllerApis {
             id: context.id,
             cluster_id: cluster_id.into(),
             env: env.clone(),
             config: context.live_config.clone(),
-            handle: ControllerHandle::new(runtime.clone(), publisher.clone()),
-            quotas: client_quotas::for_controller(&context, &publisher),
+            handle: ControllerHandle::new(runtime.clone(), committed.clone()),
+            quotas: client_quotas::for_controller(&context, &committed),
             headroom: context.headroom.clone(),
-            publisher,
+            committed_metadata: committed,
             quorum,
             endpoints,
             request_counters: context.request_counters.clone(),
@@ -166,7 +167,7 @@ impl PendingController {
         crate::testing::observe(
             &apis.cluster_id,
             &context.metrics,
-            &apis.publisher,
+            &apis.committed_metadata,
             Some(&apis.quorum),
         );
         let tasks = start_background_tasks(&context, &apis);
@@ -224,22 +225,24 @@ fn start_background_tasks(context: &Arc<NodeContext>, apis: &ControllerApis) -> 
     let has_broker_role = config.node.has_broker_role();
     let mut tasks = TaskGroup::default();
     tasks.push(env.tasks.spawn_control(apis.handle.run()));
-    tasks.push(env.tasks.spawn_control(abort_on_unreadable_record(&apis.publisher)));
+    tasks.push(env.tasks.spawn_control(abort_on_unreadable_record(&apis.committed_metadata)));
     let registration = RegisterControllerParams {
         id: context.id,
         incarnation_id: context.incarnation_id,
         endpoints: apis.endpoints.clone(),
         features: FEATURES.iter().map(SupportedFeature::range).collect(),
     };
-    let client = client_for(&context.security.to_controllers, apis, apis.publisher.clone());
+    let client =
+        client_for(&context.security.to_controllers, apis, apis.committed_metadata.clone());
     let registering = cluster::register_controller(client, registration, has_broker_role);
     tasks.push(env.tasks.spawn_control(registering));
-    apis.publisher.subscribe(context.track_cluster_size());
+    apis.committed_metadata.subscribe(context.track_cluster_size());
     let local =
         LocalController { id: apis.id, handle: apis.handle.clone(), quorum: apis.quorum.clone() };
     let listener = config.listeners.inter_broker.clone();
     let connector = context.security.to_brokers.clone();
-    let watching = cluster::watch_brokers(connector, local, apis.publisher.clone(), listener);
+    let watching =
+        cluster::watch_brokers(connector, local, apis.committed_metadata.clone(), listener);
     tasks.push(env.tasks.spawn_control(watching));
     if !has_broker_role {
         // On a combined node the broker keeps the live settings current.
@@ -257,7 +260,7 @@ fn start_background_tasks(context: &Arc<NodeContext>, apis: &ControllerApis) -> 
             let (tasks, context) = (&context.env.tasks, context.clone());
             tasks.spawn_blocking(move || context.configure_quotas());
         });
-        apis.publisher
+        apis.committed_metadata
             .subscribe(move |delta: &MetadataDelta| dynamic_config.on_metadata_update(delta));
     }
     tasks
@@ -299,7 +302,7 @@ pub struct ControllerServer {
 impl ControllerServer {
     /// A client of the active controller whose image is this controller's.
     pub fn client(&self) -> ControllerClient {
-        client_for(&self.connector, &self.apis, self.apis.publisher.clone())
+        client_for(&self.connector, &self.apis, self.apis.committed_metadata.clone())
     }
 
     /// Leaves the quorum and closes its log. The listeners stay open until then, because the
@@ -317,6 +320,6 @@ impl Drop for ControllerServer {
     /// or failed to start would keep its files and threads until the process exits.
     fn drop(&mut self) {
         self.runtime.stop();
-        self.apis.publisher.unsubscribe_all();
+        self.apis.committed_metadata.unsubscribe_all();
     }
 }

@@ -82,7 +82,7 @@ impl Coordinators {
         };
         let peers = |client_id, connections_max| {
             let pool = PeerPool::new(&context.security.to_brokers, client_id, connections_max);
-            BrokerPeers::new(env, config.clone(), controller.publisher.clone(), pool)
+            BrokerPeers::new(env, config.clone(), controller.applied_metadata.clone(), pool)
         };
         let marker_channel = MarkerChannel::new(id, markers.clone(), peers("ottla-markers", 1));
         let txn_peers = peers("ottla-enrollment", ENROLLMENT_CONNECTIONS_MAX);

@@ -20,7 +20,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Brings the broker's registration in line with `cordoned.log.dirs`, and returns the task that
 /// does so after every change of the metadata.
 pub async fn start_cordon_reports(broker: &Arc<Broker>) -> impl Future<Output = ()> + use<> {
-    let mut applied = broker.publisher.applied_offset();
+    let mut applied = broker.applied_metadata.applied_offset();
     let mut is_settled = report_cordons(broker).await;
     let broker = broker.clone();
     async move {
@@ -37,7 +37,7 @@ pub async fn start_cordon_reports(broker: &Arc<Broker>) -> impl Future<Output = 
 
 /// Returns `false` if the report should be repeated.
 async fn report_cordons(broker: &Broker) -> bool {
-    let image = broker.publisher.image();
+    let image = broker.applied_metadata.image();
     let cordoned = broker.replicas.log_dirs.cordoned_directory_ids();
     let Some(registration) = image.broker(broker.id) else { return true };
     let registered = registration.cordoned_log_dirs.as_deref().unwrap_or_default();

@@ -86,7 +86,7 @@ impl HttpPort {
             true => http::Health { is_ready: false, phase: "draining" },
         });
         let metrics = Arc::new(move || metrics.render());
-        let (publisher, client) = (servers.publisher(), servers.controller_client());
+        let (publisher, client) = (servers.metadata(), servers.controller_client());
         let under_replicated =
             Arc::new(move || publisher.image().topics().under_replicated_count());
         let quorum: http::QuorumProbe = Arc::new(move || Box::pin(probe_quorum(client.clone())));

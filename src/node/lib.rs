@@ -178,15 +178,15 @@ impl Node {
     pub async fn wait_for_brokers(&self, count: usize) {
         let Some(server) = &self.servers.broker else { return };
         controller_link::catch_up(&server.broker.controller).await;
-        let mut applied = server.broker.publisher.applied_offset();
+        let mut applied = server.broker.applied_metadata.applied_offset();
         while server.broker.image().alive_brokers().count() < count
             && applied.changed().await.is_ok()
         {}
     }
 
     /// The metadata as this node knows it.
-    pub fn publisher(&self) -> Arc<Publisher> {
-        self.servers.publisher()
+    pub fn metadata(&self) -> Arc<Publisher> {
+        self.servers.metadata()
     }
 
     /// Creates those of `topics` that do not exist, as `--topic` does.

@@ -56,7 +56,8 @@ impl ListenerGroup {
         bound_listener: BoundListener,
         service: &Arc<S>,
     ) -> Result<(), NodeError> {
-        let NodeContext { env, metrics, budget, quotas, live_config, .. } = &*self.context;
+        let NodeContext { env, metrics, budget, connection_limits, live_config, .. } =
+            &*self.context;
         let BoundListener { endpoint, info, sockets: bound, address, security } = bound_listener;
         let sockets: Result<Vec<_>, _> = bound.into_iter().map(|bound| bound.listen()).collect();
         let sockets =
@@ -77,9 +78,10 @@ impl ListenerGroup {
         let mut open = self.listeners();
         let Some(open) = open.as_mut() else { return Ok(()) };
         let accept = |socket| {
-            let (quotas, rates) = (quotas.clone(), self.context.connection_rates.clone());
+            let (limits, rates) =
+                (connection_limits.clone(), self.context.connection_rates.clone());
             let serving =
-                net::serve(socket, info.clone(), service.clone(), network.clone(), quotas, rates);
+                net::serve(socket, info.clone(), service.clone(), network.clone(), limits, rates);
             // The runtime that accepts a connection also watches its socket.
             match info.is_controller {
                 true => env.tasks.spawn_control(serving),

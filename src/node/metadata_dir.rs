@@ -20,7 +20,7 @@ pub struct MetadataDir {
     pub dir: PathBuf,
     pub log: QuorumStorage,
     /// The controller's view of the metadata.
-    pub publisher: Arc<Publisher>,
+    pub committed_metadata: Arc<Publisher>,
     /// The id in the parent directory's `meta.properties`, if there is one.
     pub directory_id: Option<Uuid>,
     /// A formatted parent outside `log.dirs`. It is locked as Kafka would lock it.
@@ -43,13 +43,13 @@ impl MetadataDir {
         is_dedicated: bool,
     ) -> Result<Self, NodeError> {
         let dir = parent.join(METADATA_DIR_NAME);
-        let publisher = Arc::new(Publisher::new());
+        let committed_metadata = Arc::new(Publisher::new());
         let is_formatted = is_dedicated && env.files.exists(&parent.join(META_PROPERTIES));
         let lock = || LockedDir::acquire(&env.files, parent, identity);
         let dedicated_parent = is_formatted.then(lock).transpose()?;
         let is_prepared = dedicated_parent.is_some() || env.files.exists(&dir);
-        let log = QuorumStorage::load_and_preview(&env.files, &dir, publisher.clone())?;
-        if let Some(error) = publisher.failure().borrow().clone() {
+        let log = QuorumStorage::load_and_preview(&env.files, &dir, committed_metadata.clone())?;
+        if let Some(error) = committed_metadata.failure().borrow().clone() {
             return Err(error.into());
         }
         if let Some((owner, _)) = log.owner()
@@ -59,12 +59,12 @@ impl MetadataDir {
                 LogDirError::NodeIdMismatch { dir, stored: owner.0, expected: identity.node_id.0 };
             return Err(StorageError::from(mismatch).into());
         }
-        check_features(&publisher.image())?;
+        check_features(&committed_metadata.image())?;
         Ok(Self {
             parent: parent.to_path_buf(),
             dir,
             log,
-            publisher,
+            committed_metadata,
             directory_id: dedicated_parent.as_ref().and_then(|dir| dir.summary().directory_id),
             dedicated_parent,
             import_rollback: None,
@@ -89,7 +89,7 @@ impl MetadataDir {
 
     /// For a sole voter, the metadata as of the last shutdown. For any other, an earlier state.
     pub fn image(&self) -> Arc<Image> {
-        self.publisher.image()
+        self.committed_metadata.image()
     }
 
     /// The metadata at the end of the log, committed or not. Controllers that restart together log
@@ -126,7 +126,7 @@ impl MetadataDir {
         self.import_rollback = kafka_registration.map(|broker| ImportRollback {
             files: env.files.clone(),
             dir: self.dir.clone(),
-            publisher: self.publisher.clone(),
+            publisher: self.committed_metadata.clone(),
             node: broker.id,
             kafka_incarnation: broker.incarnation_id,
         });

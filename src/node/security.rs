@@ -32,7 +32,7 @@ pub struct NodeSecurity {
 #[derive(Default)]
 struct NodeMetadata {
     /// What is committed, which the broker may not have applied yet.
-    publisher: OnceLock<Arc<Publisher>>,
+    committed_metadata: OnceLock<Arc<Publisher>>,
     /// See [`NodeSecurity::trust_logged_image`] and [`NodeSecurity::trust_initial_users`].
     startup_image: ArcSwapOption<Image>,
 }
@@ -123,7 +123,7 @@ impl NodeSecurity {
 
     /// Takes users, tokens and the controllers' endpoints from `publisher`. The first call counts.
     pub fn follow(&self, publisher: &Arc<Publisher>) {
-        self.metadata.publisher.get_or_init(|| publisher.clone());
+        self.metadata.committed_metadata.get_or_init(|| publisher.clone());
     }
 
     /// Goes by `image`, the end of this node's log, until more is committed or the node has caught
@@ -136,7 +136,7 @@ impl NodeSecurity {
     /// it or the node has caught up. The user who brings the log may be created only at its end.
     /// Call this after [`Self::follow`].
     pub fn trust_initial_users(&self, users: Vec<MetadataRecord>) {
-        let Some(publisher) = self.metadata.publisher.get() else { return };
+        let Some(publisher) = self.metadata.committed_metadata.get() else { return };
         self.trust_logged_image(with_users(&Image::default(), &users));
         let (metadata, unseen) = (Arc::downgrade(&self.metadata), Mutex::new(users));
         publisher.subscribe(move |delta: &MetadataDelta| {
@@ -162,7 +162,8 @@ fn with_users(image: &Image, users: &[MetadataRecord]) -> Image {
 impl NodeMetadata {
     /// The newer of the two images. What only the older one has was removed.
     fn image(&self) -> Arc<Image> {
-        let published = self.publisher.get().map(|publisher| publisher.image()).unwrap_or_default();
+        let published =
+            self.committed_metadata.get().map(|publisher| publisher.image()).unwrap_or_default();
         let startup = self.startup_image.load_full();
         startup.filter(|image| image.end_offset >= published.end_offset).unwrap_or(published)
     }

@@ -25,18 +25,20 @@ pub struct Servers {
 
 impl Servers {
     /// The metadata of the broker, or without one that of the controller.
-    pub fn publisher(&self) -> Arc<Publisher> {
-        let of_broker = self.broker.as_ref().map(|server| &server.broker.publisher);
-        let of_controller = self.controller.as_ref().map(|server| &server.apis.publisher);
+    pub fn metadata(&self) -> Arc<Publisher> {
+        let of_broker = self.broker.as_ref().map(|server| &server.broker.applied_metadata);
+        let of_controller = self.controller.as_ref().map(|server| &server.apis.committed_metadata);
         of_broker.or(of_controller).cloned().unwrap_or_default()
     }
 
     /// The newest metadata that the node has, which decides who may log in.
     pub fn committed_metadata(&self) -> Arc<Publisher> {
-        self.broker.as_ref().map_or_else(|| self.publisher(), |it| it.link.committed.clone())
+        self.broker
+            .as_ref()
+            .map_or_else(|| self.metadata(), |it| it.link.committed_metadata.clone())
     }
 
-    /// A client of the active controller whose image is that of [`Self::publisher`].
+    /// A client of the active controller whose image is that of [`Self::metadata`].
     pub fn controller_client(&self) -> Option<ControllerClient> {
         let of_broker = self.broker.as_ref().map(|server| server.broker.controller.clone());
         of_broker.or_else(|| self.controller.as_ref().map(ControllerServer::client))
@@ -109,7 +111,7 @@ impl Startup {
             let apis = &controller.apis;
             controller_link::catch_up(&controller.client()).await;
             context.security.mark_caught_up();
-            warn_about_unenforced_acls(&apis.publisher.image(), &context.config);
+            warn_about_unenforced_acls(&apis.committed_metadata.image(), &context.config);
             apis.quorum.wait_until_old_self_is_replaced().await;
             return Ok(Servers { broker: None, controller: Some(controller) });
         }
@@ -149,7 +151,7 @@ impl Startup {
     /// Starts the broker on a `link` that has caught up.
     async fn start_broker(self, link: ControllerLink) -> Result<BrokerServer, NodeError> {
         let Self { context, log_dirs, .. } = self;
-        let image = link.publisher.image();
+        let image = link.applied_metadata.image();
         check_features(&image)?;
         let (opener, cluster_id) = (context.clone(), link.cluster_id.clone());
         let open = move || log_dirs.open_in_cluster(&opener, &cluster_id, &image);

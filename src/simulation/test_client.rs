@@ -57,7 +57,7 @@ impl DispatchClient {
     /// A client that has logged in as `name`, and is judged by the node's own settings and ACLs.
     pub fn user(node: &Node, name: &str) -> Self {
         let authorizer =
-            ottla_node::testing::start_authorizer(node.context(), &node.broker().publisher);
+            ottla_node::testing::start_authorizer(node.context(), &node.broker().applied_metadata);
         let session = Session::from_certificate(Principal::user(name));
         Self { session, ..Self::new(node, authorizer) }
     }

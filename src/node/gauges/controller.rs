@@ -17,7 +17,7 @@ const ACTIVE: u8 = 30;
 pub fn register_controller(metrics: &Metrics, apis: &Arc<ControllerApis>) {
     let unclean_elections = metrics.unclean_elections.clone();
     let elr_elections = metrics.elr_elections.clone();
-    apis.publisher.subscribe(move |delta: &MetadataDelta| {
+    apis.committed_metadata.subscribe(move |delta: &MetadataDelta| {
         // The first delta replays the existing image, so it has no changes to count.
         if delta.before.end_offset > 0 {
             let unclean = delta.changed_partitions().filter(|change| {
@@ -35,7 +35,7 @@ pub fn register_controller(metrics: &Metrics, apis: &Arc<ControllerApis>) {
     let weak = Arc::downgrade(apis);
     metrics.on_scrape(move |page| {
         let Some(apis) = weak.upgrade() else { return };
-        let image = apis.publisher.image();
+        let image = apis.committed_metadata.image();
         measure_brokers(page, &image);
         measure_partitions(page, &image);
         measure_quorum(page, &apis);

@@ -25,7 +25,7 @@ const STOPPING: i64 = 7;
 pub fn register_broker(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBool>) {
     let metrics = broker.metrics.clone();
     let id = broker.id;
-    broker.publisher.subscribe(move |delta: &MetadataDelta| {
+    broker.applied_metadata.subscribe(move |delta: &MetadataDelta| {
         // The first delta replays the existing image, so it has no changes to count.
         if delta.before.end_offset > 0 {
             let changes = delta

@@ -212,7 +212,7 @@ impl LocalNodes {
     /// The greatest count that a running node knows of.
     pub(super) fn under_replicated_count(&self) -> usize {
         let publishers =
-            self.nodes.iter().filter_map(|node| Some(node.running().as_ref()?.publisher()));
+            self.nodes.iter().filter_map(|node| Some(node.running().as_ref()?.metadata()));
         publishers.map(|it| it.image().topics().under_replicated_count()).max().unwrap_or(0)
     }
 

@@ -93,7 +93,7 @@ fn a_registered_broker_is_unfenced_once_it_has_caught_up() {
             let response = client.call_as_node(&request).await;
             assert_eq!((response.error_code, response.is_fenced), (0, is_fenced));
         }
-        let image = node.controller_apis().publisher.image();
+        let image = node.controller_apis().committed_metadata.image();
         let cordoned = &image.broker(BrokerId(7)).unwrap().cordoned_log_dirs;
         assert_eq!(*cordoned, Some(vec![Uuid::from_u128(7_000)]));
     });
@@ -148,7 +148,7 @@ fn an_unformatted_broker_learns_the_cluster_id_at_any_metadata_version() {
     use ottla_protocol::records::metadata::FeatureLevelRecord;
     with_node(async |node| {
         // No request can lower the version this far.
-        let publisher = &node.controller_apis().publisher;
+        let publisher = &node.controller_apis().committed_metadata;
         let mut image = (*publisher.image()).clone();
         let record = FeatureLevelRecord { name: "metadata.version".into(), feature_level: 14 };
         let position = ottla_base::machine::Position(image.end_offset);

@@ -52,7 +52,7 @@ fn a_forwarded_request_is_authorized_for_its_client_and_tells_its_metadata_offse
             assert_eq!((correlation_id, code(content.topics[0].error_code)), (42, expected));
             assert_eq!(
                 response.metadata_offset,
-                node.controller_apis().publisher.image().end_offset
+                node.controller_apis().committed_metadata.image().end_offset
             );
         }
     });

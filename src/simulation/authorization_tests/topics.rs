@@ -75,7 +75,7 @@ fn delete_immediately(broker: &Broker, id: TopicId) {
         kind: AppendMode::default().entry_kind(),
         record: Some(Record::encode(&record)),
     };
-    broker.publisher.publish(&[entry]).unwrap();
+    broker.applied_metadata.publish(&[entry]).unwrap();
 }
 
 #[test]

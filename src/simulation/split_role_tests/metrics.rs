@@ -20,7 +20,8 @@ async fn the_controller_reports_the_cluster_and_a_broker_reports_what_it_follows
     cluster.create_topic("t", &[2, 3, 4]).await;
     cluster.set_unplugged(4, true);
     cluster.clock.sleep(SESSION_END).await;
-    let end_offset = cluster.nodes[&CONTROLLER].controller_apis().publisher.image().end_offset;
+    let end_offset =
+        cluster.nodes[&CONTROLLER].controller_apis().committed_metadata.image().end_offset;
     #[rustfmt::skip] // columns
     let table = [
         // series                                              controller        broker

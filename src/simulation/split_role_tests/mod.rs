@@ -129,7 +129,8 @@ async fn a_broker_lists_itself_when_all_are_fenced() {
     let cluster = TestCluster::start().await;
     let controller = cluster.nodes[&CONTROLLER].controller_apis();
     let fence = async |id: i32| {
-        let broker_epoch = controller.publisher.image().broker(BrokerId(id)).unwrap().epoch;
+        let broker_epoch =
+            controller.committed_metadata.image().broker(BrokerId(id)).unwrap().epoch;
         let heartbeat = BrokerHeartbeatParams {
             id: BrokerId(id),
             broker_epoch,
