@@ -1,11 +1,11 @@
 //! Fuzz targets for the decoders of index, snapshot, checkpoint and metadata files.
 
-use super::clean_shutdown::CleanShutdownMarker;
-use super::index::{ActiveIndex, IndexEntry, OffsetEntry, TimeEntry, last_entry, lookup};
-use super::leader_epochs::LeaderEpochs;
-use super::meta_properties::MetaProperties;
-use super::partition_metadata::decode_partition_metadata;
-use super::{file_names, producer_snapshot};
+use crate::formats::clean_shutdown::CleanShutdownMarker;
+use crate::formats::index::{ActiveIndex, IndexEntry, OffsetEntry, TimeEntry, last_entry, lookup};
+use crate::formats::meta_properties::MetaProperties;
+use crate::formats::partition_metadata::decode_partition_metadata;
+use crate::formats::{file_names, producer_snapshot};
+use crate::writing::leader_epochs::LeaderEpochs;
 
 fn check_index<E: IndexEntry>(data: &[u8]) {
     let last_sealed = last_entry::<E>(data);
@@ -31,7 +31,7 @@ pub fn time_index(data: &[u8]) {
 }
 
 pub fn txn_index(data: &[u8]) {
-    let Some(entries) = super::txn_index::decode(data) else { return };
+    let Some(entries) = crate::formats::txn_index::decode(data) else { return };
     let mut bytes = Vec::new();
     entries.iter().for_each(|entry| entry.encode(&mut bytes));
     assert_eq!(bytes, data);
@@ -54,9 +54,12 @@ pub fn producer_snapshot(data: &[u8]) {
 }
 
 pub fn checkpoint(data: &[u8]) {
-    let Ok(offsets) = super::checkpoint::decode_offsets(data) else { return };
-    let encoded = super::checkpoint::encode_offsets(&offsets);
-    assert_eq!(super::checkpoint::decode_offsets(&encoded).expect("encoded data decodes"), offsets);
+    let Ok(offsets) = crate::formats::checkpoint::decode_offsets(data) else { return };
+    let encoded = crate::formats::checkpoint::encode_offsets(&offsets);
+    assert_eq!(
+        crate::formats::checkpoint::decode_offsets(&encoded).expect("encoded data decodes"),
+        offsets
+    );
 }
 
 pub fn leader_epochs(data: &[u8]) {

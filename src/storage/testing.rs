@@ -7,10 +7,10 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 
-use super::load_dir::LoadLogsResult;
 use super::{
     CheckpointRow, LoadLogsParams, Log, LogConfig, LogDir, LogDirOptions, LogDirOwner, StorageError,
 };
+use crate::startup::load_dir::LoadLogsResult;
 use ottla_base::common::{
     BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition, TxnEnd,
 };

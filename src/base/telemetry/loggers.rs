@@ -39,6 +39,11 @@ const LOGGER_NAMES: &[(&str, &str)] = &[
     ("ottla_security",                 "ottla::security"),
     ("ottla_security::quota",          "ottla::quota"),
     ("ottla_storage",                  "ottla::storage"),
+    ("ottla_storage::directory",       "ottla::storage"),
+    ("ottla_storage::formats",         "ottla::storage"),
+    ("ottla_storage::segments",        "ottla::storage"),
+    ("ottla_storage::startup",         "ottla::storage"),
+    ("ottla_storage::writing",         "ottla::storage"),
 ];
 
 static GLOBAL: OnceLock<Loggers> = OnceLock::new();
@@ -168,6 +173,13 @@ mod tests {
             ("ottla::net::listener", "ottla_net::listener",               true),
             ("ottla::net::listener", "ottla_net::connection",             false),
             ("ottla::co",            "ottla_coordinator::group",          true),
+            ("ottla::storage::log_dir",       "ottla_storage::directory::log_dir",          true),
+            ("ottla::storage::damage",        "ottla_storage::formats::damage",             true),
+            ("ottla::storage::segment",       "ottla_storage::segments::segment_files",     true),
+            ("ottla::storage::segment",       "ottla_storage::segments::fd_cache",          false),
+            ("ottla::storage::recovery",      "ottla_storage::startup::recovery",           true),
+            ("ottla::storage::recovery",      "ottla_storage::startup::load",               false),
+            ("ottla::storage::set_aside",     "ottla_storage::writing::set_aside",          true),
         ];
         for (logger, module, is_shown) in table {
             let filter = module_filter(&format!("info,{logger}=debug").parse().unwrap());

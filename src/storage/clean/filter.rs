@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::offset_map::OffsetMap;
 use super::transactions::{CleanerTxnTracker, MarkerDecision};
 use super::view::LastRecords;
-use crate::txn_index::AbortedTxn;
+use crate::formats::txn_index::AbortedTxn;
 use ottla_base::common::Offset;
 use ottla_protocol::batch::{
     BatchError, BatchHeader, EndTxnMarker, Record, RecordScanner, RecordSummary, build_empty_batch,

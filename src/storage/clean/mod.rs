@@ -31,8 +31,8 @@ mod tests;
 use std::sync::Arc;
 
 use super::error::{DiskError, IoContext};
-use super::file_names::FileKind;
-use super::sealed_segment::SealedSegment;
+use crate::formats::file_names::FileKind;
+use crate::segments::sealed_segment::SealedSegment;
 use filter::{BatchFilter, ControlBatch, parse_control_batch};
 use offset_map::OffsetMap;
 use ottla_base::common::Offset;

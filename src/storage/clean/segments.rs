@@ -7,10 +7,10 @@ use bytes::Bytes;
 use super::filter::{BatchRetention, FilteredBatch};
 use super::view::CleanView;
 use crate::error::{DiskError, IoContext};
-use crate::file_names::{CLEANED_SUFFIX, FileKind};
-use crate::sealed_segment::SealedSegment;
-use crate::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
-use crate::segment_files::SegmentFiles;
+use crate::formats::file_names::{CLEANED_SUFFIX, FileKind};
+use crate::segments::sealed_segment::SealedSegment;
+use crate::segments::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
+use crate::segments::segment_files::SegmentFiles;
 use ottla_base::env::{File, Files, OpenMode};
 use ottla_protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, compute_crc};
 

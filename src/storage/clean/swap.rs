@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use super::segments::CleanedSegment;
 use crate::error::{DiskError, IoContext};
-use crate::file_names::SWAP_SUFFIX;
-use crate::log::Log;
-use crate::sealed_segment::SealedSegment;
-use crate::truncation::DeletedSegments;
+use crate::formats::file_names::SWAP_SUFFIX;
+use crate::segments::sealed_segment::SealedSegment;
+use crate::writing::log::Log;
+use crate::writing::truncation::DeletedSegments;
 use ottla_base::env::Files;
 
 impl Log {

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::txn_index::AbortedTxn;
+use crate::formats::txn_index::AbortedTxn;
 use ottla_base::common::{Offset, ProducerId};
 use ottla_protocol::batch::{BatchHeader, EndTxnMarker};
 

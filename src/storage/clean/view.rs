@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::aborted_txns::collect_overlapping;
-use crate::batch_reader::HeaderReader;
 use crate::error::DiskError;
-use crate::file_names::LogLocation;
-use crate::log::{Log, LogDirContext};
-use crate::sealed_segment::SealedSegment;
-use crate::txn_index::AbortedTxn;
+use crate::formats::file_names::LogLocation;
+use crate::formats::txn_index::AbortedTxn;
+use crate::reading::aborted_txns::collect_overlapping;
+use crate::segments::batch_reader::HeaderReader;
+use crate::segments::sealed_segment::SealedSegment;
+use crate::writing::log::{Log, LogDirContext};
 use ottla_base::common::{Offset, ProducerEpoch, ProducerId};
 use ottla_protocol::batch::BatchHeader;
 

@@ -1,9 +1,9 @@
 //! Tests of checkpoint rows for recreated logs, and of the fsyncs that removing them costs.
 
-use crate::checkpoint::{CheckpointOffsets, LOG_START_FILE};
-use crate::log::Log;
-use crate::log_dir::LogDir;
+use crate::directory::log_dir::LogDir;
+use crate::formats::checkpoint::{CheckpointOffsets, LOG_START_FILE};
 use crate::testing::{NOW, TestDisk, fill, small_config, topic_id};
+use crate::writing::log::Log;
 use ottla_base::common::TopicPartition;
 
 const TOPICS: usize = 40;

@@ -3,9 +3,9 @@
 
 use std::path::PathBuf;
 
+use crate::directory::log_dir::LogDirOptions;
 use crate::error::DiskError;
-use crate::file_names::FileKind;
-use crate::log_dir::LogDirOptions;
+use crate::formats::file_names::FileKind;
 use crate::testing::{
     EPOCH, NOW, TestDisk, abort_marker_offsets, append, batch, contents, decode_records, fill,
     marker, partition, producer_batch, row, small_config,

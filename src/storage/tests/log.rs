@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use crate::producer_state::VerificationEntry;
 use crate::testing::{
     EPOCH, NOW, TestDisk, append, batch, contents, decode_records, fill, marker, partition,
     producer_batch, row, small_config,
 };
+use crate::writing::producer_state::VerificationEntry;
 use crate::{Log, LogClientError, LogConfig, LogDir, StorageError};
 use ottla_base::common::{LeaderEpoch, ProducerEpoch, ProducerId, VerificationGuard};
 use ottla_base::env::FileOp;

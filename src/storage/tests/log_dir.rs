@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::load_dir::LoadedLog;
+use crate::startup::load_dir::LoadedLog;
 use crate::testing::{
     EPOCH, NOW, TestDisk, append, batch, fill, partition, producer_batch, row, small_config,
     topic_id,

@@ -5,10 +5,10 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::log::LogConfig;
 use crate::testing::{
     EPOCH, NOW, TestDisk, append, batch, contents, producer_batch, row, small_config,
 };
+use crate::writing::log::LogConfig;
 use crate::{Log, LogDir};
 use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
 use ottla_base::env::FileOp;

@@ -1,8 +1,8 @@
 //! Table-driven tests of the producer state rules of KIP-98 and KIP-890.
 
 use crate::error::LogClientError;
-use crate::producer_state::{AppendOrigin, ProducerTable, VerificationEntry};
 use crate::testing::txn_end;
+use crate::writing::producer_state::{AppendOrigin, ProducerTable, VerificationEntry};
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, VerificationGuard};
 use ottla_protocol::batch::{BatchBuilder, BatchHeader, BatchProducer as Writer, EndTxnMarker};
 

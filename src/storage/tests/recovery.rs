@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use crate::log::Log;
 use crate::testing::{
     EPOCH, NOW, TestDisk, append, batch, contents, fill, partition, producer_batch, row,
     small_config,
 };
+use crate::writing::log::Log;
 use crate::{LogConfig, LogDir};
 use ottla_base::common::VerificationGuard;
 use ottla_base::env::FileOp;

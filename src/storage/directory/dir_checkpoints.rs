@@ -1,0 +1,212 @@
+//! Reading and writing the checkpoint files of a log directory: recovery points, high watermarks,
+//! log start offsets and cleaner offsets. One lock serializes all writers.
+
+use std::collections::{BTreeMap, HashSet};
+
+use super::log_dir::{LogDir, read_if_exists};
+use crate::error::{DiskError, IoContext, StorageError};
+use crate::formats::checkpoint::{
+    self, CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, OffsetRow,
+    RECOVERY_POINT_FILE,
+};
+use crate::formats::file_names::{DirName, parse_dir};
+use crate::writing::flush::FlushPlan;
+use crate::writing::log::Log;
+use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::env::DirEntry;
+
+/// The checkpointed offsets of one log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CheckpointRow {
+    pub partition: TopicPartition,
+    pub recovery_point: Offset,
+    /// `None` if the log starts at its first segment's base offset, which needs no row.
+    pub start_offset: Option<Offset>,
+    pub high_watermark: Offset,
+    /// For the clean shutdown marker. `None` for a single segment, whose loss the offsets show.
+    pub segment_count: Option<usize>,
+}
+
+impl Log {
+    /// Returns the offsets to checkpoint for this log.
+    pub fn checkpoint_row(
+        &self,
+        partition: TopicPartition,
+        high_watermark: Offset,
+    ) -> CheckpointRow {
+        let start = self.start_offset();
+        CheckpointRow {
+            partition,
+            recovery_point: self.recovery_point(),
+            start_offset: (start > self.first_base_offset()).then_some(start),
+            high_watermark,
+            segment_count: (!self.sealed.is_empty()).then(|| self.filled_segment_count()),
+        }
+    }
+
+    pub(crate) fn filled_segment_count(&self) -> usize {
+        let sealed = self.sealed.iter().filter(|segment| segment.size_bytes > 0).count();
+        sealed + usize::from(self.active.size_bytes > 0)
+    }
+}
+
+impl LogDir {
+    /// Removes the rows of a deleted log named `partition`, so that a new log of that name does not
+    /// inherit them. Topics are often recreated by the hundred, so the first rewrite also drops the
+    /// rows of every other log that no longer exists.
+    pub(crate) fn remove_stale_checkpoint_rows(
+        &self,
+        partition: &TopicPartition,
+    ) -> Result<(), DiskError> {
+        let is_closed = self.lock_checkpoints();
+        let has_row = |content: &Vec<u8>| checkpoint::has_row(content, partition);
+        if *is_closed || !self.checkpoint_cache().values().any(has_row) {
+            return Ok(());
+        }
+        let existing = self.list_partitions()?;
+        let without_stale = |(name, content): (&&'static str, &Vec<u8>)| {
+            let mut offsets = checkpoint::decode_offsets(content).ok()?;
+            let before = offsets.len();
+            offsets.retain(|row, _| row != partition && existing.contains(row));
+            (offsets.len() < before).then(|| (*name, checkpoint::encode_offsets(&offsets)))
+        };
+        let contents: Vec<_> = self.checkpoint_cache().iter().filter_map(without_stale).collect();
+        let mut plan = FlushPlan::default();
+        for (name, content) in &contents {
+            self.plan_replacement(name, content, &mut plan)?;
+        }
+        plan.run(&self.context.files)?;
+        self.checkpoint_cache().extend(contents);
+        Ok(())
+    }
+
+    /// Lists the partitions that have a current or future log in this directory.
+    fn list_partitions(&self) -> Result<HashSet<TopicPartition>, DiskError> {
+        let entries = self.context.files.list(&self.path).context("list", &self.path)?;
+        let partition = |entry: DirEntry| match parse_dir(&entry.name) {
+            DirName::Partition(partition) | DirName::Future(partition) => Some(partition),
+            DirName::Deleted | DirName::Stray | DirName::Other => None,
+        };
+        Ok(entries.into_iter().filter_map(partition).collect())
+    }
+
+    /// Writes the recovery point, high watermark and log start checkpoints. Unchanged files are
+    /// skipped, and nothing is written after a clean shutdown.
+    ///
+    /// `rows` is consumed under the checkpoint lock. It must not yield a log that has been deleted
+    /// by then, because the next log of that name would inherit the row.
+    ///
+    /// # Errors
+    /// [`DiskError`]; files that were not replaced keep their previous content.
+    pub fn write_checkpoints(
+        &self,
+        rows: impl IntoIterator<Item = CheckpointRow>,
+    ) -> Result<(), DiskError> {
+        let is_closed = self.lock_checkpoints();
+        if *is_closed {
+            return Ok(());
+        }
+        let rows: Vec<CheckpointRow> = rows.into_iter().collect();
+        let mut plan = FlushPlan::default();
+        let contents = self.plan_checkpoints(&rows, &mut plan)?;
+        plan.run(&self.context.files)?;
+        self.checkpoint_cache().extend(contents);
+        Ok(())
+    }
+
+    /// Reads the offset up to which each log has been compacted.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn read_cleaner_checkpoint(
+        &self,
+    ) -> Result<BTreeMap<TopicPartition, Offset>, StorageError> {
+        self.read_checkpoint(CLEANER_FILE)
+    }
+
+    /// Stores the offset up to which each log has been compacted.
+    ///
+    /// # Errors
+    /// [`DiskError`]; the previous file then remains in place.
+    pub fn write_cleaner_checkpoint(
+        &self,
+        offsets: &BTreeMap<TopicPartition, Offset>,
+    ) -> Result<(), DiskError> {
+        let content = checkpoint::encode_offsets(offsets);
+        let is_closed = self.lock_checkpoints();
+        if *is_closed || self.checkpoint_cache().get(CLEANER_FILE) == Some(&content) {
+            return Ok(());
+        }
+        let mut plan = FlushPlan::default();
+        self.plan_replacement(CLEANER_FILE, &content, &mut plan)?;
+        plan.run(&self.context.files)?;
+        self.checkpoint_cache().insert(CLEANER_FILE, content);
+        Ok(())
+    }
+
+    /// Adds the changed checkpoint files to `plan`, and returns their names and new contents.
+    pub(crate) fn plan_checkpoints(
+        &self,
+        rows: &[CheckpointRow],
+        plan: &mut FlushPlan,
+    ) -> Result<Vec<(&'static str, Vec<u8>)>, DiskError> {
+        let rows: BTreeMap<_, _> = rows.iter().map(|row| (&row.partition, row)).collect();
+        let offsets = |column: fn(&CheckpointRow) -> Option<Offset>| -> Vec<u8> {
+            let rows =
+                rows.values().filter_map(|row| Some(OffsetRow(&row.partition, column(row)?)));
+            checkpoint::encode(rows.collect::<Vec<_>>().into_iter())
+        };
+        let mut contents = vec![
+            (RECOVERY_POINT_FILE, offsets(|row| Some(row.recovery_point))),
+            // High watermarks go first, so that no log start offset on disk ever exceeds one.
+            (HIGH_WATERMARK_FILE, offsets(|row| Some(row.high_watermark))),
+            (LOG_START_FILE, offsets(|row| row.start_offset)),
+        ];
+        let cache = self.checkpoint_cache();
+        contents.retain(|(name, content)| cache.get(name) != Some(content));
+        drop(cache);
+        for (name, content) in &contents {
+            self.plan_replacement(name, content, plan)?;
+        }
+        Ok(contents)
+    }
+
+    /// Writes `content` to a temporary file and adds its sync and rename to `plan`.
+    pub(crate) fn plan_replacement(
+        &self,
+        name: &str,
+        content: &[u8],
+        plan: &mut FlushPlan,
+    ) -> Result<(), DiskError> {
+        let path = self.path.join(name);
+        let temporary = self.path.join(format!("{name}.tmp"));
+        self.context.files.write(&temporary, content).context("write", &temporary)?;
+        plan.files.push(temporary.clone());
+        plan.renames.push((temporary, path));
+        plan.dirs = vec![self.path.clone()];
+        Ok(())
+    }
+
+    /// Reads and caches one checkpoint file. A missing or corrupt file counts as empty.
+    pub(crate) fn read_checkpoint(
+        &self,
+        name: &'static str,
+    ) -> Result<CheckpointOffsets, StorageError> {
+        let path = self.path.join(name);
+        // Kafka creates the file empty before it has any rows to write.
+        let bytes = read_if_exists(&self.context.files, &path)?.filter(|bytes| !bytes.is_empty());
+        let Some(bytes) = bytes else { return Ok(CheckpointOffsets::new()) };
+        match checkpoint::decode_offsets(&bytes) {
+            Ok(offsets) => {
+                // `has_row` needs sorted rows, and Kafka does not sort them.
+                self.checkpoint_cache().insert(name, checkpoint::encode_offsets(&offsets));
+                Ok(offsets)
+            }
+            Err(error) => {
+                // Treating the file as missing means a longer scan; it is rewritten later.
+                tracing::error!(file = %path.display(), %error, "ignoring a corrupt checkpoint");
+                Ok(CheckpointOffsets::new())
+            }
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Future logs, for moves between log directories (KIP-113). A future log receives a byte-for-byte
+//! copy of the current log and then replaces it by a rename.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+
+use super::log_dir::LogDir;
+use crate::error::{DiskError, IoContext, LogDirError, StorageError};
+use crate::formats::file_names::future_dir_name;
+use crate::writing::log::{Log, LogConfig};
+use ottla_base::common::{Offset, TopicId, TopicPartition};
+
+impl LogDir {
+    /// Creates an empty future log at `start_offset`. It is durable after [`LogDir::sync_entries`].
+    ///
+    /// # Errors
+    /// [`LogDirError::NameTooLong`] (see [`LogDir::is_future_name_valid`]) or [`DiskError`].
+    pub fn create_future(
+        &self,
+        partition: &TopicPartition,
+        topic_id: TopicId,
+        config: Arc<ArcSwap<LogConfig>>,
+        start_offset: Offset,
+        now_ms: i64,
+    ) -> Result<Log, StorageError> {
+        let Some(name) = future_dir_name(partition, self.context.random.uuid()) else {
+            return Err(LogDirError::NameTooLong { partition: partition.clone() }.into());
+        };
+        let dir = self.path().join(name);
+        let mut log = self.create_log_in(dir, topic_id, config, start_offset, now_ms)?;
+        log.metadata_unsynced = true;
+        Ok(log)
+    }
+
+    /// Returns whether the directory name of a future log for `partition` fits the length limit.
+    pub fn is_future_name_valid(partition: &TopicPartition) -> bool {
+        future_dir_name(partition, uuid::Uuid::nil()).is_some()
+    }
+
+    /// Renames a future log to the partition's regular directory name. Readers are unaffected.
+    ///
+    /// # Errors
+    /// [`DiskError`]; the log then keeps its old name.
+    pub fn promote_future(&self, partition: &TopicPartition, log: &Log) -> Result<(), DiskError> {
+        let to = self.vacate_partition_dir(partition)?;
+        if self.context.files.exists(&to) {
+            self.context.files.remove_dir_all(&to).context("remove", &to)?;
+        }
+        let rename = |from: &Path| self.context.files.rename(from, &to).context("rename", from);
+        log.location.relocate(&to, false, rename)?;
+        self.unsynced.store(true, std::sync::atomic::Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+impl Log {
+    /// Discards the copy and restarts it at `offset`, after the source log's start offset has moved
+    /// past everything copied so far.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn restart_copy(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
+        self.truncate_fully(offset, now_ms)
+    }
+
+    /// Takes over the producer state, leader epochs and configuration of `other`, which holds the
+    /// same records. That state also reflects batches that retention has deleted.
+    pub fn take_state_from(&mut self, other: &mut Log) {
+        let snapshot_offset = self.producers.snapshot_offset.min(other.producers.end_offset);
+        self.producers = std::mem::take(&mut other.producers);
+        self.producers.snapshot_offset = snapshot_offset;
+        self.epochs = other.epochs.clone();
+        self.config = other.config.clone();
+    }
+
+    /// Makes the log follow the live configuration of its partition.
+    pub fn set_config(&mut self, config: Arc<ArcSwap<LogConfig>>) {
+        self.config = config;
+    }
+}

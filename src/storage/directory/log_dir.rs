@@ -1,0 +1,427 @@
+//! One log directory: opening and formatting it, creating and deleting logs, and clean shutdown.
+//!
+//! Invariants: only one process uses a directory at a time. The clean shutdown marker is written
+//! only after everything else in the directory is durable.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use arc_swap::ArcSwap;
+use uuid::Uuid;
+
+use super::dir_checkpoints::CheckpointRow;
+use super::disk_reserve::DiskReserve;
+use super::locked_dir::{self, LockedDir};
+use crate::error::{DiskError, IoContext, LogDirError, StorageError};
+use crate::formats::checkpoint::MalformedFileError;
+use crate::formats::clean_shutdown::{CLEAN_SHUTDOWN, CleanShutdownMarker};
+use crate::formats::file_names::{
+    LogLocation, PARTITION_METADATA, deleted_dir_name, stray_dir_name,
+};
+use crate::formats::meta_properties::MetaProperties;
+use crate::formats::partition_metadata::encode_partition_metadata;
+use crate::segments::fd_cache::FdCache;
+use crate::startup::load::LogLoader;
+use crate::writing::flush::{FlushPlan, run_flush_plans};
+use crate::writing::log::{Log, LogConfig, LogDirContext};
+use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid, lock};
+use ottla_base::env::{FileLock, Files, Random};
+
+/// The file that tells the next startup that this directory had an I/O failure.
+pub(crate) const FAILURE_MARKER: &str = ".ottla_failed";
+pub const META_PROPERTIES: &str = "meta.properties";
+
+/// The cluster and node that a log directory must belong to.
+#[derive(Debug, Clone)]
+pub struct LogDirOwner {
+    /// `None` accepts the stored cluster id, or generates one for a new directory.
+    pub cluster_id: Option<String>,
+    pub node_id: BrokerId,
+}
+
+/// The settings of a log directory.
+#[derive(Debug, Clone)]
+pub struct LogDirOptions {
+    pub open_segments_max: usize,
+    /// `ottla.disk.reserve.bytes`: 0 disables the reserve, and `None` selects the default.
+    pub reserve_bytes: Option<u64>,
+    /// This is the first startup on a directory from Kafka, which orders its writes differently.
+    pub written_by_kafka: bool,
+}
+
+impl Default for LogDirOptions {
+    fn default() -> Self {
+        Self { open_segments_max: 4096, reserve_bytes: Some(0), written_by_kafka: false }
+    }
+}
+
+/// A deleted log whose files have not been removed yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeletedLog {
+    pub(crate) dir: PathBuf,
+}
+
+/// An open, locked log directory, shared by all its partitions.
+pub struct LogDir {
+    pub(crate) path: PathBuf,
+    meta: MetaProperties,
+    directory_id: Uuid,
+    pub(crate) written_by_kafka: bool,
+    pub(crate) context: Arc<LogDirContext>,
+    /// Partition directories were created or renamed since the last sync.
+    pub(crate) unsynced: AtomicBool,
+    /// The current content of each checkpoint file, used to skip unchanged ones.
+    checkpoint_cache: Mutex<BTreeMap<&'static str, Vec<u8>>>,
+    /// Serializes checkpoint writers, and stops them after a clean shutdown.
+    is_closed: Mutex<bool>,
+    _lock: FileLock,
+}
+
+impl LogDir {
+    /// Combines [`LockedDir::acquire`] and [`LockedDir::open`].
+    ///
+    /// # Errors
+    /// The errors of both.
+    pub fn open(
+        files: &Files,
+        random: &Random,
+        path: &Path,
+        owner: &LogDirOwner,
+        options: &LogDirOptions,
+    ) -> Result<Self, StorageError> {
+        LockedDir::acquire(files, path, owner)?.open(random, owner, options)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub fn cluster_id(&self) -> &str {
+        &self.meta.cluster_id
+    }
+
+    /// Sets `producer.id.expiration.ms` for all logs in this directory. The default is one day.
+    pub fn set_producer_expiration(&self, expiration_ms: i64) {
+        self.context.producer_expiration_ms.store(expiration_ms, Ordering::Relaxed);
+    }
+
+    pub fn directory_id(&self) -> Uuid {
+        self.directory_id
+    }
+
+    /// Creates a partition's directory and first segment. One call of [`LogDir::sync_entries`]
+    /// makes any number of new directories durable.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn create_log(
+        &self,
+        partition: &TopicPartition,
+        topic_id: TopicId,
+        config: Arc<ArcSwap<LogConfig>>,
+        now_ms: i64,
+    ) -> Result<Log, DiskError> {
+        let dir = self.vacate_partition_dir(partition)?;
+        self.remove_stale_checkpoint_rows(partition)?;
+        self.create_log_in(dir, topic_id, config, 0, now_ms)
+    }
+
+    /// Returns the path for a new log of `partition`, first renaming any non-empty predecessor to a
+    /// stray directory. A deleted log can still be there if a transient error prevented its rename,
+    /// and the new log must not inherit its records.
+    pub(crate) fn vacate_partition_dir(
+        &self,
+        partition: &TopicPartition,
+    ) -> Result<PathBuf, DiskError> {
+        let dir = self.path.join(partition.to_string());
+        if self.context.files.exists(&dir) && self.has_records_or_foreign_files(&dir)? {
+            let to = self.rename_to_stray(partition, &LogLocation::new(dir.clone()))?;
+            tracing::warn!(
+                %partition, to = %to.display(),
+                "found old data at a new log's path, renamed it to a stray directory"
+            );
+        }
+        Ok(dir)
+    }
+
+    pub(crate) fn create_log_in(
+        &self,
+        dir: PathBuf,
+        topic_id: TopicId,
+        config: Arc<ArcSwap<LogConfig>>,
+        start_offset: Offset,
+        now_ms: i64,
+    ) -> Result<Log, DiskError> {
+        self.context.files.create_dir_all(&dir).context("create", &dir)?;
+        let metadata = dir.join(PARTITION_METADATA);
+        let content = encode_partition_metadata(topic_id);
+        self.context.files.write(&metadata, content.as_bytes()).context("write", &metadata)?;
+        self.unsynced.store(true, Ordering::Relaxed);
+        let mut loader = LogLoader {
+            dir: self.context.clone(),
+            location: Arc::new(LogLocation::new(dir)),
+            config,
+            had_clean_shutdown: false,
+            recovery_point: Some(0),
+            start_offset,
+            high_watermark: None,
+            written_by_kafka: false,
+            now_ms,
+        };
+        loader.load()
+    }
+
+    /// Writes the topic id of a log whose `partition.metadata` is missing or unusable.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn set_topic_id(&self, log: &mut Log, topic_id: TopicId) -> Result<(), DiskError> {
+        let path = log.location.file_path(PARTITION_METADATA);
+        let content = encode_partition_metadata(topic_id);
+        // The write must be atomic: recovery takes a torn file to mean the log was never flushed.
+        self.context.files.write_atomic(&path, content.as_bytes()).context("write", &path)?;
+        log.metadata_unsynced = true;
+        Ok(())
+    }
+
+    /// Makes all partition creations and deletions so far durable, with at most one fsync.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn sync_entries(&self) -> Result<(), DiskError> {
+        if self.unsynced.swap(false, Ordering::Relaxed) {
+            let synced = self.context.files.sync_dir(&self.path).context("sync", &self.path);
+            // After a transient error the next call must sync again.
+            self.unsynced
+                .fetch_or(synced.as_ref().is_err_and(DiskError::is_transient), Ordering::Relaxed);
+            synced?;
+        }
+        Ok(())
+    }
+
+    /// Renames a log to a `-delete` directory. Readers that hold its segments can continue;
+    /// [`LogDir::remove_deleted`] removes the files later.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn delete_log(
+        &self,
+        partition: &TopicPartition,
+        log: &Log,
+    ) -> Result<DeletedLog, DiskError> {
+        self.rename_to_deleted(partition, &log.location)
+    }
+
+    /// Removes a log at once, for when a full disk has no room for the longer name that
+    /// [`LogDir::delete_log`] gives it. The segments go first, so that a crash leaves no records
+    /// without their topic id.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn remove_log(&self, log: &Log) -> Result<(), DiskError> {
+        let dir = log.location.dir();
+        self.unsynced.store(true, Ordering::Relaxed);
+        log.location.relocate(&dir, true, |_| Ok::<(), DiskError>(()))?;
+        log.active.file.remove()?;
+        log.sealed.iter().rev().try_for_each(|segment| segment.file.remove())?;
+        self.context.files.remove_dir_all(&dir).context("remove", &dir)
+    }
+
+    pub(crate) fn rename_to_deleted(
+        &self,
+        partition: &TopicPartition,
+        location: &LogLocation,
+    ) -> Result<DeletedLog, DiskError> {
+        let name = deleted_dir_name(partition, self.context.random.uuid());
+        self.retire_dir(location, &name).map(|dir| DeletedLog { dir })
+    }
+
+    /// Renames a log to a `-stray` directory, which only the operator removes. Returns the new
+    /// path.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn mark_stray(&self, partition: &TopicPartition, log: &Log) -> Result<PathBuf, DiskError> {
+        self.rename_to_stray(partition, &log.location)
+    }
+
+    pub(crate) fn rename_to_stray(
+        &self,
+        partition: &TopicPartition,
+        location: &LogLocation,
+    ) -> Result<PathBuf, DiskError> {
+        self.retire_dir(location, &stray_dir_name(partition, self.context.random.uuid()))
+    }
+
+    fn retire_dir(&self, location: &LogLocation, name: &str) -> Result<PathBuf, DiskError> {
+        let to = self.path.join(name);
+        let rename = |from: &Path| self.context.files.rename(from, &to).context("rename", from);
+        location.relocate(&to, true, rename)?;
+        self.unsynced.store(true, Ordering::Relaxed);
+        Ok(to)
+    }
+
+    /// Removes the files of a deleted log. The caller first waits for `file.delete.delay.ms`.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn remove_deleted(&self, deleted: &DeletedLog) -> Result<(), DiskError> {
+        self.context.files.remove_dir_all(&deleted.dir).context("remove", &deleted.dir)
+    }
+
+    /// Finishes a clean shutdown: runs the plans from [`Log::close`] of every log, then writes the
+    /// checkpoints and the clean shutdown marker. `rows` must reflect the closed logs.
+    ///
+    /// # Errors
+    /// [`DiskError`]; no marker is written then, and the next startup runs recovery.
+    pub fn close_cleanly(
+        &self,
+        plans: &[FlushPlan],
+        rows: &[CheckpointRow],
+        broker_epoch: i64,
+    ) -> Result<(), DiskError> {
+        let mut is_closed = self.lock_checkpoints();
+        *is_closed = true;
+        let closed = self.flush_and_mark_clean(plans, rows, broker_epoch);
+        closed.inspect_err(|_| self.write_failure_marker())
+    }
+
+    fn flush_and_mark_clean(
+        &self,
+        plans: &[FlushPlan],
+        rows: &[CheckpointRow],
+        broker_epoch: i64,
+    ) -> Result<(), DiskError> {
+        run_flush_plans(&self.context.files, plans)?;
+        let mut plan = FlushPlan::default();
+        self.plan_checkpoints(rows, &mut plan)?;
+        // The marker is renamed last, so that it never exists without the checkpoints.
+        let mut marker = CleanShutdownMarker::new(broker_epoch);
+        let count = |row: &CheckpointRow| Some((row.partition.to_string(), row.segment_count?));
+        marker.segment_counts.extend(rows.iter().filter_map(count));
+        self.plan_replacement(CLEAN_SHUTDOWN, marker.encode().as_bytes(), &mut plan)?;
+        plan.run(&self.context.files)
+    }
+
+    /// Tells the next startup not to trust unflushed data. Until the host reboots, data whose fsync
+    /// failed can still be read from the page cache as if it were on disk.
+    pub fn write_failure_marker(&self) {
+        let path = self.path.join(FAILURE_MARKER);
+        // The marker needs no sync, because it matters only as long as the page cache survives.
+        if let Err(error) = self.context.files.write(&path, b"") {
+            tracing::warn!(file = %path.display(), %error, "cannot write the failure marker");
+        }
+    }
+
+    /// Takes the checkpoint writers' lock. The guarded flag says whether the directory is closed.
+    pub(crate) fn lock_checkpoints(&self) -> std::sync::MutexGuard<'_, bool> {
+        lock(&self.is_closed)
+    }
+
+    pub(crate) fn checkpoint_cache(
+        &self,
+    ) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, Vec<u8>>> {
+        lock(&self.checkpoint_cache)
+    }
+}
+
+impl LockedDir {
+    /// Opens the directory, creating and formatting it if necessary. Formatting costs two fsyncs,
+    /// and opening after an unclean shutdown costs one.
+    ///
+    /// # Errors
+    /// [`DiskError`], or [`LogDirError::InUse`] if another process created it in the meantime.
+    pub fn open(
+        self,
+        random: &Random,
+        owner: &LogDirOwner,
+        options: &LogDirOptions,
+    ) -> Result<LogDir, StorageError> {
+        let Self { files, path, lock, meta, .. } = self;
+        let lock = match lock {
+            Some(lock) => lock,
+            None => {
+                files.create_dir_all(&path).context("create", &path)?;
+                locked_dir::lock_dir(&files, &path)?
+            }
+        };
+        let mut meta = meta.unwrap_or_else(|| MetaProperties {
+            cluster_id: owner.cluster_id.clone().unwrap_or_else(|| format_uuid(random.uuid())),
+            node_id: owner.node_id,
+            directory_id: None,
+        });
+        let directory_id = match meta.directory_id {
+            Some(id) => {
+                // A killed startup may have left the entries of `meta.properties` and the metadata
+                // log's directory in the page cache only.
+                if !files.exists(&path.join(CLEAN_SHUTDOWN)) {
+                    files.sync_dir(&path).context("sync", &path)?;
+                }
+                id
+            }
+            // The directory is new, or was formatted by Kafka before 3.7.
+            None => {
+                let id = random.uuid();
+                meta.directory_id = Some(id);
+                let to = path.join(META_PROPERTIES);
+                files.write_atomic(&to, meta.encode().as_bytes()).context("write", &to)?;
+                id
+            }
+        };
+        Ok(LogDir {
+            meta,
+            directory_id,
+            written_by_kafka: options.written_by_kafka,
+            context: Arc::new(LogDirContext {
+                files: files.clone(),
+                random: random.clone(),
+                fd_cache: FdCache::new(options.open_segments_max),
+                producer_expiration_ms: (24 * 3_600_000).into(),
+                reserve: DiskReserve::new(&files, &path, options.reserve_bytes),
+                preallocated_bytes: 0.into(),
+            }),
+            path,
+            unsynced: AtomicBool::new(false),
+            checkpoint_cache: Mutex::default(),
+            is_closed: Mutex::default(),
+            _lock: lock.keep_file(),
+        })
+    }
+}
+
+pub(crate) fn read_if_exists(files: &Files, path: &Path) -> Result<Option<Vec<u8>>, DiskError> {
+    match files.read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.context("read", path).map(Some),
+    }
+}
+
+fn malformed_file_error(path: &Path, error: MalformedFileError) -> LogDirError {
+    LogDirError::MalformedFile { file: path.to_owned(), line: error.line, reason: error.reason }
+}
+
+/// Parses `meta.properties` from `bytes` and checks that it names `owner`.
+pub(crate) fn check_owner(
+    dir: &Path,
+    bytes: &[u8],
+    owner: &LogDirOwner,
+) -> Result<MetaProperties, LogDirError> {
+    let text = String::from_utf8_lossy(bytes);
+    let path = dir.join(META_PROPERTIES);
+    let meta = MetaProperties::decode(&text).map_err(|error| malformed_file_error(&path, error))?;
+    let dir = dir.to_owned();
+    if let Some(expected) =
+        owner.cluster_id.as_ref().filter(|expected| **expected != meta.cluster_id)
+    {
+        let (stored, expected) = (meta.cluster_id, expected.clone());
+        return Err(LogDirError::ClusterIdMismatch { dir, stored, expected });
+    }
+    if meta.node_id != owner.node_id {
+        let (stored, expected) = (meta.node_id.0, owner.node_id.0);
+        return Err(LogDirError::NodeIdMismatch { dir, stored, expected });
+    }
+    Ok(meta)
+}

@@ -1,0 +1,265 @@
+//! The offset index and the time index of a segment.
+//!
+//! - `.index` has one 8-byte entry per `index.interval.bytes`: a batch's relative last offset (u32)
+//!   and its position (u32).
+//! - `.timeindex` has 12-byte entries: the largest timestamp so far (i64) and the relative last
+//!   offset of the batch that contains it (u32).
+//!
+//! Both are big-endian and ascending. They have no checksum, so recovery rebuilds them.
+
+use std::path::Path;
+
+use crate::error::{DiskError, IoContext};
+use ottla_base::env::{Files, OpenMode};
+
+/// An active index is written to its file in chunks of this many entries.
+const WRITE_CHUNK_ENTRIES: usize = 512;
+
+/// One entry of an index file.
+pub(crate) trait IndexEntry: Copy + PartialEq + std::fmt::Debug {
+    const BYTES: usize;
+    type Key: Ord + Copy;
+    fn encode(&self, out: &mut Vec<u8>);
+    /// `bytes` must be at least [`IndexEntry::BYTES`] long.
+    fn decode(bytes: &[u8]) -> Self;
+    /// The value by which entries are sorted.
+    fn key(&self) -> Self::Key;
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct OffsetEntry {
+    /// Last offset of the batch, minus the segment's base offset.
+    pub relative_offset: u32,
+    pub position: u32,
+}
+
+impl IndexEntry for OffsetEntry {
+    const BYTES: usize = 8;
+    type Key = u32;
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.relative_offset.to_be_bytes());
+        out.extend_from_slice(&self.position.to_be_bytes());
+    }
+
+    fn decode(bytes: &[u8]) -> Self {
+        Self { relative_offset: be_u32(bytes), position: be_u32(&bytes[4..]) }
+    }
+
+    fn key(&self) -> u32 {
+        self.relative_offset
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct TimeEntry {
+    /// Milliseconds since the Unix epoch.
+    pub timestamp: i64,
+    pub relative_offset: u32,
+}
+
+impl IndexEntry for TimeEntry {
+    const BYTES: usize = 12;
+    type Key = i64;
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.timestamp.to_be_bytes());
+        out.extend_from_slice(&self.relative_offset.to_be_bytes());
+    }
+
+    fn decode(bytes: &[u8]) -> Self {
+        let high = u64::from(be_u32(bytes)) << 32;
+        let timestamp = (high | u64::from(be_u32(&bytes[4..]))) as i64;
+        Self { timestamp, relative_offset: be_u32(&bytes[8..]) }
+    }
+
+    fn key(&self) -> i64 {
+        self.timestamp
+    }
+}
+
+fn be_u32(bytes: &[u8]) -> u32 {
+    u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]])
+}
+
+/// The last entry of a sealed index whose key is ≤ `key`; `None` when the first is above.
+/// Cost: one binary search over the mapped bytes.
+pub(crate) fn lookup<E: IndexEntry>(bytes: &[u8], key: E::Key) -> Option<E> {
+    count_up_to::<E>(bytes, key).checked_sub(1).map(|slot| entry_at(bytes, slot))
+}
+
+/// Counts the entries of a sealed index whose key is ≤ `key`.
+pub(crate) fn count_up_to<E: IndexEntry>(bytes: &[u8], key: E::Key) -> usize {
+    count_while::<E>(bytes, |entry| entry.key() <= key)
+}
+
+/// Counts the leading entries of a sealed index that satisfy `predicate`, by binary search.
+fn count_while<E: IndexEntry>(bytes: &[u8], predicate: impl Fn(&E) -> bool) -> usize {
+    let (mut low, mut high) = (0, bytes.len() / E::BYTES);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        if predicate(&entry_at(bytes, middle)) { low = middle + 1 } else { high = middle }
+    }
+    low
+}
+
+/// The first entry of a sealed index whose batch starts at or after `position`.
+pub(crate) fn first_from_position(bytes: &[u8], position: u32) -> Option<OffsetEntry> {
+    let before = count_while::<OffsetEntry>(bytes, |entry| entry.position < position);
+    (before < bytes.len() / OffsetEntry::BYTES).then(|| entry_at(bytes, before))
+}
+
+/// Decodes one entry of a sealed index; `slot` must be in range.
+pub(crate) fn entry_at<E: IndexEntry>(bytes: &[u8], slot: usize) -> E {
+    E::decode(&bytes[slot * E::BYTES..])
+}
+
+pub(crate) fn last_entry<E: IndexEntry>(bytes: &[u8]) -> Option<E> {
+    (bytes.len() / E::BYTES).checked_sub(1).map(|slot| E::decode(&bytes[slot * E::BYTES..]))
+}
+
+/// An index of the active segment, held in memory and written to its file in chunks.
+#[derive(Debug)]
+pub(crate) struct ActiveIndex<E> {
+    entries: Vec<E>,
+    /// The number of entries in the file, or `None` if the next write must recreate it.
+    written_count: Option<usize>,
+}
+
+impl<E: IndexEntry> ActiveIndex<E> {
+    pub(crate) fn empty() -> Self {
+        Self { entries: Vec::new(), written_count: None }
+    }
+
+    /// Loads a complete index file. Returns `None` if it has partial or unordered entries.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let entries: Vec<E> = bytes.chunks_exact(E::BYTES).map(E::decode).collect();
+        let ascending = entries.windows(2).all(|pair| pair[0].key() < pair[1].key());
+        let is_complete = bytes.len() == entries.len() * E::BYTES;
+        let written_count = Some(entries.len());
+        (ascending && is_complete).then_some(Self { entries, written_count })
+    }
+
+    pub(crate) fn entries(&self) -> &[E] {
+        &self.entries
+    }
+
+    pub(crate) fn last(&self) -> Option<E> {
+        self.entries.last().copied()
+    }
+
+    /// The last entry whose key is ≤ `key`.
+    pub(crate) fn lookup(&self, key: E::Key) -> Option<E> {
+        self.count_up_to(key).checked_sub(1).map(|slot| self.entries[slot])
+    }
+
+    /// Counts the entries whose key is ≤ `key`.
+    pub(crate) fn count_up_to(&self, key: E::Key) -> usize {
+        self.entries.partition_point(|entry| entry.key() <= key)
+    }
+
+    pub(crate) fn push(&mut self, entry: E) {
+        self.entries.push(entry);
+    }
+
+    /// Keeps only the leading entries that satisfy `retain`.
+    pub(crate) fn truncate(&mut self, retain: impl Fn(&E) -> bool) {
+        let count = self.entries.partition_point(|entry| retain(entry));
+        self.entries.truncate(count);
+        self.written_count = None;
+    }
+
+    pub(crate) fn is_written(&self) -> bool {
+        self.written_count == Some(self.entries.len())
+    }
+
+    pub(crate) fn has_full_chunk(&self) -> bool {
+        self.entries.len() - self.written_count.unwrap_or(0) >= WRITE_CHUNK_ENTRIES
+    }
+
+    /// Writes the unwritten entries to the file, without syncing it.
+    ///
+    /// # Errors
+    /// [`DiskError`]; the next call retries.
+    pub(crate) fn write(&mut self, files: &Files, path: &Path) -> Result<(), DiskError> {
+        let written_count = match self.written_count {
+            Some(written_count) if written_count == self.entries.len() => return Ok(()),
+            Some(written_count) => written_count,
+            None => {
+                // Unlink rather than truncate, because a reader may have the old file mapped.
+                if files.exists(path) {
+                    files.remove_file(path).context("remove", path)?;
+                }
+                0
+            }
+        };
+        let file = files.open(path, OpenMode::Create).context("open", path)?;
+        let new = &self.entries[written_count..];
+        let mut bytes = Vec::with_capacity(new.len() * E::BYTES);
+        new.iter().for_each(|entry| entry.encode(&mut bytes));
+        file.write_all_at(&[&bytes], (written_count * E::BYTES) as u64).context("write", path)?;
+        self.written_count = Some(self.entries.len());
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn encoding_matches_kafka() {
+        let mut out = Vec::new();
+        OffsetEntry { relative_offset: 300, position: 0x0102_0304 }.encode(&mut out);
+        assert_eq!(out, [0, 0, 1, 0x2c, 1, 2, 3, 4]);
+        let mut out = Vec::new();
+        TimeEntry { timestamp: 1_700_000_000_000, relative_offset: 7 }.encode(&mut out);
+        assert_eq!(out, [0, 0, 1, 0x8b, 0xcf, 0xe5, 0x68, 0, 0, 0, 0, 7]);
+    }
+
+    #[test]
+    fn partial_or_unordered_entries_are_rejected() {
+        assert!(ActiveIndex::<OffsetEntry>::decode(&[0; 12]).is_none());
+        assert!(ActiveIndex::<OffsetEntry>::decode(&[0; 16]).is_none());
+        assert!(ActiveIndex::<OffsetEntry>::decode(&[]).is_some());
+    }
+
+    #[test]
+    fn writing_in_chunks_produces_the_complete_file() {
+        let files = Files::Sim(Default::default());
+        let path = Path::new("/0.timeindex");
+        files.write(path, b"left over from before").unwrap();
+        let mut index = ActiveIndex::empty();
+        let mut whole = Vec::new();
+        for slot in 0..1_500 {
+            let entry = TimeEntry { timestamp: i64::from(slot) * 10, relative_offset: slot };
+            index.push(entry);
+            entry.encode(&mut whole);
+            if index.has_full_chunk() {
+                index.write(&files, path).unwrap();
+            }
+        }
+        index.write(&files, path).unwrap();
+        assert_eq!(files.read(path).unwrap(), whole);
+        assert_eq!(ActiveIndex::<TimeEntry>::decode(&whole).unwrap().entries(), index.entries());
+    }
+
+    proptest! {
+        #[test]
+        fn sealed_and_active_lookups_agree(mut keys in proptest::collection::vec(0u32..1_000, 0..50), target in 0u32..1_100) {
+            keys.sort_unstable();
+            keys.dedup();
+            let (mut index, mut bytes) = (ActiveIndex::empty(), Vec::new());
+            for (slot, key) in keys.iter().enumerate() {
+                let entry = OffsetEntry { relative_offset: *key, position: slot as u32 };
+                index.push(entry);
+                entry.encode(&mut bytes);
+            }
+            let expected = keys.iter().rposition(|key| *key <= target).map(|slot| slot as u32);
+            prop_assert_eq!(index.lookup(target).map(|entry| entry.position), expected);
+            prop_assert_eq!(lookup::<OffsetEntry>(&bytes, target).map(|entry| entry.position), expected);
+            prop_assert_eq!(last_entry::<OffsetEntry>(&bytes), index.last());
+        }
+    }
+}

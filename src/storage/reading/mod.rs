@@ -1,0 +1,8 @@
+//! Reading a log from a `view`, a snapshot of its segments: by offset (`read`, with `aborted_txns`)
+//! or by time (`timestamp_search`). `crc_check` verifies batches on their first read.
+
+pub(crate) mod aborted_txns;
+pub(crate) mod crc_check;
+pub(crate) mod read;
+pub(crate) mod timestamp_search;
+pub(crate) mod view;

@@ -1,0 +1,307 @@
+//! Reading a log by offset.
+//!
+//! A [`ReadPlan`] is taken under the partition lock, in constant time. Locating and reading the
+//! bytes needs no lock, because the planned segments are immutable or append-only. A read that
+//! fails because a follower has cut them meanwhile reports them as deleted.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::aborted_txns::ActiveAbortedTxns;
+use super::crc_check::{CorruptBatch, SegmentBounds};
+use super::view::{LogView, SegmentView};
+use crate::error::{DiskError, IoContext, LogClientError, StorageError};
+use crate::formats::file_names::FileKind;
+use crate::segments::batch_reader::{BatchLocation, PositionedHeader, find_batch};
+use crate::segments::segment::PositionHint;
+use crate::segments::segment_files::SegmentFiles;
+use crate::writing::log::Log;
+use ottla_base::common::Offset;
+use ottla_base::env::{File, FileSlice};
+
+/// The size limit of a read that must be copied into memory, unless its first batch is larger.
+const COPIED_BYTES_MAX: usize = 64 << 10;
+
+/// A read of `from..until` whose bytes have not been located yet.
+pub struct ReadPlan {
+    pub(crate) view: LogView,
+    pub(crate) from: Offset,
+    until: Offset,
+    /// The hints apply only if `from` or `until` is in the active segment.
+    from_hint: PositionHint,
+    until_hint: PositionHint,
+    /// Present only for read-committed consumers.
+    pub(crate) active_aborted: Option<ActiveAbortedTxns>,
+}
+
+impl ReadPlan {
+    /// Locates up to `max_bytes` within one segment, starting at the batch that contains `from`. As
+    /// in Kafka, the last batch may be partial. If the first batch alone exceeds the limit, it is
+    /// returned whole when `min_one_batch` is set; otherwise the result is empty.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn locate(&self, max_bytes: usize, min_one_batch: bool) -> Result<LogSlices, DiskError> {
+        self.find_slices(max_bytes, min_one_batch)
+            .map_err(|error| self.view.classify_read_error(error))
+    }
+
+    fn find_slices(&self, max_bytes: usize, min_one_batch: bool) -> Result<LogSlices, DiskError> {
+        if self.from >= self.until {
+            return Ok(LogSlices::EMPTY);
+        }
+        for index in self.view.segment_index(self.from)..self.view.segment_count() {
+            let segment = self.view.segment(index);
+            if let Some(first) = self.locate_batch(segment, self.from, self.from_hint)? {
+                if first.base_offset >= self.until {
+                    return Ok(LogSlices::EMPTY);
+                }
+                let slices = self.slice(segment, first, max_bytes, min_one_batch)?;
+                let end = first.position + slices.size_bytes() as u32;
+                return Ok(LogSlices { end: Some((index, end)), ..slices });
+            }
+        }
+        Ok(LogSlices::EMPTY)
+    }
+
+    /// Returns whether `from` is in an older segment than `until`.
+    pub fn starts_in_older_segment(&self) -> bool {
+        self.view.segment_index(self.from) < self.view.segment_index(self.until)
+    }
+
+    /// Locates the first batch of `segment` whose last offset is ≥ `offset`.
+    fn locate_batch(
+        &self,
+        segment: SegmentView<'_>,
+        offset: Offset,
+        hint: PositionHint,
+    ) -> Result<Option<BatchLocation>, DiskError> {
+        let from = match (segment.sealed, hint) {
+            (Some(sealed), _) => sealed.position_before(offset)?,
+            (None, PositionHint::Exact(location)) => return Ok(Some(location)),
+            (None, PositionHint::ScanFrom(position)) => position,
+        };
+        let mut batch = find_batch(segment.file, from, segment.size_bytes, offset)?;
+        let has_gap = batch.is_none_or(|batch| batch.header.base_offset > offset);
+        if has_gap && from > 0 && !self.view.compacted {
+            // The indexed batch may have a corrupt offset, so search again from the start.
+            batch = find_batch(segment.file, 0, segment.size_bytes, offset)?;
+        }
+        if let Some(PositionedHeader { position, header }) = batch
+            && header.next_offset() > segment.next_base_offset
+        {
+            let (base, end) = (header.base_offset, segment.next_base_offset);
+            let reason = format!("the batch at byte {position}: offset {base} is beyond {end}");
+            let error = DiskError::corrupt(&segment.file.path(FileKind::Log), reason);
+            segment.file.report_corruption(&error);
+            return Err(error);
+        }
+        Ok(batch.map(|batch| batch.location()))
+    }
+
+    /// Builds the slice that starts at `first`, within the limits of [`ReadPlan::locate`].
+    fn slice(
+        &self,
+        segment: SegmentView<'_>,
+        first: BatchLocation,
+        max_bytes: usize,
+        min_one_batch: bool,
+    ) -> Result<LogSlices, DiskError> {
+        let end = if self.until >= segment.next_base_offset {
+            segment.size_bytes
+        } else {
+            let stop = self.locate_batch(segment, self.until, self.until_hint)?;
+            stop.map_or(segment.size_bytes, |batch| batch.position)
+        };
+        let first_bytes = first.size_bytes;
+        let available_bytes = end.saturating_sub(first.position) as usize;
+        let requested_bytes = match max_bytes {
+            max if max >= first_bytes => max,
+            _ if min_one_batch => first_bytes,
+            _ => return Ok(LogSlices { available_bytes, ..LogSlices::EMPTY }),
+        };
+        let position = u64::from(first.position);
+        let pinned = match segment.file.pin_log() {
+            Err(error) if error.is_shortage() => None,
+            opened => Some(opened?),
+        };
+        let limit_bytes =
+            if pinned.is_some() { usize::MAX } else { first_bytes.max(COPIED_BYTES_MAX) };
+        let size_bytes = requested_bytes.min(available_bytes).min(limit_bytes);
+        let later_bytes = self.view.bytes_after(segment.file.base_offset);
+        let bytes_to_end =
+            later_bytes + u64::from(segment.size_bytes.saturating_sub(first.position));
+        let bounds = SegmentBounds {
+            end_offset: segment.next_base_offset,
+            size_bytes: u64::from(segment.size_bytes),
+        };
+        let is_verified = first.base_offset >= self.view.verified_from
+            || segment.file.verified.covers(&(position..position + size_bytes as u64));
+        let unverified = (!is_verified).then_some(bounds);
+        let file = segment.file.clone();
+        let truncation_count = self.view.truncation_count;
+        let slice = LogSlice { file, pinned, position, size_bytes, unverified, truncation_count };
+        Ok(LogSlices { slice: Some(slice), bytes_to_end, available_bytes, end: None })
+    }
+}
+
+/// A byte range of a segment's data file.
+#[derive(Debug, Clone)]
+struct LogSlice {
+    file: Arc<SegmentFiles>,
+    /// Keeps the file readable even if the segment is deleted. `None` if too many files are pinned.
+    pinned: Option<Arc<File>>,
+    position: u64,
+    size_bytes: usize,
+    /// The bounds to verify the batches against, or `None` if they need no verification.
+    unverified: Option<SegmentBounds>,
+    /// The log's count when the read was planned.
+    truncation_count: u32,
+}
+
+impl LogSlice {
+    fn range(&self) -> Range<u64> {
+        self.position..self.position + self.size_bytes as u64
+    }
+
+    fn open_file(&self) -> Result<Arc<File>, DiskError> {
+        self.pinned.clone().map_or_else(|| self.file.open_log(), Ok)
+    }
+
+    fn classify_error(&self, error: DiskError) -> DiskError {
+        self.file.classify_read_error(self.truncation_count, error)
+    }
+
+    /// Verifies the batches if necessary, and ends the slice before the first corrupt one.
+    fn verify(&mut self, handle: &File) -> Result<(), DiskError> {
+        let Some(bounds) = self.unverified.take() else { return Ok(()) };
+        let path = self.file.path(FileKind::Log);
+        let verified = self.file.verified.verify(handle, self.range(), &bounds);
+        let corrupt =
+            verified.context("read", &path).map_err(|error| self.classify_error(error))?;
+        let Some(CorruptBatch { position, reason }) = corrupt else { return Ok(()) };
+        self.size_bytes = (position - self.position) as usize;
+        let error = DiskError::corrupt(&path, format!("the batch at byte {position}: {reason}"));
+        self.file.report_corruption(&error);
+        if self.size_bytes == 0 { Err(self.classify_error(error)) } else { Ok(()) }
+    }
+}
+
+/// The located bytes of a read, all in one local segment.
+#[derive(Debug, Clone)]
+pub struct LogSlices {
+    slice: Option<LogSlice>,
+    bytes_to_end: u64,
+    available_bytes: usize,
+    /// The segment's index in the plan's view, and the file position after the last byte.
+    pub(crate) end: Option<(usize, u32)>,
+}
+
+impl LogSlices {
+    pub const EMPTY: Self = Self { slice: None, bytes_to_end: 0, available_bytes: 0, end: None };
+
+    /// The readable bytes in this segment, before the size limit of the read was applied.
+    pub fn available_bytes(&self) -> usize {
+        self.available_bytes
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.size_bytes() == 0
+    }
+
+    pub fn size_bytes(&self) -> usize {
+        self.slice.as_ref().map_or(0, |slice| slice.size_bytes)
+    }
+
+    /// Returns whether [`LogSlices::verify`] must run before the bytes are sent from the file.
+    pub fn is_unverified(&self) -> bool {
+        self.slice.as_ref().is_some_and(|slice| slice.unverified.is_some())
+    }
+
+    /// Verifies the batches, reading in small chunks, and drops the first corrupt one and all after
+    /// it.
+    ///
+    /// # Errors
+    /// [`DiskError`] on an I/O error, or if the first batch is corrupt.
+    pub fn verify(mut self) -> Result<Self, DiskError> {
+        if let Some(slice) = &mut self.slice {
+            let handle = slice.open_file()?;
+            slice.verify(&handle)?;
+        }
+        Ok(self)
+    }
+
+    /// The distance from the first byte to the log end. Distant data may not be in the page cache.
+    pub fn bytes_to_end(&self) -> u64 {
+        self.bytes_to_end
+    }
+
+    /// Returns the bytes as a file range for zero-copy sending. `None` means that there are none,
+    /// or that too many files are pinned and the caller must [read](LogSlices::read) them promptly.
+    pub fn file_slice(&self) -> Option<FileSlice> {
+        let LogSlice { file, pinned, position, size_bytes, .. } = self.slice.as_ref()?;
+        let slice = FileSlice::new(pinned.clone()?, *position, *size_bytes);
+        // The owner keeps the segment counted as open until it is sent, even if it is deleted.
+        Some(FileSlice { _owner: Some(file.clone()), ..slice })
+    }
+
+    /// Copies the bytes into memory, after verifying them as [`LogSlices::verify`] does.
+    ///
+    /// # Errors
+    /// [`DiskError`] on an I/O error, or if the first batch is corrupt.
+    pub fn read(&self) -> Result<Bytes, DiskError> {
+        let Some(slice) = &self.slice else { return Ok(Bytes::new()) };
+        let handle = slice.open_file()?;
+        let read = |slice: &LogSlice| {
+            let mut bytes = Vec::new();
+            let read = handle.read_append(&mut bytes, slice.position, slice.size_bytes);
+            let read = read.context("read", &slice.file.path(FileKind::Log));
+            read.map(|()| Bytes::from(bytes)).map_err(|error| slice.classify_error(error))
+        };
+        if slice.unverified.is_none() {
+            return read(slice);
+        }
+        let mut slice = slice.clone();
+        slice.verify(&handle)?;
+        read(&slice)
+    }
+}
+
+impl Log {
+    /// Plans a read of `from..until`. `until` must be a batch boundary: the high watermark, the
+    /// last stable offset or the log end offset.
+    ///
+    /// # Errors
+    /// [`LogClientError::OffsetOutOfRange`] if `from` is outside the log.
+    pub fn plan_read(&self, from: Offset, until: Offset) -> Result<ReadPlan, StorageError> {
+        let (start, end) = (self.start_offset, self.end_offset);
+        if from < start || from > end {
+            return Err(LogClientError::OffsetOutOfRange { offset: from, start, end }.into());
+        }
+        let until = until.min(end);
+        Ok(ReadPlan {
+            view: LogView::new(self),
+            from,
+            until,
+            from_hint: self.active.position_hint(from),
+            until_hint: self.active.position_hint(until),
+            active_aborted: None,
+        })
+    }
+
+    /// Combines [`Log::plan_read`] and [`ReadPlan::locate`].
+    ///
+    /// # Errors
+    /// The errors of both.
+    pub fn read(
+        &self,
+        from: Offset,
+        until: Offset,
+        max_bytes: usize,
+        min_one_batch: bool,
+    ) -> Result<LogSlices, StorageError> {
+        Ok(self.plan_read(from, until)?.locate(max_bytes, min_one_batch)?)
+    }
+}

@@ -1,0 +1,90 @@
+//! A snapshot of a log's segments, which readers use without the partition lock.
+
+use std::sync::Arc;
+
+use crate::error::DiskError;
+use crate::segments::sealed_segment::SealedSegment;
+use crate::segments::segment_files::SegmentFiles;
+use crate::writing::log::Log;
+use ottla_base::common::Offset;
+
+/// The segments of a log at one point in time.
+#[derive(Clone)]
+pub(crate) struct LogView {
+    sealed: Arc<Vec<Arc<SealedSegment>>>,
+    active: Arc<SegmentFiles>,
+    active_bytes: u32,
+    end_offset: Offset,
+    /// See [`Log::verified_from`].
+    pub verified_from: Offset,
+    pub compacted: bool,
+    /// See [`Log::truncation_count`].
+    pub truncation_count: u32,
+}
+
+/// One segment of a [`LogView`].
+#[derive(Clone, Copy)]
+pub(crate) struct SegmentView<'a> {
+    pub file: &'a Arc<SegmentFiles>,
+    pub size_bytes: u32,
+    pub next_base_offset: Offset,
+    /// `None` for the active segment, whose index files may be incomplete.
+    pub sealed: Option<&'a Arc<SealedSegment>>,
+}
+
+impl LogView {
+    pub fn new(log: &Log) -> Self {
+        Self {
+            sealed: log.sealed.clone(),
+            active: log.active.file.clone(),
+            active_bytes: log.active.size_bytes,
+            end_offset: log.end_offset,
+            verified_from: log.verified_from,
+            compacted: log.config.load().compacted,
+            truncation_count: log.truncation_count(),
+        }
+    }
+
+    /// See [`SegmentFiles::classify_read_error`].
+    pub fn classify_read_error(&self, error: DiskError) -> DiskError {
+        self.active.classify_read_error(self.truncation_count, error)
+    }
+
+    pub fn segment_count(&self) -> usize {
+        self.sealed.len() + 1
+    }
+
+    pub fn segment(&self, index: usize) -> SegmentView<'_> {
+        match self.sealed.get(index) {
+            Some(sealed) => SegmentView {
+                file: &sealed.file,
+                size_bytes: sealed.size_bytes,
+                next_base_offset: sealed.next_base_offset,
+                sealed: Some(sealed),
+            },
+            None => SegmentView {
+                file: &self.active,
+                size_bytes: self.active_bytes,
+                next_base_offset: self.end_offset,
+                sealed: None,
+            },
+        }
+    }
+
+    /// The total size of the segments after the one at `base_offset`.
+    pub fn bytes_after(&self, base_offset: Offset) -> u64 {
+        if base_offset == self.active.base_offset {
+            return 0;
+        }
+        let sealed = self.sealed.iter().rev().take_while(|s| s.base_offset() > base_offset);
+        sealed.map(|s| u64::from(s.size_bytes)).sum::<u64>() + u64::from(self.active_bytes)
+    }
+
+    /// The index of the last segment that starts at or below `offset`.
+    pub fn segment_index(&self, offset: Offset) -> usize {
+        if offset >= self.active.base_offset {
+            return self.sealed.len();
+        }
+        self.sealed.partition_point(|s| s.base_offset() <= offset).saturating_sub(1)
+    }
+}

@@ -1,0 +1,365 @@
+//! Readers that iterate over the batches of a data file: headers only, or whole batches with CRCs.
+
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::segment_files::SegmentFiles;
+use crate::error::{DiskError, IoContext};
+use crate::formats::file_names::FileKind;
+use ottla_base::common::Offset;
+use ottla_base::env::File;
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
+
+/// The read-ahead size for headers, so that one read covers many small batches.
+const HEADER_WINDOW_BYTES: usize = 4 << 10;
+/// The read size of a [`FileWindow`].
+const FILE_WINDOW_BYTES: usize = 128 << 10;
+/// The read-ahead size for whole batches during recovery.
+const SCAN_BYTES: usize = 1 << 20;
+
+/// Reads the batch headers in `position..end` of a segment.
+pub(crate) struct HeaderReader {
+    file: Arc<File>,
+    segment: Arc<SegmentFiles>,
+    position: u64,
+    end: u64,
+    /// The lowest valid base offset for the next batch.
+    next_offset: Offset,
+    window: [u8; HEADER_WINDOW_BYTES],
+    window_position: u64,
+    window_size: usize,
+}
+
+impl HeaderReader {
+    /// Opens the segment's data file. `position` must be a batch boundary.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn new(
+        segment: &Arc<SegmentFiles>,
+        position: u32,
+        end: u32,
+    ) -> Result<Self, DiskError> {
+        Ok(Self {
+            file: segment.open_log()?,
+            segment: segment.clone(),
+            position: u64::from(position),
+            end: u64::from(end),
+            next_offset: segment.base_offset,
+            window: [0; HEADER_WINDOW_BYTES],
+            window_position: 0,
+            window_size: 0,
+        })
+    }
+
+    /// Returns the next header with its position, or `None` at the end.
+    ///
+    /// # Errors
+    /// [`DiskError`] on an I/O error, or if the header, its length or its offsets are invalid.
+    pub(crate) fn next(&mut self) -> Result<Option<(u32, BatchHeader)>, DiskError> {
+        if self.position >= self.end {
+            return Ok(None);
+        }
+        let position = self.position;
+        let is_buffered = position >= self.window_position
+            && position + HEADER_BYTES as u64 <= self.window_position + self.window_size as u64;
+        if !is_buffered {
+            let read_size = (self.end - position).min(HEADER_WINDOW_BYTES as u64) as usize;
+            let read = self.file.read_at(&mut self.window[..read_size], position);
+            self.window_size = read.context("read", &self.path())?;
+            self.window_position = position;
+        }
+        let from = (position - self.window_position) as usize;
+        let header = BatchHeader::parse(&self.window[from..self.window_size]).map_err(|error| {
+            self.corruption(&format!("invalid header at byte {position}: {error}"))
+        })?;
+        self.position = position + header.size_bytes() as u64;
+        if self.position > self.end {
+            return Err(
+                self.corruption(&format!("the batch at byte {position} extends past the segment"))
+            );
+        }
+        let in_order = header.base_offset >= self.next_offset && header.last_offset_delta >= 0;
+        if !in_order || header.last_offset() - self.segment.base_offset > i64::from(i32::MAX) {
+            let (base, last) = (header.base_offset, header.last_offset());
+            let reason = format!("the batch at byte {position} has the offsets {base} to {last}");
+            return Err(self.corruption(&reason));
+        }
+        self.next_offset = header.next_offset();
+        Ok(Some((position as u32, header)))
+    }
+
+    fn path(&self) -> PathBuf {
+        self.segment.path(FileKind::Log)
+    }
+
+    fn corruption(&self, reason: &str) -> DiskError {
+        DiskError::corrupt(&self.path(), reason)
+    }
+}
+
+/// Visits a segment's batch headers. Corruption ends the iteration; it is logged and returned as
+/// `Ok(Some(_))`.
+pub(crate) fn for_each_header(
+    file: &Arc<SegmentFiles>,
+    size_bytes: u32,
+    mut visit: impl FnMut(u32, &BatchHeader) -> Result<(), DiskError>,
+) -> Result<Option<DiskError>, DiskError> {
+    let mut headers = HeaderReader::new(file, 0, size_bytes)?;
+    loop {
+        let result = match headers.next() {
+            Ok(Some((position, header))) => visit(position, &header),
+            Ok(None) => return Ok(None),
+            Err(error) => Err(error),
+        };
+        match result {
+            Ok(()) => {}
+            Err(error) if error.is_corruption() => {
+                file.report_corruption(&error);
+                return Ok(Some(error));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// A sliding window over a file, which bounds memory use regardless of batch size.
+pub(crate) struct FileWindow<'a> {
+    file: &'a File,
+    bytes: Vec<u8>,
+    /// The file position of `bytes`.
+    position: u64,
+}
+
+impl<'a> FileWindow<'a> {
+    pub(crate) fn new(file: &'a File) -> Self {
+        Self { file, bytes: Vec::new(), position: 0 }
+    }
+
+    /// Returns a prefix of `position..end` that has at least `min_bytes`, or all of it if shorter.
+    pub(crate) fn get(&mut self, position: u64, min_bytes: usize, end: u64) -> io::Result<&[u8]> {
+        let remaining = end.saturating_sub(position);
+        let min_bytes = remaining.min(min_bytes as u64);
+        let buffered = self.position..self.position + self.bytes.len() as u64;
+        if position < buffered.start || position + min_bytes > buffered.end {
+            let count = remaining.min(FILE_WINDOW_BYTES as u64) as usize;
+            self.bytes.clear();
+            self.file.read_append(&mut self.bytes, position, count)?;
+            self.position = position;
+        }
+        let bytes = &self.bytes[(position - self.position) as usize..];
+        Ok(&bytes[..bytes.len().min(remaining as usize)])
+    }
+
+    /// Computes the CRC of the batch that occupies the byte range `batch`.
+    pub(crate) fn batch_crc(&mut self, batch: Range<u64>) -> io::Result<u32> {
+        let first = self.get(batch.start, HEADER_BYTES, batch.end)?;
+        let mut crc = compute_crc(first);
+        let mut position = batch.start + first.len() as u64;
+        while position < batch.end {
+            let next = self.get(position, 1, batch.end)?;
+            crc = crc32c::crc32c_append(crc, next);
+            position += next.len() as u64;
+        }
+        Ok(crc)
+    }
+}
+
+/// A batch returned by [`RecoveryReader`].
+pub(crate) struct ValidBatch<'a> {
+    pub header: BatchHeader,
+    pub bytes: &'a [u8],
+}
+
+/// Reads complete batches with valid CRCs from the start of a segment. Anything else ends the
+/// iteration without an error.
+pub(crate) struct RecoveryReader {
+    file: Arc<File>,
+    path: PathBuf,
+    buffer: Vec<u8>,
+    buffer_position: u64,
+    position: u64,
+    size_bytes: u64,
+    /// The next batch's expected base offset, or its lower bound where gaps are allowed.
+    next_offset: Offset,
+    contiguous_from: Option<Offset>,
+    base_offset: Offset,
+}
+
+impl RecoveryReader {
+    /// The first batch must start at or above `next_offset`. An offset gap past `contiguous_from`
+    /// ends the iteration, because later writes reached the disk while earlier ones did not. With
+    /// `None`, all gaps are attributed to compaction.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn new(
+        segment: &Arc<SegmentFiles>,
+        next_offset: Offset,
+        contiguous_from: Option<Offset>,
+    ) -> Result<Self, DiskError> {
+        let file = segment.open_log()?;
+        let path = segment.path(FileKind::Log);
+        let size_bytes = file.size_bytes().context("stat", &path)?;
+        Ok(Self {
+            file,
+            path,
+            buffer: Vec::new(),
+            buffer_position: 0,
+            position: 0,
+            size_bytes,
+            next_offset: next_offset.max(segment.base_offset),
+            contiguous_from,
+            base_offset: segment.base_offset,
+        })
+    }
+
+    /// The size of the valid batches read so far, to which recovery finally truncates the file.
+    pub(crate) fn valid_bytes(&self) -> u64 {
+        self.position
+    }
+
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.size_bytes
+    }
+
+    /// Returns the next valid batch.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn next(&mut self) -> Result<Option<ValidBatch<'_>>, DiskError> {
+        let position = self.position;
+        let Some(head) = self.peek(HEADER_BYTES)? else { return Ok(None) };
+        let Ok(header) = BatchHeader::parse(head) else { return Ok(None) };
+        let limit = self.base_offset + i64::from(i32::MAX);
+        // Compaction leaves gaps only in the part of the log that was durable.
+        let must_be_contiguous = self.contiguous_from.is_some_and(|from| header.base_offset > from);
+        let is_plausible = header.base_offset >= self.next_offset
+            && (header.base_offset == self.next_offset || !must_be_contiguous)
+            && header.last_offset_delta >= 0
+            && header.last_offset() <= limit
+            && position + header.size_bytes() as u64 <= i32::MAX as u64;
+        if !is_plausible {
+            return Ok(None);
+        }
+        let batch = self.peek(header.size_bytes())?;
+        if batch.is_none_or(|bytes| compute_crc(bytes) != header.crc) {
+            return Ok(None);
+        }
+        self.position = position + header.size_bytes() as u64;
+        self.next_offset = header.next_offset();
+        let from = (position - self.buffer_position) as usize;
+        let bytes = &self.buffer[from..from + header.size_bytes()];
+        Ok(Some(ValidBatch { header, bytes }))
+    }
+
+    /// Returns `count` bytes at the current position, or `None` if the file ends first.
+    fn peek(&mut self, count: usize) -> Result<Option<&[u8]>, DiskError> {
+        if self.size_bytes - self.position < count as u64 {
+            return Ok(None);
+        }
+        let from = (self.position - self.buffer_position) as usize;
+        if self.buffer.len() < from + count {
+            let read_size = (self.size_bytes - self.position).min(SCAN_BYTES.max(count) as u64);
+            self.buffer.clear();
+            let read = self.file.read_append(&mut self.buffer, self.position, read_size as usize);
+            read.context("read", &self.path)?;
+            self.buffer_position = self.position;
+        }
+        let from = (self.position - self.buffer_position) as usize;
+        Ok(Some(&self.buffer[from..from + count]))
+    }
+}
+
+/// Reads the batch at `position` and verifies its CRC.
+///
+/// # Errors
+/// [`DiskError`] on an I/O error or a wrong CRC.
+pub(crate) fn read_batch(
+    segment: &Arc<SegmentFiles>,
+    position: u32,
+    header: &BatchHeader,
+) -> Result<Bytes, DiskError> {
+    let mut bytes = Vec::new();
+    let read =
+        segment.open_log()?.read_append(&mut bytes, u64::from(position), header.size_bytes());
+    read.context("read", &segment.path(FileKind::Log))?;
+    if compute_crc(&bytes) != header.crc {
+        let reason = format!("the batch at byte {position}: the CRC is wrong");
+        let error = DiskError::corrupt(&segment.path(FileKind::Log), reason);
+        segment.report_corruption(&error);
+        return Err(error);
+    }
+    Ok(Bytes::from(bytes))
+}
+
+/// A batch header and its position in the data file.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PositionedHeader {
+    pub position: u32,
+    pub header: BatchHeader,
+}
+
+impl PositionedHeader {
+    pub(crate) fn location(&self) -> BatchLocation {
+        let base_offset = self.header.base_offset;
+        let size_bytes = self.header.size_bytes();
+        BatchLocation { position: self.position, base_offset, size_bytes }
+    }
+}
+
+/// The position and size of a batch in the data file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct BatchLocation {
+    pub position: u32,
+    pub base_offset: Offset,
+    pub size_bytes: usize,
+}
+
+/// Finds the first batch in `position..end` whose last offset is ≥ `offset`. If `position` came
+/// from a corrupt index and is not a batch at or before `offset`, the search restarts at 0.
+///
+/// # Errors
+/// [`DiskError`] if a file operation fails.
+pub(crate) fn find_batch(
+    file: &Arc<SegmentFiles>,
+    position: u32,
+    end: u32,
+    offset: Offset,
+) -> Result<Option<PositionedHeader>, DiskError> {
+    let mut headers = HeaderReader::new(file, position, end)?;
+    let mut is_first = true;
+    loop {
+        let (position, header) = match headers.next() {
+            Ok(Some(next)) => next,
+            Ok(None) if is_first && position > 0 => {
+                // A valid index entry never points to the end of the segment.
+                file.report_corrupt_index(FileKind::OffsetIndex);
+                return find_batch(file, 0, end, offset);
+            }
+            Ok(None) => return Ok(None),
+            Err(error) if is_first && position > 0 && error.is_corruption() => {
+                file.report_corrupt_index(FileKind::OffsetIndex);
+                return find_batch(file, 0, end, offset);
+            }
+            Err(error) => {
+                if error.is_corruption() {
+                    file.report_corruption(&error);
+                }
+                return Err(error);
+            }
+        };
+        if is_first && position > 0 && header.base_offset > offset {
+            file.report_corrupt_index(FileKind::OffsetIndex);
+            return find_batch(file, 0, end, offset);
+        }
+        if header.last_offset() >= offset {
+            return Ok(Some(PositionedHeader { position, header }));
+        }
+        is_first = false;
+    }
+}

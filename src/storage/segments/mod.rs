@@ -1,0 +1,9 @@
+//! A log's segments: the active `segment` and each `sealed_segment`, whose indexes `mmap` maps.
+//! `segment_files` opens their files within the limit of `fd_cache`, and `batch_reader` walks them.
+
+pub(crate) mod batch_reader;
+pub(crate) mod fd_cache;
+pub(crate) mod mmap;
+pub(crate) mod sealed_segment;
+pub(crate) mod segment;
+pub(crate) mod segment_files;

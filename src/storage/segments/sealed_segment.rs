@@ -1,0 +1,150 @@
+//! A sealed segment: immutable, and searched through its memory-mapped indexes.
+
+use std::sync::{Arc, OnceLock};
+
+use super::batch_reader::{HeaderReader, find_batch};
+use super::segment::{MaxTimestamp, previous_relative_offset, step_back};
+use super::segment_files::SegmentFiles;
+use crate::error::DiskError;
+use crate::formats::file_names::FileKind;
+use crate::formats::index::{self, OffsetEntry, TimeEntry, last_entry, lookup};
+use ottla_base::common::{NO_TIMESTAMP, Offset};
+
+/// A segment that no longer changes.
+#[derive(Debug)]
+pub(crate) struct SealedSegment {
+    pub file: Arc<SegmentFiles>,
+    pub size_bytes: u32,
+    pub next_base_offset: Offset,
+    max_timestamp: OnceLock<MaxTimestamp>,
+}
+
+impl SealedSegment {
+    pub(crate) fn new(file: Arc<SegmentFiles>, size_bytes: u32, next_base_offset: Offset) -> Self {
+        Self { file, size_bytes, next_base_offset, max_timestamp: OnceLock::new() }
+    }
+
+    pub(crate) fn with_max_timestamp(self, max_timestamp: MaxTimestamp) -> Self {
+        Self { max_timestamp: OnceLock::from(max_timestamp), ..self }
+    }
+
+    pub(crate) fn base_offset(&self) -> Offset {
+        self.file.base_offset
+    }
+
+    /// Returns the largest timestamp and caches it. It comes from the last time index entry if its
+    /// batch confirms it, and from a scan of all headers otherwise.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn max_timestamp(&self) -> Result<MaxTimestamp, DiskError> {
+        if let Some(cached) = self.max_timestamp.get() {
+            return Ok(*cached);
+        }
+        let none = MaxTimestamp { timestamp: NO_TIMESTAMP, offset: self.base_offset() };
+        let max = match last_entry::<TimeEntry>(&self.file.time_index()?) {
+            Some(entry) if self.locate_time_entry(&entry)?.is_some() => {
+                self.resolve_time_entry(&entry)
+            }
+            Some(_) => self.scan_max_timestamp(none)?,
+            None => none,
+        };
+        Ok(*self.max_timestamp.get_or_init(|| max))
+    }
+
+    fn resolve_time_entry(&self, entry: &TimeEntry) -> MaxTimestamp {
+        let offset = self.base_offset() + i64::from(entry.relative_offset);
+        MaxTimestamp { timestamp: entry.timestamp, offset }
+    }
+
+    /// Returns the position of the batch that `entry` refers to, or logs a corrupt index and
+    /// returns `None` if the timestamps differ. The index has no checksum, yet retention relies on
+    /// it.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn locate_time_entry(&self, entry: &TimeEntry) -> Result<Option<u32>, DiskError> {
+        let MaxTimestamp { timestamp, offset } = self.resolve_time_entry(entry);
+        let from = self.position_before(offset)?;
+        let batch = match find_batch(&self.file, from, self.size_bytes, offset) {
+            Ok(batch) => batch.filter(|batch| batch.header.max_timestamp == timestamp),
+            Err(error) if error.is_corruption() => None,
+            Err(error) => return Err(error),
+        };
+        if batch.is_none() {
+            self.file.report_corrupt_index(FileKind::TimeIndex);
+        }
+        Ok(batch.map(|batch| batch.position))
+    }
+
+    /// Scans the batch headers, up to the first corrupt one, for the largest timestamp.
+    fn scan_max_timestamp(&self, mut max: MaxTimestamp) -> Result<MaxTimestamp, DiskError> {
+        let mut headers = HeaderReader::new(&self.file, 0, self.size_bytes)?;
+        loop {
+            match headers.next() {
+                Ok(Some((_, header))) => max = max.including(&header),
+                Ok(None) => return Ok(max),
+                Err(error) if error.is_corruption() => return Ok(max),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Whether the segment has `offset` or a later one.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn reaches(&self, offset: Offset) -> Result<bool, DiskError> {
+        let from = self.position_before(offset)?;
+        find_batch(&self.file, from, self.size_bytes, offset).map(|batch| batch.is_some())
+    }
+
+    /// Whether the end of the file is corrupt or missing. Compaction also makes a segment end before
+    /// the next one begins, but then its indexes name no offset that it lacks.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn is_cut_short(&self) -> Result<bool, DiskError> {
+        let reaches = |offset| self.reaches(offset);
+        let lacks_indexed_offset = || {
+            let by_offset = last_entry::<OffsetEntry>(&self.file.offset_index()?);
+            let by_time = last_entry::<TimeEntry>(&self.file.time_index()?);
+            match by_offset.map(|it| it.relative_offset).max(by_time.map(|it| it.relative_offset)) {
+                Some(last) => reaches(self.base_offset() + i64::from(last)).map(|found| !found),
+                None => Ok(false),
+            }
+        };
+        let result = match reaches(self.next_base_offset - 1) {
+            Ok(false) => lacks_indexed_offset(),
+            result => result.map(|_| false),
+        };
+        result.or_else(|error| if error.is_corruption() { Ok(true) } else { Err(error) })
+    }
+
+    /// Looks up a position at or before the batch that contains `offset`.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn position_before(&self, offset: Offset) -> Result<u32, DiskError> {
+        let relative = (offset - self.base_offset()).clamp(0, i64::from(u32::MAX)) as u32;
+        let entry = lookup::<OffsetEntry>(&self.file.offset_index()?, relative);
+        Ok(entry.map_or(0, |entry| entry.position).min(self.size_bytes))
+    }
+
+    /// See [`super::segment::ActiveSegment::lookback_position`].
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn lookback_position(
+        &self,
+        offset: Offset,
+        count: usize,
+    ) -> Result<(u32, usize), DiskError> {
+        let entries = self.file.offset_index()?;
+        let before = previous_relative_offset(self.base_offset(), offset);
+        let before = index::count_up_to::<OffsetEntry>(&entries, before);
+        let (position, entry_count) =
+            step_back(before, count, |slot| index::entry_at(&entries, slot));
+        Ok((position.min(self.size_bytes), entry_count))
+    }
+}

@@ -1,0 +1,454 @@
+//! The active segment of a log and its in-memory indexes.
+//!
+//! Only the owning log writes to it, under the partition lock. Recovery and the cleaner also use
+//! [`ActiveSegment`] to build indexes.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::batch_reader::{BatchLocation, HeaderReader};
+use super::segment_files::SegmentFiles;
+use crate::directory::log_dir::read_if_exists;
+use crate::error::{DiskError, IoContext};
+use crate::formats::file_names::FileKind;
+use crate::formats::index::{ActiveIndex, OffsetEntry, TimeEntry};
+use crate::formats::txn_index::{self, AbortedTxn};
+use crate::writing::producer_state::CompletedTxn;
+use ottla_base::common::{NO_OFFSET, NO_TIMESTAMP, Offset};
+use ottla_base::env::Files;
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
+
+/// Positions in a segment are 31 bits (Kafka's `.index` format).
+pub(crate) const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
+/// The number of recent batches whose exact positions are held in memory.
+const TAIL_BATCHES: usize = 64;
+
+/// A segment's largest timestamp, and the last offset of the first batch that contains it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct MaxTimestamp {
+    pub timestamp: i64,
+    pub offset: Offset,
+}
+
+impl MaxTimestamp {
+    /// Returns the maximum after one more batch.
+    pub(crate) fn including(self, header: &BatchHeader) -> Self {
+        if header.max_timestamp > self.timestamp {
+            return Self { timestamp: header.max_timestamp, offset: header.last_offset() };
+        }
+        self
+    }
+}
+
+/// The three indexes of a segment, loaded into memory.
+pub(crate) struct SegmentIndexes {
+    pub offset_index: ActiveIndex<OffsetEntry>,
+    pub time_index: ActiveIndex<TimeEntry>,
+    pub aborted_txns: Vec<AbortedTxn>,
+}
+
+impl SegmentIndexes {
+    /// Reads the index files. Returns `None` if one is missing or corrupt; the caller then rebuilds
+    /// all of them.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn read(
+        files: &Files,
+        file: &SegmentFiles,
+        size_bytes: u32,
+    ) -> Result<Option<Self>, DiskError> {
+        let read = |kind| read_if_exists(files, &file.path(kind));
+        let report = |kind| move || file.report_corrupt_index(kind);
+        let Some(bytes) = read(FileKind::OffsetIndex)? else { return Ok(None) };
+        let offset_index = ActiveIndex::<OffsetEntry>::decode(&bytes);
+        let offset_index =
+            offset_index.filter(|o| o.last().is_none_or(|last| last.position < size_bytes));
+        let offset_index = report_if_none(offset_index, report(FileKind::OffsetIndex));
+        let Some(bytes) = read(FileKind::TimeIndex)? else { return Ok(None) };
+        let time_index =
+            report_if_none(ActiveIndex::<TimeEntry>::decode(&bytes), report(FileKind::TimeIndex));
+        let aborted_txns = txn_index::decode(&read(FileKind::TxnIndex)?.unwrap_or_default());
+        let aborted_txns = report_if_none(aborted_txns, report(FileKind::TxnIndex));
+        let (Some(offset_index), Some(time_index), Some(aborted_txns)) =
+            (offset_index, time_index, aborted_txns)
+        else {
+            return Ok(None);
+        };
+        Ok(Some(Self { offset_index, time_index, aborted_txns }))
+    }
+}
+
+fn report_if_none<T>(index: Option<T>, report: impl FnOnce()) -> Option<T> {
+    if index.is_none() {
+        report();
+    }
+    index
+}
+
+/// The bytes of a batch, split so that the header can be patched without copying the body.
+#[derive(Clone, Copy)]
+pub(crate) struct BatchParts<'a> {
+    pub header: &'a [u8; HEADER_BYTES],
+    pub body: &'a [u8],
+}
+
+/// The fields of a batch header that the indexes need.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct BatchBounds {
+    pub base_offset: Offset,
+    pub last_offset: Offset,
+    pub max_timestamp: i64,
+}
+
+impl From<&BatchHeader> for BatchBounds {
+    fn from(header: &BatchHeader) -> Self {
+        let (base_offset, last_offset) = (header.base_offset, header.last_offset());
+        Self { base_offset, last_offset, max_timestamp: header.max_timestamp }
+    }
+}
+
+/// The position of an offset in the active segment, as far as it is known without I/O.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PositionHint {
+    /// The batch that contains the offset.
+    Exact(BatchLocation),
+    /// The position of a batch at or before the offset.
+    ScanFrom(u32),
+}
+
+/// The segment that the log appends to.
+#[derive(Debug)]
+pub(crate) struct ActiveSegment {
+    pub file: Arc<SegmentFiles>,
+    pub size_bytes: u32,
+    pub offset_index: ActiveIndex<OffsetEntry>,
+    pub time_index: ActiveIndex<TimeEntry>,
+    /// The aborted transactions whose markers are in this segment. The list is copy-on-write.
+    pub aborted_txns: Arc<Vec<AbortedTxn>>,
+    /// The number of entries in the transaction index file, or `None` if it must be recreated.
+    aborted_written: Option<usize>,
+    /// Bytes since the last entry of the offset index.
+    unindexed_bytes: u32,
+    pub max_timestamp: MaxTimestamp,
+    /// The first batch's largest timestamp, from which `segment.ms` counts. `None` if the segment
+    /// is empty or that batch has not been read yet.
+    first_timestamp: Option<i64>,
+    pub created_ms: i64,
+    /// This segment's random share of `segment.jitter.ms`.
+    pub jitter_ms: i64,
+    /// The base offsets and positions of the most recent batches, with no offset gaps between them.
+    tail: VecDeque<(Offset, u32)>,
+    /// The offset after the newest batch.
+    tail_end: Offset,
+}
+
+impl ActiveSegment {
+    /// Creates the state of an empty segment, without touching its files.
+    pub(crate) fn empty(file: Arc<SegmentFiles>, created_ms: i64, jitter_ms: i64) -> Self {
+        let max_timestamp = MaxTimestamp { timestamp: NO_TIMESTAMP, offset: file.base_offset };
+        Self {
+            file,
+            size_bytes: 0,
+            offset_index: ActiveIndex::empty(),
+            time_index: ActiveIndex::empty(),
+            aborted_txns: Arc::default(),
+            aborted_written: None,
+            unindexed_bytes: 0,
+            max_timestamp,
+            first_timestamp: None,
+            created_ms,
+            jitter_ms,
+            tail: VecDeque::new(),
+            tail_end: NO_OFFSET,
+        }
+    }
+
+    /// Creates the state of an existing segment. The caller must still set `max_timestamp`.
+    pub(crate) fn with_indexes(
+        file: Arc<SegmentFiles>,
+        size_bytes: u32,
+        indexes: SegmentIndexes,
+        created_ms: i64,
+        jitter_ms: i64,
+    ) -> Self {
+        let mut segment = Self::empty(file, created_ms, jitter_ms);
+        segment.size_bytes = size_bytes;
+        segment.offset_index = indexes.offset_index;
+        segment.time_index = indexes.time_index;
+        segment.aborted_written = Some(indexes.aborted_txns.len());
+        segment.aborted_txns = Arc::new(indexes.aborted_txns);
+        segment
+    }
+
+    pub(crate) fn base_offset(&self) -> Offset {
+        self.file.base_offset
+    }
+
+    /// Appends one batch to the data file and indexes it.
+    ///
+    /// # Errors
+    /// [`DiskError`]; nothing is appended then. A partial write is truncated, or else lies past the
+    /// segment's size, where it is never read and recovery removes it.
+    pub(crate) fn append(
+        &mut self,
+        parts: BatchParts<'_>,
+        batch: &BatchBounds,
+        index_interval_bytes: u32,
+    ) -> Result<(), DiskError> {
+        let position = u64::from(self.size_bytes);
+        let size = (HEADER_BYTES + parts.body.len()) as u64;
+        ottla_base::invariant!(position + size <= SEGMENT_BYTES_MAX, "the log must roll first");
+        let file = self.file.open_log()?;
+        if let Err(source) = file.write_all_at(&[parts.header, parts.body], position) {
+            // If this fails too, the partial bytes still lie past `size_bytes`.
+            drop(file.set_len(position));
+            return Err(source).context("append to", &self.file.path(FileKind::Log));
+        }
+        self.index_batch(batch, size as u32, index_interval_bytes);
+        Ok(())
+    }
+
+    /// Indexes the batch that follows the last indexed one. As in Kafka, it gets an entry if it
+    /// starts more than `interval_bytes` after the previous entry.
+    pub(crate) fn index_batch(
+        &mut self,
+        batch: &BatchBounds,
+        size_bytes: u32,
+        interval_bytes: u32,
+    ) {
+        let position = self.size_bytes;
+        let base_offset = self.base_offset();
+        if position == 0 {
+            self.first_timestamp = Some(batch.max_timestamp);
+        }
+        if batch.max_timestamp > self.max_timestamp.timestamp {
+            let (timestamp, offset) = (batch.max_timestamp, batch.last_offset);
+            self.max_timestamp = MaxTimestamp { timestamp, offset };
+        }
+        if self.unindexed_bytes > interval_bytes {
+            let relative_offset = (batch.last_offset - base_offset) as u32;
+            self.offset_index.push(OffsetEntry { relative_offset, position });
+            self.index_max_timestamp();
+            self.unindexed_bytes = 0;
+        }
+        if batch.base_offset != self.tail_end {
+            self.tail.clear();
+        } else if self.tail.len() == TAIL_BATCHES {
+            self.tail.pop_front();
+        }
+        self.tail.push_back((batch.base_offset, position));
+        self.tail_end = batch.last_offset + 1;
+        self.unindexed_bytes = self.unindexed_bytes.saturating_add(size_bytes);
+        self.size_bytes += size_bytes;
+    }
+
+    /// Adds the largest timestamp so far to the time index, unless it is already there.
+    fn index_max_timestamp(&mut self) {
+        let MaxTimestamp { timestamp, offset } = self.max_timestamp;
+        if timestamp > self.time_index.last().map_or(NO_TIMESTAMP, |entry| entry.timestamp) {
+            let relative_offset = (offset - self.base_offset()) as u32;
+            self.time_index.push(TimeEntry { timestamp, relative_offset });
+        }
+    }
+
+    /// Writes each index that has a full chunk of new entries. Indexes can be rebuilt, so a failure
+    /// is ignored and retried later; sealing the segment reports it.
+    pub(crate) fn write_full_index_chunks(&mut self, files: &Files) {
+        if self.offset_index.has_full_chunk() {
+            drop(self.offset_index.write(files, &self.file.path(FileKind::OffsetIndex)));
+        }
+        if self.time_index.has_full_chunk() {
+            drop(self.time_index.write(files, &self.file.path(FileKind::TimeIndex)));
+        }
+    }
+
+    /// Adds a transaction that ended in this segment to the transaction index, if it was aborted.
+    pub(crate) fn index_completed_txn(
+        &mut self,
+        completed: &CompletedTxn,
+        last_stable_offset: Offset,
+    ) {
+        self.index_aborted_txn(AbortedTxn::from_completed(completed, last_stable_offset));
+    }
+
+    pub(crate) fn index_aborted_txn(&mut self, aborted: Option<AbortedTxn>) {
+        if let Some(aborted) = aborted {
+            Arc::make_mut(&mut self.aborted_txns).push(aborted);
+        }
+    }
+
+    /// Completes the index files for a roll or a clean shutdown. Returns whether anything was
+    /// written; an empty segment gets no index files.
+    ///
+    /// # Errors
+    /// [`DiskError`]; the call can be retried.
+    pub(crate) fn complete_indexes(&mut self, files: &Files) -> Result<bool, DiskError> {
+        if self.size_bytes == 0 {
+            return Ok(false);
+        }
+        self.index_max_timestamp();
+        let complete = self.offset_index.is_written() && self.time_index.is_written();
+        if complete && self.aborted_written == Some(self.aborted_txns.len()) {
+            return Ok(false);
+        }
+        // The transaction index goes first: a segment with the other two counts as fully indexed.
+        self.write_txn_index(files)?;
+        self.offset_index.write(files, &self.file.path(FileKind::OffsetIndex))?;
+        self.time_index.write(files, &self.file.path(FileKind::TimeIndex))?;
+        Ok(true)
+    }
+
+    /// Like [`ActiveSegment::complete_indexes`], but also creates index files for an empty segment,
+    /// which compaction can produce.
+    ///
+    /// # Errors
+    /// [`DiskError`]; the call can be retried.
+    pub(crate) fn seal_indexes(&mut self, files: &Files) -> Result<(), DiskError> {
+        if self.size_bytes > 0 {
+            return self.complete_indexes(files).map(|_| ());
+        }
+        for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
+            let path = self.file.path(kind);
+            files.write(&path, &[]).context("write", &path)?;
+        }
+        self.write_txn_index(files)
+    }
+
+    fn write_txn_index(&mut self, files: &Files) -> Result<(), DiskError> {
+        let path = self.file.path(FileKind::TxnIndex);
+        if self.aborted_written.is_none() && files.exists(&path) {
+            files.remove_file(&path).context("remove", &path)?;
+        }
+        let written = self.aborted_written.unwrap_or(0);
+        if written < self.aborted_txns.len() {
+            txn_index::append(files, &path, &self.aborted_txns, written)?;
+        }
+        self.aborted_written = Some(self.aborted_txns.len());
+        Ok(())
+    }
+
+    /// Returns the segment's age for `segment.ms`: from the first batch's timestamp to `timestamp`,
+    /// or from creation to `now_ms` if that batch has none. The first call after startup reads the
+    /// batch from the file.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn age_ms(&mut self, now_ms: i64, timestamp: i64) -> Result<i64, DiskError> {
+        if self.first_timestamp.is_none() && self.size_bytes > 0 {
+            let first = HeaderReader::new(&self.file, 0, self.size_bytes)?.next();
+            self.first_timestamp = match first {
+                Ok(first) => first.map(|(_, header)| header.max_timestamp),
+                // A corrupt first batch must not block appends.
+                Err(error) if error.is_corruption() => Some(NO_TIMESTAMP),
+                Err(error) => return Err(error),
+            };
+        }
+        Ok(match self.first_timestamp {
+            Some(first) if first >= 0 => timestamp.saturating_sub(first),
+            _ => now_ms - self.created_ms,
+        })
+    }
+
+    /// Locates `offset` without I/O. The result is exact for the most recent batches.
+    pub(crate) fn position_hint(&self, offset: Offset) -> PositionHint {
+        let newer = self.tail.partition_point(|(base, _)| *base <= offset);
+        if let Some(&(base_offset, position)) =
+            newer.checked_sub(1).and_then(|slot| self.tail.get(slot))
+        {
+            if offset >= self.tail_end {
+                return PositionHint::ScanFrom(position);
+            }
+            let next = self.tail.get(newer).map_or(self.size_bytes, |(_, position)| *position);
+
+            let size_bytes = (next - position) as usize;
+            return PositionHint::Exact(BatchLocation { position, base_offset, size_bytes });
+        }
+        let relative = offset.saturating_sub(self.base_offset()).clamp(0, i64::from(u32::MAX));
+        PositionHint::ScanFrom(
+            self.offset_index.lookup(relative as u32).map_or(0, |entry| entry.position),
+        )
+    }
+
+    /// Returns a position at or before the batch that contains `offset`, without I/O.
+    pub(crate) fn position_before(&self, offset: Offset) -> u32 {
+        match self.position_hint(offset) {
+            PositionHint::Exact(BatchLocation { position, .. })
+            | PositionHint::ScanFrom(position) => position,
+        }
+    }
+
+    /// Steps back `count` index entries from `offset`, stopping at the start of the segment.
+    /// Returns the position reached and the number of entries passed.
+    pub(crate) fn lookback_position(&self, offset: Offset, count: usize) -> (u32, usize) {
+        let before =
+            self.offset_index.count_up_to(previous_relative_offset(self.base_offset(), offset));
+        step_back(before, count, |slot| self.offset_index.entries()[slot])
+    }
+
+    /// Truncates the data at `position` and the indexes at `offset`, the new end offset.
+    ///
+    /// # Errors
+    /// [`DiskError`]; if truncating the file fails, the in-memory state is unchanged.
+    pub(crate) fn truncate(&mut self, position: u32, offset: Offset) -> Result<(), DiskError> {
+        let path = self.file.path(FileKind::Log);
+        let file = self.file.open_log()?;
+        file.set_len(u64::from(position)).context("truncate", &path)?;
+        // Without this sync, a crash could resurrect the truncated bytes after new appends.
+        file.sync_data().context("sync", &path)?;
+        let relative = offset - self.base_offset();
+        self.offset_index.truncate(|entry| i64::from(entry.relative_offset) < relative);
+        self.time_index.truncate(|entry| i64::from(entry.relative_offset) < relative);
+        Arc::make_mut(&mut self.aborted_txns).retain(|txn| txn.last_offset < offset);
+        self.aborted_written = None;
+        self.tail.clear();
+        self.file.verified.truncate(u64::from(position), offset);
+        self.size_bytes = position;
+        if position == 0 {
+            self.first_timestamp = None;
+        }
+        self.recompute_max_timestamp()
+    }
+
+    /// Recomputes `max_timestamp` from the last time index entry and the batches after it.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn recompute_max_timestamp(&mut self) -> Result<(), DiskError> {
+        let mut max = self.indexed_max_timestamp();
+        let from = self.position_before(max.offset);
+        let mut headers = HeaderReader::new(&self.file, from, self.size_bytes)?;
+        while let Some((_, header)) = headers.next()? {
+            max = max.including(&header);
+        }
+        self.max_timestamp = max;
+        Ok(())
+    }
+
+    /// The last time index entry. After a clean shutdown it is the segment's largest timestamp.
+    pub(crate) fn indexed_max_timestamp(&self) -> MaxTimestamp {
+        let base_offset = self.base_offset();
+        self.time_index.last().map_or(
+            MaxTimestamp { timestamp: NO_TIMESTAMP, offset: base_offset },
+            |entry| MaxTimestamp {
+                timestamp: entry.timestamp,
+                offset: base_offset + i64::from(entry.relative_offset),
+            },
+        )
+    }
+}
+
+/// Returns `offset - 1` relative to `base_offset`, clamped to the range of an index key.
+pub(crate) fn previous_relative_offset(base_offset: Offset, offset: Offset) -> u32 {
+    (offset - base_offset - 1).clamp(0, i64::from(u32::MAX)) as u32
+}
+
+/// Steps back `count` entries from slot `before`. Returns the position and the steps taken.
+pub(crate) fn step_back(
+    before: usize,
+    count: usize,
+    entry: impl Fn(usize) -> OffsetEntry,
+) -> (u32, usize) {
+    let slot = before.checked_sub(count);
+    slot.map_or((0, before), |slot| (entry(slot).position, count))
+}

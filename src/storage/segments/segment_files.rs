@@ -1,0 +1,398 @@
+//! The files of one segment: their names, and handles that are opened on demand.
+//!
+//! `fd_cache.rs` closes the handles again when too many segments are open.
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, TryLockError};
+
+use super::fd_cache::FdCache;
+use super::mmap::MappedIndex;
+use crate::error::{DiskError, IoContext};
+use crate::formats::file_names::{
+    CUT_SUFFIX, DELETED_SUFFIX, FileKind, LogLocation, segment_file_name,
+};
+use crate::formats::txn_index::{self, AbortedTxn};
+use crate::reading::crc_check::VerifiedRanges;
+use crate::writing::flush::FlushPlan;
+use ottla_base::common::{Offset, lock};
+use ottla_base::env::{File, Files, OpenMode, too_many_open_files};
+
+/// The files of one segment. Readers hold a reference, so they can continue while the log rolls,
+/// deletes the segment or is renamed.
+pub struct SegmentFiles {
+    files: Files,
+    location: Arc<LogLocation>,
+    pub(crate) base_offset: Offset,
+    cache: Arc<FdCache>,
+    /// Empty while the segment is part of the log, otherwise `.cleaned`, `.swap`, `.cut` or
+    /// `.deleted`. It changes only under the `handles` lock, so no file is opened during a rename.
+    suffix: RwLock<String>,
+    handles: Mutex<SegmentHandles>,
+    pub(crate) recently_used: AtomicBool,
+    corruption_reported: AtomicBool,
+    corrupt_index_reported: AtomicBool,
+    /// The byte ranges whose CRCs have been verified since startup.
+    pub(crate) verified: VerifiedRanges,
+}
+
+#[derive(Default)]
+struct SegmentHandles {
+    /// Whether the segment is in the cache's queue.
+    is_cached: bool,
+    log: Option<Arc<File>>,
+    offset_index: Option<Arc<MappedIndex>>,
+    time_index: Option<Arc<MappedIndex>>,
+    /// The decoded transaction index, 32 bytes per entry.
+    aborted_txns: Option<Arc<Vec<AbortedTxn>>>,
+}
+
+impl SegmentFiles {
+    pub(crate) fn new(
+        files: Files,
+        location: Arc<LogLocation>,
+        base_offset: Offset,
+        cache: Arc<FdCache>,
+    ) -> Arc<Self> {
+        Self::with_suffix(files, location, base_offset, cache, "")
+    }
+
+    /// Refers to a segment that is not part of the log and whose file names end in `suffix`.
+    pub(crate) fn with_suffix(
+        files: Files,
+        location: Arc<LogLocation>,
+        base_offset: Offset,
+        cache: Arc<FdCache>,
+        suffix: &str,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            files,
+            location,
+            base_offset,
+            cache,
+            suffix: RwLock::new(suffix.to_owned()),
+            handles: Mutex::default(),
+            recently_used: AtomicBool::new(false),
+            corruption_reported: AtomicBool::new(false),
+            verified: VerifiedRanges::default(),
+            corrupt_index_reported: AtomicBool::new(false),
+        })
+    }
+
+    pub(crate) fn path(&self, kind: FileKind) -> PathBuf {
+        let suffix = self.suffix.read().unwrap_or_else(PoisonError::into_inner);
+        self.path_with_suffix(kind, &suffix)
+    }
+
+    /// The names of the index files, relative to the partition directory. Some may not exist.
+    pub(crate) fn index_file_names(&self) -> impl Iterator<Item = PathBuf> {
+        let suffix = self.suffix.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let name =
+            move |kind| format!("{}{suffix}", segment_file_name(self.base_offset, kind)).into();
+        FileKind::LOG_AND_INDEXES.into_iter().skip(1).map(name)
+    }
+
+    /// Creates an empty flush plan for this segment's log.
+    pub(crate) fn new_flush_plan(&self) -> FlushPlan {
+        FlushPlan::for_log(&self.location)
+    }
+
+    fn path_with_suffix(&self, kind: FileKind, suffix: &str) -> PathBuf {
+        self.location.file_path(&format!("{}{suffix}", segment_file_name(self.base_offset, kind)))
+    }
+
+    /// The path of the producer snapshot at the base offset, which a swap does not rename.
+    pub(crate) fn snapshot_path(&self) -> PathBuf {
+        self.path_with_suffix(FileKind::Snapshot, "")
+    }
+
+    /// Returns whether the files have their regular names, without a suffix.
+    pub(crate) fn is_in_log(&self) -> bool {
+        self.suffix.read().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+
+    /// Renames the data and index files; open handles are unaffected. As in Kafka the data file
+    /// goes first, which lets recovery determine how far a swap got.
+    ///
+    /// # Errors
+    /// [`DiskError`]; completed renames are rolled back unless that fails too.
+    pub(crate) fn change_suffix(&self, suffix: &str) -> Result<(), DiskError> {
+        let _handles = self.lock_handles();
+        let old = self.suffix.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut renamed: Vec<(PathBuf, PathBuf)> = Vec::new();
+        for kind in FileKind::LOG_AND_INDEXES {
+            let (from, to) =
+                (self.path_with_suffix(kind, &old), self.path_with_suffix(kind, suffix));
+            if !self.files.exists(&from) {
+                continue;
+            }
+            if let Err(source) = self.files.rename(&from, &to) {
+                for (from, to) in renamed.iter().rev() {
+                    self.files.rename(to, from).context("rename back", to)?;
+                }
+                return Err(source).context("rename", &from);
+            }
+            renamed.push((from, to));
+        }
+        suffix.clone_into(&mut self.suffix.write().unwrap_or_else(PoisonError::into_inner));
+        Ok(())
+    }
+
+    /// Changes the suffix to `.deleted`, or to `.<n>.deleted` if an earlier segment with this base
+    /// offset still awaits removal.
+    ///
+    /// # Errors
+    /// The same as [`SegmentFiles::change_suffix`].
+    pub(crate) fn mark_deleted(&self) -> Result<(), DiskError> {
+        let is_free = |suffix: &String| {
+            let exists = |kind| self.files.exists(&self.path_with_suffix(kind, suffix));
+            !FileKind::LOG_AND_INDEXES.into_iter().any(exists)
+        };
+        let numbered = (1_u64..).map(|number| format!(".{number}{DELETED_SUFFIX}"));
+        let free = std::iter::once(DELETED_SUFFIX.to_owned()).chain(numbered).find(is_free);
+        self.change_suffix(&free.unwrap_or_else(|| DELETED_SUFFIX.to_owned()))
+    }
+
+    /// Adds the `.deleted` suffix to the producer snapshot at the base offset, if there is one.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn mark_snapshot_deleted(&self) -> Result<(), DiskError> {
+        let (from, to) =
+            (self.snapshot_path(), self.path_with_suffix(FileKind::Snapshot, DELETED_SUFFIX));
+        match self.files.exists(&from) {
+            true => self.files.rename(&from, &to).context("rename", &from),
+            false => Ok(()),
+        }
+    }
+
+    /// Removes the data and index files, and the snapshot if it is marked deleted. Missing files
+    /// are ignored.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn remove(&self) -> Result<(), DiskError> {
+        let snapshot = self.path_with_suffix(FileKind::Snapshot, DELETED_SUFFIX);
+        let paths = FileKind::LOG_AND_INDEXES.into_iter().map(|kind| self.path(kind));
+        for path in paths.chain([snapshot]) {
+            match self.files.remove_file(&path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                result => result.context("remove", &path)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the data and index files at once, whereas Kafka delays this for readers. They are
+    /// marked deleted first, so that a reader that has not opened them yet retries.
+    pub(crate) fn delete_now(&self) -> Result<(), DiskError> {
+        self.mark_deleted()?;
+        self.remove()
+    }
+
+    fn is_deleted(&self) -> bool {
+        let suffix = self.suffix.read().unwrap_or_else(PoisonError::into_inner);
+        suffix.ends_with(DELETED_SUFFIX)
+            || suffix.ends_with(CUT_SUFFIX)
+            || self.location.is_deleted()
+    }
+
+    /// Turns "not found" into [`DiskError::deleted`] if the segment or its log was deleted.
+    fn classify_open_error(&self, error: DiskError) -> DiskError {
+        match error.source.kind() == ErrorKind::NotFound && self.is_deleted() {
+            true => DiskError::deleted(&error.path),
+            false => error,
+        }
+    }
+
+    /// Turns the error of a read into [`DiskError::deleted`] if the log has been cut since the read
+    /// was planned at `truncation_count`. The missing bytes then say nothing about the disk.
+    pub(crate) fn classify_read_error(&self, truncation_count: u32, error: DiskError) -> DiskError {
+        match self.location.truncation_count() == truncation_count {
+            true => error,
+            false => DiskError::deleted(&error.path),
+        }
+    }
+
+    /// Logs corrupt data once per segment, since clients may retry the read indefinitely.
+    pub(crate) fn report_corruption(&self, error: &DiskError) {
+        if !self.corruption_reported.swap(true, Ordering::Relaxed) {
+            tracing::error!(%error, "segment is corrupt");
+        }
+    }
+
+    /// Logs a corrupt index once per segment. The caller ignores or rebuilds the index.
+    pub(crate) fn report_corrupt_index(&self, kind: FileKind) {
+        if !self.corrupt_index_reported.swap(true, Ordering::Relaxed) {
+            let file = self.path(kind);
+            tracing::warn!(file = %file.display(), "ignoring a corrupt index");
+        }
+    }
+
+    /// Like [`SegmentFiles::open_log`], for a caller that may hold the file for as long as a slow
+    /// client takes to read it.
+    ///
+    /// # Errors
+    /// [`DiskError`], which is a shortage if the maximum number of files is already pinned.
+    pub(crate) fn pin_log(self: &Arc<Self>) -> Result<Arc<File>, DiskError> {
+        let file = self.open_log()?;
+        // The cache and this function hold one reference each; a third means it is already pinned.
+        if Arc::strong_count(&file) > 2 || self.cache.can_pin() {
+            return Ok(file);
+        }
+        let error = too_many_open_files();
+        self.cache.report_shortage(&error);
+        Err(error).context("keep open", &self.path(FileKind::Log))
+    }
+
+    /// Returns the data file, opening it if necessary. The caller must release it promptly.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn open_log(self: &Arc<Self>) -> Result<Arc<File>, DiskError> {
+        let handles = self.lock_handles();
+        if let Some(file) = &handles.log {
+            self.recently_used.store(true, Ordering::Relaxed);
+            return Ok(file.clone());
+        }
+        self.open_handle(handles, |handles| {
+            let path = self.path(FileKind::Log);
+            let file =
+                self.cache.open_with_eviction(|| self.files.open(&path, OpenMode::ReadWrite));
+            Ok(handles.log.insert(Arc::new(file.context("open", &path)?)).clone())
+        })
+    }
+
+    /// The offset index of a sealed segment.
+    pub(crate) fn offset_index(self: &Arc<Self>) -> Result<Arc<MappedIndex>, DiskError> {
+        let handles = self.lock_handles();
+        if let Some(map) = &handles.offset_index {
+            self.recently_used.store(true, Ordering::Relaxed);
+            return Ok(map.clone());
+        }
+        self.open_handle(handles, |handles| {
+            Ok(handles.offset_index.insert(self.map_index(FileKind::OffsetIndex)?).clone())
+        })
+    }
+
+    /// The time index of a sealed segment.
+    pub(crate) fn time_index(self: &Arc<Self>) -> Result<Arc<MappedIndex>, DiskError> {
+        let handles = self.lock_handles();
+        if let Some(map) = &handles.time_index {
+            self.recently_used.store(true, Ordering::Relaxed);
+            return Ok(map.clone());
+        }
+        self.open_handle(handles, |handles| {
+            Ok(handles.time_index.insert(self.map_index(FileKind::TimeIndex)?).clone())
+        })
+    }
+
+    /// Returns the transaction index of a sealed segment, ordered by marker offset. If the file is
+    /// corrupt, `rebuild` derives the entries from the batches and the file is rewritten.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn aborted_txns(
+        self: &Arc<Self>,
+        rebuild: impl FnOnce(&Files) -> Result<Vec<AbortedTxn>, DiskError>,
+    ) -> Result<Arc<Vec<AbortedTxn>>, DiskError> {
+        let handles = self.lock_handles();
+        if let Some(aborted) = &handles.aborted_txns {
+            self.recently_used.store(true, Ordering::Relaxed);
+            return Ok(aborted.clone());
+        }
+        let read = self.open_handle(handles, |handles| {
+            let path = self.path(FileKind::TxnIndex);
+            let bytes = match self.cache.open_with_eviction(|| self.files.read(&path)) {
+                // A segment without aborted transactions has no index file.
+                Err(error) if error.kind() == ErrorKind::NotFound && !self.is_deleted() => {
+                    Vec::new()
+                }
+                read => read.context("read", &path)?,
+            };
+            let read = txn_index::decode(&bytes).map(Arc::new);
+            handles.aborted_txns.clone_from(&read);
+            Ok(read)
+        })?;
+        if let Some(aborted) = read {
+            return Ok(aborted);
+        }
+        self.report_corrupt_index(FileKind::TxnIndex);
+        let aborted = Arc::new(rebuild(&self.files)?);
+        self.open_handle(self.lock_handles(), |handles| {
+            if !self.is_deleted() {
+                txn_index::append(&self.files, &self.path(FileKind::TxnIndex), &aborted, 0)?;
+            }
+            Ok(handles.aborted_txns.insert(aborted).clone())
+        })
+    }
+
+    fn map_index(&self, kind: FileKind) -> Result<Arc<MappedIndex>, DiskError> {
+        let path = self.path(kind);
+        let file = self.cache.open_with_eviction(|| self.files.open(&path, OpenMode::Read));
+        let file = file.context("open", &path)?;
+        MappedIndex::new(&file).context("map", &path).map(Arc::new)
+    }
+
+    /// Runs `open` to fill one of the handles, and registers the segment with the cache.
+    fn open_handle<T>(
+        self: &Arc<Self>,
+        mut handles: MutexGuard<'_, SegmentHandles>,
+        open: impl FnOnce(&mut SegmentHandles) -> Result<T, DiskError>,
+    ) -> Result<T, DiskError> {
+        if !handles.is_cached {
+            self.cache.evict_for_insert();
+        }
+        let handle = open(&mut handles).map_err(|error| self.classify_open_error(error))?;
+        self.recently_used.store(true, Ordering::Relaxed);
+        if !std::mem::replace(&mut handles.is_cached, true) {
+            self.cache.insert(self);
+        }
+        Ok(handle)
+    }
+
+    /// Evicts the segment. Returns `false` if it is being opened or its data file is in use.
+    pub(crate) fn close_if_unused(&self) -> bool {
+        let mut handles = match self.handles.try_lock() {
+            Ok(handles) => handles,
+            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
+            Err(TryLockError::WouldBlock) => return false,
+        };
+        let is_held = handles.log.as_ref().is_some_and(|file| Arc::strong_count(file) > 1);
+        if !is_held {
+            *handles = SegmentHandles::default();
+        }
+        !is_held
+    }
+
+    /// Drops the cached descriptor and mappings; readers keep the ones they hold. The segment stays
+    /// in the cache's queue, because reopening would otherwise add it a second time.
+    pub(crate) fn close(&self) {
+        let mut handles = self.lock_handles();
+        *handles = SegmentHandles { is_cached: handles.is_cached, ..SegmentHandles::default() };
+    }
+
+    /// Drops only the cached indexes, before they are rewritten.
+    pub(crate) fn close_indexes(&self) {
+        let mut handles = self.lock_handles();
+        handles.offset_index = None;
+        handles.time_index = None;
+        handles.aborted_txns = None;
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_log_open(&self) -> bool {
+        self.lock_handles().log.is_some()
+    }
+
+    fn lock_handles(&self) -> MutexGuard<'_, SegmentHandles> {
+        lock(&self.handles)
+    }
+}
+
+impl std::fmt::Debug for SegmentFiles {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("SegmentFiles").field(&self.path(FileKind::Log)).finish()
+    }
+}

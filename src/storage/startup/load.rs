@@ -1,0 +1,353 @@
+//! Opening one log from its indexes and snapshots, without reading its records.
+//!
+//! After a clean shutdown this covers every segment. Otherwise it covers the segments below the
+//! recovery point, and `recovery.rs` scans the rest.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+
+use super::producer_replay::rebuild_producers;
+use super::reindex::{ReindexedSegment, rebuild_indexes};
+use super::startup_cleanup::{ListedSegment, PartitionDirListing, clean_up_and_list};
+use crate::directory::log_dir::read_if_exists;
+use crate::error::{DiskError, IoContext};
+use crate::formats::clean_shutdown::remove_clean_shutdown_marker;
+use crate::formats::file_names::{EPOCH_CHECKPOINT, FileKind, LogLocation};
+use crate::segments::batch_reader::{HeaderReader, find_batch, for_each_header};
+use crate::segments::sealed_segment::SealedSegment;
+use crate::segments::segment::{ActiveSegment, SegmentIndexes};
+use crate::segments::segment_files::SegmentFiles;
+use crate::writing::leader_epochs::LeaderEpochs;
+use crate::writing::log::{Log, LogConfig, LogDirContext};
+use crate::writing::producer_state::ProducerTable;
+use ottla_base::common::Offset;
+use ottla_base::env::OpenMode;
+
+/// The inputs for opening or creating one log.
+pub(crate) struct LogLoader {
+    pub dir: Arc<LogDirContext>,
+    pub location: Arc<LogLocation>,
+    pub config: Arc<ArcSwap<LogConfig>>,
+    /// If set, indexes and snapshots can be trusted.
+    pub had_clean_shutdown: bool,
+    /// `None` if it is unknown how much of the log was flushed.
+    pub recovery_point: Option<Offset>,
+    pub start_offset: Offset,
+    /// The checkpointed high watermark, which is always written before the log start offset.
+    pub high_watermark: Option<Offset>,
+    /// Kafka may have compacted the log under settings that are unknown here.
+    pub written_by_kafka: bool,
+    pub now_ms: i64,
+}
+
+impl LogLoader {
+    /// Opens the log in an existing directory, creating the first segment if there is none.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn load(&mut self) -> Result<Log, DiskError> {
+        match self.try_load() {
+            Err(error) if error.is_corruption() && self.had_clean_shutdown => {
+                // The files have changed since the clean shutdown, so fall back to recovery.
+                tracing::error!(%error, "log is corrupt despite a clean shutdown, recovering it");
+                if let Some(dir) = self.location.dir().parent() {
+                    remove_clean_shutdown_marker(&self.dir.files, dir)?;
+                }
+                self.had_clean_shutdown = false;
+                self.try_load()
+            }
+            result => result,
+        }
+    }
+
+    fn try_load(&self) -> Result<Log, DiskError> {
+        let mut listing = clean_up_and_list(&self.dir.files, &self.location)?;
+        let set_aside = std::mem::take(&mut listing.set_aside);
+        let Some(first) = listing.segments.first() else {
+            let mut log = self.create_log()?;
+            log.set_aside = set_aside;
+            return Ok(log);
+        };
+        let mut log = self.empty_log(first.base_offset);
+        log.set_aside = set_aside;
+        let epochs = if listing.has_epoch_checkpoint { read_epochs(&log)? } else { None };
+        let has_epochs = epochs.is_some();
+        log.epochs = epochs.unwrap_or_default();
+        log.checkpointed_epochs = log.epochs.clone();
+        if self.had_clean_shutdown {
+            self.open_clean(&mut log, &listing, has_epochs)?;
+        } else {
+            self.recover(&mut log, listing, has_epochs)?;
+        }
+        self.restore_start_offset(&mut log)?;
+        // A node loads thousands of logs at once, and few of them are used right away.
+        log.active.file.close();
+        Ok(log)
+    }
+
+    /// Opens all segments after a clean shutdown. `has_epochs` says whether the leader epochs were
+    /// loaded from their checkpoint.
+    fn open_clean(
+        &self,
+        log: &mut Log,
+        listing: &PartitionDirListing,
+        has_epochs: bool,
+    ) -> Result<(), DiskError> {
+        let sealed_count = listing.segments.len() - 1;
+        self.open_durable_segments(log, listing, sealed_count)?;
+        self.open_active(log, listing.segments[sealed_count].base_offset, &listing.snapshots)?;
+        if !has_epochs {
+            rebuild_epochs(log)?;
+        }
+        log.verified_from = log.end_offset;
+        log.durable_until = log.end_offset;
+        // Shutdown does not flush an empty log, so even its directory entry may not be durable.
+        let is_empty = log.end_offset == 0;
+        log.dir_unsynced = is_empty;
+        log.metadata_unsynced = is_empty;
+        rebuild_producers(log, &listing.snapshots, self.now_ms)
+    }
+
+    /// Opens the first `count` segments as sealed, without a scan. At least one more must follow.
+    pub(crate) fn open_durable_segments(
+        &self,
+        log: &mut Log,
+        listing: &PartitionDirListing,
+        count: usize,
+    ) -> Result<(), DiskError> {
+        let segments = &listing.segments;
+        for pair in segments[..=count].windows(2) {
+            self.open_sealed(log, pair[0], pair[1].base_offset, &listing.snapshots)?;
+        }
+        // Indexes that were just rebuilt are not durable yet.
+        let reindexed = segments[..count].iter().find(|segment| !segment.is_indexed);
+        log.unsynced_from = reindexed.unwrap_or(&segments[count]).base_offset;
+        Ok(())
+    }
+
+    /// Creates an empty log and the data file of its first segment.
+    fn create_log(&self) -> Result<Log, DiskError> {
+        let log = self.empty_log(self.start_offset);
+        let path = log.active.file.path(FileKind::Log);
+        self.dir.files.open(&path, OpenMode::Create).context("create", &path)?;
+        Ok(log)
+    }
+
+    /// Builds the in-memory state of an empty log, without touching any file.
+    fn empty_log(&self, base_offset: Offset) -> Log {
+        let file = self.segment_files(base_offset);
+        let mut log = Log {
+            dir: self.dir.clone(),
+            location: self.location.clone(),
+            config: self.config.clone(),
+            sealed: Arc::default(),
+            active: ActiveSegment::empty(file, self.now_ms, 0),
+            preallocation: None,
+            producers: ProducerTable::new(base_offset),
+            epochs: LeaderEpochs::default(),
+            checkpointed_epochs: LeaderEpochs::default(),
+            start_offset: base_offset,
+            end_offset: base_offset,
+            durable_until: base_offset,
+            unsynced_from: base_offset,
+            verified_from: base_offset,
+            dir_unsynced: !self.had_clean_shutdown,
+            metadata_unsynced: !self.had_clean_shutdown,
+            snapshots_unsynced: Vec::new(),
+            set_aside: BTreeSet::new(),
+        };
+        log.active.jitter_ms = log.random_jitter_ms();
+        log
+    }
+
+    pub(crate) fn segment_files(&self, base_offset: Offset) -> Arc<SegmentFiles> {
+        let cache = self.dir.fd_cache.clone();
+        SegmentFiles::new(self.dir.files.clone(), self.location.clone(), base_offset, cache)
+    }
+
+    pub(crate) fn segment_size(&self, file: &SegmentFiles) -> Result<u32, DiskError> {
+        let path = file.path(FileKind::Log);
+        let size_bytes = self.dir.files.file_size(&path).context("stat", &path)?;
+        u32::try_from(size_bytes).map_err(|_| DiskError::corrupt(&path, "larger than a segment"))
+    }
+
+    pub(crate) fn index_interval_bytes(&self) -> u32 {
+        self.config.load().index_interval_bytes
+    }
+
+    /// Adds a sealed segment whose data is known to be durable, rebuilding missing indexes.
+    fn open_sealed(
+        &self,
+        log: &mut Log,
+        segment: ListedSegment,
+        next_base_offset: Offset,
+        snapshots: &BTreeSet<Offset>,
+    ) -> Result<(), DiskError> {
+        let file = self.segment_files(segment.base_offset);
+        let size_bytes = self.segment_size(&file)?;
+        if !segment.is_indexed {
+            let mut rebuilt = self.reindex(log, &file, size_bytes, snapshots)?.segment;
+            rebuilt.size_bytes = size_bytes;
+            log.producers.end_offset = next_base_offset;
+            rebuilt.seal_indexes(&self.dir.files)?;
+        }
+        let sealed = Arc::new(SealedSegment::new(file, size_bytes, next_base_offset));
+        Arc::make_mut(&mut log.sealed).push(sealed);
+        log.end_offset = next_base_offset;
+        Ok(())
+    }
+
+    /// Rebuilds the indexes of the segment that follows those already in `log`. This needs the
+    /// producer state, because a transaction aborted here may have started in an earlier segment.
+    fn reindex(
+        &self,
+        log: &mut Log,
+        file: &Arc<SegmentFiles>,
+        size_bytes: u32,
+        snapshots: &BTreeSet<Offset>,
+    ) -> Result<ReindexedSegment, DiskError> {
+        if log.producers.end_offset != log.end_offset || snapshots.contains(&log.end_offset) {
+            rebuild_producers(log, snapshots, self.now_ms)?;
+        }
+        let files = &self.dir.files;
+        let interval_bytes = self.index_interval_bytes();
+        rebuild_indexes(files, file, size_bytes, &mut log.producers, interval_bytes, self.now_ms)
+    }
+
+    /// Opens the last segment after a clean shutdown.
+    fn open_active(
+        &self,
+        log: &mut Log,
+        base_offset: Offset,
+        snapshots: &BTreeSet<Offset>,
+    ) -> Result<(), DiskError> {
+        let file = self.segment_files(base_offset);
+        let size_bytes = self.segment_size(&file)?;
+        let jitter_ms = log.random_jitter_ms();
+        log.end_offset = base_offset;
+        if size_bytes == 0 {
+            log.active = ActiveSegment::empty(file, self.now_ms, jitter_ms);
+            return Ok(());
+        }
+        let indexes = SegmentIndexes::read(&self.dir.files, &file, size_bytes)?;
+        let indexes = indexes.filter(|indexes| is_time_index_valid(&file, size_bytes, indexes));
+        log.active = match indexes {
+            Some(indexes) => ActiveSegment::with_indexes(
+                file.clone(),
+                size_bytes,
+                indexes,
+                self.now_ms,
+                jitter_ms,
+            ),
+            None => self.reindex(log, &file, size_bytes, snapshots)?.into_complete()?,
+        };
+        self.find_end_offset(log)
+    }
+
+    /// Reads the active segment's headers from its last index entry on, to find the log end offset
+    /// and the largest timestamp. Offsets that contradict the index or checkpoint are corruption.
+    fn find_end_offset(&self, log: &mut Log) -> Result<(), DiskError> {
+        let file = log.active.file.clone();
+        let entry = log.active.offset_index.last();
+        let from = entry.map_or(0, |entry| entry.position);
+        let mut max_timestamp = log.active.indexed_max_timestamp();
+        let mut headers = HeaderReader::new(&file, from, log.active.size_bytes)?;
+        while let Some((position, header)) = headers.next()? {
+            let has_gap = header.base_offset > log.end_offset;
+            let torn =
+                has_gap && self.contiguous_from().is_some_and(|from| header.base_offset > from);
+            let is_misplaced = match entry.filter(|entry| entry.position == position) {
+                Some(entry) => {
+                    header.last_offset() != file.base_offset + i64::from(entry.relative_offset)
+                }
+                None => torn,
+            };
+            if is_misplaced {
+                let reason = format!("the batch at byte {position} has an unexpected offset");
+                return Err(DiskError::corrupt(&file.path(FileKind::Log), reason));
+            }
+            log.end_offset = header.next_offset();
+            max_timestamp = max_timestamp.including(&header);
+        }
+        if self.contiguous_from().is_some_and(|from| log.end_offset - 1 > from) {
+            let reason = format!("end offset {} is beyond the checkpoint", log.end_offset);
+            return Err(DiskError::corrupt(&file.path(FileKind::Log), reason));
+        }
+        log.active.max_timestamp = max_timestamp;
+        Ok(())
+    }
+
+    /// The offset from which a gap means lost data, or `None` if gaps are legal anywhere. Data
+    /// below the recovery point was durable, so a gap there, or in a compacted log, comes from
+    /// compaction.
+    pub(crate) fn contiguous_from(&self) -> Option<Offset> {
+        self.recovery_point.filter(|_| !self.written_by_kafka && !self.config.load().compacted)
+    }
+
+    /// Sets the log start offset from the checkpoint or the first segment. A log that lost all
+    /// records above its start offset restarts empty there, so that no lower offset is reused.
+    fn restore_start_offset(&self, log: &mut Log) -> Result<(), DiskError> {
+        let mut start_offset = self.start_offset.max(log.first_base_offset());
+        let is_uncommitted =
+            self.high_watermark.is_some_and(|committed| committed < self.start_offset);
+        if log.end_offset < start_offset && is_uncommitted {
+            tracing::error!(
+                dir = %log.location.dir().display(), start = start_offset,
+                "ignoring a checkpointed log start offset above the high watermark"
+            );
+            start_offset = log.first_base_offset();
+        }
+        if log.end_offset < start_offset {
+            return log.truncate_fully(start_offset, self.now_ms);
+        }
+        log.start_offset = start_offset;
+        log.epochs.truncate_from_end(log.end_offset);
+        log.epochs.truncate_from_start(start_offset);
+        Ok(())
+    }
+}
+
+/// Reads the leader epoch checkpoint. Returns `None` if it is missing or corrupt.
+fn read_epochs(log: &Log) -> Result<Option<LeaderEpochs>, DiskError> {
+    let path = log.location.file_path(EPOCH_CHECKPOINT);
+    let Some(bytes) = read_if_exists(&log.dir.files, &path)? else { return Ok(None) };
+    let epochs = LeaderEpochs::decode(&bytes).inspect_err(|error| {
+        tracing::warn!(file = %path.display(), %error, "corrupt leader epochs, rebuilding them");
+    });
+    Ok(epochs.ok())
+}
+
+/// Derives the leader epochs from the batch headers of all segments loaded so far.
+pub(crate) fn rebuild_epochs(log: &mut Log) -> Result<(), DiskError> {
+    let sealed = log.sealed.iter().map(|s| (s.file.clone(), s.size_bytes));
+    let active = (log.active.file.clone(), log.active.size_bytes);
+    let segments: Vec<_> =
+        sealed.chain([active]).filter(|(_, size_bytes)| *size_bytes > 0).collect();
+    for (file, size_bytes) in segments {
+        for_each_header(&file, size_bytes, |_, header| {
+            log.epochs.assign(header.leader_epoch, header.base_offset);
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+/// Checks the last entry of the time index, which has no checksum, against its batch.
+fn is_time_index_valid(
+    file: &Arc<SegmentFiles>,
+    size_bytes: u32,
+    indexes: &SegmentIndexes,
+) -> bool {
+    let Some(entry) = indexes.time_index.last() else { return true };
+    let offset = file.base_offset + i64::from(entry.relative_offset);
+    let from =
+        indexes.offset_index.lookup(entry.relative_offset).map_or(0, |indexed| indexed.position);
+    let batch = find_batch(file, from, size_bytes, offset).ok().flatten();
+    let is_valid = batch.is_some_and(|batch| batch.header.max_timestamp == entry.timestamp);
+    if !is_valid {
+        file.report_corrupt_index(FileKind::TimeIndex);
+    }
+    is_valid
+}

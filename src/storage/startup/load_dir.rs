@@ -1,0 +1,384 @@
+//! Loading all logs of a log directory at startup, in parallel.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+
+use super::foreign_records::was_compacted;
+use super::load::LogLoader;
+use crate::directory::log_dir::{DeletedLog, FAILURE_MARKER, LogDir, read_if_exists};
+use crate::error::{DiskError, IoContext, StorageError};
+use crate::formats::checkpoint::{
+    CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
+};
+use crate::formats::clean_shutdown::{
+    CleanShutdownMarker, read_clean_shutdown_marker, remove_clean_shutdown_marker,
+};
+use crate::formats::file_names::{
+    DirName, FileKind, LogLocation, PARTITION_METADATA, is_log_file, parse_dir,
+};
+use crate::formats::partition_metadata::{decode_partition_metadata, is_torn_partition_metadata};
+use crate::writing::flush::run_flush_plans;
+use crate::writing::log::{Log, LogConfig};
+use ottla_base::common::{Offset, TopicId, TopicPartition};
+use ottla_base::env::{DirEntry, Files, try_map_parallel};
+
+/// The arguments of [`LogDir::load`].
+pub struct LoadLogsParams<'a> {
+    /// The epoch of this broker's last registration. Only a clean shutdown marker with this epoch
+    /// is trusted, because a crash may have undone the removal of an older marker.
+    pub last_broker_epoch: Option<i64>,
+    pub now_ms: i64,
+    /// `num.recovery.threads.per.data.dir`; with 1 the logs are opened one after another.
+    pub threads: usize,
+    pub config: &'a dyn Fn(&TopicPartition) -> Arc<ArcSwap<LogConfig>>,
+}
+
+/// A log loaded from disk.
+pub struct LoadedLog {
+    pub partition: TopicPartition,
+    /// `None` if `partition.metadata` is missing, empty or corrupt.
+    pub topic_id: Option<TopicId>,
+    pub log: Log,
+    /// The checkpointed high watermark, clamped to the log's offset range.
+    pub high_watermark: Offset,
+    /// The log is the destination of an unfinished move between log directories.
+    pub is_future: bool,
+    /// From here on, records that were durable are missing or have changed.
+    pub damaged_from: Option<Offset>,
+}
+
+/// The result of [`LogDir::load`].
+pub struct LoadLogsResult {
+    pub logs: Vec<LoadedLog>,
+    pub had_clean_shutdown: bool,
+    /// Directories of deleted logs, which the caller removes in the background.
+    pub deleted: Vec<DeletedLog>,
+    /// The partitions that had committed records at the clean shutdown, and whose log is gone.
+    pub vanished: Vec<TopicPartition>,
+}
+
+/// A log that has been listed but not loaded yet.
+struct PendingLog {
+    partition: TopicPartition,
+    is_future: bool,
+    loader: LogLoader,
+}
+
+/// The content of the checkpoint files at startup.
+struct StartupCheckpoints {
+    recovery_points: CheckpointOffsets,
+    /// A log without a recovery point was created after the last checkpoint. This does not hold if
+    /// the file was lost, or after a clean shutdown, which lists every log that was not copied in.
+    unlisted_logs_are_new: bool,
+    start_offsets: CheckpointOffsets,
+    high_watermarks: CheckpointOffsets,
+}
+
+impl StartupCheckpoints {
+    /// Returns `None` if it is unknown how much of the log was flushed.
+    fn recovery_point(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.recovery_points.get(partition).copied().or(self.unlisted_logs_are_new.then_some(0))
+    }
+
+    /// The partitions with committed records that are not among `logs`.
+    fn vanished(&self, logs: &[LoadedLog]) -> Vec<TopicPartition> {
+        let present: BTreeSet<&TopicPartition> = logs.iter().map(|log| &log.partition).collect();
+        let committed = self.high_watermarks.iter().filter(|(_, offset)| **offset > 0);
+        committed.map(|(name, _)| name).filter(|name| !present.contains(*name)).cloned().collect()
+    }
+}
+
+impl LogDir {
+    /// Loads all logs and then removes the clean shutdown marker, so any exit before
+    /// [`LogDir::close_cleanly`] counts as a crash. After a clean shutdown this needs no fsync.
+    ///
+    /// # Errors
+    /// [`DiskError`]; a cleanly closed directory then remains clean.
+    pub fn load(&self, params: &LoadLogsParams<'_>) -> Result<LoadLogsResult, StorageError> {
+        let marker =
+            read_clean_shutdown_marker(&self.context.files, &self.path, params.last_broker_epoch)?;
+        let had_clean_shutdown = marker.is_some();
+        let loaded = self.load_all(params, marker.as_ref()).and_then(|mut loaded| {
+            self.repair_after_failure(&mut loaded.logs)?;
+            Ok(loaded)
+        });
+        let is_permission_error = |error: &StorageError| match error {
+            StorageError::Disk(error) => error.source.kind() == ErrorKind::PermissionDenied,
+            _ => false,
+        };
+        loaded.inspect_err(|error| {
+            if !had_clean_shutdown && !is_permission_error(error) {
+                self.write_failure_marker();
+            }
+        })
+    }
+
+    /// Rewrites and flushes all unflushed data if the directory has a failure marker. After a
+    /// failed write or fsync the page cache may hold data that the disk lacks, and only writing it
+    /// again makes the kernel retry.
+    fn repair_after_failure(&self, logs: &mut [LoadedLog]) -> Result<(), StorageError> {
+        let path = self.path.join(FAILURE_MARKER);
+        if !self.context.files.exists(&path) {
+            return Ok(());
+        }
+        tracing::warn!(dir = %self.path.display(), "rewriting unflushed data after a disk failure");
+        for loaded in logs {
+            if let Some(id) = loaded.topic_id {
+                self.set_topic_id(&mut loaded.log, id)?;
+            }
+            loaded.log.rewrite_unflushed()?;
+            loaded.log.flush()?;
+        }
+        self.context.files.remove_file(&path).context("remove", &path)?;
+        Ok(())
+    }
+
+    fn load_all(
+        &self,
+        params: &LoadLogsParams<'_>,
+        marker: Option<&CleanShutdownMarker>,
+    ) -> Result<LoadLogsResult, StorageError> {
+        let had_clean_shutdown = marker.is_some();
+        let checkpoints = self.read_startup_checkpoints(had_clean_shutdown)?;
+        let mut deleted = Vec::new();
+        let mut pending = Vec::new();
+        let mut imported = BTreeSet::new();
+        for (name, entry) in list_partition_dirs(&self.context.files, &self.path)? {
+            let dir = self.path.join(entry);
+            let (partition, is_future) = match name {
+                DirName::Partition(partition) => (partition, false),
+                DirName::Future(partition) => (partition, true),
+                DirName::Deleted => {
+                    deleted.push(DeletedLog { dir });
+                    continue;
+                }
+                DirName::Stray | DirName::Other => continue,
+            };
+            let location = Arc::new(LogLocation::new(dir));
+            if !self.contains_log(&location)? {
+                continue;
+            }
+            let mut recovery_point = checkpoints.recovery_point(&partition);
+            if !had_clean_shutdown && !self.written_by_kafka && recovery_point == Some(0) {
+                if self.was_never_flushed(&location)? {
+                    deleted.extend(self.retire_unidentified_log(&partition, &location)?);
+                    continue;
+                }
+                // The cleaner checkpoints a log before compacting it, so a compacted log without a
+                // row was copied in from elsewhere.
+                let is_listed = checkpoints.recovery_points.contains_key(&partition);
+                if !is_future && !is_listed && was_compacted(&self.context.files, &location.dir())?
+                {
+                    imported.insert(partition.clone());
+                    recovery_point = None;
+                }
+            }
+            let loader = LogLoader {
+                dir: self.context.clone(),
+                location,
+                config: (params.config)(&partition),
+                had_clean_shutdown,
+                recovery_point,
+                start_offset: checkpoints.start_offsets.get(&partition).copied().unwrap_or(0),
+                high_watermark: checkpoints.high_watermarks.get(&partition).copied(),
+                written_by_kafka: self.written_by_kafka,
+                now_ms: params.now_ms,
+            };
+            pending.push(PendingLog { partition, is_future, loader });
+        }
+        let logs = try_map_parallel(params.threads, pending, |log| self.load_log(log))?;
+        // After a crash, the checkpoints may still list logs that were deleted on purpose.
+        let vanished = if had_clean_shutdown { checkpoints.vanished(&logs) } else { Vec::new() };
+        let mut loaded = LoadLogsResult { logs, had_clean_shutdown, deleted, vanished };
+        if let Some(marker) = marker {
+            loaded.note_removed_segments(marker);
+        }
+        self.merge_damage(&mut loaded)?;
+        self.correct_recovery_points(&mut loaded, |partition| {
+            checkpoints.recovery_point(partition).filter(|_| !imported.contains(partition))
+        })?;
+        remove_clean_shutdown_marker(&self.context.files, &self.path)?;
+        Ok(loaded)
+    }
+
+    fn read_startup_checkpoints(
+        &self,
+        had_clean_shutdown: bool,
+    ) -> Result<StartupCheckpoints, StorageError> {
+        // Without either file, the directory has not reached its first checkpoint and was never
+        // compacted: the cleaner forces a checkpoint before it starts.
+        let exists = |name: &str| self.context.files.exists(&self.path.join(name));
+        let is_new_dir = !exists(RECOVERY_POINT_FILE) && !exists(CLEANER_FILE);
+        let recovery_points = self.read_checkpoint(RECOVERY_POINT_FILE)?;
+        let is_valid = self.checkpoint_cache().contains_key(RECOVERY_POINT_FILE);
+        Ok(StartupCheckpoints {
+            recovery_points,
+            unlisted_logs_are_new: !had_clean_shutdown && (is_valid || is_new_dir),
+            start_offsets: self.read_checkpoint(LOG_START_FILE)?,
+            high_watermarks: self.read_checkpoint(HIGH_WATERMARK_FILE)?,
+        })
+    }
+
+    fn load_log(&self, pending: PendingLog) -> Result<LoadedLog, StorageError> {
+        let PendingLog { partition, is_future, mut loader } = pending;
+        let topic_id = self.read_topic_id(&loader.location.dir())?;
+        let high_watermark = loader.high_watermark.unwrap_or(0);
+        let flushed_high_watermark = if loader.had_clean_shutdown { high_watermark } else { 0 };
+        let durable_offset = loader.recovery_point.unwrap_or(0).max(flushed_high_watermark);
+        let was_marked_clean = loader.had_clean_shutdown;
+        let log = loader.load()?;
+        let damaged_from = if was_marked_clean && !loader.had_clean_shutdown {
+            Some(log.active_base_offset())
+        } else {
+            Some(log.end_offset()).filter(|end_offset| *end_offset < durable_offset)
+        };
+        let scanned_from =
+            loader.recovery_point.filter(|_| !was_marked_clean && !loader.written_by_kafka);
+        let gap = scanned_from.and_then(|offset| log.find_unflushed_gap(offset));
+        let damaged_from = gap.or(damaged_from);
+        let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
+        Ok(LoadedLog { partition, topic_id, log, high_watermark, is_future, damaged_from })
+    }
+
+    /// Rewrites the checkpoints if they would mislead the next recovery. Recovery assumes that data
+    /// below the recovery point is durable, which is wrong after truncating below it. It also
+    /// treats a gap above the recovery point as lost data, which is wrong for a log compacted
+    /// elsewhere.
+    fn correct_recovery_points(
+        &self,
+        loaded: &mut LoadLogsResult,
+        checkpointed: impl Fn(&TopicPartition) -> Option<Offset>,
+    ) -> Result<(), DiskError> {
+        let mut is_lowered = false;
+        let mut adopted = Vec::new();
+        let mut plans = Vec::new();
+        for LoadedLog { partition, log, .. } in &mut loaded.logs {
+            let checkpointed = checkpointed(partition);
+            is_lowered |= !loaded.had_clean_shutdown
+                && checkpointed.is_some_and(|offset| offset > log.recovery_point());
+            if (self.written_by_kafka || checkpointed.is_none())
+                && checkpointed.unwrap_or(0) < log.end_offset()
+            {
+                plans.push(log.plan_flush(log.end_offset())?);
+                adopted.push(log);
+            }
+        }
+        if !is_lowered && adopted.is_empty() {
+            return Ok(());
+        }
+        run_flush_plans(&self.context.files, &plans)?;
+        adopted.into_iter().zip(&plans).for_each(|(log, plan)| log.complete_flush(plan));
+        let row = |entry: &LoadedLog| {
+            entry.log.checkpoint_row(entry.partition.clone(), entry.high_watermark)
+        };
+        self.write_checkpoints(loaded.logs.iter().map(row))
+    }
+
+    /// Distinguishes a log from an unrelated directory with a partition-like name, such as
+    /// `backup-2024`. An empty directory counts as a log, because a crash can leave one.
+    fn contains_log(&self, location: &LogLocation) -> Result<bool, DiskError> {
+        let files = &self.context.files;
+        let dir = location.dir();
+        if files.exists(&location.file_path(PARTITION_METADATA)) {
+            return Ok(true);
+        }
+        let entries = files.list(&dir).context("list", &dir)?;
+        let is_log = entries.is_empty() || entries.iter().any(|entry| is_log_file(&entry.name));
+        if !is_log {
+            tracing::warn!(dir = %dir.display(), "ignoring a directory that contains no log");
+        }
+        Ok(is_log)
+    }
+
+    /// Returns whether a crash lost the log's topic id. The first flush also syncs the id, so such
+    /// a log holds nothing that was promised to be durable. Its topic is unknown: it may belong to
+    /// a deleted topic of the same name.
+    fn was_never_flushed(&self, location: &LogLocation) -> Result<bool, DiskError> {
+        let path = location.file_path(PARTITION_METADATA);
+        let content = read_if_exists(&self.context.files, &path)?;
+        Ok(content.is_none_or(|bytes| is_torn_partition_metadata(&bytes)))
+    }
+
+    /// Deletes a log without a topic id if it is empty. Otherwise its contents cannot be attributed
+    /// to any current topic, and it is renamed to a stray directory for the operator to inspect.
+    fn retire_unidentified_log(
+        &self,
+        partition: &TopicPartition,
+        location: &LogLocation,
+    ) -> Result<Option<DeletedLog>, DiskError> {
+        if !self.has_records_or_foreign_files(&location.dir())? {
+            return self.rename_to_deleted(partition, location).map(Some);
+        }
+        let to = self.rename_to_stray(partition, location)?;
+        tracing::warn!(
+            %partition, to = %to.display(),
+            "a crash lost the topic id of an unflushed log, renamed it to a stray directory"
+        );
+        Ok(None)
+    }
+
+    pub(crate) fn has_records_or_foreign_files(&self, dir: &Path) -> Result<bool, DiskError> {
+        let files = &self.context.files;
+        let mut has_content = false;
+        for entry in files.list(dir).context("list", dir)? {
+            let path = dir.join(&entry.name);
+            has_content |= !is_log_file(&entry.name)
+                || (entry.name.contains(FileKind::Log.suffix())
+                    && files.file_size(&path).context("stat", &path)? > 0);
+        }
+        Ok(has_content)
+    }
+
+    fn read_topic_id(&self, dir: &Path) -> Result<Option<TopicId>, StorageError> {
+        let path = dir.join(PARTITION_METADATA);
+        let Some(bytes) = read_if_exists(&self.context.files, &path)? else { return Ok(None) };
+        let text = String::from_utf8_lossy(&bytes);
+        Ok(decode_partition_metadata(&text).unwrap_or_else(|error| {
+            // The id is rewritten from the metadata of the topic with this name.
+            tracing::error!(file = %path.display(), %error, "ignoring a corrupt topic id");
+            None
+        }))
+    }
+}
+
+/// Lists the current, future, deleted and stray partition directories. Symlinks to directories
+/// count, because operators use them to put logs on other disks.
+pub(crate) fn list_partition_dirs(
+    files: &Files,
+    dir: &Path,
+) -> Result<Vec<(DirName, String)>, DiskError> {
+    let is_dir = |entry: &DirEntry| entry.is_dir || files.list(&dir.join(&entry.name)).is_ok();
+    let mut dirs = Vec::new();
+    for entry in files.list(dir).context("list", dir)? {
+        let name = parse_dir(&entry.name);
+        if name != DirName::Other && is_dir(&entry) {
+            dirs.push((name, entry.name));
+        }
+    }
+    Ok(dirs)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_symlink_to_a_partition_directory_is_listed() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = Files::Real;
+        let [logs, other] = ["logs", "other"].map(|name| dir.path().join(name));
+        files.create_dir_all(&logs).unwrap();
+        files.create_dir_all(&other).unwrap();
+        std::os::unix::fs::symlink(&other, logs.join("orders-0")).unwrap();
+        files.write(&logs.join("orders-1"), b"").unwrap();
+        let partition = DirName::Partition(TopicPartition::new("orders", 0));
+        assert_eq!(
+            list_partition_dirs(&files, &logs).unwrap(),
+            [(partition, "orders-0".to_owned())]
+        );
+    }
+}

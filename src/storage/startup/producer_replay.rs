@@ -1,0 +1,120 @@
+//! Rebuilding a log's producer state from a snapshot and the batches around it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::reindex::replay_batch;
+use crate::directory::log_dir::read_if_exists;
+use crate::error::{DiskError, IoContext};
+use crate::formats::file_names::FileKind;
+use crate::formats::producer_snapshot;
+use crate::segments::batch_reader::{HeaderReader, for_each_header};
+use crate::segments::segment_files::SegmentFiles;
+use crate::writing::log::Log;
+use crate::writing::producer_state::{BATCHES_RETAINED, ProducerTable};
+use ottla_base::common::{NO_OFFSET, Offset};
+
+/// How many offset index entries before a snapshot are searched for recent batches. They span at
+/// least as many batches, and at least 256 KiB at the default index interval.
+const LOOKBACK_INDEX_ENTRIES: usize = 64;
+
+/// Rebuilds the producer state at the log end offset: loads the newest valid one of `snapshots`,
+/// then replays the batches after it.
+pub(crate) fn rebuild_producers(
+    log: &mut Log,
+    snapshots: &BTreeSet<Offset>,
+    now_ms: i64,
+) -> Result<(), DiskError> {
+    let dir = log.dir.clone();
+    log.producers = ProducerTable::new(log.first_base_offset());
+    for offset in snapshots.range(..=log.end_offset).rev() {
+        let path = log.location.segment_path(*offset, FileKind::Snapshot);
+        // An earlier call may have removed this snapshot as corrupt.
+        let Some(bytes) = read_if_exists(&dir.files, &path)? else { continue };
+        if let Some(producers) = producer_snapshot::decode(&bytes) {
+            log.producers = ProducerTable::new(*offset);
+            producers.into_iter().for_each(|(id, producer)| log.producers.restore(id, producer));
+            log.expire_producers(now_ms);
+            restore_recent_batches(log, *offset)?;
+            break;
+        }
+        tracing::warn!(file = %path.display(), "removing a corrupt producer snapshot");
+        dir.files.remove_file(&path).context("remove", &path)?;
+    }
+    let from = log.producers.end_offset;
+    let sealed = log.sealed.iter().filter(|s| s.next_base_offset > from);
+    let mut segments: Vec<_> = sealed.map(|s| (s.file.clone(), s.size_bytes)).collect();
+    segments.push((log.active.file.clone(), log.active.size_bytes));
+    if from < log.end_offset {
+        segments.iter().try_for_each(|(file, size)| replay_segment(log, file, *size, from))?;
+    }
+    log.producers.end_offset = log.end_offset;
+    Ok(())
+}
+
+/// Restores each producer's recent batches from the log, since a snapshot stores only the last one.
+/// A client may still retry any of them if the responses were lost in the restart.
+fn restore_recent_batches(log: &mut Log, snapshot_offset: Offset) -> Result<(), DiskError> {
+    if log.producers.by_id.is_empty() {
+        return Ok(());
+    }
+    let mut remaining_entries = LOOKBACK_INDEX_ENTRIES;
+    let mut segments = Vec::new();
+    if log.active.base_offset() < snapshot_offset {
+        let (position, entry_count) =
+            log.active.lookback_position(snapshot_offset, remaining_entries);
+        remaining_entries -= entry_count;
+        segments.push((log.active.file.clone(), position, log.active.size_bytes));
+    }
+    for sealed in log.sealed.iter().rev().filter(|s| s.base_offset() < snapshot_offset) {
+        if remaining_entries == 0 || segments.len() == BATCHES_RETAINED {
+            break;
+        }
+        let (position, entry_count) =
+            sealed.lookback_position(snapshot_offset, remaining_entries)?;
+        remaining_entries -= entry_count;
+        segments.push((sealed.file.clone(), position, sealed.size_bytes));
+    }
+    let mut tail = ProducerTable::new(NO_OFFSET);
+    for (file, position, end) in segments.into_iter().rev() {
+        apply_data_batches(&mut tail, HeaderReader::new(&file, position, end)?, snapshot_offset)?;
+        file.close();
+    }
+    log.producers.adopt_recent_batches(&tail);
+    Ok(())
+}
+
+fn apply_data_batches(
+    tail: &mut ProducerTable,
+    mut headers: HeaderReader,
+    until: Offset,
+) -> Result<(), DiskError> {
+    loop {
+        match headers.next() {
+            Ok(Some((_, header))) if header.base_offset < until => {
+                if !header.is_control() {
+                    tail.apply(&header, None);
+                }
+            }
+            Ok(_) => return Ok(()),
+            // A fetch of these bytes reports the corruption; here it only limits the lookback.
+            Err(error) if error.is_corruption() => return Ok(()),
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn replay_segment(
+    log: &mut Log,
+    file: &Arc<SegmentFiles>,
+    size_bytes: u32,
+    from: Offset,
+) -> Result<(), DiskError> {
+    for_each_header(file, size_bytes, |position, header| {
+        if header.base_offset < from || !header.has_producer_id() {
+            return Ok(());
+        }
+        replay_batch(&mut log.producers, file, position, header).map(drop)
+    })
+    .map(drop)
+}

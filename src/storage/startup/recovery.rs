@@ -1,0 +1,203 @@
+//! Recovering a log after a crash, by scanning its segments from the recovery point on.
+//!
+//! The log is truncated at the first batch that is incomplete or has a wrong CRC. Indexes, producer
+//! state and leader epochs are rebuilt from the batches before it, which keep their offsets.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::foreign_records;
+use super::load::{LogLoader, rebuild_epochs};
+use super::producer_replay::rebuild_producers;
+use super::startup_cleanup::PartitionDirListing;
+use crate::error::{DiskError, IoContext};
+use crate::formats::file_names::FileKind;
+use crate::segments::batch_reader::{RecoveryReader, ValidBatch};
+use crate::segments::sealed_segment::SealedSegment;
+use crate::segments::segment::{ActiveSegment, BatchBounds};
+use crate::writing::log::{Log, parse_txn_marker};
+use ottla_base::common::Offset;
+
+/// The bytes that follow the last valid batch of a recovered segment.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SegmentTail {
+    Empty,
+    /// A partial or corrupt batch, as a crash leaves it. It is truncated.
+    Torn,
+    /// Intact records that do not continue the log. They are moved to a stray file.
+    Stray,
+}
+
+impl LogLoader {
+    /// Opens the segments below the recovery point, and scans the one that contains it and all
+    /// later ones. `has_epochs` says whether the leader epochs were loaded from their checkpoint.
+    pub(crate) fn recover(
+        &self,
+        log: &mut Log,
+        listing: PartitionDirListing,
+        has_epochs: bool,
+    ) -> Result<(), DiskError> {
+        let recovery_point = self.recovery_point.unwrap_or(0);
+        let segments = &listing.segments;
+        let durable_count = segments
+            .partition_point(|segment| segment.base_offset <= recovery_point)
+            .saturating_sub(1);
+        self.open_durable_segments(log, &listing, durable_count)?;
+        if !has_epochs {
+            rebuild_epochs(log)?;
+        }
+        let base_offsets: Vec<Offset> =
+            segments[durable_count..].iter().map(|segment| segment.base_offset).collect();
+        log.verified_from = base_offsets[0];
+        log.durable_until = recovery_point;
+        self.scan_segments(log, &base_offsets, listing.snapshots)?;
+        log.durable_until = log.durable_until.min(log.end_offset);
+        Ok(())
+    }
+
+    /// Scans the segments at `base_offsets` and truncates the log at the first invalid batch.
+    fn scan_segments(
+        &self,
+        log: &mut Log,
+        base_offsets: &[Offset],
+        mut snapshots: BTreeSet<Offset>,
+    ) -> Result<(), DiskError> {
+        let files = &self.dir.files;
+        let first = base_offsets[0];
+        log.end_offset = log.end_offset.max(first);
+        for offset in snapshots.split_off(&(first + 1)) {
+            let path = self.location.segment_path(offset, FileKind::Snapshot);
+            files.remove_file(&path).context("remove", &path)?;
+        }
+        log.epochs.truncate_from_end(first);
+        rebuild_producers(log, &snapshots, self.now_ms)?;
+        for (index, base_offset) in base_offsets.iter().enumerate() {
+            let tail = self.recover_segment(log, *base_offset)?;
+            let Some(next) = base_offsets.get(index + 1).copied() else { break };
+            if tail != SegmentTail::Empty
+                || next < log.end_offset
+                || self.is_torn(log.end_offset, &base_offsets[index + 1..])?
+            {
+                for later in base_offsets[index + 1..].iter().rev() {
+                    self.discard_segment(*later, tail)?;
+                }
+                let dir = self.location.dir();
+                return files.sync_dir(&dir).context("sync", &dir);
+            }
+            self.seal_recovered(log, next)?;
+        }
+        Ok(())
+    }
+
+    /// Makes the segment at `base_offset` the active one and truncates it to its valid batches.
+    fn recover_segment(
+        &self,
+        log: &mut Log,
+        base_offset: Offset,
+    ) -> Result<SegmentTail, DiskError> {
+        let file = self.segment_files(base_offset);
+        log.active = ActiveSegment::empty(file.clone(), self.now_ms, log.random_jitter_ms());
+        let interval_bytes = self.index_interval_bytes();
+        let mut batches = RecoveryReader::new(&file, log.end_offset, self.contiguous_from())?;
+        while let Some(ValidBatch { header, bytes }) = batches.next()? {
+            log.active.index_batch(
+                &BatchBounds::from(&header),
+                header.size_bytes() as u32,
+                interval_bytes,
+            );
+            log.epochs.assign(header.leader_epoch, header.base_offset);
+            // A recovery point can lie inside a batch, where no high watermark may stop. Batches
+            // are flushed whole.
+            if (header.base_offset + 1..header.next_offset()).contains(&log.durable_until) {
+                log.durable_until = header.next_offset();
+            }
+            let marker = parse_txn_marker(&header, || Bytes::copy_from_slice(bytes));
+            if let Some((completed, last_stable_offset)) = log.producers.apply(&header, marker) {
+                log.active.index_completed_txn(&completed, last_stable_offset);
+            }
+            log.end_offset = header.next_offset();
+        }
+        let valid_bytes = batches.valid_bytes();
+        if valid_bytes == batches.file_bytes() {
+            log.release_preallocation();
+            return Ok(SegmentTail::Empty);
+        }
+        let path = file.path(FileKind::Log);
+        let handle = file.open_log()?;
+        let tail = if foreign_records::is_intact(&handle, valid_bytes).context("read", &path)? {
+            foreign_records::copy_tail_to_stray(&self.dir, &path, valid_bytes)?;
+            SegmentTail::Stray
+        } else {
+            self.report_truncation(log, &path, valid_bytes, batches.file_bytes());
+            SegmentTail::Torn
+        };
+        handle.set_len(valid_bytes).context("truncate", &path)?;
+        // Without this sync, a second crash could resurrect the truncated bytes after new appends.
+        handle.sync_data().context("sync", &path)?;
+        Ok(tail)
+    }
+
+    fn seal_recovered(&self, log: &mut Log, next_base_offset: Offset) -> Result<(), DiskError> {
+        log.active.seal_indexes(&self.dir.files)?;
+        let file = log.active.file.clone();
+        let size_bytes = log.active.size_bytes;
+        let sealed = SealedSegment::new(file, size_bytes, next_base_offset)
+            .with_max_timestamp(log.active.max_timestamp);
+        Arc::make_mut(&mut log.sealed).push(Arc::new(sealed));
+        log.end_offset = next_base_offset;
+        log.producers.end_offset = next_base_offset;
+        log.write_snapshot()
+    }
+
+    /// Returns whether a gap between `end_offset` and the `later` segments was caused by a crash.
+    /// It was if offsets must be contiguous there, or if all later segments are empty: compaction
+    /// empties segments too, but never the last one.
+    fn is_torn(&self, end_offset: Offset, later: &[Offset]) -> Result<bool, DiskError> {
+        if later[0] <= end_offset {
+            return Ok(false);
+        }
+        if self.contiguous_from().is_some_and(|from| end_offset >= from) {
+            return Ok(true);
+        }
+        for base_offset in later {
+            if self.segment_size(&self.segment_files(*base_offset))? > 0 {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Discards a segment beyond the recovered end of the log. It is deleted only if it is empty or
+    /// a torn batch proves that a crash ended the log. A mere offset gap could also come from
+    /// compaction, so in that case the segment is preserved as a stray file.
+    fn discard_segment(&self, base_offset: Offset, tail: SegmentTail) -> Result<(), DiskError> {
+        let files = &self.dir.files;
+        let segment = self.segment_files(base_offset);
+        let path = segment.path(FileKind::Log);
+        if tail == SegmentTail::Torn || self.segment_size(&segment)? == 0 {
+            let file = path.display();
+            tracing::warn!(%file, "removing a segment beyond the recovered end of its log");
+            return segment.delete_now();
+        }
+        foreign_records::mark_stray(&self.dir, &path)?;
+        let paths = FileKind::LOG_AND_INDEXES.map(|kind| segment.path(kind));
+        let mut indexes = paths.iter().filter(|path| files.exists(path));
+        indexes.try_for_each(|path| files.remove_file(path).context("remove", path))
+    }
+
+    fn report_truncation(&self, log: &Log, path: &Path, byte: u64, size_bytes: u64) {
+        let file = path.display();
+        let cut_bytes = size_bytes - byte;
+        let offset = log.end_offset;
+        match self.recovery_point.is_some_and(|durable| offset < durable) {
+            true => tracing::error!(
+                %file, byte, cut_bytes, offset,
+                "flushed data is corrupt, truncating the log; records from this offset on are lost"
+            ),
+            false => tracing::warn!(%file, byte, cut_bytes, offset, "truncating a torn write"),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Rebuilding a segment's missing or corrupt indexes from its batches.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::directory::log_dir::read_if_exists;
+use crate::error::DiskError;
+use crate::formats::file_names::FileKind;
+use crate::formats::producer_snapshot;
+use crate::formats::txn_index::{self, AbortedTxn};
+use crate::segments::batch_reader::{for_each_header, read_batch};
+use crate::segments::segment::{ActiveSegment, BatchBounds};
+use crate::segments::segment_files::SegmentFiles;
+use crate::writing::log::parse_txn_marker;
+use crate::writing::producer_state::ProducerTable;
+use ottla_base::env::Files;
+use ottla_protocol::batch::BatchHeader;
+
+/// A segment whose indexes were rebuilt in memory.
+pub(crate) struct ReindexedSegment {
+    pub segment: ActiveSegment,
+    /// The corrupt header at which indexing stopped, if any.
+    corruption: Option<DiskError>,
+}
+
+impl ReindexedSegment {
+    /// Returns the segment if it was indexed to its end, as appending to it requires.
+    pub(crate) fn into_complete(self) -> Result<ActiveSegment, DiskError> {
+        self.corruption.map_or(Ok(self.segment), Err)
+    }
+}
+
+/// Indexes a segment up to the first corrupt header, and returns that corruption along with it.
+/// `producers` must be the state at the base offset, and is advanced to the segment's end.
+///
+/// # Errors
+/// Any [`DiskError`] other than corruption.
+pub(crate) fn rebuild_indexes(
+    files: &Files,
+    file: &Arc<SegmentFiles>,
+    size_bytes: u32,
+    producers: &mut ProducerTable,
+    interval_bytes: u32,
+    now_ms: i64,
+) -> Result<ReindexedSegment, DiskError> {
+    file.close_indexes();
+    let mut segment = ActiveSegment::empty(file.clone(), now_ms, 0);
+    let corruption = for_each_header(file, size_bytes, |position, header| {
+        segment.index_batch(&BatchBounds::from(header), header.size_bytes() as u32, interval_bytes);
+        match replay_batch(producers, file, position, header) {
+            // Batches after a corrupt marker are still indexed: retention needs their timestamps.
+            Err(error) if error.is_corruption() => {}
+            aborted => segment.index_aborted_txn(aborted?),
+        }
+        Ok(())
+    })?;
+    // Prefer a valid transaction index: it also covers batches since compacted or corrupted.
+    let stored = read_if_exists(files, &file.path(FileKind::TxnIndex))?;
+    let stored = stored.and_then(|bytes| txn_index::decode(&bytes));
+    if let Some(stored) = stored.filter(|stored| !stored.is_empty()) {
+        segment.aborted_txns = Arc::new(stored);
+    }
+    Ok(ReindexedSegment { segment, corruption })
+}
+
+/// Derives the aborted transactions of a sealed segment from its batches.
+///
+/// # Errors
+/// [`DiskError`] if a file operation fails.
+pub(crate) fn rebuild_aborted_txns(
+    files: &Files,
+    file: &Arc<SegmentFiles>,
+    size_bytes: u32,
+) -> Result<Vec<AbortedTxn>, DiskError> {
+    let mut producers = read_producers_at_base(files, file)?;
+    let mut aborted = Vec::new();
+    for_each_header(file, size_bytes, |position, header| {
+        aborted.extend(replay_batch(&mut producers, file, position, header)?);
+        Ok(())
+    })?;
+    Ok(aborted)
+}
+
+/// Reads the producer snapshot at a segment's base offset. A missing or corrupt one counts as
+/// empty.
+pub(crate) fn read_producers_at_base(
+    files: &Files,
+    file: &SegmentFiles,
+) -> Result<ProducerTable, DiskError> {
+    let mut producers = ProducerTable::new(file.base_offset);
+    let entries = read_if_exists(files, &file.path(FileKind::Snapshot))?;
+    let entries = entries.and_then(|bytes| producer_snapshot::decode(&bytes)).unwrap_or_default();
+    entries.into_iter().for_each(|(id, producer)| producers.restore(id, producer));
+    Ok(producers)
+}
+
+/// Applies the batch at `position` to `producers`, and returns the transaction it aborts, if any.
+pub(crate) fn replay_batch(
+    producers: &mut ProducerTable,
+    file: &Arc<SegmentFiles>,
+    position: u32,
+    header: &BatchHeader,
+) -> Result<Option<AbortedTxn>, DiskError> {
+    let control = match header.is_control() {
+        true => read_batch(file, position, header)?,
+        false => Bytes::new(),
+    };
+    let completed = producers.apply(header, parse_txn_marker(header, || control));
+    Ok(completed.and_then(|(completed, last_stable_offset)| {
+        AbortedTxn::from_completed(&completed, last_stable_offset)
+    }))
+}

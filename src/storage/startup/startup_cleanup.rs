@@ -1,0 +1,167 @@
+//! Completing or rolling back interrupted file operations in a partition directory at startup.
+//!
+//! The rules follow Kafka's suffixes. `.cleaned`, `.deleted` and `.tmp` files are removed. A
+//! `.swap` segment replaces the segments it covers, but only if all its files have that suffix:
+//! they are renamed one by one, so a remaining `.cleaned` file means the swap had not begun.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use crate::error::{DiskError, IoContext};
+use crate::formats::file_names::{
+    CLEANED_SUFFIX, DELETED_SUFFIX, EPOCH_CHECKPOINT, FileKind, LogLocation, SWAP_SUFFIX,
+    TMP_SUFFIX, parse_segment_file,
+};
+use crate::writing::set_aside::SetAsideSegment;
+use ottla_base::common::Offset;
+use ottla_base::env::{Files, OpenMode};
+use ottla_protocol::batch::BatchHeader;
+
+/// The read-ahead size for batch headers.
+const WINDOW_BYTES: usize = 64 << 10;
+
+/// The contents of a partition directory, ordered by offset.
+#[derive(Debug, Default)]
+pub(crate) struct PartitionDirListing {
+    pub segments: Vec<ListedSegment>,
+    /// The offsets of the producer snapshots.
+    pub snapshots: BTreeSet<Offset>,
+    pub has_epoch_checkpoint: bool,
+    pub set_aside: BTreeSet<SetAsideSegment>,
+}
+
+/// A segment whose data file exists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ListedSegment {
+    pub base_offset: Offset,
+    /// Both the offset index and the time index exist.
+    pub is_indexed: bool,
+}
+
+/// Cleans up the directory and lists the remaining files.
+///
+/// # Errors
+/// [`DiskError`] if a file operation fails.
+pub(crate) fn clean_up_and_list(
+    files: &Files,
+    location: &LogLocation,
+) -> Result<PartitionDirListing, DiskError> {
+    let dir = location.dir();
+    let mut names = remove_obsolete_files(files, &dir)?;
+    if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
+        finish_swaps(files, &dir, &mut names)?;
+    }
+    let mut kinds: BTreeMap<Offset, Vec<FileKind>> = BTreeMap::new();
+    for (base_offset, kind) in names.iter().filter_map(|name| parse_segment_file(name)) {
+        kinds.entry(base_offset).or_default().push(kind);
+    }
+    let has_epoch_checkpoint = names.iter().any(|name| name == EPOCH_CHECKPOINT);
+    let set_aside = names.iter().filter_map(|name| SetAsideSegment::parse(name)).collect();
+    let mut listing =
+        PartitionDirListing { has_epoch_checkpoint, set_aside, ..PartitionDirListing::default() };
+    let newest_snapshot = kinds.iter().rev().find(|(_, kinds)| kinds.contains(&FileKind::Snapshot));
+    let newest_snapshot = newest_snapshot.map(|(base_offset, _)| *base_offset);
+    for (base_offset, kinds) in kinds {
+        let has = |kind| kinds.contains(&kind);
+        let has_data = has(FileKind::Log);
+        if has(FileKind::Snapshot) && (has_data || newest_snapshot == Some(base_offset)) {
+            listing.snapshots.insert(base_offset);
+        }
+        if has_data {
+            let is_indexed = has(FileKind::OffsetIndex) && has(FileKind::TimeIndex);
+            listing.segments.push(ListedSegment { base_offset, is_indexed });
+            continue;
+        }
+        // Without a data file these are orphans. Only the newest snapshot is still useful.
+        for kind in kinds {
+            if kind != FileKind::Snapshot || newest_snapshot != Some(base_offset) {
+                remove_if_exists(files, &location.segment_path(base_offset, kind))?;
+            }
+        }
+    }
+    Ok(listing)
+}
+
+/// Removes temporary and deleted files and incomplete swaps. Returns the names of the other files.
+fn remove_obsolete_files(files: &Files, dir: &Path) -> Result<Vec<String>, DiskError> {
+    let listed = files.list(dir).context("list", dir)?;
+    let base_offset = |name: &str, suffix: &str| {
+        name.strip_suffix(suffix).and_then(parse_segment_file).map(|(offset, _)| offset)
+    };
+    let first_cleaned =
+        listed.iter().filter_map(|entry| base_offset(&entry.name, CLEANED_SUFFIX)).min();
+    let is_incomplete_swap = |name: &str| {
+        base_offset(name, SWAP_SUFFIX).zip(first_cleaned).is_some_and(|(swap, first)| swap >= first)
+    };
+    let mut names = Vec::new();
+    // `.cleaned` files are removed last: they are the evidence that the swap had not begun.
+    let (cleaned, listed): (Vec<_>, Vec<_>) =
+        listed.into_iter().partition(|entry| entry.name.ends_with(CLEANED_SUFFIX));
+    for entry in listed.into_iter().chain(cleaned).filter(|entry| !entry.is_dir) {
+        let is_obsolete = [CLEANED_SUFFIX, DELETED_SUFFIX, TMP_SUFFIX]
+            .iter()
+            .any(|suffix| entry.name.ends_with(suffix));
+        if is_obsolete || is_incomplete_swap(&entry.name) {
+            remove_if_exists(files, &dir.join(&entry.name))?;
+        } else {
+            names.push(entry.name);
+        }
+    }
+    Ok(names)
+}
+
+/// Renames `.swap` files into place. The segments they cover are removed first, so that the
+/// procedure can simply be repeated after another crash.
+fn finish_swaps(files: &Files, dir: &Path, names: &mut Vec<String>) -> Result<(), DiskError> {
+    let swapped: Vec<String> =
+        names.iter().filter_map(|name| name.strip_suffix(SWAP_SUFFIX)).map(str::to_owned).collect();
+    for name in &swapped {
+        let Some((base_offset, FileKind::Log)) = parse_segment_file(name) else { continue };
+        let next = read_next_offset(files, &dir.join(format!("{name}{SWAP_SUFFIX}")), base_offset)?;
+        for old in names.iter().filter(|old| !old.ends_with(SWAP_SUFFIX)) {
+            let is_covered = |(offset, kind)| {
+                offset >= base_offset && offset < next && kind != FileKind::Snapshot
+            };
+            if parse_segment_file(old).is_some_and(is_covered) {
+                remove_if_exists(files, &dir.join(old))?;
+            }
+        }
+    }
+    // Data files go first. Once they are in place, a repeat after a crash removes nothing more.
+    let is_data = |name: &&String| matches!(parse_segment_file(name), Some((_, FileKind::Log)));
+    let (data, others): (Vec<_>, Vec<_>) = swapped.iter().partition(is_data);
+    for name in data.into_iter().chain(others) {
+        let (from, to) = (dir.join(format!("{name}{SWAP_SUFFIX}")), dir.join(name));
+        files.rename(&from, &to).context("rename", &from)?;
+    }
+    let list = files.list(dir).context("list", dir)?;
+    *names = list.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect();
+    Ok(())
+}
+
+/// Returns the offset after the last batch of a `.swap` segment.
+fn read_next_offset(files: &Files, path: &Path, base_offset: Offset) -> Result<Offset, DiskError> {
+    let file = files.open(path, OpenMode::Read).context("open", path)?;
+    let mut window = vec![0; WINDOW_BYTES];
+    let mut position = 0;
+    let mut next = base_offset + 1;
+    loop {
+        let read = file.read_at(&mut window, position).context("read", path)?;
+        let mut cursor = 0;
+        while let Ok(header) = BatchHeader::parse(&window[cursor.min(read)..read]) {
+            next = header.next_offset();
+            cursor += header.size_bytes();
+        }
+        if cursor == 0 {
+            return Ok(next);
+        }
+        position += cursor as u64;
+    }
+}
+
+fn remove_if_exists(files: &Files, path: &Path) -> Result<(), DiskError> {
+    if files.exists(path) {
+        files.remove_file(path).context("remove", path)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,278 @@
+//! Flushing: everything that must reach the disk before a log's recovery point can advance.
+//!
+//! A [`FlushPlan`] is built under the partition lock and runs without it, alone or together with
+//! the plans of other logs.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::leader_epochs::LeaderEpochs;
+use super::log::Log;
+use crate::error::{DiskError, IoContext};
+use crate::formats::file_names::{
+    EPOCH_CHECKPOINT, FileKind, LogLocation, PARTITION_METADATA, segment_file_name,
+};
+use crate::segments::segment_files::SegmentFiles;
+use ottla_base::common::Offset;
+use ottla_base::env::{File, Files, OpenMode, try_map_parallel};
+
+/// Files to sync, then temporary files to rename into place, then directories to sync.
+///
+/// Before the plan runs, the log may be deleted or moved, and retention or the cleaner may remove
+/// some of its files. Such files no longer need to be durable and are skipped.
+#[derive(Debug, Default)]
+#[must_use = "nothing is durable until the plan has run"]
+pub struct FlushPlan {
+    /// The partition directory that `files` and `renames` are relative to. If `None`, they are full
+    /// paths and must exist.
+    location: Option<Arc<LogLocation>>,
+    pub(crate) segments: Vec<Arc<SegmentFiles>>,
+    pub(crate) files: Vec<PathBuf>,
+    /// Pairs of old and new name, each within one directory.
+    pub(crate) renames: Vec<(PathBuf, PathBuf)>,
+    /// The full paths of directories to sync.
+    pub(crate) dirs: Vec<PathBuf>,
+    pub(crate) syncs_partition_dir: bool,
+    /// The old content of the leader epoch checkpoint, if this plan replaces it.
+    pub(crate) previous_epochs: Option<LeaderEpochs>,
+    /// The offsets of the producer snapshots in `files`.
+    pub(crate) snapshots: Vec<Offset>,
+    /// After the plan has run, all segments below this offset are durable, including indexes.
+    pub(crate) synced_until: Offset,
+    /// After the plan has run, all records below this offset are durable.
+    pub(crate) until: Offset,
+    truncation_count: u32,
+}
+
+impl FlushPlan {
+    pub(crate) fn for_log(location: &Arc<LogLocation>) -> Self {
+        Self { location: Some(location.clone()), ..Self::default() }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.segments.is_empty()
+            && self.files.is_empty()
+            && self.dirs.is_empty()
+            && !self.syncs_partition_dir
+    }
+
+    /// Runs this plan.
+    ///
+    /// # Errors
+    /// [`DiskError`]; it is then unknown which files are durable. After a
+    /// [transient](DiskError::is_transient) error the flush must be planned again; otherwise the
+    /// directory must go offline.
+    pub fn run(&self, files: &Files) -> Result<(), DiskError> {
+        run_flush_plans(files, std::slice::from_ref(self))
+    }
+
+    /// Runs `action` on the resolved `path`. Returns `None` if the log no longer has that file.
+    fn with_path<T>(
+        &self,
+        path: &Path,
+        operation: &'static str,
+        action: impl FnOnce(&Path) -> io::Result<T>,
+    ) -> Result<Option<T>, DiskError> {
+        let Some(location) = &self.location else {
+            return action(path).context(operation, path).map(Some);
+        };
+        location.with_dir(|dir| {
+            let path = dir.join(path);
+            match action(&path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+                result => result.context(operation, &path).map(Some),
+            }
+        })
+    }
+}
+
+/// Runs several plans together: syncs all files in parallel, performs the renames, then syncs each
+/// directory once (partition directories in parallel).
+///
+/// # Errors
+/// The same as [`FlushPlan::run`].
+pub fn run_flush_plans(files: &Files, plans: &[FlushPlan]) -> Result<(), DiskError> {
+    let mut batch = SyncBatch { files, pending: Vec::new() };
+    for plan in plans {
+        for segment in &plan.segments {
+            batch.add(|| match segment.open_log() {
+                Err(error) if error.is_deleted() => Ok(None),
+                result => result.map(|file| Some((file, segment.path(FileKind::Log)))),
+            })?;
+        }
+        for path in &plan.files {
+            batch.add(|| {
+                plan.with_path(path, "open", |path| {
+                    let file = files.open(path, OpenMode::ReadWrite)?;
+                    Ok((Arc::new(file), path.to_owned()))
+                })
+            })?;
+        }
+    }
+    batch.sync()?;
+    for plan in plans {
+        for (from, to) in &plan.renames {
+            let name = to.file_name().unwrap_or_default();
+            plan.with_path(from, "rename", |from| files.rename(from, &from.with_file_name(name)))?;
+        }
+    }
+    let mut dirs: Vec<&PathBuf> = plans.iter().flat_map(|plan| &plan.dirs).collect();
+    dirs.sort();
+    dirs.dedup();
+    dirs.into_iter().try_for_each(|dir| files.sync_dir(dir).context("sync", dir))?;
+    let dir_plans: Vec<&FlushPlan> = plans.iter().filter(|plan| plan.syncs_partition_dir).collect();
+    let sync = |plan: &FlushPlan| plan.with_path(Path::new(""), "sync", |dir| files.sync_dir(dir));
+    try_map_parallel(files.sync_threads(), dir_plans, sync).map(drop)
+}
+
+const REWRITE_CHUNK_BYTES: usize = 1 << 20;
+
+impl Log {
+    /// Plans a flush of everything below `until`, usually the log end offset or, after a roll, the
+    /// active segment's base offset. Run the plan without the partition lock, then call
+    /// [`Log::complete_flush`] or [`Log::abort_flush`].
+    ///
+    /// # Errors
+    /// [`DiskError`] if the leader epoch checkpoint cannot be written.
+    pub fn plan_flush(&mut self, until: Offset) -> Result<FlushPlan, DiskError> {
+        let mut plan = FlushPlan::for_log(&self.location);
+        plan.until = until;
+        plan.truncation_count = self.truncation_count();
+        self.plan_epoch_checkpoint(&mut plan)?;
+        let needs_sync = |base: Offset| base >= self.unsynced_from && base < until;
+        for segment in self.sealed.iter().filter(|segment| needs_sync(segment.base_offset())) {
+            plan.segments.push(segment.file.clone());
+            plan.files.extend(segment.file.index_file_names());
+            plan.synced_until = segment.next_base_offset;
+        }
+        let includes_active = until > self.active.base_offset() && until > self.durable_until;
+        if includes_active {
+            plan.segments.push(self.active.file.clone());
+        }
+        if plan.segments.is_empty() && self.snapshots_unsynced.is_empty() {
+            return Ok(plan);
+        }
+        plan.snapshots.clone_from(&self.snapshots_unsynced);
+        let name = |offset: &Offset| segment_file_name(*offset, FileKind::Snapshot).into();
+        plan.files.extend(plan.snapshots.iter().map(name));
+        if std::mem::take(&mut self.metadata_unsynced) {
+            plan.files.push(PARTITION_METADATA.into());
+            // The log's creator may not have synced the parent directory yet.
+            plan.dirs.extend(self.location.dir().parent().map(Path::to_path_buf));
+        }
+        plan.syncs_partition_dir |= std::mem::take(&mut self.dir_unsynced);
+        Ok(plan)
+    }
+
+    /// Adds the leader epoch checkpoint to `plan` if it has changed. An epoch without records is
+    /// left out, because the next epoch would replace it anyway.
+    fn plan_epoch_checkpoint(&mut self, plan: &mut FlushPlan) -> Result<(), DiskError> {
+        let mut epochs = self.epochs.clone();
+        epochs.truncate_from_end(self.end_offset);
+        if epochs == self.checkpointed_epochs {
+            return Ok(());
+        }
+        let name = format!("{EPOCH_CHECKPOINT}.tmp");
+        let temporary = self.location.file_path(&name);
+        self.dir.files.write(&temporary, &epochs.encode()).context("write", &temporary)?;
+        plan.files.push(name.clone().into());
+        plan.renames.push((name.into(), EPOCH_CHECKPOINT.into()));
+        plan.syncs_partition_dir = true;
+        plan.previous_epochs = Some(std::mem::replace(&mut self.checkpointed_epochs, epochs));
+        Ok(())
+    }
+
+    /// Records that `plan` succeeded. Only one plan per log may be in flight at a time.
+    pub fn complete_flush(&mut self, plan: &FlushPlan) {
+        if plan.truncation_count != self.truncation_count() {
+            return;
+        }
+        self.durable_until = self.durable_until.max(plan.until.min(self.end_offset));
+        let synced_until = plan.synced_until.min(self.active.base_offset());
+        self.unsynced_from = self.unsynced_from.max(synced_until);
+        self.snapshots_unsynced.retain(|offset| !plan.snapshots.contains(offset));
+    }
+
+    /// Records that `plan` failed, so that the next plan repeats all of its work.
+    pub fn abort_flush(&mut self, plan: &FlushPlan) {
+        self.dir_unsynced |= plan.syncs_partition_dir;
+        self.metadata_unsynced |=
+            plan.files.iter().any(|file| file.as_os_str() == PARTITION_METADATA);
+        if let Some(epochs) = &plan.previous_epochs {
+            self.checkpointed_epochs.clone_from(epochs);
+        }
+    }
+
+    /// Flushes the whole log without releasing the partition lock.
+    ///
+    /// # Errors
+    /// The same as [`FlushPlan::run`].
+    pub fn flush(&mut self) -> Result<(), DiskError> {
+        let plan = self.plan_flush(self.end_offset)?;
+        plan.run(&self.dir.files).inspect_err(|_| self.abort_flush(&plan))?;
+        self.complete_flush(&plan);
+        Ok(())
+    }
+
+    /// Rewrites in place all data that recovery had to scan, so that the next flush writes it out.
+    pub(crate) fn rewrite_unflushed(&mut self) -> Result<(), DiskError> {
+        let sealed =
+            self.sealed.iter().filter(|segment| segment.base_offset() >= self.verified_from);
+        let files = sealed.map(|segment| &segment.file).chain([&self.active.file]);
+        let mut bytes = vec![0; REWRITE_CHUNK_BYTES];
+        for segment in files {
+            let file = segment.open_log()?;
+            let path = segment.path(FileKind::Log);
+            let mut position = 0;
+            loop {
+                let count = file.read_at(&mut bytes, position).context("read", &path)?;
+                if count == 0 {
+                    break;
+                }
+                file.write_all_at(&[&bytes[..count]], position).context("write", &path)?;
+                position += count as u64;
+            }
+        }
+        self.dir_unsynced = true;
+        Ok(())
+    }
+}
+
+/// The number of files that a flush holds open at once. It is small because the descriptors come
+/// from the process's reserve (see `node/descriptors.rs`).
+const SYNC_BATCH_FILES: usize = 32;
+
+/// Open files that are waiting to be synced together.
+struct SyncBatch<'a> {
+    files: &'a Files,
+    pending: Vec<(Arc<File>, PathBuf)>,
+}
+
+impl SyncBatch<'_> {
+    /// Adds the file that `open` returns, if any. On a descriptor shortage, syncs and closes the
+    /// pending files and retries.
+    fn add(
+        &mut self,
+        open: impl Fn() -> Result<Option<(Arc<File>, PathBuf)>, DiskError>,
+    ) -> Result<(), DiskError> {
+        let opened = match open() {
+            Err(error) if error.is_shortage() && !self.pending.is_empty() => {
+                self.sync()?;
+                open()
+            }
+            opened => opened,
+        };
+        self.pending.extend(opened?);
+        if self.pending.len() >= SYNC_BATCH_FILES { self.sync() } else { Ok(()) }
+    }
+
+    fn sync(&mut self) -> Result<(), DiskError> {
+        let handles: Vec<&File> = self.pending.iter().map(|(file, _)| &**file).collect();
+        if let Err((index, source)) = self.files.sync_many(&handles) {
+            return Err(source).context("sync", &self.pending[index].1);
+        }
+        self.pending.clear();
+        Ok(())
+    }
+}

@@ -1,0 +1,479 @@
+//! The log of one partition: its segments, producer state and leader epochs, and the append path.
+//!
+//! Invariants: an appended batch starts at the log end offset and advances it by its record count.
+//! In-memory state changes only after the write has succeeded.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+
+use arc_swap::ArcSwap;
+
+use super::flush::FlushPlan;
+use super::leader_epochs::LeaderEpochs;
+use super::preallocation::Preallocation;
+use super::producer_state::{AppendOrigin, ProducerTable};
+use super::set_aside::SetAsideSegment;
+use crate::directory::disk_reserve::DiskReserve;
+use crate::error::{DiskError, IoContext, LogClientError, StorageError};
+use crate::formats::file_names::{FileKind, LogLocation};
+use crate::formats::producer_snapshot;
+use crate::segments::fd_cache::FdCache;
+use crate::segments::sealed_segment::SealedSegment;
+use crate::segments::segment::{ActiveSegment, BatchBounds, BatchParts, SEGMENT_BYTES_MAX};
+use crate::segments::segment_files::SegmentFiles;
+use ottla_base::common::{LeaderEpoch, NO_TIMESTAMP, Offset, VerificationGuard};
+use ottla_base::env::{Files, OpenMode, Random};
+use ottla_protocol::batch::{BatchHeader, CheckedBatch, EndTxnMarker, HEADER_BYTES, records};
+
+/// The topic settings that affect storage. Changes apply to open logs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogConfig {
+    /// `segment.bytes`
+    pub segment_bytes: u32,
+    /// `segment.ms`
+    pub segment_ms: i64,
+    /// `segment.jitter.ms`
+    pub segment_jitter_ms: i64,
+    /// `segment.index.bytes`
+    pub segment_index_bytes: u32,
+    /// `index.interval.bytes`
+    pub index_interval_bytes: u32,
+    /// `cleanup.policy` includes `compact`, so offset gaps do not indicate corruption.
+    pub compacted: bool,
+    /// `preallocate`
+    pub preallocate: bool,
+}
+
+impl Default for LogConfig {
+    fn default() -> Self {
+        Self {
+            segment_bytes: 1 << 30,
+            segment_ms: 7 * 24 * 3_600_000,
+            segment_jitter_ms: 0,
+            segment_index_bytes: 10 << 20,
+            index_interval_bytes: 4096,
+            compacted: false,
+            preallocate: false,
+        }
+    }
+}
+
+/// The resources shared by all logs of one log directory.
+pub(crate) struct LogDirContext {
+    pub files: Files,
+    pub random: Random,
+    pub fd_cache: Arc<FdCache>,
+    /// `producer.id.expiration.ms`
+    pub producer_expiration_ms: AtomicI64,
+    pub reserve: DiskReserve,
+    /// The total size of the logs' [`Preallocation`]s.
+    pub preallocated_bytes: AtomicU64,
+}
+
+/// The result of an append.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogAppendInfo {
+    pub base_offset: Offset,
+    pub last_offset: Offset,
+    /// The broker's timestamp if the topic uses LogAppendTime, otherwise -1. For a duplicate, it is
+    /// the largest timestamp of the original batch.
+    pub log_append_time: i64,
+    /// The batch was a retry: nothing was written, and the offsets are those of the original. The
+    /// response must still wait until they are committed.
+    pub is_duplicate: bool,
+    /// A new segment was started. The caller should flush up to its base offset.
+    pub rolled: bool,
+}
+
+/// The log of one partition. Its owner guards it with the partition lock.
+pub struct Log {
+    pub(crate) dir: Arc<LogDirContext>,
+    pub(crate) location: Arc<LogLocation>,
+    pub(crate) config: Arc<ArcSwap<LogConfig>>,
+    /// The sealed segments by base offset. The list is copy-on-write, so readers keep a snapshot.
+    pub(crate) sealed: Arc<Vec<Arc<SealedSegment>>>,
+    pub(crate) active: ActiveSegment,
+    pub(crate) preallocation: Option<Preallocation>,
+    pub(crate) producers: ProducerTable,
+    pub(crate) epochs: LeaderEpochs,
+    /// The content of the leader epoch checkpoint.
+    pub(crate) checkpointed_epochs: LeaderEpochs,
+    pub(crate) start_offset: Offset,
+    pub(crate) end_offset: Offset,
+    /// All records below this offset are durable.
+    pub(crate) durable_until: Offset,
+    /// The base offset of the first segment whose data, indexes or closing snapshot are unsynced.
+    pub(crate) unsynced_from: Offset,
+    /// Files were created or removed since the partition directory was last synced.
+    pub(crate) dir_unsynced: bool,
+    /// Batches from this offset on were written or recovered by this process. Older ones have their
+    /// CRCs verified when first read.
+    pub(crate) verified_from: Offset,
+    /// `partition.metadata` was never synced.
+    pub(crate) metadata_unsynced: bool,
+    /// The offsets of the producer snapshots that are not yet durable, in ascending order.
+    pub(crate) snapshots_unsynced: Vec<Offset>,
+    pub(crate) set_aside: BTreeSet<SetAsideSegment>,
+}
+
+impl Log {
+    /// The first offset that may be read (DeleteRecords and retention move it).
+    pub fn start_offset(&self) -> Offset {
+        self.start_offset
+    }
+
+    /// The next offset to be written.
+    pub fn end_offset(&self) -> Offset {
+        self.end_offset
+    }
+
+    /// All records below this offset are durable.
+    pub fn durable_until(&self) -> Offset {
+        self.durable_until
+    }
+
+    /// The offset whose segment, with all later ones, must be scanned after a crash.
+    ///
+    /// It lies inside the first segment whose indexes are not durable, even if all its data is.
+    /// That segment's end offset would not do, because it belongs to the next segment after a roll.
+    pub fn recovery_point(&self) -> Offset {
+        let unsynced = self.sealed.iter().find(|s| s.base_offset() >= self.unsynced_from);
+        let next = unsynced.map_or(self.end_offset, |segment| segment.next_base_offset);
+        self.durable_until.min((next - 1).max(self.first_base_offset()))
+    }
+
+    /// Changes whenever records may have been replaced by others at the same offsets.
+    pub fn truncation_count(&self) -> u32 {
+        self.location.truncation_count()
+    }
+
+    /// The total size of the data files.
+    pub fn size_bytes(&self) -> u64 {
+        let sealed: u64 = self.sealed.iter().map(|s| u64::from(s.size_bytes)).sum();
+        sealed + u64::from(self.active.size_bytes)
+    }
+
+    pub fn segment_count(&self) -> usize {
+        self.sealed.len() + 1
+    }
+
+    pub fn active_base_offset(&self) -> Offset {
+        self.active.base_offset()
+    }
+
+    pub fn producers(&self) -> &ProducerTable {
+        &self.producers
+    }
+
+    /// Gives access for starting a transaction verification (KIP-890).
+    pub fn producers_mut(&mut self) -> &mut ProducerTable {
+        &mut self.producers
+    }
+
+    /// The leader epoch in which `offset` was written.
+    pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.epochs.epoch_for_offset(offset)
+    }
+
+    /// See [`LeaderEpochs::end_offset_for`].
+    pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        self.epochs.end_offset_for(epoch, self.end_offset)
+    }
+
+    /// Starts a new leader epoch at the log end offset.
+    pub fn assign_epoch(&mut self, epoch: LeaderEpoch) {
+        self.epochs.assign(epoch, self.end_offset);
+    }
+
+    /// The first offset that read-committed consumers must wait for, or `None` if no transaction is
+    /// pending. It is never below the log start offset.
+    pub fn first_unstable_offset(&mut self, high_watermark: Offset) -> Option<Offset> {
+        let first = self.producers.first_unstable_offset(high_watermark);
+        first.map(|first| first.max(self.start_offset))
+    }
+
+    /// Removes producers that have been idle for `producer.id.expiration.ms`.
+    pub fn expire_producers(&mut self, now_ms: i64) {
+        self.producers.expire(now_ms, self.dir.producer_expiration_ms.load(Ordering::Relaxed));
+    }
+
+    /// Appends a client's batch unless it is a duplicate, with one vectored write and no
+    /// allocation. `append_time` is the broker's time for LogAppendTime and `None` for CreateTime.
+    ///
+    /// # Errors
+    /// [`StorageError::Client`] or [`StorageError::Disk`]. Nothing is appended in either case.
+    pub fn append(
+        &mut self,
+        batch: &CheckedBatch,
+        guard: VerificationGuard,
+        leader_epoch: LeaderEpoch,
+        now_ms: i64,
+        append_time: Option<i64>,
+    ) -> Result<LogAppendInfo, StorageError> {
+        if batch.header.has_producer_id() {
+            if let Some(original) = self.producers.find_duplicate(&batch.header) {
+                return Ok(LogAppendInfo {
+                    base_offset: original.base_offset(),
+                    last_offset: original.last_offset,
+                    log_append_time: original.timestamp,
+                    is_duplicate: true,
+                    rolled: false,
+                });
+            }
+            self.producers.check(&batch.header, AppendOrigin::Client, guard)?;
+        }
+        let path = || self.active.file.path(FileKind::Log);
+        self.dir.reserve.charge(batch.bytes.len(), path)?;
+        self.write(batch, None, leader_epoch, now_ms, append_time)
+    }
+
+    /// Appends a coordinator's batch, plain or transactional, if the log ends at `expected_base`.
+    ///
+    /// # Errors
+    /// [`StorageError::EndOffsetMismatch`], and the errors of [`Log::append`].
+    pub fn append_journal(
+        &mut self,
+        batch: &CheckedBatch,
+        expected_base: Offset,
+        guard: VerificationGuard,
+        leader_epoch: LeaderEpoch,
+        now_ms: i64,
+    ) -> Result<LogAppendInfo, StorageError> {
+        self.check_end_offset(expected_base)?;
+        if batch.header.has_producer_id() {
+            self.producers.check(&batch.header, AppendOrigin::Coordinator, guard)?;
+        }
+        self.write(batch, None, leader_epoch, now_ms, None)
+    }
+
+    /// Appends a transaction marker. If `expected_base` is given, the log must end there.
+    /// `transaction_version` is the `transaction.version` level whose epoch rules apply.
+    ///
+    /// # Errors
+    /// [`StorageError::EndOffsetMismatch`], and the errors of [`Log::append`].
+    pub fn append_marker(
+        &mut self,
+        batch: &CheckedBatch,
+        expected_base: Option<Offset>,
+        transaction_version: i16,
+        leader_epoch: LeaderEpoch,
+        now_ms: i64,
+    ) -> Result<LogAppendInfo, StorageError> {
+        self.check_end_offset(expected_base.unwrap_or(self.end_offset))?;
+        let marker = parse_txn_marker(&batch.header, || batch.bytes.clone());
+        if let Some(marker) = marker {
+            self.producers.check_marker(&batch.header, marker, transaction_version)?;
+        }
+        let appended = self.write(batch, marker, leader_epoch, now_ms, None)?;
+        self.producers.clear_verification(&batch.header, transaction_version);
+        Ok(appended)
+    }
+
+    fn check_end_offset(&self, expected: Offset) -> Result<(), StorageError> {
+        let actual = self.end_offset;
+        if expected == actual {
+            Ok(())
+        } else {
+            Err(StorageError::EndOffsetMismatch { expected, actual })
+        }
+    }
+
+    /// Writes a validated batch, and logs when the disk becomes full or recovers.
+    fn write(
+        &mut self,
+        batch: &CheckedBatch,
+        marker: Option<EndTxnMarker>,
+        leader_epoch: LeaderEpoch,
+        now_ms: i64,
+        append_time: Option<i64>,
+    ) -> Result<LogAppendInfo, StorageError> {
+        let result = self.write_at_end(batch, marker, leader_epoch, now_ms, append_time);
+        match &result {
+            Ok(_) => self.dir.reserve.report_if_recovered(),
+            Err(StorageError::Disk(error)) => self.dir.reserve.report_if_full(error),
+            Err(_) => {}
+        }
+        result
+    }
+
+    /// Assigns the batch its offsets, leader epoch and append time, and writes it.
+    fn write_at_end(
+        &mut self,
+        batch: &CheckedBatch,
+        marker: Option<EndTxnMarker>,
+        leader_epoch: LeaderEpoch,
+        now_ms: i64,
+        append_time: Option<i64>,
+    ) -> Result<LogAppendInfo, StorageError> {
+        let base_offset = self.end_offset;
+        let header_bytes = batch.patched_header(base_offset, leader_epoch, append_time);
+        let max_timestamp = append_time.unwrap_or(batch.max_timestamp);
+        let header = BatchHeader { base_offset, leader_epoch, max_timestamp, ..batch.header };
+        ottla_base::invariant!(
+            header.last_offset() >= base_offset,
+            "negative offset delta: {header:?}"
+        );
+        let size_bytes = batch.bytes.len();
+        let config = self.config.load();
+        let segment_bytes = config.segment_bytes as usize;
+        if size_bytes > segment_bytes {
+            return Err(LogClientError::BatchExceedsSegment { size_bytes, segment_bytes }.into());
+        }
+        let parts = BatchParts { header: &header_bytes, body: &batch.bytes[HEADER_BYTES..] };
+        let rolled = self.write_batch(parts, &header, marker, now_ms, &config)?;
+        Ok(LogAppendInfo {
+            base_offset,
+            last_offset: header.last_offset(),
+            log_append_time: append_time.unwrap_or(NO_TIMESTAMP),
+            is_duplicate: false,
+            rolled,
+        })
+    }
+
+    /// Writes a batch whose offsets are already assigned. Returns whether the log rolled.
+    pub(crate) fn write_batch(
+        &mut self,
+        parts: BatchParts<'_>,
+        header: &BatchHeader,
+        marker: Option<EndTxnMarker>,
+        now_ms: i64,
+        config: &LogConfig,
+    ) -> Result<bool, DiskError> {
+        let rolled = self.should_roll(config, HEADER_BYTES + parts.body.len(), header, now_ms)?;
+        if rolled {
+            self.roll(now_ms)?;
+        }
+        let bounds = BatchBounds::from(header);
+        self.active.append(parts, &bounds, config.index_interval_bytes)?;
+        self.end_offset = header.next_offset();
+        self.epochs.assign(header.leader_epoch, header.base_offset);
+        self.active.write_full_index_chunks(&self.dir.files);
+        self.preallocate(config);
+        if let Some((completed, last_stable_offset)) = self.producers.apply(header, marker) {
+            self.active.index_completed_txn(&completed, last_stable_offset);
+        }
+        Ok(rolled)
+    }
+
+    /// Applies Kafka's rules: roll when the segment or an index is full, when relative offsets
+    /// would overflow, or when the first record is too old.
+    fn should_roll(
+        &mut self,
+        config: &LogConfig,
+        size_bytes: usize,
+        header: &BatchHeader,
+        now_ms: i64,
+    ) -> Result<bool, DiskError> {
+        let active = &mut self.active;
+        if active.size_bytes == 0 {
+            return Ok(false);
+        }
+        let new_size_bytes = u64::from(active.size_bytes) + size_bytes as u64;
+        let index_bytes = config.segment_index_bytes as usize;
+        let is_full = new_size_bytes > u64::from(config.segment_bytes).min(SEGMENT_BYTES_MAX)
+            || active.offset_index.entries().len() >= index_bytes / 8
+            || active.time_index.entries().len() + 1 >= index_bytes / 12
+            || header.last_offset() - active.base_offset() > i64::from(i32::MAX);
+        if is_full {
+            return Ok(true);
+        }
+        let age_ms = active.age_ms(now_ms, header.max_timestamp)?;
+        Ok(age_ms > config.segment_ms - active.jitter_ms)
+    }
+
+    /// Seals the active segment, unless it is empty, and starts a new one at the log end offset.
+    /// Also writes the producer snapshot from which recovery of the new segment would start.
+    ///
+    /// # Errors
+    /// [`DiskError`]; the log is then unchanged.
+    pub fn roll(&mut self, now_ms: i64) -> Result<(), DiskError> {
+        if self.active.size_bytes == 0 {
+            return Ok(());
+        }
+        let dir = self.dir.clone();
+        self.release_preallocation();
+        self.active.complete_indexes(&dir.files)?;
+        self.write_snapshot()?;
+        let next = self.create_segment(self.end_offset, now_ms)?;
+        let old = std::mem::replace(&mut self.active, next);
+        let sealed = SealedSegment::new(old.file, old.size_bytes, self.end_offset)
+            .with_max_timestamp(old.max_timestamp);
+        Arc::make_mut(&mut self.sealed).push(Arc::new(sealed));
+        Ok(())
+    }
+
+    /// Creates an empty segment, truncating any file left by an earlier failed attempt.
+    pub(crate) fn create_segment(
+        &mut self,
+        base_offset: Offset,
+        now_ms: i64,
+    ) -> Result<ActiveSegment, DiskError> {
+        let dir = &self.dir;
+        let location = self.location.clone();
+        let cache = dir.fd_cache.clone();
+        let file = SegmentFiles::new(dir.files.clone(), location, base_offset, cache);
+        let path = file.path(FileKind::Log);
+        let created = dir.fd_cache.open_with_eviction(|| dir.files.open(&path, OpenMode::Create));
+        let created = created.context("create", &path)?;
+        created.set_len(0).context("truncate", &path)?;
+        self.dir_unsynced = true;
+        Ok(ActiveSegment::empty(file, now_ms, self.random_jitter_ms()))
+    }
+
+    pub(crate) fn random_jitter_ms(&self) -> i64 {
+        let config = self.config.load();
+        let jitter_max_ms = config.segment_jitter_ms.min(config.segment_ms).max(0) as u64;
+        if jitter_max_ms == 0 { 0 } else { self.dir.random.below(jitter_max_ms) as i64 }
+    }
+
+    /// Writes a producer snapshot at the log end offset, unless it already exists.
+    pub(crate) fn write_snapshot(&mut self) -> Result<(), DiskError> {
+        if self.producers.snapshot_offset >= self.producers.end_offset {
+            return Ok(());
+        }
+        let offset = self.producers.end_offset;
+        let path = self.location.segment_path(offset, FileKind::Snapshot);
+        let producers = self.producers.by_id.iter().map(|(id, producer)| (*id, producer));
+        let content = producer_snapshot::encode(producers);
+        let result = self.dir.fd_cache.open_with_eviction(|| self.dir.files.write(&path, &content));
+        result.context("write", &path)?;
+        self.producers.snapshot_offset = offset;
+        self.snapshots_unsynced.push(offset);
+        self.dir_unsynced = true;
+        Ok(())
+    }
+
+    /// Completes the indexes and the snapshot for a clean shutdown; no append may follow. The
+    /// returned plan must run before the directory is marked clean.
+    ///
+    /// # Errors
+    /// [`DiskError`]; the directory must then not be marked clean.
+    pub fn close(&mut self) -> Result<FlushPlan, DiskError> {
+        self.release_preallocation();
+        self.write_snapshot()?;
+        let dir = self.dir.clone();
+        let completed = self.active.complete_indexes(&dir.files)?;
+        let mut plan = self.plan_flush(self.end_offset)?;
+        if completed {
+            plan.files.extend(self.active.file.index_file_names());
+        }
+        Ok(plan)
+    }
+
+    pub(crate) fn first_base_offset(&self) -> Offset {
+        self.sealed.first().map_or(self.active.base_offset(), |first| first.base_offset())
+    }
+}
+
+/// Returns the marker of a control batch that ends a transaction, or `None` for any other batch.
+pub(crate) fn parse_txn_marker(
+    header: &BatchHeader,
+    bytes: impl FnOnce() -> bytes::Bytes,
+) -> Option<EndTxnMarker> {
+    if !header.is_control() || !header.has_producer_id() {
+        return None;
+    }
+    let record = records(&bytes()).next()?.ok()?;
+    EndTxnMarker::parse(&record.key?, &record.value?)
+}

@@ -1,0 +1,435 @@
+//! Per-log producer state (KIP-98): each producer's epoch, last five batches and open transaction.
+//!
+//! A batch is checked against this state before it is written, and applied to it afterwards.
+//! Offsets only grow. A producer's epoch never decreases, except when replaying an imported log to
+//! which a faulty client wrote.
+
+use std::collections::BTreeMap;
+
+use crate::error::LogClientError;
+use ottla_base::common::{
+    LeaderEpoch, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, VerificationGuard,
+};
+use ottla_protocol::batch::{BatchHeader, EndTxnMarker};
+
+/// The number of batches per producer retained for duplicate detection (five may be in flight).
+pub(crate) const BATCHES_RETAINED: usize = 5;
+/// Sequences wrap, so a batch that lies further back than this could be mistaken for a new one.
+const INHERITED_OFFSETS_MAX: Offset = 1 << 30;
+const NO_SEQUENCE: i32 = -1;
+pub(crate) const NO_COORDINATOR_EPOCH: i32 = -1;
+
+/// The fields of an appended batch that are needed to recognize and acknowledge a retry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct BatchMetadata {
+    pub last_sequence: i32,
+    pub last_offset: Offset,
+    /// Last offset minus first.
+    pub offset_delta: i32,
+    /// Largest timestamp of the batch, in milliseconds since the Unix epoch.
+    pub timestamp: i64,
+}
+
+impl BatchMetadata {
+    fn from_header(header: &BatchHeader) -> Self {
+        Self {
+            last_sequence: header.last_sequence(),
+            last_offset: header.last_offset(),
+            offset_delta: header.last_offset_delta,
+            timestamp: header.max_timestamp,
+        }
+    }
+
+    pub fn base_offset(&self) -> Offset {
+        self.last_offset - i64::from(self.offset_delta)
+    }
+
+    /// The sequence of the first record. Sequences wrap from 2³¹−1 to 0.
+    pub fn base_sequence(&self) -> i32 {
+        match self.last_sequence.checked_sub(self.offset_delta) {
+            Some(base) if base >= 0 => base,
+            _ => (i64::from(self.last_sequence) - i64::from(self.offset_delta) + (1 << 31)) as i32,
+        }
+    }
+}
+
+/// The state of one producer in one log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProducerEntry {
+    pub epoch: ProducerEpoch,
+    batches: [BatchMetadata; BATCHES_RETAINED],
+    batch_count: u8,
+    /// The leader epoch of the last batch, unless that came from a snapshot.
+    leader_epoch: LeaderEpoch,
+    /// The last batches that earlier leaders wrote. While these still await their responses, the
+    /// Java client sends any number of further batches to the new leader, and retries them later.
+    inherited: Box<[BatchMetadata]>,
+    /// Epoch of the coordinator that wrote the last marker; -1 before the first.
+    pub coordinator_epoch: i32,
+    /// The timestamp of the producer's last batch or marker.
+    pub last_timestamp: i64,
+    /// The first offset of the producer's open transaction, if it has one.
+    pub txn_first_offset: Option<Offset>,
+}
+
+impl ProducerEntry {
+    pub(crate) fn new(epoch: ProducerEpoch) -> Self {
+        Self {
+            epoch,
+            batches: Default::default(),
+            batch_count: 0,
+            leader_epoch: LeaderEpoch::NONE,
+            inherited: Box::default(),
+            coordinator_epoch: NO_COORDINATOR_EPOCH,
+            last_timestamp: NO_TIMESTAMP,
+            txn_first_offset: None,
+        }
+    }
+
+    /// The most recent batches, oldest first.
+    pub fn batches(&self) -> &[BatchMetadata] {
+        &self.batches[..usize::from(self.batch_count)]
+    }
+
+    /// The sequence of the producer's last record, or -1 if none is known.
+    pub fn last_sequence(&self) -> i32 {
+        self.batches().last().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
+    }
+
+    pub(crate) fn add_batch(&mut self, batch: BatchMetadata) {
+        if usize::from(self.batch_count) == BATCHES_RETAINED {
+            self.batches.rotate_left(1);
+            self.batch_count -= 1;
+        }
+        self.batches[usize::from(self.batch_count)] = batch;
+        self.batch_count += 1;
+    }
+
+    /// Call this before the batch of `header` is added.
+    fn update_inherited(&mut self, header: &BatchHeader) {
+        if self.leader_epoch != header.leader_epoch {
+            self.inherited = self.batches().into();
+            self.leader_epoch = header.leader_epoch;
+        }
+        if let Some(oldest) = self.inherited.first()
+            && header.last_offset() - oldest.base_offset() > INHERITED_OFFSETS_MAX
+        {
+            self.inherited = Box::default();
+        }
+    }
+
+    fn update_epoch(&mut self, epoch: ProducerEpoch) {
+        if self.epoch != epoch {
+            self.epoch = epoch;
+            self.batch_count = 0;
+            self.inherited = Box::default();
+        }
+    }
+
+    fn is_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {
+        self.txn_first_offset.is_none() && now_ms - self.last_timestamp >= expiration_ms
+    }
+}
+
+/// A transaction whose marker has been appended to this log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CompletedTxn {
+    pub producer_id: ProducerId,
+    pub first_offset: Offset,
+    /// The offset of the marker.
+    pub last_offset: Offset,
+    pub committed: bool,
+}
+
+/// The source of a batch, which determines how it is validated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AppendOrigin {
+    /// A producer, whose sequences must be consecutive.
+    Client,
+    /// A coordinator writing on behalf of a producer, without sequences.
+    Coordinator,
+}
+
+/// The state of verifying a transaction's first append with its coordinator (KIP-890).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct VerificationEntry {
+    /// Distinguishes this verification from an earlier one of the same producer.
+    pub guard: u64,
+    pub epoch: ProducerEpoch,
+    /// The lowest base sequence under verification. Batches with a higher one must not overtake it.
+    pub lowest_sequence: i32,
+    pub started_ms: i64,
+    /// The client bumps its epoch with each transaction (transaction version 2).
+    pub bumps_epoch: bool,
+}
+
+/// The producers of one log.
+#[derive(Debug, Default)]
+pub struct ProducerTable {
+    pub(crate) by_id: BTreeMap<ProducerId, ProducerEntry>,
+    /// The open transactions, by first offset.
+    ongoing: BTreeMap<Offset, ProducerId>,
+    /// The completed transactions whose markers are not below the high watermark, by first offset.
+    unreplicated: BTreeMap<Offset, CompletedTxn>,
+    pub(crate) verifications: BTreeMap<ProducerId, VerificationEntry>,
+    /// The offset after the last applied batch.
+    pub(crate) end_offset: Offset,
+    /// The offset of the newest snapshot file.
+    pub(crate) snapshot_offset: Offset,
+}
+
+impl ProducerTable {
+    pub(crate) fn new(end_offset: Offset) -> Self {
+        Self { end_offset, snapshot_offset: end_offset, ..Self::default() }
+    }
+
+    #[cfg(test)]
+    pub fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
+        self.by_id.get(&id)
+    }
+
+    /// Iterates in order of producer id.
+    pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
+        self.by_id.iter().map(|(id, producer)| (*id, producer))
+    }
+
+    /// Returns the original if `header` repeats one of its producer's last five batches (C001), or
+    /// one of the last five before the latest change of leader.
+    pub(crate) fn find_duplicate(&self, header: &BatchHeader) -> Option<BatchMetadata> {
+        let producer = self.by_id.get(&header.producer_id)?;
+        let has_same_sequences = |batch: &&BatchMetadata| {
+            batch.base_sequence() == header.base_sequence
+                && batch.last_sequence == header.last_sequence()
+        };
+        let is_current_epoch = header.producer_epoch == producer.epoch;
+        let mut known = producer.batches().iter().chain(producer.inherited.iter());
+        known.find(has_same_sequences).copied().filter(|_| is_current_epoch)
+    }
+
+    /// Validates a data batch before it is written, with the checks in Kafka's order.
+    ///
+    /// # Errors
+    /// [`LogClientError::StaleEpoch`], [`LogClientError::NoTransaction`],
+    /// [`LogClientError::OutOfOrderSequence`] or [`LogClientError::InsideTransaction`].
+    pub(crate) fn check(
+        &self,
+        header: &BatchHeader,
+        origin: AppendOrigin,
+        guard: VerificationGuard,
+    ) -> Result<(), LogClientError> {
+        let producer_id = header.producer_id;
+        let sent_epoch = header.producer_epoch;
+        let entry = self.by_id.get(&producer_id);
+        if let Some(current) = entry.map(|producer| producer.epoch).filter(|e| sent_epoch < *e) {
+            return Err(LogClientError::StaleEpoch { producer_id, sent: sent_epoch, current });
+        }
+        if header.is_transactional() && !self.is_verified(producer_id, sent_epoch, guard) {
+            return Err(LogClientError::NoTransaction { producer_id });
+        }
+        if origin == AppendOrigin::Client {
+            self.check_sequence(header, entry)?;
+        }
+        let is_in_txn = entry.is_some_and(|producer| producer.txn_first_offset.is_some());
+        if is_in_txn && !header.is_transactional() {
+            return Err(LogClientError::InsideTransaction { producer_id });
+        }
+        Ok(())
+    }
+
+    /// Whether the producer has a transaction open in this log, in this epoch.
+    pub fn has_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
+        let producer = self.by_id.get(&id);
+        producer.is_some_and(|entry| entry.epoch == epoch && entry.txn_first_offset.is_some())
+    }
+
+    /// Returns whether a transactional batch may be appended: its transaction is already open in
+    /// this log, or it was verified and no marker has been written since.
+    fn is_verified(&self, id: ProducerId, epoch: ProducerEpoch, guard: VerificationGuard) -> bool {
+        match guard {
+            VerificationGuard::NotRequired => true,
+            VerificationGuard::Required(_) if self.has_transaction(id, epoch) => true,
+            VerificationGuard::Required(token) => {
+                token.is_some() && token == self.verifications.get(&id).map(|pending| pending.guard)
+            }
+        }
+    }
+
+    fn check_sequence(
+        &self,
+        header: &BatchHeader,
+        entry: Option<&ProducerEntry>,
+    ) -> Result<(), LogClientError> {
+        let producer_id = header.producer_id;
+        let epoch = header.producer_epoch;
+        let sent = header.base_sequence;
+        let reject =
+            |last| Err(LogClientError::OutOfOrderSequence { producer_id, epoch, sent, last });
+        let verification = self.verifications.get(&producer_id).filter(|v| v.epoch == epoch);
+        if let Some(verification) = verification {
+            let too_early = sent > verification.lowest_sequence;
+            let not_first = verification.bumps_epoch && entry.is_none() && sent != 0;
+            if too_early || not_first {
+                return reject(NO_SEQUENCE);
+            }
+        }
+        // An unknown producer may use any sequence: its state may have expired, or its records may
+        // have been deleted (C003).
+        let Some(producer) = entry.filter(|producer| producer.epoch.0 >= 0) else { return Ok(()) };
+        let last = match producer.epoch == epoch {
+            true => producer.last_sequence(),
+            false => NO_SEQUENCE,
+        };
+        let next = if last == i32::MAX { 0 } else { last + 1 };
+        if sent == next { Ok(()) } else { reject(last) }
+    }
+
+    /// Validates a transaction marker before it is written.
+    ///
+    /// From transaction version 2 on, each marker bumps the epoch (KIP-890), so a marker with the
+    /// open transaction's own epoch is a late one from the previous transaction. There are two
+    /// exceptions: a repeated marker is harmless while no transaction is open, and the maximum
+    /// epoch cannot be bumped.
+    ///
+    /// # Errors
+    /// [`LogClientError::StaleEpoch`] or [`LogClientError::StaleCoordinator`].
+    pub(crate) fn check_marker(
+        &self,
+        header: &BatchHeader,
+        marker: EndTxnMarker,
+        transaction_version: i16,
+    ) -> Result<(), LogClientError> {
+        let producer_id = header.producer_id;
+        let sent_epoch = header.producer_epoch;
+        let Some(entry) = self.by_id.get(&producer_id) else { return Ok(()) };
+        let requires_bump = entry.txn_first_offset.is_some() && sent_epoch.0 < i16::MAX;
+        let is_late = transaction_version >= 2 && sent_epoch == entry.epoch && requires_bump;
+        if sent_epoch < entry.epoch || is_late {
+            let (sent, current) = (sent_epoch, entry.epoch);
+            return Err(LogClientError::StaleEpoch { producer_id, sent, current });
+        }
+        let (sent, current) = (marker.coordinator_epoch, entry.coordinator_epoch);
+        if sent < current {
+            return Err(LogClientError::StaleCoordinator { producer_id, sent, current });
+        }
+        Ok(())
+    }
+
+    /// Applies a batch that is in the log. If it is a marker that ends a transaction, returns that
+    /// transaction and the resulting last stable offset.
+    pub(crate) fn apply(
+        &mut self,
+        header: &BatchHeader,
+        marker: Option<EndTxnMarker>,
+    ) -> Option<(CompletedTxn, Offset)> {
+        self.end_offset = header.next_offset();
+        if !header.has_producer_id() {
+            return None;
+        }
+        let producer_id = header.producer_id;
+        let epoch = header.producer_epoch;
+        let producer = self.by_id.entry(producer_id).or_insert_with(|| ProducerEntry::new(epoch));
+        if let Some(marker) = marker {
+            producer.update_epoch(header.producer_epoch);
+            producer.coordinator_epoch = marker.coordinator_epoch;
+            producer.last_timestamp = header.max_timestamp;
+            let first_offset = producer.txn_first_offset.take()?;
+            let last_offset = header.last_offset();
+            let committed = marker.commit;
+            return Some(self.complete_txn(CompletedTxn {
+                producer_id,
+                first_offset,
+                last_offset,
+                committed,
+            }));
+        }
+        if header.is_control() {
+            return None;
+        }
+        producer.update_epoch(header.producer_epoch);
+        producer.update_inherited(header);
+        producer.add_batch(BatchMetadata::from_header(header));
+        producer.last_timestamp = header.max_timestamp;
+        if header.is_transactional() && producer.txn_first_offset.is_none() {
+            producer.txn_first_offset = Some(header.base_offset);
+            self.ongoing.insert(header.base_offset, producer_id);
+            self.verifications.remove(&producer_id);
+        }
+        None
+    }
+
+    fn complete_txn(&mut self, completed: CompletedTxn) -> (CompletedTxn, Offset) {
+        self.ongoing.remove(&completed.first_offset);
+        self.unreplicated.insert(completed.first_offset, completed);
+        let after = completed.last_offset + 1;
+        (completed, self.ongoing.keys().next().copied().unwrap_or(after))
+    }
+
+    /// Returns the first offset of the oldest transaction that is open or whose marker is at or
+    /// above `high_watermark`. Completed transactions below the high watermark are dropped.
+    pub(crate) fn first_unstable_offset(&mut self, high_watermark: Offset) -> Option<Offset> {
+        self.unreplicated.retain(|_, completed| completed.last_offset >= high_watermark);
+        let first = |offsets: Option<&Offset>| offsets.copied();
+        let ongoing = first(self.ongoing.keys().next());
+        let unreplicated = first(self.unreplicated.keys().next());
+        ongoing.into_iter().chain(unreplicated).min()
+    }
+
+    /// Registers the verification of a transactional append (KIP-890) and returns its guard.
+    /// Concurrent verifications share the first guard; one with an older epoch changes nothing.
+    pub fn start_verification(&mut self, id: ProducerId, new: VerificationEntry) -> u64 {
+        let pending = self.verifications.entry(id).or_insert(new);
+        if new.epoch > pending.epoch {
+            pending.epoch = new.epoch;
+            pending.lowest_sequence = new.lowest_sequence;
+        } else if new.epoch == pending.epoch {
+            pending.lowest_sequence = pending.lowest_sequence.min(new.lowest_sequence);
+        }
+        pending.guard
+    }
+
+    /// Invalidates the producer's verification after a marker. From transaction version 2 on, the
+    /// marker carries the next transaction's epoch, so a verification with that epoch stays valid.
+    pub(crate) fn clear_verification(&mut self, marker: &BatchHeader, transaction_version: i16) {
+        let is_next_txn = |pending: &VerificationEntry| {
+            transaction_version >= 2 && pending.epoch == marker.producer_epoch
+        };
+        if !self.verifications.get(&marker.producer_id).is_some_and(is_next_txn) {
+            self.verifications.remove(&marker.producer_id);
+        }
+    }
+
+    /// Inserts an entry from a snapshot.
+    pub(crate) fn restore(&mut self, id: ProducerId, producer: ProducerEntry) {
+        if let Some(first_offset) = producer.txn_first_offset {
+            self.ongoing.insert(first_offset, id);
+        }
+        self.by_id.insert(id, producer);
+    }
+
+    /// Copies each producer's recent batches from `tail`, if both tables agree on its last batch.
+    pub(crate) fn adopt_recent_batches(&mut self, tail: &Self) {
+        for (id, producer) in &mut self.by_id {
+            let Some(replayed) = tail.by_id.get(id) else { continue };
+            if replayed.epoch == producer.epoch
+                && replayed.batches().last() == producer.batches().last()
+            {
+                producer.batches = replayed.batches;
+                producer.batch_count = replayed.batch_count;
+                producer.leader_epoch = replayed.leader_epoch;
+                producer.inherited.clone_from(&replayed.inherited);
+            }
+        }
+    }
+
+    /// Removes producers that have no open transaction and have been idle for `expiration_ms`, and
+    /// verifications of that age.
+    pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
+        self.by_id.retain(|_, producer| !producer.is_expired(now_ms, expiration_ms));
+        self.verifications.retain(|_, v| now_ms - v.started_ms < expiration_ms);
+    }
+
+    /// Drops the completed transactions below a new log start offset.
+    pub(crate) fn remove_txns_below(&mut self, log_start_offset: Offset) {
+        self.unreplicated.retain(|_, completed| completed.last_offset >= log_start_offset);
+    }
+}

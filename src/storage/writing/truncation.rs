@@ -1,0 +1,347 @@
+//! Shortening a log: at the start for DeleteRecords and retention, and at the end to discard
+//! records that the leader does not have.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::log::Log;
+use super::producer_state::ProducerTable;
+use crate::error::{DiskError, IoContext, LogClientError, StorageError};
+use crate::formats::file_names::{FileKind, parse_segment_file};
+use crate::segments::batch_reader::find_batch;
+use crate::segments::sealed_segment::SealedSegment;
+use crate::segments::segment::{ActiveSegment, SegmentIndexes};
+use crate::segments::segment_files::SegmentFiles;
+use crate::startup::producer_replay::rebuild_producers;
+use crate::startup::reindex::{read_producers_at_base, rebuild_indexes};
+use ottla_base::common::Offset;
+use ottla_base::env::OpenMode;
+
+/// The properties of a segment that retention decides on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SegmentInfo {
+    pub base_offset: Offset,
+    /// The log end offset if this is the active segment.
+    pub next_base_offset: Offset,
+    pub size_bytes: u64,
+    pub is_active: bool,
+}
+
+/// Segments that have left the log. They stay readable until their files are removed.
+#[derive(Debug, Default)]
+pub struct DeletedSegments(pub(crate) Vec<Arc<SegmentFiles>>);
+
+impl DeletedSegments {
+    pub(crate) fn new(segments: &[Arc<SealedSegment>]) -> Self {
+        Self(segments.iter().map(|segment| segment.file.clone()).collect())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Removes the files, ignoring those that were already removed with their partition directory.
+    /// The caller first waits for `file.delete.delay.ms`.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn remove(&self) -> Result<(), DiskError> {
+        self.0.iter().try_for_each(|segment| segment.remove())
+    }
+}
+
+impl Log {
+    /// Raises the log start offset and returns whether it moved. Segments below it remain until
+    /// [`Log::delete_segments_below`].
+    ///
+    /// # Errors
+    /// [`LogClientError::OffsetOutOfRange`] if `offset` is above the log end offset.
+    pub fn advance_start_offset(&mut self, offset: Offset) -> Result<bool, StorageError> {
+        let (start, end) = (self.start_offset, self.end_offset);
+        if offset > end {
+            return Err(LogClientError::OffsetOutOfRange { offset, start, end }.into());
+        }
+        if offset <= start {
+            return Ok(false);
+        }
+        self.start_offset = offset;
+        self.epochs.truncate_from_start(offset);
+        self.producers.remove_txns_below(offset);
+        Ok(true)
+    }
+
+    /// Lists the segments, oldest first. An empty active segment is omitted.
+    pub fn segments(&self) -> Vec<SegmentInfo> {
+        let sealed = self.sealed.iter().map(|segment| SegmentInfo {
+            base_offset: segment.base_offset(),
+            next_base_offset: segment.next_base_offset,
+            size_bytes: u64::from(segment.size_bytes),
+            is_active: false,
+        });
+        let active = SegmentInfo {
+            base_offset: self.active.base_offset(),
+            next_base_offset: self.end_offset,
+            size_bytes: u64::from(self.active.size_bytes),
+            is_active: true,
+        };
+        sealed.chain((active.size_bytes > 0).then_some(active)).collect()
+    }
+
+    /// Returns the largest timestamp (Unix milliseconds) of the segment at `base_offset`. As in
+    /// Kafka, the file's modification time stands in if no record has one. Returns `None` if that
+    /// is unknown too, or if there is no such segment.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn segment_largest_timestamp(&self, base_offset: Offset) -> Result<Option<i64>, DiskError> {
+        let is_active = self.active.base_offset() == base_offset;
+        let (file, timestamp) = if is_active {
+            (&self.active.file, self.active.max_timestamp.timestamp)
+        } else {
+            let index = self.sealed.binary_search_by_key(&base_offset, |s| s.base_offset());
+            let Some(segment) = index.ok().and_then(|index| self.sealed.get(index)) else {
+                return Ok(None);
+            };
+            (&segment.file, segment.max_timestamp()?.timestamp)
+        };
+        if timestamp >= 0 {
+            return Ok(Some(timestamp));
+        }
+        let path = file.path(FileKind::Log);
+        self.dir.files.modified_ms(&path).context("stat", &path)
+    }
+
+    /// Deletes the sealed segments that end at or below `offset`, and raises the log start offset
+    /// to the first remaining one. The files are only renamed, so readers can continue until
+    /// [`DeletedSegments::remove`].
+    ///
+    /// Deleting unflushed segments costs fsyncs: the snapshot that follows each one must be durable
+    /// first, or a crash would lose the producer state.
+    ///
+    /// # Errors
+    /// [`DiskError`]. A segment whose rename failed has still left the log, and the next load finds
+    /// it below the log start offset.
+    pub fn delete_segments_below(&mut self, offset: Offset) -> Result<DeletedSegments, DiskError> {
+        let count = self.sealed.partition_point(|segment| segment.next_base_offset <= offset);
+        if count == 0 {
+            return Ok(DeletedSegments::default());
+        }
+        self.sync_snapshots(count)?;
+        let deleted: Vec<_> = Arc::make_mut(&mut self.sealed).drain(..count).collect();
+        let first = self.first_base_offset();
+        if self.start_offset < first {
+            self.start_offset = first;
+            self.epochs.truncate_from_start(first);
+            self.producers.remove_txns_below(first);
+        }
+        self.dir_unsynced = true;
+        for segment in &deleted {
+            segment.file.mark_deleted()?;
+            if self.producers.snapshot_offset != segment.base_offset() {
+                segment.file.mark_snapshot_deleted()?;
+            }
+        }
+        Ok(DeletedSegments::new(&deleted))
+    }
+
+    /// Lowers the recovery point to where a truncation to `offset` can cut at the earliest.
+    pub fn prepare_truncation(&mut self, offset: Offset) {
+        let base_offset = self.segment_base_for(offset).min(offset);
+        self.durable_until = self.durable_until.min(base_offset);
+        self.unsynced_from = self.unsynced_from.min(base_offset);
+        self.location.count_truncation();
+    }
+
+    /// Whether no flush has raised the recovery point since [`Log::prepare_truncation`].
+    pub fn is_prepared_for_truncation(&self, offset: Offset) -> bool {
+        self.durable_until <= self.segment_base_for(offset).min(offset)
+    }
+
+    /// The base offset of the segment that holds `offset`, or of the first one.
+    pub fn segment_base_for(&self, offset: Offset) -> Offset {
+        let bases =
+            self.sealed.iter().map(|it| it.base_offset()).chain([self.active.base_offset()]);
+        bases.take_while(|base| *base <= offset).last().unwrap_or(self.first_base_offset())
+    }
+
+    /// The base offset of the first sealed segment that has lost its end. It reads a few KiB of each
+    /// segment. One that cannot be read now is left to the reads that need it.
+    pub fn find_cut_segment(&self) -> Option<Offset> {
+        let is_cut = |segment: &&Arc<SealedSegment>| {
+            let is_cut = segment.is_cut_short().unwrap_or(false);
+            segment.file.close();
+            is_cut
+        };
+        self.sealed.iter().find(is_cut).map(|segment| segment.base_offset())
+    }
+
+    /// The base offset of the first sealed segment that was not flushed at `recovery_point` and ends
+    /// before the next one begins. A roll leaves no gap and the cleaner takes only flushed segments,
+    /// so a power loss has taken its end. Recovery keeps such a gap in a compacted log.
+    pub(crate) fn find_unflushed_gap(&self, recovery_point: Offset) -> Option<Offset> {
+        let has_gap = |segment: &&Arc<SealedSegment>| {
+            let is_whole = segment.reaches(segment.next_base_offset - 1).unwrap_or(true);
+            segment.file.close();
+            !is_whole
+        };
+        let mut unflushed = self.sealed.iter().filter(|it| it.next_base_offset > recovery_point);
+        unflushed.find(has_gap).map(|segment| segment.base_offset())
+    }
+
+    /// Truncates the log to `offset`, or to the start of the batch that contains it, and rolls back
+    /// the producer state and leader epochs. Returns whether anything was removed.
+    ///
+    /// A checkpointed recovery point above the new end would make the next startup trust unflushed
+    /// data, or report a loss. So call [`Log::prepare_truncation`] and write the checkpoints first.
+    ///
+    /// # Errors
+    /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
+    pub fn truncate_to(&mut self, offset: Offset, now_ms: i64) -> Result<bool, DiskError> {
+        if offset >= self.end_offset {
+            return Ok(false);
+        }
+        if offset < self.first_base_offset() {
+            self.truncate_fully(offset, now_ms)?;
+            return Ok(true);
+        }
+        self.preallocation = None;
+        self.location.count_truncation();
+        while self.active.base_offset() > offset {
+            self.active.file.delete_now()?;
+            self.reopen_last_sealed(offset, now_ms)?;
+        }
+        let active = &mut self.active;
+        let from = active.position_before(offset);
+        let mut position = 0;
+        self.end_offset = offset;
+        // A whole segment is cut without reading it, since it may be cut for being corrupt.
+        if offset > active.base_offset() {
+            let batch = find_batch(&active.file, from, active.size_bytes, offset)?;
+            self.end_offset = batch.map_or(offset, |batch| batch.header.base_offset.min(offset));
+            position = batch.map_or(active.size_bytes, |batch| batch.position);
+        }
+        active.truncate(position, self.end_offset)?;
+        self.verified_from = self.verified_from.min(self.end_offset);
+        self.start_offset = self.start_offset.min(self.end_offset);
+        self.durable_until = self.durable_until.min(self.end_offset);
+        self.unsynced_from = self.unsynced_from.min(self.active.base_offset());
+        self.snapshots_unsynced.retain(|snapshot| *snapshot <= self.end_offset);
+        self.epochs.truncate_from_end(self.end_offset);
+        let snapshots = self.remove_snapshots_above(self.end_offset)?;
+        self.sync_dir()?;
+        rebuild_producers(self, &snapshots, now_ms)?;
+        Ok(true)
+    }
+
+    /// Removes all records and restarts the log at `offset`.
+    ///
+    /// # Errors
+    /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
+    pub fn truncate_fully(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
+        self.location.count_truncation();
+        self.active.file.delete_now()?;
+        let sealed = std::mem::take(&mut self.sealed);
+        sealed.iter().rev().try_for_each(|segment| segment.file.delete_now())?;
+        self.remove_snapshots_above(-1)?;
+        self.preallocation = None;
+        self.active = self.create_segment(offset, now_ms)?;
+        self.start_offset = offset;
+        self.end_offset = offset;
+        self.durable_until = offset;
+        self.unsynced_from = offset;
+        self.snapshots_unsynced.clear();
+        self.epochs.truncate_from_end(offset.min(0));
+        self.producers = ProducerTable::new(offset);
+        self.sync_dir()
+    }
+
+    /// Syncs the unflushed snapshots that follow the first `count` sealed segments.
+    fn sync_snapshots(&mut self, count: usize) -> Result<(), DiskError> {
+        let end_offsets = self.sealed[..count].iter().map(|segment| segment.next_base_offset);
+        let unsynced: Vec<_> =
+            end_offsets.filter(|offset| self.snapshots_unsynced.contains(offset)).collect();
+        for offset in &unsynced {
+            let path = self.location.segment_path(*offset, FileKind::Snapshot);
+            let file = self.dir.files.open(&path, OpenMode::ReadWrite).context("open", &path)?;
+            file.sync_data().context("sync", &path)?;
+        }
+        if unsynced.is_empty() {
+            return Ok(());
+        }
+        self.sync_dir()?;
+        self.snapshots_unsynced.retain(|offset| !unsynced.contains(offset));
+        Ok(())
+    }
+
+    /// Syncs the partition directory, so that a crash cannot resurrect removed files.
+    pub(crate) fn sync_dir(&mut self) -> Result<(), DiskError> {
+        let dir = self.location.dir();
+        let synced = self.dir.fd_cache.open_with_eviction(|| self.dir.files.sync_dir(&dir));
+        synced.context("sync", &dir)?;
+        self.dir_unsynced = false;
+        Ok(())
+    }
+
+    /// Makes the last sealed segment the active one. It is not read if it has nothing below
+    /// `cut_offset`, since it may be cut for being corrupt.
+    pub(crate) fn reopen_last_sealed(
+        &mut self,
+        cut_offset: Offset,
+        now_ms: i64,
+    ) -> Result<(), DiskError> {
+        let Some(last) = Arc::make_mut(&mut self.sealed).pop() else {
+            return Err(DiskError::corrupt(&self.location.dir(), "no segment is left to truncate"));
+        };
+        // The index files will be rewritten, so no mapping of them may stay cached.
+        last.file.close_indexes();
+        let files = &self.dir.files;
+        let jitter_ms = self.random_jitter_ms();
+        self.end_offset = last.next_base_offset;
+        if last.base_offset() >= cut_offset {
+            self.active = ActiveSegment::empty(last.file.clone(), now_ms, jitter_ms);
+            return Ok(());
+        }
+        let indexes = SegmentIndexes::read(files, &last.file, last.size_bytes)?;
+        self.active = match indexes {
+            Some(indexes) => {
+                let file = last.file.clone();
+                ActiveSegment::with_indexes(file, last.size_bytes, indexes, now_ms, jitter_ms)
+            }
+            None => {
+                let interval_bytes = self.config.load().index_interval_bytes;
+                let mut producers = read_producers_at_base(files, &last.file)?;
+
+                rebuild_indexes(
+                    files,
+                    &last.file,
+                    last.size_bytes,
+                    &mut producers,
+                    interval_bytes,
+                    now_ms,
+                )?
+                .into_complete()?
+            }
+        };
+        Ok(())
+    }
+
+    /// Removes the snapshots above `offset` and returns the offsets of the remaining ones.
+    fn remove_snapshots_above(&self, offset: Offset) -> Result<BTreeSet<Offset>, DiskError> {
+        let files = &self.dir.files;
+        let dir = self.location.dir();
+        let mut retained = BTreeSet::new();
+        for entry in files.list(&dir).context("list", &dir)? {
+            match parse_segment_file(&entry.name) {
+                Some((snapshot, FileKind::Snapshot)) if snapshot <= offset => {
+                    retained.insert(snapshot);
+                }
+                Some((_, FileKind::Snapshot)) => {
+                    let path = dir.join(&entry.name);
+                    files.remove_file(&path).context("remove", &path)?;
+                }
+                _ => {}
+            }
+        }
+        Ok(retained)
+    }
+}
