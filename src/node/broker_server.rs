@@ -9,15 +9,14 @@ use tokio::sync::Notify;
 
 use super::controller_link::ControllerLink;
 use super::coordinators::Coordinators;
-use super::dirs::{self, LogDirs};
-use super::listeners::BoundListener;
 use super::metadata_publisher::BrokerMetadataPublisher;
-use super::socket_server::SocketServer;
 use super::task_group::TaskGroup;
-use super::{
-    NodeContext, NodeError, authorizer, client_quotas, dir_reports, gauges, membership,
-    metadata_dir, settings,
-};
+use super::{NodeContext, NodeError, client_quotas, dir_reports, gauges, settings};
+use crate::directories::dirs::{self, LogDirs};
+use crate::directories::{membership, metadata_dir};
+use crate::ports::listeners::BoundListener;
+use crate::ports::socket_server::SocketServer;
+use crate::security::authorizer;
 use ottla_base::env::{Instant, Tasks};
 use ottla_base::telemetry::ScrapedMetric;
 use ottla_broker::Broker;

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::NodeContext;
 use super::controller_server::{abort_on_unreadable_record, client_for};
 use super::error::NodeError;
 use super::task_group::TaskGroup;
-use super::{NodeContext, membership};
+use crate::directories::membership;
 use ottla_broker::ControllerApis;
 use ottla_broker::cluster::{self, ControllerClient, MetadataObserver};
 use ottla_metadata::Publisher;

@@ -3,59 +3,44 @@
 //!
 //! A node has a controller side (`controller_server.rs`), a broker side (`broker_server.rs`) or both.
 //! [`Node::start`] goes through these steps, which `startup.rs` orders:
-//! 1. Read the key stores and logins (`switches.rs`, `security.rs`, `certificates.rs`), and bind the
-//!    ports without listening (`listeners.rs`, `http_port.rs`).
-//! 2. Lock and validate the directories (`dirs.rs`, `metadata_dir.rs`), importing Kafka's (`import/`).
-//! 3. Open the controller listeners, found or find the cluster (`membership.rs`), and start the
-//!    quorum member and the controller.
+//! 1. Read the key stores and logins (`security/`), and bind the ports without listening (`ports/`).
+//! 2. Lock and validate the directories, importing Kafka's (`directories/`).
+//! 3. Open the controller listeners, found or find the cluster (`directories/membership.rs`), and
+//!    start the quorum member and the controller.
 //! 4. Let the broker's image catch up with the active controller (`controller_link.rs`).
 //! 5. Open the logs and register the broker. Only then do the replicas and the coordinators
 //!    subscribe to the metadata (`metadata_publisher.rs`).
-//! 6. Start the background tasks, listen (`socket_server.rs`), and wait to be unfenced.
+//! 6. Start the background tasks, listen (`ports/socket_server.rs`), and wait to be unfenced.
 //!
 //! The sole voter of a quorum waits for nobody. A fresh directory costs it four fsyncs:
 //! `meta.properties` and the quorum's first log file, each with its directory. A startup after a
 //! clean shutdown costs one, for the registration.
 //!
 //! `settings.rs`, `memory.rs` and `descriptors.rs` derive each module's limits, `reconfigure.rs`
-//! applies dynamic settings, `authorizer.rs` and `client_quotas.rs` follow ACLs and quotas,
-//! and `gauges/` reads node-wide metrics. `sim/` runs a whole node on the
-//! simulated `env`. `control_thread.rs` gives a node threads of its own, and `local_cluster/` runs
-//! several such nodes in one process.
+//! applies dynamic settings, `client_quotas.rs` follows the quotas, `gauges/` reads node-wide
+//! metrics, and `http/` serves them. `host/` gives a node threads of its own.
 
-mod authorizer;
 mod broker_server;
-mod certificates;
 mod client_quotas;
 mod context;
-mod control_thread;
 mod controller_link;
 mod controller_server;
 mod coordinators;
 mod descriptors;
 mod dir_reports;
-mod dirs;
+mod directories;
 mod error;
 mod gauges;
+mod host;
 mod http;
-mod http_port;
-mod import;
-mod lifecycle;
-mod listener_group;
-mod listeners;
-mod local_cluster;
-mod membership;
 mod memory;
-mod metadata_dir;
 mod metadata_publisher;
 mod options;
+mod ports;
 mod reconfigure;
-mod runtimes;
 mod security;
 mod settings;
-mod socket_server;
 mod startup;
-mod switches;
 mod task_group;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -69,19 +54,22 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use context::NodeContext;
-use http_port::HttpPort;
+use directories::dirs;
 use ottla_base::env::Env;
 use ottla_base::machine::Journal;
 use ottla_metadata::{Endpoint, Publisher};
+use ports::http_port::HttpPort;
+use ports::listeners;
+use security::switches;
 use startup::{Servers, Startup};
 
-pub use control_thread::{ControlThread, StopMode, StopSignal};
 pub use error::NodeError;
-pub use lifecycle::{ExitReason, Lifecycle};
-pub use local_cluster::{LocalCluster, LocalNodes, NodeActionError};
+pub use host::control_thread::{ControlThread, StopMode, StopSignal};
+pub use host::lifecycle::{ExitReason, Lifecycle};
+pub use host::local_cluster::{LocalCluster, LocalNodes, NodeActionError};
+pub use host::runtimes::{RuntimeSettings, Runtimes};
 pub use memory::MemoryBudget;
 pub use options::NodeOptions;
-pub use runtimes::{RuntimeSettings, Runtimes};
 pub use topic_spec::{TopicList, TopicSpec};
 
 /// How long connections may take to finish their requests at shutdown.

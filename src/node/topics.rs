@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::error::NodeError;
-use super::membership;
 use crate::TopicSpec;
+use crate::directories::membership;
 use ottla_broker::Broker;
 use ottla_config::{BrokerConfig, TopicConfig};
 use ottla_controller::{ControllerError, NewTopic, PlacementError, check_topic_name};

@@ -32,6 +32,10 @@ const LOGGER_NAMES: &[(&str, &str)] = &[
     ("ottla_metadata",                 "ottla::metadata"),
     ("ottla_net",                      "ottla::net"),
     ("ottla_node",                     "ottla::node"),
+    ("ottla_node::directories",        "ottla::node"),
+    ("ottla_node::host",               "ottla::node"),
+    ("ottla_node::ports",              "ottla::node"),
+    ("ottla_node::security",           "ottla::node"),
     ("ottla_node::http",               "ottla::http"),
     ("ottla_protocol",                 "ottla::protocol"),
     ("ottla_quorum",                   "ottla::quorum"),
@@ -180,6 +184,13 @@ mod tests {
             ("ottla::storage::recovery",      "ottla_storage::startup::recovery",           true),
             ("ottla::storage::recovery",      "ottla_storage::startup::load",               false),
             ("ottla::storage::set_aside",     "ottla_storage::writing::set_aside",          true),
+            ("ottla::node::dirs",             "ottla_node::directories::dirs",              true),
+            ("ottla::node::import",           "ottla_node::directories::import::replay",    true),
+            ("ottla::node::local_cluster",    "ottla_node::host::local_cluster::nodes",     true),
+            ("ottla::node::http_port",        "ottla_node::ports::http_port",               true),
+            ("ottla::http",                   "ottla_node::ports::http_port",               false),
+            ("ottla::node::certificates",     "ottla_node::security::certificates",         true),
+            ("ottla::node::security",         "ottla_node::security::certificates",         false),
         ];
         for (logger, module, is_shown) in table {
             let filter = module_filter(&format!("info,{logger}=debug").parse().unwrap());

@@ -8,7 +8,7 @@
 //! - `listener.rs`: the current configurations of one listener.
 //! - `generate.rs`: the authority and the certificates of `--tls auto`.
 //!
-//! Sockets do not belong here, nor does the watch on the files (`node/certificates.rs`).
+//! Sockets do not belong here, nor does the watch on the files (`node/security/certificates.rs`).
 
 mod adapters;
 mod context;

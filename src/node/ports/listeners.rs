@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use super::NodeContext;
-use super::error::NodeError;
+use crate::NodeContext;
+use crate::error::NodeError;
 use ottla_base::env::{BoundSocket, Env};
 use ottla_config::{BrokerConfig, EndPoint};
 use ottla_metadata::Endpoint;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
-use super::error::NodeError;
 use super::listener_group::ListenerGroup;
 use super::listeners::{self, BoundListener};
-use super::{NodeContext, descriptors};
+use crate::error::NodeError;
+use crate::{NodeContext, descriptors};
 use ottla_base::env::Instant;
 use ottla_broker::{Broker, Dispatcher};
 use ottla_config::{BrokerConfig, EndPoint};

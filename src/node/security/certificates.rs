@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
-use super::task_group::TaskGroup;
+use crate::task_group::TaskGroup;
 use ottla_base::common::lock;
 use ottla_base::env::{Env, Instant};
 use ottla_base::telemetry::{Metrics, ScrapedMetric};

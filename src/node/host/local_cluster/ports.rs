@@ -6,7 +6,8 @@
 
 use std::net::SocketAddr;
 
-use crate::{NodeError, listeners};
+use crate::NodeError;
+use crate::ports::listeners;
 use ottla_base::env::{BoundSocket, Env};
 use ottla_config::{BrokerConfig, LOCAL_PEER_HOST, LocalNodePorts};
 

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::NodeContext;
+use crate::NodeContext;
 use ottla_metadata::{MetadataDelta, Publisher};
 use ottla_security::Authorizer;
 use ottla_security::acl::StandardAuthorizer;

@@ -14,10 +14,11 @@ mod routes;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::http_port::HttpPort;
-use super::{HTTP_GRACE, MemoryBudget, NodeError, switches};
 use crate::NodeOptions;
 use crate::http::HttpServer;
+use crate::ports::http_port::HttpPort;
+use crate::security::switches;
+use crate::{HTTP_GRACE, MemoryBudget, NodeError};
 use ottla_base::env::Env;
 use ottla_config::BrokerConfig;
 

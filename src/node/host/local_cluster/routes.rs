@@ -9,7 +9,7 @@ use crate::StopMode;
 use crate::http::{
     ActionFuture, ActionOutcome, Health, HttpRoutes, NodeAction, NodeControl, NodeRoutes,
 };
-use crate::http_port::probe_quorum;
+use crate::ports::http_port::probe_quorum;
 use ottla_base::telemetry::merge_node_pages;
 use ottla_config::BrokerConfig;
 

@@ -7,8 +7,8 @@ use std::thread::JoinHandle;
 use tokio::sync::watch;
 use tracing::Span;
 
-use super::{Node, NodeError, RuntimeSettings, Runtimes, SHUTDOWN_GRACE};
 use crate::NodeOptions;
+use crate::{Node, NodeError, RuntimeSettings, Runtimes, SHUTDOWN_GRACE};
 use ottla_base::env::Env;
 
 /// How a node is to end. A later variant overrides an earlier one.

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use serde_json::{Value, json};
 
-use super::error::NodeError;
+use crate::error::NodeError;
 use ottla_base::common::Secret;
 use ottla_base::env::Env;
 use ottla_config::{BrokerConfig, ClientAuth, format_property};

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::task::JoinHandle;
 
-use super::error::NodeError;
 use super::listeners::BoundListener;
-use super::{NodeContext, settings};
+use crate::error::NodeError;
+use crate::{NodeContext, settings};
 use ottla_base::common::lock;
 use ottla_base::env::Instant;
 use ottla_config::EndPoint;

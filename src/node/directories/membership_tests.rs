@@ -1,7 +1,7 @@
 //! Which controllers found a cluster, and which addresses are reported as unreachable.
 
 use super::*;
-use crate::import::InitialVoter;
+use crate::directories::import::InitialVoter;
 use crate::testing::{Settings, node_options};
 use ottla_controller::FeatureLevels;
 

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::error::NodeError;
 use super::import::ImportedMetadata;
 use super::metadata_dir::MetadataDir;
-use super::{NodeContext, descriptors, import, membership};
+use super::{import, membership};
+use crate::error::NodeError;
+use crate::{NodeContext, descriptors};
 use ottla_base::common::BrokerId;
 use ottla_base::env::{Env, Files};
 use ottla_config::{BrokerConfig, METADATA_DIR_NAME};

@@ -12,12 +12,14 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 
-use super::certificates::Certificates;
-use super::error::NodeError;
-use super::security::ImageCredentials;
-use super::startup::Servers;
-use super::{listeners, settings, switches};
+use super::listeners;
+use crate::error::NodeError;
 use crate::http;
+use crate::security::ImageCredentials;
+use crate::security::certificates::Certificates;
+use crate::security::switches;
+use crate::settings;
+use crate::startup::Servers;
 use ottla_base::common::Secret;
 use ottla_base::env::{BoundSocket, Env, Listener};
 use ottla_base::telemetry::Metrics;

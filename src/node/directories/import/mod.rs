@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::error::NodeError;
+use crate::error::NodeError;
 use ottla_base::common::BrokerId;
 use ottla_base::env::Files;
 use ottla_config::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::error::NodeError;
+use crate::error::NodeError;
 use ottla_base::common::BrokerId;
 use ottla_base::env::{Env, Files};
 use ottla_config::{BrokerConfig, METADATA_DIR_NAME};

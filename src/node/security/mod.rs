@@ -1,11 +1,18 @@
 //! Builds a node's TLS and SASL: for each of its listeners, and for its connections to other nodes.
+//!
+//! `certificates` reads and renews the stores, `switches` writes the files of `--sasl` and
+//! `--tls auto`, and `authorizer` follows the ACLs.
+
+pub(crate) mod authorizer;
+pub(crate) mod certificates;
+pub(crate) mod switches;
 
 use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 
-use super::certificates::Certificates;
-use super::{NodeError, settings, switches};
+use super::{NodeError, settings};
+use certificates::Certificates;
 use ottla_base::common::lock;
 use ottla_base::env::Env;
 use ottla_broker::ConfigCheck;

@@ -6,7 +6,7 @@ use std::{io, thread};
 use tokio::runtime::{Builder, Runtime};
 use tracing::Span;
 
-use super::MemoryBudget;
+use crate::MemoryBudget;
 use ottla_base::env::{Env, Files, Net, Tasks};
 use ottla_config::BrokerConfig;
 

@@ -1,0 +1,8 @@
+//! A node's directories at startup. `dirs` locks, validates and formats them, `metadata_dir` loads
+//! the controller's, and `import` converts Kafka's. `membership` derives the node's place in the
+//! quorum from them and the settings.
+
+pub(crate) mod dirs;
+pub(crate) mod import;
+pub(crate) mod membership;
+pub(crate) mod metadata_dir;
