@@ -1,9 +1,9 @@
 //! Users with passwords that are given in the settings, and the login modules that stand for them.
 
-use super::broker::BrokerConfig;
 use super::error::ConfigError;
 use super::per_listener::mechanism_key;
 use super::static_config::{ConfigOrigin, StaticConfig};
+use crate::keys::broker::BrokerConfig;
 use ottla_base::common::Secret;
 
 /// The mechanisms that work with a password.

@@ -2,12 +2,12 @@
 //! responses of Apache Kafka 4.4.
 
 use super::ConfigMap;
-use super::broker::BrokerConfig;
-use super::group;
-use super::key::{ConfigKey, ConfigType, ConfigValue};
-use super::known;
-use super::table::RawConfig;
-use super::topic::TopicConfig;
+use crate::keys::broker::BrokerConfig;
+use crate::keys::group;
+use crate::keys::key::{ConfigKey, ConfigType, ConfigValue};
+use crate::keys::known;
+use crate::keys::table::RawConfig;
+use crate::keys::topic::TopicConfig;
 
 /// Where a value comes from. The discriminant is `config_source` on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

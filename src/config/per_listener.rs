@@ -3,11 +3,11 @@
 //! `listener.name.NAME.KEY` overrides `KEY`, and `listener.name.NAME.MECHANISM.KEY` overrides both
 //! for the few keys that Kafka reads per mechanism. Names are in lower case in these prefixes.
 
-use super::broker::{BrokerConfig, SaslKeys, SslKeys};
 use super::error::ConfigError;
-use super::listeners::SecurityProtocol;
-use super::table::RawConfig;
-use super::value::ClientAuth;
+use crate::keys::broker::{BrokerConfig, SaslKeys, SslKeys};
+use crate::keys::table::RawConfig;
+use crate::keys::value::ClientAuth;
+use crate::validation::listeners::SecurityProtocol;
 
 /// The name under which the HTTP port has TLS settings of its own, like a listener.
 pub const HTTP_LISTENER: &str = "HTTP";

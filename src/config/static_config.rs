@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::broker::NodeKeys;
-use super::listeners::Listeners;
 use super::per_listener::HTTP_LISTENER;
-use super::table::RawConfig;
+use crate::keys::broker::NodeKeys;
+use crate::keys::table::RawConfig;
+use crate::validation::listeners::Listeners;
 
 /// Where a static value was set. Error messages show this to the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]

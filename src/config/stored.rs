@@ -5,8 +5,8 @@
 
 use std::fmt;
 
-use super::key::{ConfigKey, ConfigValue, Validator};
-use super::topic::{self, TopicConfig};
+use crate::keys::key::{ConfigKey, ConfigValue, Validator};
+use crate::keys::topic::{self, TopicConfig};
 
 /// A key controls deletion if one of its dot-separated parts is in this list.
 const DELETION_KEY_PARTS: &[&str] = &["retention", "cleanup", "compaction"];

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::key::{ConfigKey, KeySupport};
-use super::known;
-use super::per_listener::{MECHANISM_ONLY_KEYS, is_security_key};
+use crate::keys::key::{ConfigKey, KeySupport};
+use crate::keys::known;
+use crate::per_listener::{MECHANISM_ONLY_KEYS, is_security_key};
 
 /// Configuration problems that do not prevent the node from running.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -36,7 +36,7 @@ fn lacks_mechanism(name: &str, key: &ConfigKey) -> bool {
 
 impl ConfigWarnings {
     /// Records a warning for `name` unless it is honoured. `key` is its definition, if it has one.
-    pub(super) fn add_unless_honoured(&mut self, name: &str, key: Option<&'static ConfigKey>) {
+    pub(crate) fn add_unless_honoured(&mut self, name: &str, key: Option<&'static ConfigKey>) {
         let reason = match key {
             Some(key) if key.support != KeySupport::Honoured => {
                 key.doc.trim().trim_end_matches('.')

@@ -13,9 +13,10 @@ mod values;
 
 use std::collections::BTreeMap;
 
-use super::key::DefaultValue;
-use super::known::broker_keys;
 use super::*;
+use crate::keys::group;
+use crate::keys::key::DefaultValue;
+use crate::keys::known::{self, broker_keys};
 
 fn parse_tsv(text: &str) -> impl Iterator<Item = Vec<&str>> {
     text.lines().filter(|line| !line.starts_with('#')).map(|line| line.split('\t').collect())

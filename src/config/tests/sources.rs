@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::startup::{environment, file};
-use crate::known::broker_keys;
+use crate::keys::known::broker_keys;
 use crate::*;
 
 fn raw_file(content: impl Into<Vec<u8>>) -> StartupSources {

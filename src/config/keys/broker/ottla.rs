@@ -1,0 +1,65 @@
+//! Ottla's own keys. DescribeConfigs lists them only when they are set.
+
+use crate::keys::table::config_keys;
+use ottla_base::common::Secret;
+
+config_keys! {
+    /// Settings that have no equivalent in Kafka.
+    OttlaKeys;
+
+    /// Number of nodes of a local cluster in this process. If it is not set, the process is one
+    /// node.
+    brokers: Option<i32> = null, Between(1, 32);
+        key "ottla.brokers", dynamic ReadOnly;
+    /// Host of the HTTP listener for `/health` and `/metrics`.
+    http_host: String = "localhost", NotEmpty;
+        key "ottla.http.host", dynamic ReadOnly;
+    /// Port of the HTTP listener. 0 picks a free port, and -1 disables HTTP.
+    http_port: i32 = "9664", Between(-1, 65_535);
+        key "ottla.http.port", dynamic ReadOnly;
+    /// Whether a local cluster's nodes may be stopped and started over HTTP from other addresses
+    /// than loopback.
+    http_remote_control: bool = "false", Any;
+        key "ottla.http.remote.control", dynamic ReadOnly;
+    /// Whether the HTTP listener speaks TLS. It uses the `ssl.*` keys, which
+    /// `listener.name.http.ssl.*` overrides.
+    http_tls: bool = "false", Any;
+        key "ottla.http.tls", dynamic ReadOnly;
+    /// Whether `/health` and `/metrics` need a login too, like the routes that change something.
+    http_login_required: bool = "false", Any;
+        key "ottla.http.login.required", dynamic ReadOnly;
+    /// The SASL listener whose users may log in over HTTP. Defaults to the first one.
+    http_login_listener: Option<String> = null, NotEmpty;
+        key "ottla.http.login.listener", dynamic ReadOnly;
+    /// `user:password` pairs, separated by commas. Turns on PLAIN and SCRAM with these users on
+    /// every listener. The first user is the node's own, and a super user.
+    sasl: Option<Secret> = null, NotEmpty;
+        key "ottla.sasl", dynamic ReadOnly;
+    /// `user:password` pairs, separated by commas, that may log in with SCRAM unless the metadata
+    /// log has a credential for the user.
+    scram_users: Option<Secret> = null, NotEmpty;
+        key "ottla.scram.users", dynamic ReadOnly;
+    /// `auto` turns on TLS on every listener, with certificates that the node makes.
+    tls: Option<String> = null, OneOf(&["auto"]);
+        key "ottla.tls", dynamic ReadOnly;
+    /// Cluster id, 22 characters of base64url. By default a random id is generated at first
+    /// startup.
+    cluster_id: Option<String> = null, NotEmpty;
+        key "ottla.cluster.id", dynamic ReadOnly;
+    /// Free disk space below which Produce requests are rejected, so that offsets, indexes and
+    /// metadata can still be written. 0 disables the reserve. Defaults to 32 MB, at most a tenth of
+    /// the disk.
+    disk_reserve_bytes: Option<i64> = null, AtLeast(0);
+        key "ottla.disk.reserve.bytes", dynamic ReadOnly;
+    /// The broker's memory ceiling. A lower container limit takes precedence. -1 disables the
+    /// ceiling, regardless of the container's limit.
+    memory_max_bytes: Option<i64> = null, AtLeast(-1);
+        key "ottla.memory.max.bytes", dynamic ReadOnly;
+    /// Whether a listener without an advertised host gives each client an address that it can
+    /// reach, instead of the machine's host name.
+    advertise_per_client: bool = "false", Any;
+        key "ottla.advertise.per.client", dynamic ReadOnly;
+    /// Log level, or targets with levels, such as `warn,ottla::broker=debug`.
+    log_filter: String = "info", NotEmpty;
+        key "ottla.log.filter", dynamic ReadOnly;
+}
