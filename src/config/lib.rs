@@ -66,8 +66,9 @@ pub use keys::value::{ClientAuth, CompressionType, MigrationPolicy, TimestampTyp
 pub use per_listener::HTTP_LISTENER;
 pub use properties::format_line as format_property;
 pub use startup::legacy::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
-pub use startup::load::{StartupSources, load};
+pub use startup::load::load;
 pub use startup::local_cluster::{LOCAL_PEER_HOST, LocalNodePorts};
+pub use startup::sources::StartupSources;
 pub use startup::variables::{key_for_variable, strip_quotes};
 pub use static_config::ConfigOrigin;
 #[cfg(test)]

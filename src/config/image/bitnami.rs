@@ -38,7 +38,7 @@ const VARIABLES: &[&str] = &[
 ];
 
 /// The variables that are set, which are no settings themselves.
-pub(crate) struct BitnamiVariables(BTreeMap<String, (Secret, ConfigOrigin)>);
+pub(super) struct BitnamiVariables(BTreeMap<String, (Secret, ConfigOrigin)>);
 
 impl BitnamiVariables {
     /// Removes them from the settings, where they have arrived like any other `KAFKA_*` variable.

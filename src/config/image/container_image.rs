@@ -11,8 +11,8 @@ use crate::error::ConfigError;
 use crate::keys::broker::{LogKeys, NodeKeys};
 use crate::keys::table::RawConfig;
 use crate::startup::legacy::read_meta_properties;
-use crate::startup::load::StartupSources;
 use crate::startup::local_cluster::BROKERS_KEY;
+use crate::startup::sources::StartupSources;
 use crate::startup::variables::{BITNAMI_PREFIX, derive_listeners, strip_quotes};
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::validation::security_rules::STANDARD_AUTHORIZER;
@@ -30,7 +30,7 @@ const ZOOKEEPER_AUTHORIZER: &str = "kafka.security.authorizer.AclAuthorizer";
 
 /// Translates the vendors' variables and selects the data directory and cluster id. Returns
 /// warnings for the operator.
-pub(crate) fn apply_conventions(
+pub(super) fn apply_conventions(
     statics: &mut StaticConfig,
     sources: &StartupSources,
 ) -> Result<Vec<String>, ConfigError> {
@@ -110,7 +110,8 @@ fn translate_secrets(
     Ok(warnings)
 }
 
-/// Of the formats of a trust store, only PKCS12 needs its password.
+/// Of the formats of a trust store, only PKCS12 needs its password. This is decided once, here: where
+/// stores are opened and renewed, a file that is missing for a moment must remain an error.
 fn can_open_truststore(path: &str, statics: &StaticConfig, files: &Files) -> bool {
     const PKCS12_FIRST_BYTE: u8 = 0x30;
     files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX).is_ok_and(|bytes| {
@@ -120,7 +121,7 @@ fn can_open_truststore(path: &str, statics: &StaticConfig, files: &Files) -> boo
 
 /// Reads the password file that the variable `origin` names. The error does not quote the path,
 /// because it is a common mistake to put the password itself there.
-pub(crate) fn read_password(
+pub(super) fn read_password(
     path: &str,
     origin: &ConfigOrigin,
     files: &Files,
@@ -135,7 +136,7 @@ pub(crate) fn read_password(
 }
 
 /// Reads a file without its last line end.
-pub(crate) fn read_secret(
+pub(super) fn read_secret(
     path: &str,
     files: &Files,
     to_error: impl FnOnce(io::Error) -> ConfigError,
@@ -165,7 +166,7 @@ fn names_other_containers(statics: &StaticConfig) -> bool {
 }
 
 /// Sets defaults that make the node reachable from outside its container.
-pub(crate) fn expose_listeners(statics: &mut StaticConfig, client_port: Option<u16>) {
+pub(super) fn expose_listeners(statics: &mut StaticConfig, client_port: Option<u16>) {
     let has_own_listeners = statics.contains("listeners");
     if client_port.is_none() && !keeps_default_port(statics) {
         derive_listeners(statics);

@@ -1,5 +1,37 @@
 //! The conventions of other vendors' container images: `container_image` has the variables,
 //! listeners and data directories of all three, and `bitnami` the security variables of one.
 
-pub(crate) mod bitnami;
-pub(crate) mod container_image;
+mod bitnami;
+mod container_image;
+
+use crate::error::ConfigError;
+use crate::startup::sources::StartupSources;
+use crate::static_config::StaticConfig;
+use bitnami::BitnamiVariables;
+
+/// The two steps that loading takes only in the image, and what the first leaves for the second.
+pub(crate) struct ImageConventions(BitnamiVariables);
+
+impl ImageConventions {
+    /// Turns the vendors' variables into settings, before the keys are checked.
+    pub fn translate(
+        statics: &mut StaticConfig,
+        sources: &StartupSources,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, ConfigError> {
+        let bitnami = BitnamiVariables::take(statics);
+        warnings.extend(container_image::apply_conventions(statics, sources)?);
+        Ok(Self(bitnami))
+    }
+
+    /// Settles the listeners, and then their logins and stores.
+    pub fn complete(
+        self,
+        statics: &mut StaticConfig,
+        sources: &StartupSources,
+    ) -> Result<(), ConfigError> {
+        container_image::expose_listeners(statics, sources.port);
+        sources.apply_port_and_defaults(statics)?;
+        self.0.apply(statics, &sources.files)
+    }
+}

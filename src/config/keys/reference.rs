@@ -9,7 +9,6 @@ use super::key::{ConfigKey, KeySupport, UpdateMode};
 use super::topic::{self, TopicConfig};
 use super::{group, known};
 use crate::per_listener::{is_security_key, is_store_key};
-use crate::startup::providers::PROVIDERS_KEY;
 use ottla_base::env::generated_docs::assert_current;
 
 const PAGE: &str = "docs/settings.md";
@@ -83,7 +82,7 @@ fn broker_keys_table() -> String {
         };
         let update_mode = match key.update_mode {
             // Described as dynamic like in Kafka, but `dynamic::check` rejects every change.
-            _ if key.name == PROVIDERS_KEY => "",
+            _ if key.name == known::PROVIDERS_KEY => "",
             _ if is_store_key(key.name) => "per-listener",
             _ if is_security_key(key.name) => "",
             UpdateMode::ReadOnly => "",

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::load::StartupSources;
+use super::sources::StartupSources;
 use super::variables::{BITNAMI_PREFIX, OTTLA_PREFIX, key_for_variable};
 use crate::keys::broker::LogKeys;
 use crate::keys::table::RawConfig;

@@ -7,14 +7,13 @@ use std::path::{Component, Path, PathBuf};
 
 use regex::Regex;
 
-use super::load::StartupSources;
+use super::sources::StartupSources;
 use crate::error::ConfigError;
+use crate::keys::known::PROVIDERS_KEY;
 use crate::keys::table::RawConfig;
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::{encoding, properties};
 
-/// The key that lists the providers, and the prefix of their own settings.
-pub(crate) const PROVIDERS_KEY: &str = "config.providers";
 const PROVIDER_PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
 enum ConfigProvider {

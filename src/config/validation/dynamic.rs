@@ -8,7 +8,6 @@ use crate::error::ConfigError;
 use crate::keys::key::{ConfigKey, ConfigValue, KeySupport, UpdateMode};
 use crate::keys::known;
 use crate::per_listener::{HTTP_LISTENER, is_security_key, is_store_key};
-use crate::startup::providers::PROVIDERS_KEY;
 
 /// The brokers that a dynamic value applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,7 +46,7 @@ pub(crate) fn check(scope: DynamicScope, values: &ConfigMap) -> Result<(), Confi
     reject_if(
         "Config providers can be set only at the start, since any client could read the broker's \
          files through them",
-        &|name, _| name == PROVIDERS_KEY,
+        &|name, _| name == known::PROVIDERS_KEY,
     )?;
     for (name, value, key) in known() {
         key.parse(value)?;

@@ -19,6 +19,9 @@ use super::broker::honoured_keys;
 use super::key::ConfigKey;
 use crate::per_listener::{MECHANISM_ONLY_KEYS, is_per_mechanism};
 
+/// The key that lists the providers, and the prefix of their own settings.
+pub(crate) const PROVIDERS_KEY: &str = "config.providers";
+
 /// Declares a table of keys that have no typed field. The table's doc comment is the reason shown
 /// in the operator's warning and in DescribeConfigs.
 macro_rules! untyped_keys {

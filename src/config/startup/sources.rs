@@ -1,0 +1,147 @@
+//! The sources of the static configuration. Arguments override the environment, which overrides
+//! the properties file.
+
+use super::variables;
+use crate::error::ConfigError;
+use crate::keys::broker::NodeKeys;
+use crate::static_config::{ConfigOrigin, StaticConfig};
+use crate::validation::listeners::is_controller;
+use crate::{encoding, properties};
+use ottla_base::env::{Files, SimFiles};
+
+/// The variables whose words reach Kafka's JVM as options. A later one overrides an earlier one.
+const JAVA_OPTIONS_VARIABLES: [&str; 5] = [
+    "JAVA_TOOL_OPTIONS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_OPTS",
+    "EXTRA_ARGS",
+];
+
+/// The inputs of a node's static configuration.
+#[derive(Clone)]
+pub struct StartupSources {
+    /// The path, as given, and the content of `server.properties`.
+    pub file: Option<(String, Vec<u8>)>,
+    /// The environment. Unrelated variables are ignored.
+    pub variables: Vec<(String, String)>,
+    /// Whether the program runs under the name of one of Kafka's scripts. Those take no settings
+    /// from `KAFKA_*`, so only `OTTLA_*` variables apply.
+    pub is_kafka_script: bool,
+    /// Command-line settings, in order: the original text (`--port 9093`), the key and the value.
+    pub arguments: Vec<(String, String, String)>,
+    /// The `--port` flag, which overrides the port of the only client listener from any source.
+    pub port: Option<u16>,
+    /// The file system for reading the files that settings refer to. Nothing is written.
+    pub files: Files,
+}
+
+impl Default for StartupSources {
+    /// Returns sources with no settings and an empty file system.
+    fn default() -> Self {
+        let files = Files::Sim(SimFiles::default());
+        Self {
+            file: None,
+            variables: Vec::new(),
+            is_kafka_script: false,
+            arguments: Vec::new(),
+            port: None,
+            files,
+        }
+    }
+}
+
+impl StartupSources {
+    /// The size limit of a settings file. A larger file must have been specified by mistake.
+    pub const FILE_BYTES_MAX: u64 = 4 << 20;
+
+    /// The value of an environment variable.
+    pub fn variable(&self, name: &str) -> Option<&str> {
+        self.variables.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Whether the node runs in Ottla's container image, which sets `OTTLA_IMAGE`.
+    pub fn is_image(&self) -> bool {
+        self.variable("OTTLA_IMAGE") == Some("1")
+    }
+
+    pub(super) fn merge(&self) -> Result<StaticConfig, ConfigError> {
+        let mut statics = StaticConfig::default();
+        if let Some((path, bytes)) = &self.file {
+            for (line, key, value) in properties::parse(&encoding::decode(path, bytes)?) {
+                // Text copied from a web page can have no-break spaces around its keys.
+                statics.set(key.trim(), value, ConfigOrigin::File { path: path.clone(), line });
+            }
+        }
+        let applies =
+            |name: &str| !self.is_kafka_script || name.starts_with(variables::OTTLA_PREFIX);
+        let is_image = self.is_image();
+        let all = self.variables.iter().map(|(name, value)| match is_image {
+            true => (name.as_str(), variables::value_in_image(name, value)),
+            false => (name.as_str(), value.clone()),
+        });
+        let used: Vec<_> = all.filter(|(name, _)| applies(name)).collect();
+        variables::apply(&mut statics, used.iter().map(|(name, value)| (*name, value.as_str())));
+        self.apply_arguments(&mut statics);
+        for options in JAVA_OPTIONS_VARIABLES.iter().filter_map(|name| self.variable(name)) {
+            statics.add_java_options(variables::strip_quotes(options));
+        }
+        Ok(statics)
+    }
+
+    pub(crate) fn apply_arguments(&self, statics: &mut StaticConfig) {
+        for (argument, key, value) in &self.arguments {
+            statics.set(key, value, ConfigOrigin::Argument(argument.clone()));
+        }
+    }
+
+    /// Applies `--port`, and Ottla's defaults for what is still unset.
+    pub(crate) fn apply_port_and_defaults(
+        &self,
+        statics: &mut StaticConfig,
+    ) -> Result<(), ConfigError> {
+        if let Some(port) = self.port {
+            set_port(statics, port)?;
+        }
+        statics.apply_ottla_defaults();
+        Ok(())
+    }
+}
+
+/// Applies `--port` to the only client listener, and to its advertised address if that had the same
+/// port. The HTTP port then defaults to a free one, so that several brokers can share a machine.
+fn set_port(statics: &mut StaticConfig, port: u16) -> Result<(), ConfigError> {
+    let origin = ConfigOrigin::Argument(format!("--port {port}"));
+    statics.set_if_absent("ottla.http.port", "0", ConfigOrigin::OttlaDefault);
+    let mut with_defaults = statics.clone();
+    with_defaults.apply_ottla_defaults();
+    let node = NodeKeys::read(&with_defaults)?;
+    let is_client = |text: &str| {
+        let name = text.split("://").next().unwrap_or(text);
+        !is_controller(name, &node)
+    };
+    let clients: Vec<_> = node.listeners.iter().filter(|text| is_client(text)).collect();
+    let [client] = clients.as_slice() else {
+        return Err(ConfigError::rule_with_hint(
+            format!(
+                "`--port` needs exactly one client listener, `listeners` has {}",
+                clients.len()
+            ),
+            "set the ports in `listeners`",
+        )
+        .with_origin(&origin));
+    };
+    let (_, old_port) = client.rsplit_once(':').unwrap_or(("", ""));
+    let with_new_port = |text: &String| match text.rsplit_once(':') {
+        Some((address, current_port)) if current_port == old_port && is_client(text) => {
+            format!("{address}:{port}")
+        }
+        _ => text.clone(),
+    };
+    let list = |texts: &[String]| texts.iter().map(with_new_port).collect::<Vec<_>>().join(",");
+    statics.set("listeners", list(&node.listeners), origin.clone());
+    if let Some(advertised) = &node.advertised_listeners {
+        statics.set("advertised.listeners", list(advertised), origin);
+    }
+    Ok(())
+}
