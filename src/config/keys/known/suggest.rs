@@ -1,7 +1,5 @@
 //! Suggests the intended broker key for a misspelt name.
 
-use std::sync::LazyLock;
-
 use super::broker_keys;
 
 /// How often each lowercase letter occurs in a name. All other bytes share index 0.
@@ -16,20 +14,13 @@ fn count_letters(name: &str) -> LetterCounts {
     letters
 }
 
-/// All key names with their letter counts, shortest first.
-static BY_LENGTH: LazyLock<Vec<(&'static str, LetterCounts)>> = LazyLock::new(|| {
-    let mut names: Vec<_> = broker_keys().map(|key| (key.name, count_letters(key.name))).collect();
-    names.sort_unstable_by_key(|(name, _)| name.len());
-    names
-});
-
 /// The broker key that is closest in spelling to `name`, if it is close enough to suggest.
 ///
-/// Another program's file can contain hundreds of unknown names, so candidates are prefiltered by
-/// length and letter counts. A single edit changes each by at most one.
+/// Another program's file can contain hundreds of unknown names, and comparing each with every key
+/// would add half a second to startup. So a cheap lower bound sorts most keys out first.
 pub fn nearest_broker_key(name: &str) -> Option<&'static str> {
     let limit = max_edit_distance(name);
-    let scored = candidates(name, limit).map(|known| (edit_distance(name, known), known));
+    let scored = candidates(name, limit).map(|known| (strsim::osa_distance(name, known), known));
     scored.filter(|(distance, _)| *distance <= limit).min().map(|(_, name)| name)
 }
 
@@ -38,39 +29,17 @@ fn max_edit_distance(name: &str) -> usize {
     (name.len() / 4).clamp(1, 4)
 }
 
+/// A single edit changes the length, and the surplus of letters on either side, by at most one.
 fn candidates(name: &str, limit: usize) -> impl Iterator<Item = &'static str> {
-    let name_letters = count_letters(name);
-    let start = BY_LENGTH.partition_point(|(known, _)| known.len() + limit < name.len());
-    let len_max = name.len() + limit;
-    let may_be_near = move |known: &LetterCounts| {
-        let surplus = |a: &LetterCounts, b: &LetterCounts| -> usize {
-            a.iter().zip(b).map(|(a, b)| usize::from(a.saturating_sub(*b))).sum()
-        };
-        surplus(&name_letters, known).max(surplus(known, &name_letters)) <= limit
+    let letters = count_letters(name);
+    let surplus = |a: &LetterCounts, b: &LetterCounts| -> usize {
+        a.iter().zip(b).map(|(a, b)| usize::from(a.saturating_sub(*b))).sum()
     };
-    let similar_length =
-        BY_LENGTH[start..].iter().take_while(move |(known, _)| known.len() <= len_max);
-    similar_length.filter(move |(_, letters)| may_be_near(letters)).map(|(known, _)| *known)
-}
-
-/// The number of byte insertions, deletions, substitutions and adjacent swaps between `a` and `b`.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let a = a.as_bytes();
-    let b = b.as_bytes();
-    let mut second_last_row: Vec<usize> = Vec::new();
-    let mut last_row: Vec<usize> = (0..=b.len()).collect();
-    for i in 1..=a.len() {
-        let mut row = vec![i; b.len() + 1];
-        for j in 1..=b.len() {
-            let substitution = last_row[j - 1] + usize::from(a[i - 1] != b[j - 1]);
-            row[j] = substitution.min(last_row[j] + 1).min(row[j - 1] + 1);
-            if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
-                row[j] = row[j].min(second_last_row[j - 2] + 1);
-            }
-        }
-        second_last_row = std::mem::replace(&mut last_row, row);
-    }
-    last_row[b.len()]
+    let names = broker_keys().map(|key| key.name);
+    names.filter(move |known| known.len().abs_diff(name.len()) <= limit).filter(move |known| {
+        let known = count_letters(known);
+        surplus(&letters, &known).max(surplus(&known, &letters)) <= limit
+    })
 }
 
 #[cfg(test)]
@@ -98,7 +67,7 @@ mod tests {
     fn prefilter_agrees_with_exhaustive_search() {
         let exhaustive_search = |name: &str| {
             let limit = max_edit_distance(name);
-            let scored = broker_keys().map(|key| (edit_distance(name, key.name), key.name));
+            let scored = broker_keys().map(|key| (strsim::osa_distance(name, key.name), key.name));
             scored.filter(|(distance, _)| *distance <= limit).min().map(|(_, name)| name)
         };
         let mut suggestions = 0;
@@ -123,8 +92,6 @@ mod tests {
         assert!(suggestions > 20, "{suggestions}");
     }
 
-    /// Each comparison takes microseconds. Comparing every key with every name in another program's
-    /// file would add half a second to startup.
     #[test]
     fn prefilter_leaves_few_candidates_for_unrelated_names() {
         let candidate_count = |name: &str| candidates(name, max_edit_distance(name)).count();
