@@ -34,7 +34,7 @@ pub struct ControllerConfig {
 impl ControllerConfig {
     /// `config` is the static configuration; dynamic values come from the image.
     pub fn new(config: &BrokerConfig, local_broker: Option<BrokerId>) -> Self {
-        let timeout = Duration::from_millis(config.node.broker_session_timeout_ms.max(0) as u64);
+        let timeout = config.node.broker_session_timeout;
         let replication = &config.replication;
         let seconds = replication.leader_imbalance_check_interval_seconds.min(i32::MAX.into());
         let interval = Duration::from_secs(seconds as u64);

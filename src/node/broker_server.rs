@@ -3,7 +3,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::Notify;
 
@@ -17,6 +16,7 @@ use crate::directories::{membership, metadata_dir};
 use crate::ports::listeners::BoundListener;
 use crate::ports::socket_server::SocketServer;
 use crate::security::authorizer;
+use ottla_base::common::millis;
 use ottla_base::env::{Instant, Tasks};
 use ottla_base::telemetry::ScrapedMetric;
 use ottla_broker::Broker;
@@ -117,7 +117,7 @@ impl BrokerServer {
         subscribing.await.map_err(NodeError::Open)?;
 
         let broker = assemble_broker(context, &link, replicas, coordinators, quotas);
-        let interval = settings::millis(config.node.broker_heartbeat_interval_ms);
+        let interval = config.node.broker_heartbeat_interval;
         Ok(Self {
             lifecycle: Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval)),
             socket_server: SocketServer::new(context, &broker, authorizer.map(|it| it as _)),
@@ -167,7 +167,7 @@ impl BrokerServer {
             let mut applied = broker.applied_metadata.applied_offset();
             while !broker.image().has_replication() && applied.changed().await.is_ok() {}
             let lag_max_ms = broker.config.load().replication.replica_lag_time_max_ms;
-            let lag_max = Duration::from_millis(lag_max_ms.clamp(0, i32::MAX.into()) as u64);
+            let lag_max = millis(lag_max_ms.min(i32::MAX.into()));
             let failures = broker.metrics.failed_isr_updates.clone();
             let reporter =
                 cluster::isr_reporter(broker.controller.clone(), broker.id, epoch, failures);
@@ -271,7 +271,7 @@ async fn load_and_register(
         link.client.wait_for_offset(epoch + 1).await;
         return Ok((replicas, epoch));
     }
-    let patience = settings::millis(context.config.node.initial_broker_registration_timeout_ms);
+    let patience = context.config.node.initial_broker_registration_timeout;
     let epoch = cluster::register_broker(&link.client, registration, patience).await;
     Ok((replicas, epoch.map_err(NodeError::Register)?))
 }

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::error::NodeError;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use super::task_group::TaskGroup;
-use super::{NodeContext, client_quotas, gauges, settings};
+use super::{NodeContext, client_quotas, gauges};
 use crate::directories::dirs::ControllerDirs;
 use crate::directories::import::ImportedMetadata;
 use crate::directories::membership;
@@ -87,7 +87,7 @@ impl PendingController {
             cluster_id,
             voters: membership::voter_source(config),
             founding: dirs.founding.clone(),
-            replacement_delay: settings::millis(config.node.broker_session_timeout_ms),
+            replacement_delay: config.node.broker_session_timeout,
             transport: Arc::new(RaftTransport::new(&security.to_controllers)),
             inbox,
         };

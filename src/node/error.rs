@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use ottla_base::common::Failure;
 use ottla_base::machine::SubmitError;
@@ -51,9 +52,10 @@ pub enum NodeError {
     #[error("this broker cannot register: {0}")]
     Register(ControllerClientError),
     #[error(
-        "no controller was reached within initial.broker.registration.timeout.ms ({patience_ms} ms)"
+        "no controller was reached within initial.broker.registration.timeout.ms ({} ms)",
+        timeout.as_millis()
     )]
-    NoController { patience_ms: i32 },
+    NoController { timeout: Duration },
     #[error("this node belongs to the cluster {cluster_id}, but its controllers to another")]
     ForeignControllers { cluster_id: String },
     #[error("`{dir}` has a metadata log, but no `meta.properties` with the id of its cluster")]

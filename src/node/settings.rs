@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::{MemoryBudget, descriptors};
-use ottla_base::common::{BrokerId, Quota};
+use ottla_base::common::{BrokerId, Quota, millis};
 use ottla_base::env::Net;
 use ottla_config::{BrokerConfig, ConfigMap};
 use ottla_metadata::{ConfigResource, Image, MetadataDelta};
@@ -35,11 +35,6 @@ pub fn per_connection_limits(
             Err(_) => NO_IDLE_TIMEOUT,
         },
     }
-}
-
-/// A setting in milliseconds, of which a negative value counts as 0.
-pub fn millis(setting: i32) -> Duration {
-    Duration::from_millis(setting.max(0) as u64)
 }
 
 pub fn connection_limits(
@@ -131,7 +126,7 @@ pub fn session_slots(config: &BrokerConfig) -> usize {
 }
 
 pub fn housekeeping_intervals(config: &BrokerConfig) -> HousekeepingIntervals {
-    let millis = |ms: i64| Duration::from_millis(ms.max(1) as u64);
+    let interval = |ms: i64| millis(ms.max(1));
     let flush = config.log.flush_scheduler_interval_ms;
     // Kafka does not repeat a task whose interval is not positive. Here one task writes all three
     // checkpoints and also creates missing logs, so it always runs.
@@ -142,10 +137,12 @@ pub fn housekeeping_intervals(config: &BrokerConfig) -> HousekeepingIntervals {
     ];
     let checkpoints = checkpoints.into_iter().filter(|ms| *ms > 0).min().unwrap_or(60_000);
     HousekeepingIntervals {
-        initial_delay: millis(config.log.initial_task_delay_ms),
-        retention: millis(config.log.retention_check_interval_ms),
-        checkpoints: millis(checkpoints),
-        producer_expiration: millis(i64::from(config.log.producer_id_expiration_check_interval_ms)),
-        flush: (1..i64::MAX).contains(&flush).then(|| millis(flush)),
+        initial_delay: interval(config.log.initial_task_delay_ms),
+        retention: interval(config.log.retention_check_interval_ms),
+        checkpoints: interval(checkpoints),
+        producer_expiration: interval(i64::from(
+            config.log.producer_id_expiration_check_interval_ms,
+        )),
+        flush: (1..i64::MAX).contains(&flush).then(|| interval(flush)),
     }
 }

@@ -7,7 +7,7 @@ use super::broker_server::{self, BrokerServer};
 use super::controller_link::{self, ControllerLink};
 use super::controller_server::{ControllerServer, PendingController};
 use super::error::NodeError;
-use super::{NodeContext, settings, topics};
+use super::{NodeContext, topics};
 use crate::TopicSpec;
 use crate::directories::dirs::{ControllerDirs, LockedDirs};
 use crate::directories::metadata_dir::{check_features, warn_about_unenforced_acls};
@@ -95,14 +95,14 @@ impl Startup {
         topics::check(&context.config, &self.topics, &Default::default())?;
         let Some(dirs) = dirs else {
             // Only a node without a controller gives up, since a quorum may need this voter later.
-            let patience_ms = context.config.node.initial_broker_registration_timeout_ms;
-            let deadline = context.env.clock.deadline_in(settings::millis(patience_ms));
+            let timeout = context.config.node.initial_broker_registration_timeout;
+            let deadline = context.env.clock.deadline_in(timeout);
             let linking = async {
                 let link = ControllerLink::remote(&context, self.log_dirs.cluster_id()).await;
                 link.catch_up().await.map(|()| link)
             };
             let link = context.env.clock.timeout_at(deadline, linking).await;
-            let link = link.ok_or(NodeError::NoController { patience_ms })??;
+            let link = link.ok_or(NodeError::NoController { timeout })??;
             return Ok(Servers { broker: Some(self.start_broker(link).await?), controller: None });
         };
 

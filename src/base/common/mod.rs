@@ -6,6 +6,7 @@
 //! - `ids`: newtypes for ids and epochs, and Kafka's UUID format.
 //! - `invariant`: the `invariant!` macro.
 //! - `lock`: a mutex without poisoning.
+//! - `millis`: a duration from Kafka's milliseconds.
 //! - `secret`: values that must not be printed.
 //! - `text`: a client's text in the log.
 //! - `token_bucket`: rate limiting.
@@ -20,6 +21,7 @@ mod failure;
 mod ids;
 mod invariant;
 mod lock;
+mod millis;
 mod secret;
 mod text;
 mod token_bucket;
@@ -36,6 +38,7 @@ pub use ids::{
 };
 pub use invariant::broken_invariant;
 pub use lock::lock;
+pub use millis::millis;
 pub use secret::{Secret, is_same_secret};
 pub use text::{quoted, truncate_chars};
 pub use token_bucket::{Quota, TokenBucket};

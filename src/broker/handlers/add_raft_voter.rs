@@ -1,13 +1,12 @@
 //! AddRaftVoter (key 80): makes a controller that follows the metadata log a voter (KIP-853). v1 can
 //! ask for the response before the change is committed (KIP-1186); here it always comes after.
 
-use std::time::Duration;
-
 use super::{Call, Handler};
 use crate::ControllerApis;
 use crate::error_mapping::Outcome;
 use crate::forwarding::ForwardedHandler;
 use crate::voters::{check_voter, quorum_address};
+use ottla_base::common::millis;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use ottla_quorum::ReplicaKey;
@@ -43,6 +42,6 @@ async fn add_voter(
     let key = ReplicaKey { node_id: request.voter_id, directory_id: request.voter_directory_id };
     let key = check_voter(controller, "Add", request.cluster_id.as_deref(), key)?;
     let address = quorum_address(controller, &request.listeners)?;
-    let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let timeout = millis(request.timeout_ms);
     Ok(controller.quorum.add_voter(key, address, controller.env.clock.deadline_in(timeout)).await?)
 }

@@ -7,7 +7,7 @@ use super::{Call, Handler};
 use crate::Broker;
 use crate::duplicates::merge_partitions;
 use crate::error_mapping;
-use ottla_base::common::RetryBackoff;
+use ottla_base::common::{RetryBackoff, millis};
 use ottla_base::env::Instant;
 use ottla_metadata as metadata;
 use ottla_protocol::error::ErrorCode;
@@ -50,7 +50,7 @@ impl Handler for Api {
                 .with_partitions(partitions.collect())
         });
         let mut topics: Vec<_> = topics.collect();
-        let timeout = Duration::from_millis(call.request.timeout_ms.max(0) as u64);
+        let timeout = millis(call.request.timeout_ms);
         let deadline = broker.env.clock.deadline_in(timeout);
         for topic in &mut topics {
             for result in topic.partitions.iter_mut().filter(|result| result.error_code == 0) {

@@ -7,7 +7,6 @@
 //! the guard, which any marker written in between invalidates.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::remote_enrollment::enroll_remotely;
 use crate::{Broker, Role};
@@ -83,8 +82,7 @@ pub async fn enroll_partitions(
     if writer.enrollment != PartitionEnrollment::Implicit && !config.partition_verification_enable {
         return targets.iter().map(|_| Ok(VerificationGuard::NotRequired)).collect();
     }
-    let millis = |ms: i32| Duration::from_millis(ms.max(0) as u64);
-    let retry_timeout = millis(config.add_retry_backoff_max_ms).min(broker.request_timeout());
+    let retry_timeout = config.add_retry_backoff_max.min(broker.request_timeout());
     let deadline = broker.env.clock.deadline_in(retry_timeout);
     loop {
         let results = try_enroll_partitions(broker, writer, targets).await;
@@ -94,7 +92,7 @@ pub async fn enroll_partitions(
         if !should_retry || broker.env.clock.now() >= deadline {
             return results;
         }
-        broker.env.clock.sleep(millis(config.add_retry_backoff_ms)).await;
+        broker.env.clock.sleep(config.add_retry_backoff).await;
     }
 }
 

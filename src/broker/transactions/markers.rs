@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use crate::error_mapping;
-use ottla_base::common::{TopicPartition, TxnEnd};
+use ottla_base::common::{TopicPartition, TxnEnd, millis};
 use ottla_base::env::Env;
 use ottla_config::BrokerConfig;
 use ottla_coordinator::group::{GroupCoordinator, GroupError, RetriableGroupError};
@@ -29,7 +29,7 @@ impl LocalMarkerWriter {
     /// Writes one marker per partition and returns the error codes in the same order.
     pub async fn write(&self, partition_markers: Vec<(TopicPartition, TxnEnd)>) -> Vec<ErrorCode> {
         let timeout_ms = self.config.load().network.request_timeout_ms;
-        let timeout = Duration::from_millis(timeout_ms.max(0) as u64);
+        let timeout = millis(timeout_ms);
         let mut codes = vec![ErrorCode::None; partition_markers.len()];
         let mut offset_writes = Vec::new();
         let mut replica_writes = Vec::new();

@@ -1,7 +1,9 @@
 //! Converts validated values to the Rust types of config fields.
 
+use std::time::Duration;
+
 use super::key::{ConfigType, ConfigValue};
-use ottla_base::common::Secret;
+use ottla_base::common::{Secret, millis};
 
 /// A Rust type that a config field may have.
 pub trait FromConfigValue: Sized {
@@ -26,6 +28,14 @@ macro_rules! integer_fields {
 }
 
 integer_fields! { i16 = Short i32 = Int i64 = Long }
+
+/// A key of Kafka's type `int`, in milliseconds.
+impl FromConfigValue for Duration {
+    const TYPE: ConfigType = ConfigType::Int;
+    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
+        i32::from_parsed(parsed).map(millis)
+    }
+}
 
 impl FromConfigValue for f64 {
     const TYPE: ConfigType = ConfigType::Double;

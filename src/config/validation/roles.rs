@@ -238,8 +238,9 @@ pub(crate) fn warnings(config: &BrokerConfig) -> Vec<String> {
     if !node.needs_other_nodes() && config.process_node_count() == 1 {
         return warnings;
     }
-    let (interval, timeout) = (node.broker_heartbeat_interval_ms, node.broker_session_timeout_ms);
-    if i64::from(interval) * 2 > i64::from(timeout) {
+    let (interval, timeout) = (node.broker_heartbeat_interval, node.broker_session_timeout);
+    if interval * 2 > timeout {
+        let (interval, timeout) = (interval.as_millis(), timeout.as_millis());
         warnings.push(format!(
             "broker.heartbeat.interval.ms ({interval} ms) must be less than or equal to half of \
              the broker.session.timeout.ms ({timeout} ms), or brokers may be fenced while they run"

@@ -82,8 +82,8 @@ fn check_timeouts(config: &BrokerConfig) -> Result<(), ConfigError> {
         );
     }
     let idle = config.network.connections_max_idle_ms;
-    let delay = config.security.connection_failed_authentication_delay_ms;
-    if (0..=i64::from(delay)).contains(&idle) {
+    let delay = config.security.connection_failed_authentication_delay.as_millis() as i64;
+    if (0..=delay).contains(&idle) {
         return reject(&format!(
             "connection.failed.authentication.delay.ms={delay} should always be less than \
              connections.max.idle.ms={idle} to prevent failed authentication responses from timing out"

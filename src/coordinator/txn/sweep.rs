@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::machine::TxnDecider;
 use super::state::TxnMetadata;
 use super::types::TxnState;
-use ottla_base::common::TransactionalId;
+use ottla_base::common::{TransactionalId, millis};
 use ottla_base::env::Instant;
 use ottla_config::TxnKeys;
 
@@ -31,7 +31,7 @@ impl SweepKind {
             Self::Abort => config.abort_interval_ms,
             Self::Expire => config.expire_interval_ms,
         };
-        Duration::from_millis(u64::try_from(interval_ms).unwrap_or(0))
+        millis(interval_ms)
     }
 }
 

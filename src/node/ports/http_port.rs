@@ -18,7 +18,6 @@ use crate::http;
 use crate::security::ImageCredentials;
 use crate::security::certificates::Certificates;
 use crate::security::switches;
-use crate::settings;
 use crate::startup::Servers;
 use ottla_base::common::Secret;
 use ottla_base::env::{BoundSocket, Env, Listener};
@@ -174,7 +173,7 @@ fn login(config: &BrokerConfig, env: &Env, images: ImageSource) -> Option<http::
         listener_name: name.map(str::to_uppercase),
         listener: OnceLock::new(),
     };
-    let failure_delay = settings::millis(config.security.connection_failed_authentication_delay_ms);
+    let failure_delay = config.security.connection_failed_authentication_delay;
     Some(http::HttpLogin { users: Arc::new(users), guards_reads, failure_delay })
 }
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 
-use super::{NodeError, settings};
+use super::NodeError;
 use certificates::Certificates;
 use ottla_base::common::lock;
 use ottla_base::env::Env;
@@ -100,11 +100,10 @@ impl NodeSecurity {
             true => 1,
             false => self.env.tasks.data_thread_count(),
         };
-        let delay_ms = config.security.connection_failed_authentication_delay_ms;
         Ok(Some(ListenerSecurity {
             tls: tls.transpose()?,
             sasl: sasl.map(|mechanisms| SaslSettings::new(name, config, mechanisms)),
-            failure_delay: settings::millis(delay_ms),
+            failure_delay: config.security.connection_failed_authentication_delay,
             workers: HandshakeWorkers::new(&self.env, worker_count),
         }))
     }

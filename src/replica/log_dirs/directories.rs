@@ -19,7 +19,7 @@ use super::flusher::{FlushFailureCallback, FlushTimer, Flusher, PendingFlush, fl
 use super::load::LoadedDirectories;
 use crate::partition::{FlushScope, LogDescription, Partition, SharedLogConfig};
 use crate::topics::TopicTable;
-use ottla_base::common::{Quota, TopicId, TopicPartition};
+use ottla_base::common::{Quota, TopicId, TopicPartition, millis};
 use ottla_base::env::{DiskSpace, Env, Instant};
 use ottla_base::telemetry::{Metrics, RateLimit};
 use ottla_storage::{CheckpointOffsets, DiskError, Log, LogDir, StorageError};
@@ -327,7 +327,7 @@ impl LogDirectories {
     }
 
     pub(crate) fn schedule_removal(&self, dir_index: usize, delay_ms: i64, files: DeletedFiles) {
-        let delay = Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0));
+        let delay = millis(delay_ms);
         self.dirs[dir_index].schedule_removal(self.env.clock.deadline_in(delay), files);
         self.removal_scheduled.notify_one();
     }

@@ -1,10 +1,8 @@
 //! The steps of flushing, retention, compaction and checkpointing that need a partition's lock.
 
-use std::time::Duration;
-
 use super::Partition;
 use super::state::{flushes_every_append, last_stable_offset};
-use ottla_base::common::Offset;
+use ottla_base::common::{Offset, millis};
 use ottla_base::env::Instant;
 use ottla_config::TopicConfig;
 use ottla_storage::{
@@ -41,7 +39,7 @@ impl Partition {
 
     /// Returns whether `flush.ms` requires a flush in this round, and restarts its timer if so.
     pub(crate) fn take_flush_by_age(&self, round: FlushRound) -> bool {
-        let interval = Duration::from_millis(self.config().flush_ms.max(0) as u64);
+        let interval = millis(self.config().flush_ms);
         self.with_state(|state, _| state.take_flush_by_age(round, interval))
     }
 

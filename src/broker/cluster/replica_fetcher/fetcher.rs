@@ -15,7 +15,7 @@ use super::pacing::CatchUpPacer;
 use super::session::FetchSession;
 use super::{FetcherCommand, FetcherContext, FetcherId, FetcherLane, PartitionKey};
 use crate::cluster::{BrokerPeers, describe_code};
-use ottla_base::common::{LeaderEpoch, Offset, RetryBackoff, TopicId};
+use ottla_base::common::{LeaderEpoch, Offset, RetryBackoff, TopicId, millis};
 use ottla_base::env::Instant;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error::ErrorCode;
@@ -155,8 +155,7 @@ impl Fetcher {
         request: &FetchRequest,
         commands: Option<&mut UnboundedReceiver<FetcherCommand>>,
     ) -> Exchange {
-        let socket_timeout =
-            millis(self.context.config.load().replication.replica_socket_timeout_ms);
+        let socket_timeout = self.context.config.load().replication.replica_socket_timeout;
         let timeout = millis(request.max_wait_ms) + socket_timeout.max(Duration::from_secs(1));
         let (peers, leader) = (self.peers.clone(), self.id.leader);
         let interruption = async {
@@ -208,7 +207,7 @@ impl Fetcher {
     }
 
     fn backoff_max(&self) -> Duration {
-        millis(self.context.config.load().replication.replica_fetch_backoff_ms.max(10))
+        self.context.config.load().replication.replica_fetch_backoff.max(millis(10))
     }
 
     fn pause(&mut self, key: PartitionKey) {
@@ -430,8 +429,4 @@ fn is_metadata_lag(code: ErrorCode) -> bool {
             | UnknownTopicId
             | UnknownTopicOrPartition
     )
-}
-
-fn millis(setting: i32) -> Duration {
-    Duration::from_millis(setting.max(0) as u64)
 }

@@ -1,5 +1,7 @@
 //! Broker keys of the node's identity and listeners.
 
+use std::time::Duration;
+
 use crate::keys::table::config_keys;
 
 config_keys! {
@@ -53,15 +55,15 @@ config_keys! {
     metadata_log_dir: Option<String> = null, Any;
         key "metadata.log.dir", dynamic ReadOnly;
     /// How long a broker may go without a heartbeat before it is fenced.
-    broker_session_timeout_ms: i32 = "9000", Any;
+    broker_session_timeout: Duration = "9000", Any;
         key "broker.session.timeout.ms", dynamic ReadOnly;
     /// Time between a broker's heartbeats to the active controller.
-    broker_heartbeat_interval_ms: i32 = "2000", Any;
+    broker_heartbeat_interval: Duration = "2000", Any;
         key "broker.heartbeat.interval.ms", dynamic ReadOnly;
     /// Whether a broker hands its leaderships over before it shuts down.
     controlled_shutdown_enable: bool = "true", Any;
         key "controlled.shutdown.enable", dynamic ReadOnly;
     /// How long a starting broker tries to register before it gives up.
-    initial_broker_registration_timeout_ms: i32 = "60000", Any;
+    initial_broker_registration_timeout: Duration = "60000", Any;
         key "initial.broker.registration.timeout.ms", dynamic ReadOnly;
 }

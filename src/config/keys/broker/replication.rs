@@ -1,5 +1,7 @@
 //! Broker keys of replication between brokers.
 
+use std::time::Duration;
+
 use crate::keys::table::config_keys;
 
 config_keys! {
@@ -13,7 +15,7 @@ config_keys! {
     num_replica_fetchers: i32 = "1", AtLeast(1);
         key "num.replica.fetchers", dynamic ClusterWide;
     /// Longest pause of a follower after a failed fetch.
-    replica_fetch_backoff_ms: i32 = "1000", AtLeast(0);
+    replica_fetch_backoff: Duration = "1000", AtLeast(0);
         key "replica.fetch.backoff.ms", dynamic ReadOnly;
     /// Bytes that a follower fetches of one partition at a time. A larger batch is fetched whole.
     replica_fetch_max_bytes: i32 = "1048576", AtLeast(0);
@@ -28,7 +30,7 @@ config_keys! {
     replica_fetch_wait_max_ms: i32 = "500", Any;
         key "replica.fetch.wait.max.ms", dynamic ReadOnly;
     /// How much longer a follower waits for its leader's response before it reconnects.
-    replica_socket_timeout_ms: i32 = "30000", Any;
+    replica_socket_timeout: Duration = "30000", Any;
         key "replica.socket.timeout.ms", dynamic ReadOnly;
     /// `org.apache.kafka.common.replica.RackAwareReplicaSelector` sends a consumer to a follower in
     /// its `client.rack`. With any other value, consumers read from leaders.

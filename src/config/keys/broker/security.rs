@@ -1,5 +1,7 @@
 //! Broker keys of access control and delegation tokens.
 
+use std::time::Duration;
+
 use crate::keys::table::config_keys;
 use ottla_base::common::Secret;
 
@@ -17,7 +19,7 @@ config_keys! {
     allow_everyone_if_no_acl_found: bool = "false", Any;
         key "allow.everyone.if.no.acl.found", dynamic ReadOnly, internal;
     /// How long the response to a failed login is held back.
-    connection_failed_authentication_delay_ms: i32 = "100", AtLeast(0);
+    connection_failed_authentication_delay: Duration = "100", AtLeast(0);
         key "connection.failed.authentication.delay.ms", dynamic ReadOnly;
     /// The key that signs delegation tokens, the same on all nodes. Without it there are none.
     delegation_token_secret_key: Option<Secret> = null, Any;

@@ -1,5 +1,7 @@
 //! Broker keys of transactions and their coordinator.
 
+use std::time::Duration;
+
 use crate::keys::table::config_keys;
 
 config_keys! {
@@ -34,9 +36,9 @@ config_keys! {
     partition_verification_enable: bool = "true", Any;
         key "transaction.partition.verification.enable", dynamic ClusterWide;
     /// Delay between attempts to add a partition while the previous transaction is completing.
-    add_retry_backoff_ms: i32 = "20", AtLeast(1);
+    add_retry_backoff: Duration = "20", AtLeast(1);
         key "add.partitions.to.txn.retry.backoff.ms", dynamic ReadOnly;
     /// Total time to retry adding a partition while the previous transaction is completing.
-    add_retry_backoff_max_ms: i32 = "100", AtLeast(0);
+    add_retry_backoff_max: Duration = "100", AtLeast(0);
         key "add.partitions.to.txn.retry.backoff.max.ms", dynamic ReadOnly;
 }

@@ -1,7 +1,5 @@
 //! The periodic scan that deletes offsets older than `offsets.retention.minutes`.
 
-use std::time::Duration;
-
 use crate::group::classic::{ClassicGroup, ClassicGroups};
 use crate::group::decider::{DeletionProgress, GroupDecider};
 use crate::group::delete::group_tombstones;
@@ -10,6 +8,7 @@ use crate::group::record::GroupRecord;
 use crate::group::state::{CommittedOffset, GroupMetadata, OffsetKey, StoredGroup};
 use crate::group::timers::GroupTimer;
 use crate::group::types::{ClassicGroupState, GroupId};
+use ottla_base::common::millis;
 
 /// The maximum number of groups that the expiry scan visits in one decision.
 const EXPIRY_GROUPS_MAX: usize = 1_000;
@@ -18,7 +17,7 @@ impl GroupDecider<'_> {
     /// Schedules the next scan for expired offsets.
     pub fn arm_expiry_timer(&mut self) {
         let interval_ms = self.config.offsets_retention_check_interval_ms;
-        let interval = Duration::from_millis(u64::try_from(interval_ms).unwrap_or(0));
+        let interval = millis(interval_ms);
         self.timers.arm(GroupTimer::OffsetExpiry, self.cx.now + interval);
     }
 
