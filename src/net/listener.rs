@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
+use tokio_util::task::TaskTracker;
 
 use super::advertising::{AdvertisedHost, choose_host};
 use super::connection::{Connection, NetworkContext};
@@ -23,26 +24,19 @@ const ACCEPT_RETRY_BACKOFF: Duration = Duration::from_millis(20);
 const HELD_CONNECTIONS_MAX: usize = 16;
 
 /// Signals connections to close, and tracks how many are still open.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct ShutdownSignal {
+    /// Connections poll this between requests. Each poll of a `CancellationToken` would take a lock
+    /// that all of them share.
     is_triggered: watch::Sender<bool>,
-    open_connections: watch::Sender<usize>,
-}
-
-impl Default for ShutdownSignal {
-    fn default() -> Self {
-        Self { is_triggered: watch::Sender::new(false), open_connections: watch::Sender::new(0) }
-    }
+    open_connections: TaskTracker,
 }
 
 impl ShutdownSignal {
     /// Creates a separate signal for one listener, which shares this signal's connection count.
     #[must_use]
     pub fn for_listener(&self) -> Self {
-        Self {
-            is_triggered: watch::Sender::new(false),
-            open_connections: self.open_connections.clone(),
-        }
+        Self { open_connections: self.open_connections.clone(), ..Self::default() }
     }
 
     /// Stops accepting connections and new requests. Produces in flight still get their responses.
@@ -58,24 +52,12 @@ impl ShutdownSignal {
 
     /// Completes once no connection is open.
     pub async fn drained(&self) {
-        let _ = self.open_connections.subscribe().wait_for(|open| *open == 0).await;
+        self.open_connections.close();
+        self.open_connections.wait().await;
     }
 
     pub fn connection_count(&self) -> usize {
-        *self.open_connections.borrow()
-    }
-
-    fn track_connection(&self) -> OpenConnectionGuard {
-        self.open_connections.send_modify(|open| *open += 1);
-        OpenConnectionGuard(self.open_connections.clone())
-    }
-}
-
-struct OpenConnectionGuard(watch::Sender<usize>);
-
-impl Drop for OpenConnectionGuard {
-    fn drop(&mut self) {
-        self.0.send_modify(|open| *open -= 1);
+        self.open_connections.len()
     }
 }
 
@@ -119,7 +101,7 @@ pub async fn serve<S: Service>(
             Connection::new(stream, peer, client_info, service.clone(), context.clone())
                 .with_slot(slot)
                 .with_login(login);
-        connection.spawn(context.shutdown.track_connection());
+        connection.spawn(context.shutdown.open_connections.token());
     }
 }
 

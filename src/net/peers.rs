@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::sync::Semaphore;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::PeerConnector;
 use ottla_base::common::lock;
@@ -74,15 +74,7 @@ struct Destination {
     /// deadline, such as the quorum's, could never get a connection.
     logins: Mutex<Vec<UnfinishedLogin>>,
     /// The task that closes all idle connections but one.
-    trimmer: Mutex<Option<JoinHandle<()>>>,
-}
-
-impl Drop for Destination {
-    fn drop(&mut self) {
-        if let Some(trimmer) = lock(&self.trimmer).take() {
-            trimmer.abort();
-        }
-    }
+    trimmer: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
 struct UnfinishedLogin {
@@ -207,12 +199,13 @@ impl PeerPool {
             return;
         }
         let (clock, destination) = (self.clock.clone(), Arc::downgrade(destination));
-        *trimmer = Some(self.connector.env().tasks.spawn_control(async move {
+        let trimming = self.connector.env().tasks.spawn_control(async move {
             clock.sleep(SURPLUS_LIFETIME).await;
             if let Some(destination) = destination.upgrade() {
                 lock(&destination.idle).truncate(1);
             }
-        }));
+        });
+        *trimmer = Some(AbortOnDropHandle::new(trimming));
     }
 
     fn destination(&self, address: &str) -> Arc<Destination> {

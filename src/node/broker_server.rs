@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tokio::sync::Notify;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::controller_link::ControllerLink;
 use super::coordinators::Coordinators;
 use super::metadata_publisher::BrokerMetadataPublisher;
-use super::task_group::TaskGroup;
 use super::{NodeContext, NodeError, client_quotas, dir_reports, gauges, settings};
 use crate::directories::dirs::{self, LogDirs};
 use crate::directories::{membership, metadata_dir};
@@ -39,7 +39,7 @@ pub struct BrokerServer {
     listener_changes: Arc<Notify>,
     /// The broker registered with the sole voter, in its process.
     starts_alone: bool,
-    tasks: TaskGroup,
+    tasks: Vec<AbortOnDropHandle<()>>,
 }
 
 /// Builds the request with which this broker registers.
@@ -127,7 +127,7 @@ impl BrokerServer {
             fetchers,
             listener_changes,
             starts_alone,
-            tasks: TaskGroup::default(),
+            tasks: Vec::new(),
         })
     }
 
@@ -138,19 +138,18 @@ impl BrokerServer {
         let NodeContext { frame_pool, draining, .. } = &*self.context;
         gauges::register_broker(broker, frame_pool.clone(), draining.clone());
         replicas.log_dirs.flush_recovered_logs().await;
+        let replication = self.manage_replication();
+        let mut keep = |task| self.tasks.push(AbortOnDropHandle::new(task));
         let intervals = settings::housekeeping_intervals(&broker.config.load());
-        self.tasks
-            .push(env.tasks.spawn_data(replicas.housekeeper.clone().run_housekeeping(intervals)));
-        let assignment_reporter = dir_reports::assignment_reporter(controller.clone(), broker.id);
-        replicas.mover.report_damaged_replicas(&assignment_reporter).await;
-        self.tasks.push(env.tasks.spawn_data(replicas.mover.clone().run(
-            assignment_reporter,
-            dir_reports::failure_reporter(controller.clone(), broker.id),
-        )));
-        self.tasks.push(env.tasks.spawn_control(dir_reports::start_cordon_reports(broker).await));
-        self.tasks.push(env.tasks.spawn_data(self.manage_replication()));
+        keep(env.tasks.spawn_data(replicas.housekeeper.clone().run_housekeeping(intervals)));
+        let assignments = dir_reports::assignment_reporter(controller.clone(), broker.id);
+        replicas.mover.report_damaged_replicas(&assignments).await;
+        let failures = dir_reports::failure_reporter(controller.clone(), broker.id);
+        keep(env.tasks.spawn_data(replicas.mover.clone().run(assignments, failures)));
+        keep(env.tasks.spawn_control(dir_reports::start_cordon_reports(broker).await));
+        keep(env.tasks.spawn_data(replication));
         self.socket_server.open(listeners)?;
-        self.tasks.push(env.tasks.spawn_essential(self.lifecycle.clone().run(self.starts_alone)));
+        keep(env.tasks.spawn_essential(self.lifecycle.clone().run(self.starts_alone)));
         self.lifecycle.wait_until_unfenced().await;
         Ok(())
     }
@@ -184,7 +183,7 @@ impl BrokerServer {
         self.socket_server.open_dynamic().await;
         let updates =
             self.socket_server.clone().apply_config_changes(self.listener_changes.clone());
-        self.tasks.push(self.context.env.tasks.spawn_data(updates));
+        self.tasks.push(AbortOnDropHandle::new(self.context.env.tasks.spawn_data(updates)));
     }
 
     /// Closes the listeners, waits until `deadline` for requests in progress, and stops the

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::NodeContext;
 use super::controller_server::{abort_on_unreadable_record, client_for};
 use super::error::NodeError;
-use super::task_group::TaskGroup;
 use crate::directories::membership;
 use ottla_broker::ControllerApis;
 use ottla_broker::cluster::{self, ControllerClient, MetadataObserver};
@@ -33,9 +33,9 @@ pub struct ControllerLink {
     /// Whether the configured controllers have turned out to be those of another cluster.
     is_foreign: Option<watch::Receiver<bool>>,
     /// The tasks that feed `committed_metadata`, unless the node's own controller does.
-    fetching: TaskGroup,
+    fetching: Vec<AbortOnDropHandle<()>>,
     /// The task that feeds `applied_metadata`.
-    applying: TaskGroup,
+    applying: Option<AbortOnDropHandle<()>>,
 }
 
 impl ControllerLink {
@@ -46,12 +46,12 @@ impl ControllerLink {
         Self {
             cluster_id: apis.cluster_id.clone(),
             client: client_for(&context.security.to_controllers, apis, applied.clone()),
-            applying: start_applying(context, &apis.committed_metadata, &applied),
+            applying: Some(start_applying(context, &apis.committed_metadata, &applied)),
             committed_metadata: apis.committed_metadata.clone(),
             applied_metadata: applied,
             local: Some(apis.clone()),
             is_foreign: None,
-            fetching: TaskGroup::default(),
+            fetching: Vec::new(),
         }
     }
 
@@ -76,17 +76,17 @@ impl ControllerLink {
             None,
         );
         let is_foreign = Some(observer.is_foreign());
-        let mut fetching = TaskGroup::default();
-        fetching.push(env.tasks.spawn_essential(observer.run()));
-        fetching.push(env.tasks.spawn_control(abort_on_unreadable_record(&committed)));
-        let applying = start_applying(context, &committed, &applied);
-        let local = None;
+        let fetching = vec![
+            AbortOnDropHandle::new(env.tasks.spawn_essential(observer.run())),
+            AbortOnDropHandle::new(env.tasks.spawn_control(abort_on_unreadable_record(&committed))),
+        ];
+        let applying = Some(start_applying(context, &committed, &applied));
         Self {
             cluster_id,
             committed_metadata: committed,
             applied_metadata: applied,
             client,
-            local,
+            local: None,
             is_foreign,
             fetching,
             applying,
@@ -113,13 +113,13 @@ impl ControllerLink {
 
     /// Stops the feed. A change that is being applied may still finish.
     pub fn stop(&mut self) {
-        self.fetching = TaskGroup::default();
+        self.fetching.clear();
         self.stop_applying();
     }
 
     /// Leaves the broker's image as it is, whatever is committed from now on.
     pub fn stop_applying(&mut self) {
-        self.applying = TaskGroup::default();
+        self.applying = None;
     }
 }
 
@@ -127,12 +127,10 @@ fn start_applying(
     context: &NodeContext,
     committed: &Arc<Publisher>,
     broker: &Arc<Publisher>,
-) -> TaskGroup {
+) -> AbortOnDropHandle<()> {
     let spawner = &context.env.tasks;
     let feed = cluster::apply_committed(spawner.clone(), committed.clone(), broker.clone());
-    let mut tasks = TaskGroup::default();
-    tasks.push(spawner.spawn_essential(feed));
-    tasks
+    AbortOnDropHandle::new(spawner.spawn_essential(feed))
 }
 
 /// Waits as long as it takes until the image of `client` has all that is committed now.

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use tokio_util::task::AbortOnDropHandle;
+
 use arc_swap::ArcSwap;
 use uuid::Uuid;
 
 use super::error::NodeError;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
-use super::task_group::TaskGroup;
 use super::{NodeContext, client_quotas, gauges};
 use crate::directories::dirs::ControllerDirs;
 use crate::directories::import::ImportedMetadata;
@@ -222,12 +223,16 @@ fn bootstrap_batches(
     chunks.map(|chunk| encode_metadata_batch(chunk, now_ms)).collect()
 }
 
-fn start_background_tasks(context: &Arc<NodeContext>, apis: &ControllerApis) -> TaskGroup {
+fn start_background_tasks(
+    context: &Arc<NodeContext>,
+    apis: &ControllerApis,
+) -> Vec<AbortOnDropHandle<()>> {
     let NodeContext { env, config, .. } = &**context;
     let has_broker_role = config.node.has_broker_role();
-    let mut tasks = TaskGroup::default();
-    tasks.push(env.tasks.spawn_control(apis.handle.run()));
-    tasks.push(env.tasks.spawn_control(abort_on_unreadable_record(&apis.committed_metadata)));
+    let mut tasks = vec![
+        env.tasks.spawn_control(apis.handle.run()),
+        env.tasks.spawn_control(abort_on_unreadable_record(&apis.committed_metadata)),
+    ];
     let registration = RegisterControllerParams {
         id: context.id,
         incarnation_id: context.incarnation_id,
@@ -265,7 +270,7 @@ fn start_background_tasks(context: &Arc<NodeContext>, apis: &ControllerApis) -> 
         apis.committed_metadata
             .subscribe(move |delta: &MetadataDelta| dynamic_config.on_metadata_update(delta));
     }
-    tasks
+    tasks.into_iter().map(AbortOnDropHandle::new).collect()
 }
 
 /// A client of the controllers on the node of `apis`, whose changes show on `publisher`.
@@ -296,7 +301,7 @@ pub struct ControllerServer {
     runtime: Arc<Runtime<Controller>>,
     listeners: ListenerGroup,
     connector: PeerConnector,
-    _tasks: TaskGroup,
+    _tasks: Vec<AbortOnDropHandle<()>>,
     _parent_lock: Option<FileLock>,
     _import_rollback: Option<ImportRollback>,
 }

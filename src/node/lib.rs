@@ -41,7 +41,6 @@ mod reconfigure;
 mod security;
 mod settings;
 mod startup;
-mod task_group;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod topic_spec;

@@ -10,7 +10,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::RETRY_DELAY_MAX;
 use super::client::LocalController;
@@ -26,15 +26,6 @@ use ottla_protocol::messages::ApiVersionsRequest;
 const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Ends its task when it is dropped.
-struct Watch(JoinHandle<()>);
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
 /// Watches the unfenced brokers of `publisher` on their `listener`, until the future is dropped.
 pub async fn watch_brokers(
     connector: PeerConnector,
@@ -43,7 +34,7 @@ pub async fn watch_brokers(
     listener: String,
 ) {
     let mut applied = publisher.applied_offset();
-    let mut watches: BTreeMap<_, Watch> = BTreeMap::new();
+    let mut watches: BTreeMap<_, AbortOnDropHandle<()>> = BTreeMap::new();
     loop {
         let image = publisher.image();
         // Without other replicas, nobody could take over, and clients are better off waiting.
@@ -54,9 +45,10 @@ pub async fn watch_brokers(
             let Some(route) = route_to(broker, &listener, &connector) else { continue };
             let target = FenceBrokerParams { id: broker.id, broker_epoch: broker.epoch };
             let tasks = &connector.env().tasks;
-            let start = || Watch(tasks.spawn_control(watch(controller.clone(), target, route)));
+            let start = || tasks.spawn_control(watch(controller.clone(), target, route));
             let key = (broker.id, broker.epoch);
-            watches.insert(key, previous.remove(&key).unwrap_or_else(start));
+            let task = previous.remove(&key).unwrap_or_else(|| AbortOnDropHandle::new(start()));
+            watches.insert(key, task);
         }
         drop((previous, image));
         // The sender lives in `publisher`, so waiting cannot fail.

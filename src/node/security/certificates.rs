@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
-use crate::task_group::TaskGroup;
+use tokio_util::task::AbortOnDropHandle;
+
 use ottla_base::common::lock;
 use ottla_base::env::{Env, Instant};
 use ottla_base::telemetry::{Metrics, ScrapedMetric};
@@ -25,7 +26,7 @@ pub struct Certificates {
     env: Env,
     listeners: Mutex<BTreeMap<String, Arc<WatchedListener>>>,
     /// Starts with the first listener, so that a node without TLS has no such task.
-    watcher: OnceLock<TaskGroup>,
+    watcher: OnceLock<AbortOnDropHandle<()>>,
 }
 
 struct WatchedListener {
@@ -81,9 +82,8 @@ impl Certificates {
             state: Mutex::new(WatchState { keys, digest: None, refusal: None }),
         };
         self.watcher.get_or_init(|| {
-            let mut tasks = TaskGroup::default();
-            tasks.push(self.env.tasks.spawn_control(watch(Arc::downgrade(self), self.env.clone())));
-            tasks
+            let watching = watch(Arc::downgrade(self), self.env.clone());
+            AbortOnDropHandle::new(self.env.tasks.spawn_control(watching))
         });
         let mut listeners = lock(&self.listeners);
         Ok(listeners.entry(name.to_owned()).or_insert(Arc::new(listener)).tls.clone())

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use self::fetcher::Fetcher;
 use self::pacing::CatchUpPacer;
@@ -71,13 +71,7 @@ struct FetcherHandle {
     partition_count: usize,
     /// The greatest number of offsets that the latest response left to be fetched.
     lag: Arc<AtomicI64>,
-    task: JoinHandle<()>,
-}
-
-impl Drop for FetcherHandle {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
+    _task: AbortOnDropHandle<()>,
 }
 
 #[derive(Default)]
@@ -201,7 +195,7 @@ impl ReplicaFetchers {
         let lag = Arc::<AtomicI64>::default();
         let fetcher = Fetcher::new(self.context.clone(), id, peers, lag.clone());
         let task = env.tasks.spawn_data(fetcher.run(receiver));
-        FetcherHandle { commands, partition_count: 0, lag, task }
+        FetcherHandle { commands, partition_count: 0, lag, _task: AbortOnDropHandle::new(task) }
     }
 }
 
