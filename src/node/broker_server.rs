@@ -20,7 +20,7 @@ use ottla_base::common::millis;
 use ottla_base::env::{Instant, Tasks};
 use ottla_base::telemetry::ScrapedMetric;
 use ottla_broker::Broker;
-use ottla_broker::cluster::{self, BrokerLifecycle, ReplicaFetchers};
+use ottla_broker::cluster::{self, BrokerLifecycle, ReplicaFetchers, StartMode};
 use ottla_controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
 use ottla_metadata::{Endpoint, Image, MetadataDelta};
 use ottla_replica::{LogCleaner, Replicas, ReplicasConfig};
@@ -37,8 +37,7 @@ pub struct BrokerServer {
     fetchers: Arc<ReplicaFetchers>,
     /// Notified when the listener settings change.
     listener_changes: Arc<Notify>,
-    /// The broker registered with the sole voter, in its process.
-    starts_alone: bool,
+    start_mode: StartMode,
     tasks: Vec<AbortOnDropHandle<()>>,
 }
 
@@ -47,6 +46,7 @@ pub fn registration(
     context: &NodeContext,
     endpoints: Vec<Endpoint>,
     log_dirs: &LogDirs,
+    start_mode: StartMode,
 ) -> RegisterBrokerParams {
     RegisterBrokerParams {
         id: context.id,
@@ -56,7 +56,7 @@ pub fn registration(
         rack: context.config.node.rack.clone(),
         log_dirs: log_dirs.online.iter().map(LogDir::directory_id).collect(),
         previous_broker_epoch: -1,
-        is_caught_up: false,
+        is_caught_up: start_mode == StartMode::SoleVoter,
     }
 }
 
@@ -67,6 +67,7 @@ impl BrokerServer {
         link: ControllerLink,
         log_dirs: LogDirs,
         registration: RegisterBrokerParams,
+        start_mode: StartMode,
     ) -> Result<Self, NodeError> {
         let NodeContext { id, env, config, live_config, metrics, budget, security, .. } =
             &**context;
@@ -86,8 +87,8 @@ impl BrokerServer {
             link.applied_metadata
                 .subscribe(membership::watch_reachability(config.clone(), own.clone()));
         }
-        let starts_alone = registration.is_caught_up;
-        let (replicas, epoch) = load_and_register(context, &link, log_dirs, registration).await?;
+        let (replicas, epoch) =
+            load_and_register(context, &link, log_dirs, registration, start_mode).await?;
         #[cfg(any(test, feature = "testing"))]
         crate::testing::observe_replicas(&replicas);
 
@@ -126,7 +127,7 @@ impl BrokerServer {
             link,
             fetchers,
             listener_changes,
-            starts_alone,
+            start_mode,
             tasks: Vec::new(),
         })
     }
@@ -149,7 +150,7 @@ impl BrokerServer {
         keep(env.tasks.spawn_control(dir_reports::start_cordon_reports(broker).await));
         keep(env.tasks.spawn_data(replication));
         self.socket_server.open(listeners)?;
-        keep(env.tasks.spawn_essential(self.lifecycle.clone().run(self.starts_alone)));
+        keep(env.tasks.spawn_essential(self.lifecycle.clone().run(self.start_mode)));
         self.lifecycle.wait_until_unfenced().await;
         Ok(())
     }
@@ -248,6 +249,7 @@ async fn load_and_register(
     link: &ControllerLink,
     log_dirs: LogDirs,
     mut registration: RegisterBrokerParams,
+    start_mode: StartMode,
 ) -> Result<(Arc<Replicas>, i64), NodeError> {
     let image = link.applied_metadata.image();
     let registered = image.broker(context.id).cloned();
@@ -263,7 +265,7 @@ async fn load_and_register(
     }
     registration.previous_broker_epoch =
         previous_epoch.filter(|_| replicas.log_dirs.had_clean_shutdown()).unwrap_or(-1);
-    if let Some(own_controller) = link.local.as_ref().filter(|_| registration.is_caught_up) {
+    if let (StartMode::SoleVoter, Some(own_controller)) = (start_mode, &link.local) {
         // No other controller could take over, so a failure is final.
         let result = own_controller.handle.submit(registration).await?;
         let epoch = result.map_err(|error| NodeError::Register(error.into()))?.broker_epoch;

@@ -14,6 +14,7 @@ use crate::directories::metadata_dir::{check_features, warn_about_unenforced_acl
 use crate::ports::listeners::{AdvertisedEndpoints, BoundListener};
 use ottla_base::common::format_uuid;
 use ottla_broker::cluster::ControllerClient;
+use ottla_broker::cluster::StartMode::{Member, SoleVoter};
 use ottla_metadata::Publisher;
 use ottla_storage::MetaProperties;
 
@@ -59,7 +60,7 @@ impl Startup {
     /// Starts the node's roles. `controller_dirs` is given if it has the controller role.
     pub async fn run(self, controller_dirs: Option<ControllerDirs>) -> Result<Servers, NodeError> {
         match controller_dirs {
-            Some(dirs) if dirs.is_sole_voter() && self.context.config.node.has_broker_role() => {
+            Some(dirs) if dirs.start_mode(&self.context.config) == SoleVoter => {
                 self.start_alone(dirs).await
             }
             dirs => self.start_among_others(dirs).await,
@@ -71,8 +72,8 @@ impl Startup {
         let check_topics = |image: &_| topics::check(&context.config, &topics, image);
         let log_dirs = self.log_dirs.open_alone(&context, &mut dirs, check_topics)?;
         let cluster_id = log_dirs.online[0].cluster_id().to_owned();
-        let mut registration = broker_server::registration(&context, advertised.broker, &log_dirs);
-        registration.is_caught_up = true;
+        let registration =
+            broker_server::registration(&context, advertised.broker, &log_dirs, SoleVoter);
 
         let known_id = Some(cluster_id.clone());
         let listeners = self.controller_listeners;
@@ -80,7 +81,8 @@ impl Startup {
             PendingController::discover(&context, dirs, known_id, listeners, advertised.controller);
         let controller = pending.await?.start(&cluster_id, Some(&registration)).await?;
         let link = ControllerLink::local(&context, &controller.apis);
-        let mut broker = BrokerServer::register(&context, link, log_dirs, registration).await?;
+        let mut broker =
+            BrokerServer::register(&context, link, log_dirs, registration, SoleVoter).await?;
         // Whoever finds the port open also finds the topics.
         topics::create(&broker.broker, topics).await?;
         broker.serve(self.client_listeners).await?;
@@ -156,8 +158,10 @@ impl Startup {
         let (opener, cluster_id) = (context.clone(), link.cluster_id.clone());
         let open = move || log_dirs.open_in_cluster(&opener, &cluster_id, &image);
         let log_dirs = context.env.tasks.spawn_blocking(open).await.map_err(NodeError::Open)??;
-        let registration = broker_server::registration(&context, self.advertised.broker, &log_dirs);
-        let mut broker = BrokerServer::register(&context, link, log_dirs, registration).await?;
+        let registration =
+            broker_server::registration(&context, self.advertised.broker, &log_dirs, Member);
+        let mut broker =
+            BrokerServer::register(&context, link, log_dirs, registration, Member).await?;
         broker.serve(self.client_listeners).await?;
         topics::create(&broker.broker, self.topics).await?;
         Ok(broker)

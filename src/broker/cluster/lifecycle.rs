@@ -26,6 +26,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// may be dead. It then asks to be fenced regardless, and waits as long again for that.
 const SHUTDOWN_STEP: Duration = Duration::from_secs(1);
 
+/// How a node with the broker role comes up. This is decided once, from its disk and its settings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StartMode {
+    /// It is the only controller too, so it has all metadata and registers within its process.
+    SoleVoter,
+    /// It is one node of several, and must ask the active controller.
+    Member,
+}
+
 /// Registers the broker, fenced, and returns its epoch once its own image has the registration.
 /// This waits for a controller as long as it takes.
 ///
@@ -103,10 +112,9 @@ impl BrokerLifecycle {
         self.epoch
     }
 
-    /// Sends heartbeats until the broker stops. A broker that `starts_alone` registered in the
-    /// process of the only controller, and needs no heartbeats before another node appears.
-    pub async fn run(self: Arc<Self>, starts_alone: bool) {
-        if starts_alone {
+    /// Sends heartbeats until the broker stops. A sole voter needs none before another node appears.
+    pub async fn run(self: Arc<Self>, mode: StartMode) {
+        if mode == StartMode::SoleVoter {
             self.wait_for_other_nodes().await;
         }
         let clock = self.controller.clock();

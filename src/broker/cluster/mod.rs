@@ -40,7 +40,7 @@ pub use broker_watch::watch_brokers;
 pub use client::{ControllerClient, ControllerClientError, LocalController};
 pub use controller_registration::register_controller;
 pub use isr_reports::isr_reporter;
-pub use lifecycle::{BrokerLifecycle, register_broker};
+pub use lifecycle::{BrokerLifecycle, StartMode, register_broker};
 pub use local_feed::apply_committed;
 pub use observer::{MetadataObserver, discover_cluster_id};
 pub use producer_ids::ProducerIdAllocator;

@@ -13,6 +13,7 @@ use crate::error::NodeError;
 use crate::{NodeContext, descriptors};
 use ottla_base::common::BrokerId;
 use ottla_base::env::{Env, Files};
+use ottla_broker::cluster::StartMode;
 use ottla_config::{BrokerConfig, METADATA_DIR_NAME};
 use ottla_metadata::Image;
 use ottla_protocol::records::metadata::MetadataRecord;
@@ -38,11 +39,17 @@ pub struct ControllerDirs {
 }
 
 impl ControllerDirs {
-    /// Whether this node's own log, or the one that it is about to create, has all the metadata.
-    pub fn is_sole_voter(&self) -> bool {
-        match self.metadata.is_fresh() {
+    /// A broker starts alone if its node's own log, or the one that it is about to create, has all
+    /// the metadata.
+    pub fn start_mode(&self, config: &BrokerConfig) -> StartMode {
+        let is_alone = match self.metadata.is_fresh() {
             true => matches!(self.founding, Founding::Alone),
             false => self.metadata.log.is_sole_voter(),
+        };
+        if is_alone && config.node.has_broker_role() {
+            StartMode::SoleVoter
+        } else {
+            StartMode::Member
         }
     }
 }
