@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::testing::{NOW_MS, Settings, TestHost, produce};
+use crate::testing::{Ending, NOW_MS, Settings, TestHost, produce};
 use ottla_base::common::Offset;
 use ottla_base::env::FileOp;
 use ottla_base::machine::Record;
@@ -34,11 +34,11 @@ impl TestHost {
             }
             ends
         };
-        self.start(&[("log.dirs", dirs)], scenario, false).expect("it starts")
+        self.start(&[("log.dirs", dirs)], scenario, Ending::Shutdown).expect("it starts")
     }
 
     /// A host whose directories `/a` and `/b` have three records in every partition.
-    fn with_records(is_killed: bool) -> Self {
+    fn with_records(ending: Ending) -> Self {
         let mut host = Self::new();
         let scenario = async |node: &Node| {
             for partition in 0..PARTITIONS {
@@ -47,13 +47,13 @@ impl TestHost {
             // Wait until the directory assignments have reached the controller.
             node.context().env.clock.sleep(Duration::from_secs(2)).await;
         };
-        host.start(&[("log.dirs", "/a,/b")], scenario, is_killed).expect("it starts");
+        host.start(&[("log.dirs", "/a,/b")], scenario, ending).expect("it starts");
         host
     }
 
     /// Like [`Self::with_records`], but with the metadata log in Kafka's format and location.
     fn written_by_kafka() -> Self {
-        let mut host = Self::with_records(true);
+        let mut host = Self::with_records(Ending::Kill);
         let scenario = async |node: &Node| {
             let mut log = BatchBuilder::new(0);
             for record in node.broker().image().to_records() {
@@ -61,7 +61,7 @@ impl TestHost {
             }
             log.build()
         };
-        let log = host.start(&[("log.dirs", "/a,/b")], scenario, true).expect("it starts");
+        let log = host.start(&[("log.dirs", "/a,/b")], scenario, Ending::Kill).expect("it starts");
         let dir = Path::new("/a/__cluster_metadata-0");
         host.files.remove_dir_all(Path::new(OWN_METADATA)).unwrap();
         host.files.create_dir_all(dir).unwrap();
@@ -162,15 +162,15 @@ fn a_refused_start_changes_nothing() {
         (&no_disk,    &[("log.dirs", "/new"), ("metadata.log.dir", "/m")],     "`/new`"),
         (&no_log,     ALSO_NEW,                                                "no metadata"),
     ];
-    for is_killed in [false, true] {
-        let used = TestHost::with_records(is_killed);
+    for ending in [Ending::Shutdown, Ending::Kill] {
+        let used = TestHost::with_records(ending);
         for (change, settings, expected) in &table {
             let mut host = used.copy();
             change(&host);
             let before = host.file_tree();
             let message = host.startup_error(settings);
             assert!(message.contains(expected), "{settings:?}: {message}");
-            assert!(host.file_tree() == before, "{settings:?}, killed: {is_killed}: {message}");
+            assert!(host.file_tree() == before, "{settings:?}, {ending:?}: {message}");
         }
     }
 }
@@ -180,8 +180,8 @@ fn the_directory_of_a_later_release_is_refused_with_the_reason_and_not_touched()
     // An intact frame of an unknown kind. Releases without clusters refuse a voter's log this way.
     let frame = [&1u32.to_le_bytes()[..], &crc32c::crc32c(&[255]).to_le_bytes(), &[255]].concat();
     let log = Path::new(OWN_METADATA).join("quorum.log");
-    for is_killed in [false, true] {
-        let mut host = TestHost::with_records(is_killed);
+    for ending in [Ending::Shutdown, Ending::Kill] {
+        let mut host = TestHost::with_records(ending);
         host.files.write(&log, &[host.files.read(&log).unwrap(), frame.clone()].concat()).unwrap();
         let before = host.file_tree();
         let message = host.startup_error(&[("log.dirs", "/a,/b,/new")]);
@@ -193,7 +193,7 @@ fn the_directory_of_a_later_release_is_refused_with_the_reason_and_not_touched()
 #[test]
 fn a_directory_that_is_in_use_is_refused_and_not_touched() {
     for lock_file in ["/a/.lock", "/b/.lock", "/a/__ottla_metadata/.lock"] {
-        let mut host = TestHost::with_records(false);
+        let mut host = TestHost::with_records(Ending::Shutdown);
         let other = host.files.lock(lock_file.as_ref()).unwrap();
         let before = host.file_tree();
         let message = host.startup_error(&[("log.dirs", "/a,/b")]);
@@ -206,7 +206,7 @@ fn a_directory_that_is_in_use_is_refused_and_not_touched() {
 #[test]
 fn invalid_initial_topics_are_rejected_before_anything_changes() {
     for topic in ["a b", "u:1:3", ".."] {
-        let mut host = TestHost::with_records(false);
+        let mut host = TestHost::with_records(Ending::Shutdown);
         host.topic = topic;
         let before = host.file_tree();
         let message = host.startup_error(&[("log.dirs", "/a,/b")]);
@@ -217,12 +217,12 @@ fn invalid_initial_topics_are_rejected_before_anything_changes() {
 
 #[test]
 fn partitions_of_a_missing_directory_are_offline_and_return_intact() {
-    for is_killed in [false, true] {
-        let mut host = TestHost::with_records(is_killed);
+    for ending in [Ending::Shutdown, Ending::Kill] {
+        let mut host = TestHost::with_records(ending);
         for more in 0..3 {
             let ends = host.produce_and_read_ends("/a", 1);
             let here = Some(4 + more);
-            assert_eq!(ends, [here, None, here, None], "killed: {is_killed}");
+            assert_eq!(ends, [here, None, here, None], "{ending:?}");
         }
         assert_eq!(host.produce_and_read_ends("/a,/b", 0), [Some(6), Some(3), Some(6), Some(3)]);
     }
@@ -230,7 +230,7 @@ fn partitions_of_a_missing_directory_are_offline_and_return_intact() {
 
 #[test]
 fn a_new_directory_is_accepted_unless_a_known_one_is_missing() {
-    let mut host = TestHost::with_records(false);
+    let mut host = TestHost::with_records(Ending::Shutdown);
     assert_eq!(host.produce_and_read_ends("/a,/b,/c,/a/", 0), [Some(3); 4]);
     assert!(host.files.exists(Path::new("/c/meta.properties")));
     host.rename("/c", "/away");
@@ -254,11 +254,11 @@ fn a_first_startup_killed_at_any_call_can_be_resumed() {
             }
             host.files.sync_dir(Path::new("/")).unwrap();
             host.disk.lose_power_after(calls);
-            let _ = host.start(settings, async |_| (), true);
+            let _ = host.start(settings, async |_| (), Ending::Kill);
             if power_loss {
                 host.disk.crash(calls);
             }
-            let started = host.start(settings, async |_| (), false);
+            let started = host.start(settings, async |_| (), Ending::Shutdown);
             assert_eq!(started, Ok(()), "{settings:?}, call {calls}, power loss: {power_loss}");
         }
     }
@@ -270,7 +270,7 @@ fn an_import_from_kafka_killed_at_any_call_can_be_resumed() {
     for calls in 0.. {
         let mut host = kafka_host.copy();
         host.disk.lose_power_after(calls);
-        let is_complete = host.start(&[("log.dirs", "/a,/b")], async |_| (), true).is_ok();
+        let is_complete = host.start(&[("log.dirs", "/a,/b")], async |_| (), Ending::Kill).is_ok();
         assert_eq!(host.produce_and_read_ends("/a,/b", 0), [Some(3); 4], "call {calls}");
         if is_complete {
             break;
@@ -285,7 +285,7 @@ fn an_unregistered_broker_keeps_its_data_and_registers_again() {
         let request = UnregisterBrokerParams { id: node.broker().id };
         node.controller_apis().handle.submit(request).await.expect("answered").expect("taken out");
     };
-    host.start(&[("log.dirs", "/a,/b")], unregister, false).expect("it starts");
+    host.start(&[("log.dirs", "/a,/b")], unregister, Ending::Shutdown).expect("it starts");
     assert_eq!(host.produce_and_read_ends("/a,/b", 0), [Some(3); 4]);
 }
 
@@ -299,7 +299,7 @@ fn a_first_start_that_fails_leaves_directories_that_kafka_starts_from() {
         for calls in 0..calls_max {
             let mut host = kafka_host.copy();
             host.disk.inject_fault(on, calls, FULL);
-            if let Err(message) = host.start(&[("log.dirs", "/a,/b")], async |_| (), true) {
+            if let Err(message) = host.start(&[("log.dirs", "/a,/b")], async |_| (), Ending::Kill) {
                 rejections += 1;
                 let remains = host.files.exists(Path::new(OWN_METADATA));
                 assert!(!remains, "{on:?}, call {calls}: {message}");
@@ -315,11 +315,12 @@ fn the_metadata_outlives_the_first_log_directory() {
     for metadata in ["/b", "/m"] {
         let mut host = TestHost::new();
         let settings = [("log.dirs", "/a,/b"), ("metadata.log.dir", metadata)];
-        host.start(&settings, async |node| produce(node, 1, 3).await, false).expect("it starts");
+        host.start(&settings, async |node| produce(node, 1, 3).await, Ending::Shutdown)
+            .expect("it starts");
         // A file in the directory's place makes it fail to open.
         host.rename("/a", "/away");
         host.files.write(Path::new("/a"), b"").unwrap();
-        let end = host.start(&settings, async |node| end_offset(node, 1), false);
+        let end = host.start(&settings, async |node| end_offset(node, 1), Ending::Shutdown);
         assert_eq!(end, Ok(Some(3)), "{metadata}");
     }
 }
@@ -350,14 +351,14 @@ fn legacy_message_formats_are_rejected_and_not_truncated() {
 #[test]
 fn a_shortage_at_any_call_of_a_start_leaves_no_directory_offline() {
     const EMFILE: i32 = 24;
-    let used = TestHost::with_records(false);
+    let used = TestHost::with_records(Ending::Shutdown);
     for calls in 0.. {
         let mut host = used.copy();
         let disk = host.disk.clone();
         disk.inject_fault(FileOp::Open, calls, EMFILE);
         let scenario =
             async |node: &Node| ([end_offset(node, 0), end_offset(node, 1)], disk.faults_hit());
-        let Ok((ends, hit)) = host.start(&[("log.dirs", "/a,/b")], scenario, true) else {
+        let Ok((ends, hit)) = host.start(&[("log.dirs", "/a,/b")], scenario, Ending::Kill) else {
             continue;
         };
         assert_eq!(ends, [Some(3); 2], "call {calls}");
@@ -370,14 +371,14 @@ fn a_shortage_at_any_call_of_a_start_leaves_no_directory_offline() {
 #[test]
 fn the_metadata_of_another_cluster_is_refused_and_nothing_is_touched() {
     let with = |dirs, metadata| [("log.dirs", dirs), ("metadata.log.dir", metadata)];
-    for is_killed in [false, true] {
+    for ending in [Ending::Shutdown, Ending::Kill] {
         let mut host = TestHost::new();
         for settings in [with("/a,/b", "/m"), with("/c", "/n")] {
             let scenario = async |node: &Node| {
                 produce(node, 0, 3).await;
                 node.context().env.clock.sleep(Duration::from_secs(2)).await;
             };
-            host.start(&settings, scenario, is_killed).expect("it starts");
+            host.start(&settings, scenario, ending).expect("it starts");
         }
         let before = host.file_tree();
         for settings in [with("/a,/b", "/n"), with("/b", "/n"), with("/c", "/m")] {
@@ -387,7 +388,8 @@ fn the_metadata_of_another_cluster_is_refused_and_nothing_is_touched() {
         }
         // A directory that was absent at the last startup is still recognised by its replicas.
         for (dirs, expected) in [("/b", None), ("/a", Some(3))] {
-            let actual = host.start(&with(dirs, "/m"), async |node| end_offset(node, 0), false);
+            let actual =
+                host.start(&with(dirs, "/m"), async |node| end_offset(node, 0), Ending::Shutdown);
             assert_eq!(actual, Ok(expected), "{dirs}");
         }
     }
@@ -404,7 +406,7 @@ fn an_import_logs_how_to_undo_it_before_it_creates_anything() {
         let file = std::sync::Arc::new(tempfile::tempfile().unwrap());
         host.disk.lose_power_after(calls);
         let log = tracing_subscriber::fmt().with_writer(file.clone()).finish();
-        let start = || host.start(&[("log.dirs", "/a,/b")], async |_| (), true);
+        let start = || host.start(&[("log.dirs", "/a,/b")], async |_| (), Ending::Kill);
         assert!(tracing::subscriber::with_default(log, start).is_err());
         if host.files.exists(Path::new(OWN_METADATA)) {
             let mut message = String::new();

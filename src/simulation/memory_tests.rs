@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::testing::TestHost;
+use super::testing::{Ending, TestHost};
 use ottla_controller::NewTopic;
 use ottla_node::Node;
 use ottla_protocol::error::ErrorCode;
@@ -28,7 +28,7 @@ const POLICY: i16 = ErrorCode::PolicyViolation as i16;
 
 fn with_node(scenario: impl AsyncFnOnce(&Node)) {
     let settings = [("log.dirs", "/a"), ("ottla.memory.max.bytes", "33554432")];
-    TestHost::new().start(&settings, scenario, false).unwrap();
+    TestHost::new().start(&settings, scenario, Ending::Shutdown).unwrap();
 }
 
 async fn set_resident_mib(node: &Node, mib: u64) {

@@ -2,7 +2,7 @@
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::testing::TestHost;
+use crate::testing::{Ending, TestHost};
 use ottla_node::Node;
 
 fn assert_metric(node: &Node, end: &str) {
@@ -18,7 +18,7 @@ fn cordoned_directories_are_named_and_counted() {
         }
     };
     let settings = [("log.dirs", "/a,/b,/c"), ("cordoned.log.dirs", "/c,/a")];
-    TestHost::new().start(&settings, scenario, false).unwrap();
+    TestHost::new().start(&settings, scenario, Ending::Shutdown).unwrap();
 }
 
 #[test]
@@ -34,5 +34,5 @@ fn produce_errors_are_counted_with_acks_0() {
             assert_metric(node, &format!(r#"errors_total{{error="{error}",request="Produce"}} 1"#));
         }
     };
-    TestHost::new().start(&[("log.dirs", "/a")], scenario, false).unwrap();
+    TestHost::new().start(&[("log.dirs", "/a")], scenario, Ending::Shutdown).unwrap();
 }

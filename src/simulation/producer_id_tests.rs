@@ -2,7 +2,7 @@
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::testing::TestHost;
+use super::testing::{Ending, TestHost};
 use ottla_node::Node;
 
 #[test]
@@ -15,8 +15,12 @@ fn producer_ids_are_never_reused() {
         ids
     };
     let mut host = TestHost::new();
-    assert_eq!(host.start(&[], allocate, true).unwrap(), (0..1_001).collect::<Vec<_>>());
-    assert_eq!(host.start(&[], allocate, true).unwrap()[0], 2_000, "a restart starts a new block");
+    assert_eq!(host.start(&[], allocate, Ending::Kill).unwrap(), (0..1_001).collect::<Vec<_>>());
+    assert_eq!(
+        host.start(&[], allocate, Ending::Kill).unwrap()[0],
+        2_000,
+        "a restart starts a new block"
+    );
 }
 
 #[test]
@@ -30,5 +34,5 @@ fn a_transactional_producer_is_served_before_any_find_coordinator_request() {
         stream.read_exact(&mut [0; 12]).await.unwrap();
         stream.read_i16().await.unwrap()
     };
-    assert_eq!(TestHost::new().start(&[("log.dirs", "/a")], error_code, false), Ok(0));
+    assert_eq!(TestHost::new().start(&[("log.dirs", "/a")], error_code, Ending::Shutdown), Ok(0));
 }

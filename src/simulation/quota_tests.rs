@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::test_client::{DispatchClient, request_body, response_frame};
-use super::testing::{NOW_MS, TestHost, node_options};
+use super::testing::{Ending, NOW_MS, TestHost, node_options};
 use ottla_base::env::{Clock, Env, Files, Net, Random, SimFiles, SimNetwork, Stream, Tasks};
 use ottla_net::Reply;
 use ottla_node::Node;
@@ -41,7 +41,7 @@ fn name(text: &'static str) -> TopicName {
 
 /// Runs `scenario` on a combined node that has the topic `t`.
 fn on_node(scenario: impl AsyncFnOnce(&Node)) {
-    TestHost::new().start(&[], scenario, false).unwrap();
+    TestHost::new().start(&[], scenario, Ending::Shutdown).unwrap();
 }
 
 /// A client that ignores throttle times, so that only the broker holds it back.

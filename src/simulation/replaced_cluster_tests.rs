@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::testing::{TestHost, node_options};
+use super::testing::{Ending, TestHost, node_options};
 use ottla_base::env::{Env, Files, Random, SimFiles, Tasks};
 use ottla_node::{Node, NodeError, SHUTDOWN_GRACE};
 
@@ -56,5 +56,5 @@ fn the_broker_stops_instead_of_following_the_new_log_and_does_not_start_again() 
             start_broker(process_env(env, &broker_disk)).await.err().expect("the startup fails");
         assert!(matches!(error, NodeError::UnknownToCluster { .. }), "{error}");
     };
-    TestHost::new().start(&[], scenario, false).unwrap();
+    TestHost::new().start(&[], scenario, Ending::Shutdown).unwrap();
 }

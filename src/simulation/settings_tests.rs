@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::testing::{Settings, TestHost, produce};
+use super::testing::{Ending, Settings, TestHost, produce};
 use ottla_base::common::TopicPartition;
 use ottla_base::env::Stream;
 use ottla_controller::{AlterConfigsParams, ConfigEdit, ConfigEdits, Recipient};
@@ -19,7 +19,7 @@ const PROTOCOLS: (&str, &str) = (
 );
 
 fn with_node(settings: Settings<'_>, scenario: impl AsyncFnOnce(&Node)) {
-    TestHost::new().start(&[&[DIRS], settings].concat(), scenario, false).unwrap();
+    TestHost::new().start(&[&[DIRS], settings].concat(), scenario, Ending::Shutdown).unwrap();
 }
 
 async fn pause(node: &Node, seconds: u64) {
@@ -90,13 +90,13 @@ fn listeners_come_and_go_and_are_there_after_a_restart() {
         connect(node, 9094, ProbeResult::Served).await;
         assert_eq!(probe(node, &mut bystander).await, ProbeResult::Served);
     };
-    host.start(&settings, first_run, false).unwrap();
+    host.start(&settings, first_run, Ending::Shutdown).unwrap();
     let second_run = async |node: &Node| {
         connect(node, 9094, ProbeResult::Served).await;
         set(node, "listeners", &listeners_with("")).await.unwrap();
         assert!(node.context().env.net.connect("127.0.0.1:9094").await.is_err());
     };
-    host.start(&settings, second_run, false).unwrap();
+    host.start(&settings, second_run, Ending::Shutdown).unwrap();
 }
 
 #[test]
@@ -232,7 +232,7 @@ fn a_cordoned_directory_takes_no_new_replica() {
         set(node, key, "*").await.unwrap();
         assert!(create(node, "v").await.unwrap_err().contains("cordoned"));
     };
-    host.start(&[DIRS], first_run, true).unwrap();
+    host.start(&[DIRS], first_run, Ending::Kill).unwrap();
     let second_run = async |node: &Node| {
         assert!(create(node, "v").await.unwrap_err().contains("cordoned"));
         let controller = Recipient::Controller(node.broker().id);
@@ -241,7 +241,7 @@ fn a_cordoned_directory_takes_no_new_replica() {
         create(node, "v").await.unwrap();
         assert_eq!(directories(node), [(false, 3), (false, 5)]);
     };
-    host.start(&[DIRS], second_run, false).unwrap();
+    host.start(&[DIRS], second_run, Ending::Shutdown).unwrap();
 }
 
 #[test]

@@ -12,6 +12,13 @@ use ottla_replica::{PartitionAppend, ProduceParams, ProduceResult};
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
 
+/// What happens to a node after its scenario.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    Shutdown,
+    Kill,
+}
+
 #[derive(Clone)]
 pub struct TestHost {
     pub disk: SimFiles,
@@ -33,7 +40,7 @@ impl TestHost {
         &mut self,
         settings: Settings<'_>,
         scenario: impl AsyncFnOnce(&Node) -> T,
-        is_killed: bool,
+        ending: Ending,
     ) -> Result<T, String> {
         self.start_count += 1;
         let random = Random::seeded(self.start_count);
@@ -52,7 +59,7 @@ impl TestHost {
                 let node = Node::start(node_options(settings, self.topic), env).await;
                 let node = node.map_err(|error| error.to_string())?;
                 let result = scenario(&node).await;
-                if !is_killed {
+                if ending == Ending::Shutdown {
                     node.shut_down(Duration::from_secs(5)).await.expect("stopped in order");
                 }
                 Ok(result)
@@ -69,7 +76,7 @@ impl TestHost {
     }
 
     pub fn startup_error(&mut self, settings: Settings<'_>) -> String {
-        let result = self.start(settings, async |_| (), false).err();
+        let result = self.start(settings, async |_| (), Ending::Shutdown).err();
         result.unwrap_or_else(|| panic!("startup should have failed: {settings:?}"))
     }
 }

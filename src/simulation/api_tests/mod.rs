@@ -7,7 +7,7 @@ mod second_broker;
 mod security_records;
 
 use super::test_client::{DispatchClient, request_body, response_frame};
-use super::testing::TestHost;
+use super::testing::{Ending, TestHost};
 use ottla_node::Node;
 use ottla_protocol::StrBytes;
 use ottla_protocol::api::ApiKey;
@@ -16,7 +16,7 @@ use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::{CreateTopicsRequest, TopicName};
 
 fn with_node<T>(test: impl AsyncFnOnce(&Node) -> T) -> T {
-    TestHost::new().start(&[], test, true).unwrap()
+    TestHost::new().start(&[], test, Ending::Kill).unwrap()
 }
 
 fn controller_client(node: &Node) -> DispatchClient {

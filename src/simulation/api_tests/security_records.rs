@@ -6,7 +6,7 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredent
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 
 use super::*;
-use crate::testing::Settings;
+use crate::testing::{Ending, Settings};
 use ottla_net::Reply;
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_protocol::messages::create_acls_request::AclCreation;
@@ -88,7 +88,7 @@ fn everything_that_was_acknowledged_outlasts_a_crash() {
         client.call(&request, 0).await;
         forward(node, &CreateDelegationTokenRequest::default(), 1).await
     };
-    let token = host.start(SECURED, store, true).unwrap();
+    let token = host.start(SECURED, store, Ending::Kill).unwrap();
     assert_eq!((token.principal_name.as_str(), token.hmac.len()), ("bob", 64));
 
     let check = async |node: &Node| {
@@ -112,7 +112,7 @@ fn everything_that_was_acknowledged_outlasts_a_crash() {
         let features = format!("{:?}", client.call_as_node(&request).await);
         assert!(features.contains("metadata.version") && !features.contains("ottla"), "{features}");
     };
-    host.start(SECURED, check, true).unwrap();
+    host.start(SECURED, check, Ending::Kill).unwrap();
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn an_invalid_code_fails_its_acl_the_request_or_the_connection() {
         assert!(matches!(client.send(&with_operation(0), 3).await, Reply::Close(_)));
         assert!(matches!(client.send(&all_acls().with_operation(0), 3).await, Reply::Close(_)));
     };
-    TestHost::new().start(SECURED, test, true).unwrap();
+    TestHost::new().start(SECURED, test, Ending::Kill).unwrap();
 }
 
 #[test]

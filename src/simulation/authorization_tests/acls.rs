@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 
 use super::records::{fetch_request, produce_request, summarize};
 use super::*;
-use crate::testing::Settings;
+use crate::testing::{Ending, Settings};
 use ottla_net::Reply;
 use ottla_security::acl::{PatternType, Permission, ResourceType};
 
@@ -37,7 +37,7 @@ fn with_acls(settings: Settings<'_>, acls: &[&'static str], test: impl AsyncFnOn
         grant(node, acls).await;
         test(node).await;
     };
-    TestHost::new().start(&[&common, settings].concat(), scenario, false).unwrap();
+    TestHost::new().start(&[&common, settings].concat(), scenario, Ending::Shutdown).unwrap();
 }
 
 /// Reads `ALLOW User:alice * READ TOPIC t`. A name that ends in `…` is a prefix.

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
 use super::test_client::{DispatchClient, request_body, response_frame, topic_id};
-use super::testing::TestHost;
+use super::testing::{Ending, TestHost};
 use ottla_node::Node;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
@@ -33,7 +33,7 @@ fn with_node<T>(test: impl AsyncFnOnce(&Node) -> T) -> T {
         assert_eq!(response.topics[0].error_code, 0);
         test(node).await
     };
-    TestHost::new().start(&settings, scenario, false).unwrap()
+    TestHost::new().start(&settings, scenario, Ending::Shutdown).unwrap()
 }
 
 fn create_request(name: &'static str) -> CreateTopicsRequest {
