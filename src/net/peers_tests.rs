@@ -1,7 +1,7 @@
 //! A pool against a peer whose every byte the test writes.
 
 use super::*;
-use ottla_base::env::{Env, Files, Listener, Net, Random, SimFiles, SimNet, Tasks};
+use ottla_base::env::{Env, Listener};
 use ottla_protocol::messages::{HeartbeatRequest, MetadataRequest};
 
 const ADDRESS: &str = "127.0.0.1:9093";
@@ -14,13 +14,7 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let env = Env {
-            clock: Clock::simulated(0),
-            random: Random::seeded(1),
-            files: Files::Sim(SimFiles::default()),
-            net: Net::Sim(SimNet::default()),
-            tasks: Tasks::current(),
-        };
+        let env = Env::simulated(0);
         let listener = env.net.bind(ADDRESS.parse().unwrap()).unwrap().listen().unwrap();
         Self { pool: PeerPool::new(&PeerConnector::plaintext(&env), "test", 2), env, listener }
     }

@@ -89,4 +89,17 @@ impl Env {
     pub fn real(net: Net, tasks: Tasks) -> Self {
         Self { clock: Clock::real(), random: Random::Os, files: Files::Real, net, tasks }
     }
+
+    /// An empty disk, a network of its own, seeded randomness and a clock that starts at `wall_ms`.
+    /// Tasks run on the current runtime.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn simulated(wall_ms: i64) -> Self {
+        Self {
+            clock: Clock::simulated(wall_ms),
+            random: Random::seeded(1),
+            files: Files::Sim(SimFiles::default()),
+            net: Net::Sim(SimNet::default()),
+            tasks: Tasks::current(),
+        }
+    }
 }

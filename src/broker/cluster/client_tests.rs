@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use ottla_base::env::{Env, Files, Net, Random, SimFiles, SimNet, Stream, Tasks};
+use ottla_base::env::{Env, Stream};
 use ottla_controller::AllocateProducerIdsParams;
 
 const ADDRESS: &str = "127.0.0.1:9093";
@@ -28,13 +28,7 @@ async fn answer_all(mut stream: Stream, code: ErrorCode) -> io::Result<()> {
 
 #[tokio::test(start_paused = true)]
 async fn the_active_controller_is_found_behind_an_address_that_stands_for_several() {
-    let env = Env {
-        clock: Clock::simulated(0),
-        random: Random::seeded(1),
-        files: Files::Sim(SimFiles::default()),
-        net: Net::Sim(SimNet::default()),
-        tasks: Tasks::current(),
-    };
+    let env = Env::simulated(0);
     let listener = env.net.bind(ADDRESS.parse().unwrap()).unwrap().listen().unwrap();
     let balancer = async {
         for code in [ErrorCode::NotController, ErrorCode::None] {

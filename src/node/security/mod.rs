@@ -203,7 +203,6 @@ fn router(metadata: Arc<NodeMetadata>, listener: String) -> AddressRouter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::env::{Clock, Files, Net, Random, SimFiles, SimNet, Tasks};
     use ottla_config::ConfigMap;
     use ottla_metadata::credential_record;
 
@@ -211,13 +210,7 @@ mod tests {
     const MECHANISM: ScramMechanism = ScramMechanism::Sha256;
 
     fn load(publisher: &Arc<Publisher>) -> NodeSecurity {
-        let env = Env {
-            clock: Clock::simulated(0),
-            random: Random::seeded(1),
-            files: Files::Sim(SimFiles::default()),
-            net: Net::Sim(SimNet::default()),
-            tasks: Tasks::current(),
-        };
+        let env = Env::simulated(0);
         let security = NodeSecurity::load(&BrokerConfig::default(), &env).unwrap();
         security.follow(publisher);
         security

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use super::*;
 use crate::Principal;
 use ottla_base::common::lock;
-use ottla_base::env::{Clock, Env, Files, Net, Random, SimNet, Tasks};
+use ottla_base::env::{Env, Files, Random, Tasks};
 use ottla_config::{self as config, BrokerConfig, StartupSources};
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
@@ -40,11 +40,9 @@ impl Cluster {
 
 pub fn env(files: &[(&str, &str)]) -> Env {
     Env {
-        clock: Clock::simulated(NOW_MS),
-        random: Random::seeded(1),
         files: Files::with_contents(files),
-        net: Net::Sim(SimNet::default()),
         tasks: Tasks::simulated(Random::seeded(2)),
+        ..Env::simulated(NOW_MS)
     }
 }
 

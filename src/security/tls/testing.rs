@@ -8,7 +8,7 @@ use rustls::{ClientConnection, Connection, ServerConnection};
 use super::generate::new_params;
 use super::{ListenerTls, server_name};
 use ottla_base::common::Secret;
-use ottla_base::env::{Clock, Env, Files, Net, Random, SimFiles, SimNet, Tasks};
+use ottla_base::env::{Env, Random, Tasks};
 use ottla_config::{ClientAuth, SslKeys};
 
 /// A time in 2030, when the fixtures are valid.
@@ -16,13 +16,7 @@ pub const NOW_MS: i64 = 1_900_000_000_000;
 pub const DAY_MS: i64 = 86_400_000;
 
 pub fn simulated_env() -> Env {
-    Env {
-        clock: Clock::simulated(NOW_MS),
-        random: Random::seeded(1),
-        files: Files::Sim(SimFiles::default()),
-        net: Net::Sim(SimNet::default()),
-        tasks: Tasks::simulated(Random::seeded(2)),
-    }
+    Env { tasks: Tasks::simulated(Random::seeded(2)), ..Env::simulated(NOW_MS) }
 }
 
 /// A key with its chain, leaf first.

@@ -6,7 +6,6 @@ use super::*;
 use crate::limits::tests::{new_quotas, no_limits};
 use crate::peers::PeerConnection;
 use crate::{ConnectionLimits, HandshakeWorkers, PeerError, SaslSettings, tls};
-use ottla_base::env::{SimFiles, SimNet};
 use ottla_config::{self as config, BrokerConfig, StartupSources};
 use ottla_protocol::messages::{
     HeartbeatRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
@@ -102,13 +101,7 @@ impl TestListener {
         settings: &[(&str, &str)],
         limits: ConnectionLimits,
     ) -> Self {
-        let env = Env {
-            clock: Clock::simulated(NOW_MS),
-            random: Random::seeded(1),
-            files: Files::Sim(SimFiles::default()),
-            net: Net::Sim(SimNet::default()),
-            tasks: Tasks::simulated(Random::seeded(1)),
-        };
+        let env = Env { tasks: Tasks::simulated(Random::seeded(1)), ..Env::simulated(NOW_MS) };
         let config = test_config(protocol, settings);
         let tls = protocol.ends_with("SSL").then(|| {
             generate(Path::new("/tls"), &[], &env.files, NOW_MS).unwrap();
