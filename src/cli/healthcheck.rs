@@ -57,7 +57,7 @@ pub(super) fn split_protocol(entry: &str) -> (Option<SecurityProtocol>, &str) {
 async fn check_node(env: &Env, bootstrap: &str) -> Result<String, Failure> {
     let deadline = env.clock.deadline_in(TIMEOUT);
     let (protocol, address) = split_protocol(bootstrap);
-    let connect = || env.net.connect(address);
+    let connect = || env.net.connect_with(&env.tasks, address);
     let exchange = async {
         let mut stream = connect().await?;
         let error = match protocol {

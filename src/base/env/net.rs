@@ -67,26 +67,30 @@ impl Net {
 
     /// Connects to the first reachable address of `host:port`.
     ///
+    /// A name is looked up on the blocking pool of `tasks`, which always has a thread. tokio would
+    /// take the current runtime's, and panic if that has none and cannot start one.
+    ///
     /// # Errors
     /// Returns the error of the last address tried.
-    pub async fn connect(&self, address: &str) -> io::Result<Stream> {
-        if let Self::Sim(sim) = self {
-            return sim.connect(address).await;
-        }
-        connect_tcp(address).await
+    pub async fn connect_with(&self, tasks: &Tasks, address: &str) -> io::Result<Stream> {
+        let addresses = match (self, address.parse::<SocketAddr>()) {
+            (Self::Sim(sim), _) => return sim.connect(address).await,
+            (_, Ok(literal)) => vec![literal],
+            (_, Err(_)) => {
+                let name = address.to_owned();
+                let lookup = tasks.spawn_blocking(move || name.to_socket_addrs());
+                lookup.await.map_err(io::Error::other)??.collect()
+            }
+        };
+        let stream = TcpStream::connect(addresses.as_slice()).await?;
+        stream.set_nodelay(true)?;
+        Ok(Stream::Tcp(stream))
     }
 
-    /// Like [`Net::connect`], but survives a shortage of threads. tokio looks up a name on the
-    /// current runtime's blocking pool, and panics if that has no thread and cannot start one. The
-    /// pool of `tasks` always has one.
-    pub async fn connect_with(&self, tasks: &Tasks, address: &str) -> io::Result<Stream> {
-        if matches!(self, Self::Sim(_)) || address.parse::<SocketAddr>().is_ok() {
-            return self.connect(address).await;
-        }
-        let name = address.to_owned();
-        let lookup = tasks.spawn_blocking(move || name.to_socket_addrs());
-        let addresses: Vec<SocketAddr> = lookup.await.map_err(io::Error::other)??.collect();
-        connect_tcp(addresses.as_slice()).await
+    /// [`Net::connect_with`] the tasks of the current runtime.
+    #[cfg(any(test, feature = "testing"))]
+    pub async fn connect(&self, address: &str) -> io::Result<Stream> {
+        self.connect_with(&Tasks::current(), address).await
     }
 
     /// Resolves `host` with the system's blocking resolver.
@@ -344,12 +348,6 @@ impl AsyncWrite for Stream {
             Self::Tls(stream) => stream.poll_shutdown(cx),
         }
     }
-}
-
-async fn connect_tcp(addresses: impl tokio::net::ToSocketAddrs) -> io::Result<Stream> {
-    let stream = TcpStream::connect(addresses).await?;
-    stream.set_nodelay(true)?;
-    Ok(Stream::Tcp(stream))
 }
 
 #[cfg(test)]
