@@ -98,53 +98,49 @@ impl NodeError {
     /// Converts the error for the command line, adding a hint where the remedy is known.
     pub fn into_failure(self) -> Failure {
         let failure = Failure::runtime(&self);
-        match &self {
-            Self::Http(_) => failure.hint(
+        let hint = match &self {
+            Self::Http(_) => {
                 "give another `--http-port` (`ottla.http.port`), 0 for a free one or -1 for none; \
-                 the address is `ottla.http.host`",
-            ),
-            Self::Bind { source, .. } if source.kind() == io::ErrorKind::AddrInUse => failure.hint(
-                "another program listens there; change `listeners` or `--port` (0: a free one)",
-            ),
+                 the address is `ottla.http.host`"
+            }
+            Self::Bind { source, .. } if source.kind() == io::ErrorKind::AddrInUse => {
+                "another program listens there; change `listeners` or `--port` (0: a free one)"
+            }
             Self::Bind { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
-                failure.hint("ports below 1024 need privileges; give another `--port`")
+                "ports below 1024 need privileges; give another `--port`"
             }
-            Self::Directory { .. } => {
-                failure.hint("give another `--data-dir`, or make this one writable")
+            Self::Directory { .. } => "give another `--data-dir`, or make this one writable",
+            Self::Quorum(QuorumError::InUse { .. }) => {
+                "another Ottla uses this directory; stop it, or give another `--data-dir`"
             }
-            Self::Quorum(QuorumError::InUse { .. }) => failure
-                .hint("another Ottla uses this directory; stop it, or give another `--data-dir`"),
-            Self::Storage(StorageError::LogDir(error)) => failure.hint(storage_hint(error)),
-            Self::NoController { .. } => failure.hint(
+            Self::Storage(StorageError::LogDir(error)) => storage_hint(error),
+            Self::NoController { .. } => {
                 "start the controllers, or correct `controller.quorum.voters` or \
-                 `controller.quorum.bootstrap.servers`; the log has the reason if they refuse this node",
-            ),
+                 `controller.quorum.bootstrap.servers`; the log has the reason if they refuse this node"
+            }
             Self::ForeignControllers { .. } => {
-                failure.hint("name this cluster's controllers, or give an empty `--data-dir`")
+                "name this cluster's controllers, or give an empty `--data-dir`"
             }
-            Self::UnknownToCluster { .. } => failure.hint(
+            Self::UnknownToCluster { .. } => {
                 "if the controllers have lost their metadata, restore it; if these partitions are \
-                 not needed, empty the directory",
-            ),
-            Self::NoClusterId { .. } => {
-                failure.hint("restore that file, or set `ottla.cluster.id`")
+                 not needed, empty the directory"
             }
-            Self::DuplicateDirectoryId { .. } => failure.hint("leave the copy out of `log.dirs`"),
-            Self::EmptyDirectory { .. } => failure.hint(
+            Self::NoClusterId { .. } => "restore that file, or set `ottla.cluster.id`",
+            Self::DuplicateDirectoryId { .. } => "leave the copy out of `log.dirs`",
+            Self::EmptyDirectory { .. } => {
                 "mount its disk; if it is a new disk, start once without it in `log.dirs`; the \
-                 partitions of the absent directory stay offline until that returns",
-            ),
+                 partitions of the absent directory stay offline until that returns"
+            }
             Self::NoMetadata { .. } | Self::ForeignMetadata { .. } => {
-                failure.hint("mount its disk, or correct `metadata.log.dir` or `log.dirs`")
+                "mount its disk, or correct `metadata.log.dir` or `log.dirs`"
             }
-            Self::MemoryCeiling { .. } => {
-                failure.hint("raise `ottla.memory.max.bytes` or the container's limit")
-            }
+            Self::MemoryCeiling { .. } => "raise `ottla.memory.max.bytes` or the container's limit",
             Self::Runtime(source) if source.kind() == io::ErrorKind::WouldBlock => {
-                failure.hint("raise the limit on processes (`ulimit -u`, `pids.max`) or on memory")
+                "raise the limit on processes (`ulimit -u`, `pids.max`) or on memory"
             }
-            _ => failure,
-        }
+            _ => return failure,
+        };
+        failure.hint(hint)
     }
 }
 

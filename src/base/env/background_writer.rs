@@ -96,17 +96,13 @@ impl BackgroundWriter {
     /// Waits until all queued lines are written, for at most `timeout`.
     pub fn flush(&self, timeout: Duration) {
         let should_wait = |queue: &mut LineQueue| !queue.is_drained();
-        drop(self.0.lines_written.wait_timeout_while(self.0.lock(), timeout, should_wait));
+        drop(self.0.lines_written.wait_timeout_while(lock(&self.0.queue), timeout, should_wait));
     }
 }
 
 impl LineChannel {
-    fn lock(&self) -> MutexGuard<'_, LineQueue> {
-        lock(&self.queue)
-    }
-
     fn enqueue(&self, line: &[u8]) -> MutexGuard<'_, LineQueue> {
-        let mut queue = self.lock();
+        let mut queue = lock(&self.queue);
         if queue.dropped_lines == 0 {
             queue = self.wait_briefly(queue, |queue| queue.has_capacity_for(line));
         }
@@ -146,10 +142,10 @@ impl LineChannel {
             // Failed writes (a closed pipe, a full disk) are reported as dropped lines once a write
             // succeeds again.
             match write_all(stream, &bytes) {
-                Ok(()) => self.lock().dropped_lines += std::mem::take(&mut failed_lines),
+                Ok(()) => lock(&self.queue).dropped_lines += std::mem::take(&mut failed_lines),
                 Err(_) => failed_lines += lines,
             }
-            self.lock().completed_lines += lines;
+            lock(&self.queue).completed_lines += lines;
             self.lines_written.notify_all();
         }
     }
@@ -158,7 +154,7 @@ impl LineChannel {
     /// number.
     fn next_chunk(&self, bytes: &mut Vec<u8>, report_dropped: &impl Fn(u64)) -> u64 {
         bytes.clear();
-        let mut queue = self.lock();
+        let mut queue = lock(&self.queue);
         while queue.lines.is_empty() {
             if queue.dropped_lines > 0 {
                 let dropped_lines = std::mem::take(&mut queue.dropped_lines);
@@ -168,7 +164,7 @@ impl LineChannel {
                 drop(queue);
                 report_dropped(dropped_lines);
                 self.lines_written.notify_all();
-                queue = self.lock();
+                queue = lock(&self.queue);
                 continue;
             }
             queue.is_reader_slow = false;

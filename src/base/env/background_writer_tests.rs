@@ -82,7 +82,7 @@ fn stalled_reader_does_not_block_callers_and_the_gap_is_reported_in_place() {
     let count = 10 * QUEUE_BYTES_MAX / line(0).len();
     (0..count).for_each(|number| writer.write_through(line(number).as_bytes()));
     writer.flush(Duration::ZERO);
-    let queued_bytes = writer.0.lock().size_bytes;
+    let queued_bytes = lock(&writer.0.queue).size_bytes;
     assert!(queued_bytes <= QUEUE_BYTES_MAX, "{queued_bytes} bytes are queued");
 
     let lines = read_until(&mut reader, "lost");
@@ -106,7 +106,7 @@ fn closed_pipe_or_full_disk_does_not_block_callers() {
         (0..1000).for_each(|number| writer.write(line(number).as_bytes()));
         writer.write_through(b"end\n");
         writer.flush(LONG_TIMEOUT);
-        assert!(writer.0.lock().is_drained());
+        assert!(lock(&writer.0.queue).is_drained());
     }
 }
 

@@ -287,10 +287,7 @@ impl Files {
     /// The free space available to files under `dir`.
     pub fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
         match self {
-            Self::Real => {
-                let stats = rustix::fs::statvfs(dir)?;
-                Ok(stats.f_bavail.saturating_mul(stats.f_frsize))
-            }
+            Self::Real => Ok(self.disk_space(dir)?.usable_bytes),
             Self::Sim(sim) => Ok(sim.free_bytes()),
         }
     }

@@ -26,10 +26,6 @@ pub enum Net {
         backlog: u32,
     },
     /// In-memory streams ([`Stream::pair`]) between the nodes and clients that share the network.
-    #[cfg_attr(
-        not(any(test, feature = "testing")),
-        expect(dead_code, reason = "only tests simulate the network")
-    )]
     Sim(SimNet),
 }
 

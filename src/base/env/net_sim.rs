@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::mpsc;
 
@@ -45,7 +45,7 @@ impl SimNet {
     }
 
     pub(super) fn bind(&self, mut address: SocketAddr) -> io::Result<SimBoundSocket> {
-        let mut ports = self.ports();
+        let mut ports = lock(&self.ports);
         if address.port() == 0 {
             let free = (FIRST_EPHEMERAL_PORT..).find(|port| !ports.bound.contains_key(port));
             address.set_port(free.ok_or(io::ErrorKind::AddrInUse)?);
@@ -76,7 +76,7 @@ impl SimNet {
         stream: Stream,
         peer_ip: IpAddr,
     ) -> io::Result<()> {
-        let mut ports = self.ports();
+        let mut ports = lock(&self.ports);
         let peer = SocketAddr::new(peer_ip, ports.last_client_port.wrapping_add(1));
         let Some(Some(accept_queue)) = ports.bound.get(&port) else {
             return Err(io::ErrorKind::ConnectionRefused.into());
@@ -89,10 +89,6 @@ impl SimNet {
     #[cfg(any(test, feature = "testing"))]
     pub(super) fn with_uplink(self, uplink: Uplink) -> Self {
         Self { uplink: Some(uplink), ..self }
-    }
-
-    fn ports(&self) -> MutexGuard<'_, SimPorts> {
-        lock(&self.ports)
     }
 }
 
@@ -109,14 +105,14 @@ impl SimBoundSocket {
 
     pub(super) fn listen(self) -> SimListener {
         let (sender, incoming) = mpsc::unbounded_channel();
-        self.net.ports().bound.insert(self.address.port(), Some(sender));
+        lock(&self.net.ports).bound.insert(self.address.port(), Some(sender));
         SimListener { socket: self, incoming: tokio::sync::Mutex::new(incoming) }
     }
 }
 
 impl Drop for SimBoundSocket {
     fn drop(&mut self) {
-        self.net.ports().bound.remove(&self.address.port());
+        lock(&self.net.ports).bound.remove(&self.address.port());
     }
 }
 

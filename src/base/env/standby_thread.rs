@@ -4,7 +4,7 @@
 //! jobs may wait forever. A standby job therefore occupies one thread, and yields it whenever
 //! queued jobs fail to start.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -36,7 +36,7 @@ pub(super) struct QueuedJobGuard(Arc<PoolMonitor>);
 
 impl Drop for QueuedJobGuard {
     fn drop(&mut self) {
-        let mut backlog = self.0.lock();
+        let mut backlog = lock(&self.0.backlog);
         backlog.queued_jobs -= 1;
         backlog.started_jobs += 1;
     }
@@ -44,7 +44,7 @@ impl Drop for QueuedJobGuard {
 
 impl Drop for StandbyThread {
     fn drop(&mut self) {
-        self.0.lock().is_closed = true;
+        lock(&self.0.backlog).is_closed = true;
         self.0.changed.notify_one();
     }
 }
@@ -59,7 +59,7 @@ impl StandbyThread {
 
     /// Counts a job as queued. The job must drop the guard when it starts.
     pub fn register_job(&self) -> QueuedJobGuard {
-        self.0.lock().queued_jobs += 1;
+        lock(&self.0.backlog).queued_jobs += 1;
         self.0.changed.notify_one();
         QueuedJobGuard(self.0.clone())
     }
@@ -80,7 +80,7 @@ impl PoolMonitor {
     /// Returns true once jobs have been queued for [`STALL_TIMEOUT`] without any starting, or false
     /// on shutdown.
     fn wait_for_stall(&self) -> bool {
-        let mut backlog = self.lock();
+        let mut backlog = lock(&self.backlog);
         loop {
             while backlog.queued_jobs == 0 && !backlog.is_closed {
                 backlog = self.changed.wait(backlog).unwrap_or_else(PoisonError::into_inner);
@@ -91,15 +91,11 @@ impl PoolMonitor {
             let started_jobs = backlog.started_jobs;
             drop(backlog);
             std::thread::sleep(STALL_TIMEOUT);
-            backlog = self.lock();
+            backlog = lock(&self.backlog);
             if backlog.queued_jobs > 0 && backlog.started_jobs == started_jobs {
                 return true;
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PoolBacklog> {
-        lock(&self.backlog)
     }
 }
 

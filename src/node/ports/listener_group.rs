@@ -1,7 +1,7 @@
 //! The open listeners of one role. The broker and the controller have separate memory pools, so
 //! that clients at their limit cannot hold up the quorum (decision D11).
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use tokio::task::JoinHandle;
 
@@ -75,7 +75,7 @@ impl ListenerGroup {
             security,
             authorizer: self.authorizer.clone(),
         });
-        let mut open = self.listeners();
+        let mut open = lock(&self.listeners);
         let Some(open) = open.as_mut() else { return Ok(()) };
         let accept = |socket| {
             let (limits, rates) =
@@ -94,12 +94,12 @@ impl ListenerGroup {
     }
 
     pub fn endpoints(&self) -> Vec<EndPoint> {
-        self.listeners().iter().flatten().map(|listener| listener.endpoint.clone()).collect()
+        lock(&self.listeners).iter().flatten().map(|listener| listener.endpoint.clone()).collect()
     }
 
     /// Closes the listeners that `is_removed` selects, and waits until their ports are free.
     pub async fn close_where(&self, is_removed: impl Fn(&EndPoint) -> bool) {
-        let removed: Vec<_> = match self.listeners().as_mut() {
+        let removed: Vec<_> = match lock(&self.listeners).as_mut() {
             Some(open) => open.extract_if(.., |listener| is_removed(&listener.endpoint)).collect(),
             None => Vec::new(),
         };
@@ -110,22 +110,18 @@ impl ListenerGroup {
 
     /// Closes all listeners, and waits until `deadline` for their requests in progress.
     pub async fn close(&self, deadline: Instant) {
-        let open = self.listeners().take();
+        let open = lock(&self.listeners).take();
         release_ports(open.unwrap_or_default()).await;
         if self.context.env.clock.timeout_at(deadline, self.shutdown.drained()).await.is_none() {
             let connections = self.shutdown.connection_count();
             tracing::warn!(connections, "shutting down with requests still in progress");
         }
     }
-
-    fn listeners(&self) -> MutexGuard<'_, Option<Vec<OpenListener>>> {
-        lock(&self.listeners)
-    }
 }
 
 impl Drop for ListenerGroup {
     fn drop(&mut self) {
-        self.listeners().iter().flatten().for_each(|listener| listener.shutdown.trigger());
+        lock(&self.listeners).iter().flatten().for_each(|listener| listener.shutdown.trigger());
     }
 }
 

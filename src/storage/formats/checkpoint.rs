@@ -23,6 +23,10 @@ pub struct MalformedFileError {
     pub reason: String,
 }
 
+pub(crate) fn malformed(line: usize, reason: impl ToString) -> MalformedFileError {
+    MalformedFileError { line, reason: reason.to_string() }
+}
+
 pub(crate) fn encode<R: fmt::Display>(rows: impl ExactSizeIterator<Item = R>) -> Vec<u8> {
     let mut out = format!("{VERSION}\n{}\n", rows.len());
     for row in rows {
@@ -37,7 +41,6 @@ pub(crate) fn encode<R: fmt::Display>(rows: impl ExactSizeIterator<Item = R>) ->
 /// # Errors
 /// [`MalformedFileError`] if the version is unknown or the row count is wrong.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<(usize, &str)>, MalformedFileError> {
-    let malformed = |line, reason: &str| MalformedFileError { line, reason: reason.to_owned() };
     let text = std::str::from_utf8(bytes).map_err(|_| malformed(1, "not UTF-8 text"))?;
     let mut lines = text.lines().enumerate().map(|(index, line)| (index + 1, line));
     if lines.next().is_none_or(|(_, line)| line != VERSION) {
@@ -47,7 +50,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<(usize, &str)>, MalformedFileEr
     let count = count.ok_or_else(|| malformed(2, "expected the number of rows"))?;
     let rows: Vec<(usize, &str)> = lines.collect();
     if rows.len() != count {
-        return Err(malformed(2, &format!("expected {count} rows, found {}", rows.len())));
+        return Err(malformed(2, format!("expected {count} rows, found {}", rows.len())));
     }
     Ok(rows)
 }
@@ -104,16 +107,15 @@ fn compare_row(row: &[u8], partition: &TopicPartition) -> Ordering {
 pub(crate) fn decode_offsets(bytes: &[u8]) -> Result<CheckpointOffsets, MalformedFileError> {
     let mut offsets = CheckpointOffsets::new();
     for (number, line) in decode(bytes)? {
-        let malformed =
-            || MalformedFileError { line: number, reason: format!("invalid offset row `{line}`") };
+        let invalid = || malformed(number, format!("invalid offset row `{line}`"));
         let mut words = line.split(' ');
         let (Some(topic), Some(partition), Some(offset), None) =
             (words.next(), words.next(), words.next(), words.next())
         else {
-            return Err(malformed());
+            return Err(invalid());
         };
-        let partition = partition.parse().map_err(|_| malformed())?;
-        let offset = offset.parse().map_err(|_| malformed())?;
+        let partition = partition.parse().map_err(|_| invalid())?;
+        let offset = offset.parse().map_err(|_| invalid())?;
         offsets.insert(TopicPartition::new(topic, partition), offset);
     }
     Ok(offsets)

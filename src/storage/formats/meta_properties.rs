@@ -5,7 +5,7 @@
 
 use uuid::Uuid;
 
-use super::checkpoint::MalformedFileError;
+use super::checkpoint::{MalformedFileError, malformed};
 use ottla_base::common::{BrokerId, format_uuid, parse_uuid};
 
 /// The content of the file.
@@ -45,37 +45,32 @@ impl MetaProperties {
             {
                 let reason = "the checksum on this line does not match; if the file was \
                             edited on purpose, remove the line";
-                return Err(MalformedFileError { line: index + 1, reason: reason.to_owned() });
+                return Err(malformed(index + 1, reason));
             }
             if line.is_empty() || line.starts_with(['#', '!']) {
                 continue;
             }
-            let malformed =
-                |reason: &str| MalformedFileError { line: index + 1, reason: reason.to_owned() };
+            let invalid = |reason: &str| malformed(index + 1, reason);
             let (key, value) =
-                line.split_once(['=', ':']).ok_or_else(|| malformed("no `key=value`"))?;
+                line.split_once(['=', ':']).ok_or_else(|| invalid("no `key=value`"))?;
             let value = unescape_value(value.trim());
             match key.trim() {
                 "version" => version = Some(value),
                 "cluster.id" => cluster_id = Some(value),
                 "node.id" | "broker.id" => {
-                    let id = value.parse().map_err(|_| malformed("the node id is not a number"))?;
+                    let id = value.parse().map_err(|_| invalid("the node id is not a number"))?;
                     node_id = Some(BrokerId(id));
                 }
                 "directory.id" => {
-                    let id = parse_uuid(&value).map_err(|error| malformed(&error.to_string()))?;
+                    let id = parse_uuid(&value).map_err(|error| invalid(&error.to_string()))?;
                     directory_id = Some(id);
                 }
                 _ => {}
             }
         }
-        let missing =
-            |key| move || MalformedFileError { line: 1, reason: format!("`{key}` is missing") };
+        let missing = |key| move || malformed(1, format!("`{key}` is missing"));
         if version.as_deref().is_some_and(|version| version != "0" && version != "1") {
-            return Err(MalformedFileError {
-                line: 1,
-                reason: "`version` is neither 0 nor 1".to_owned(),
-            });
+            return Err(malformed(1, "`version` is neither 0 nor 1"));
         }
         Ok(Self {
             cluster_id: cluster_id.ok_or_else(missing("cluster.id"))?,

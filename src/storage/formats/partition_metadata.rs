@@ -1,6 +1,6 @@
 //! `partition.metadata`, which stores the topic id of a partition directory.
 
-use super::checkpoint::MalformedFileError;
+use super::checkpoint::{MalformedFileError, malformed};
 use ottla_base::common::TopicId;
 
 pub(crate) fn encode_partition_metadata(topic_id: TopicId) -> String {
@@ -15,14 +15,13 @@ pub(crate) fn decode_partition_metadata(text: &str) -> Result<Option<TopicId>, M
     if text.trim_matches('\0').is_empty() {
         return Ok(None);
     }
-    let malformed = |line, reason: String| MalformedFileError { line, reason };
     let mut lines = text.lines();
     if lines.next() != Some("version: 0") {
-        return Err(malformed(1, "`version: 0` is expected".to_owned()));
+        return Err(malformed(1, "`version: 0` is expected"));
     }
     let id = lines.next().and_then(|line| line.strip_prefix("topic_id: "));
-    let id = id.ok_or_else(|| malformed(2, "`topic_id: ` is expected".to_owned()))?;
-    id.trim_end().parse().map(Some).map_err(|error| malformed(2, format!("{error}")))
+    let id = id.ok_or_else(|| malformed(2, "`topic_id: ` is expected"))?;
+    id.trim_end().parse().map(Some).map_err(|error| malformed(2, error))
 }
 
 /// Returns whether a crash left the file incomplete: too short, or partly zeros.

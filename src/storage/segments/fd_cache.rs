@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use super::segment_files::SegmentFiles;
 use ottla_base::common::lock;
@@ -53,7 +53,7 @@ impl FdCache {
                 return Err(error);
             }
             self.report_shortage(&error);
-            let open_count = self.lock_queue().len();
+            let open_count = lock(&self.queue).len();
             self.short_sweeps.store(0, Ordering::Relaxed);
             self.evict_until(open_count - open_count.div_ceil(4));
             open()
@@ -66,7 +66,7 @@ impl FdCache {
     }
 
     pub(crate) fn insert(&self, segment: &Arc<SegmentFiles>) {
-        let mut queue = self.lock_queue();
+        let mut queue = lock(&self.queue);
         queue.push_back(Arc::downgrade(segment));
         self.open_count.store(queue.len(), Ordering::Relaxed);
     }
@@ -80,7 +80,7 @@ impl FdCache {
 
     /// Evicts unused segments until `target` remain. Returns the number still open.
     fn evict_until(&self, target: usize) -> usize {
-        let mut queue = self.lock_queue();
+        let mut queue = lock(&self.queue);
         // A Fetch of thousands of partitions pins all their files. A full sweep for each additional
         // file would take quadratic time.
         let short_sweeps = match self.short_sweeps.load(Ordering::Relaxed).checked_sub(1) {
@@ -103,10 +103,6 @@ impl FdCache {
         if !self.shortage_reported.swap(true, Ordering::Relaxed) {
             tracing::warn!(%error, "too many segments in use to keep open; raise `ulimit -n`");
         }
-    }
-
-    fn lock_queue(&self) -> MutexGuard<'_, VecDeque<Weak<SegmentFiles>>> {
-        lock(&self.queue)
     }
 }
 

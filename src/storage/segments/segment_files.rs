@@ -118,7 +118,7 @@ impl SegmentFiles {
     /// # Errors
     /// [`DiskError`]; completed renames are rolled back unless that fails too.
     pub(crate) fn change_suffix(&self, suffix: &str) -> Result<(), DiskError> {
-        let _handles = self.lock_handles();
+        let _handles = lock(&self.handles);
         let old = self.suffix.read().unwrap_or_else(PoisonError::into_inner).clone();
         let mut renamed: Vec<(PathBuf, PathBuf)> = Vec::new();
         for kind in FileKind::LOG_AND_INDEXES {
@@ -251,7 +251,7 @@ impl SegmentFiles {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub(crate) fn open_log(self: &Arc<Self>) -> Result<Arc<File>, DiskError> {
-        let handles = self.lock_handles();
+        let handles = lock(&self.handles);
         if let Some(file) = &handles.log {
             self.recently_used.store(true, Ordering::Relaxed);
             return Ok(file.clone());
@@ -266,7 +266,7 @@ impl SegmentFiles {
 
     /// The offset index of a sealed segment.
     pub(crate) fn offset_index(self: &Arc<Self>) -> Result<Arc<MappedIndex>, DiskError> {
-        let handles = self.lock_handles();
+        let handles = lock(&self.handles);
         if let Some(map) = &handles.offset_index {
             self.recently_used.store(true, Ordering::Relaxed);
             return Ok(map.clone());
@@ -278,7 +278,7 @@ impl SegmentFiles {
 
     /// The time index of a sealed segment.
     pub(crate) fn time_index(self: &Arc<Self>) -> Result<Arc<MappedIndex>, DiskError> {
-        let handles = self.lock_handles();
+        let handles = lock(&self.handles);
         if let Some(map) = &handles.time_index {
             self.recently_used.store(true, Ordering::Relaxed);
             return Ok(map.clone());
@@ -297,7 +297,7 @@ impl SegmentFiles {
         self: &Arc<Self>,
         rebuild: impl FnOnce(&Files) -> Result<Vec<AbortedTxn>, DiskError>,
     ) -> Result<Arc<Vec<AbortedTxn>>, DiskError> {
-        let handles = self.lock_handles();
+        let handles = lock(&self.handles);
         if let Some(aborted) = &handles.aborted_txns {
             self.recently_used.store(true, Ordering::Relaxed);
             return Ok(aborted.clone());
@@ -320,7 +320,7 @@ impl SegmentFiles {
         }
         self.report_corrupt_index(FileKind::TxnIndex);
         let aborted = Arc::new(rebuild(&self.files)?);
-        self.open_handle(self.lock_handles(), |handles| {
+        self.open_handle(lock(&self.handles), |handles| {
             if !self.is_deleted() {
                 txn_index::append(&self.files, &self.path(FileKind::TxnIndex), &aborted, 0)?;
             }
@@ -369,13 +369,13 @@ impl SegmentFiles {
     /// Drops the cached descriptor and mappings; readers keep the ones they hold. The segment stays
     /// in the cache's queue, because reopening would otherwise add it a second time.
     pub(crate) fn close(&self) {
-        let mut handles = self.lock_handles();
+        let mut handles = lock(&self.handles);
         *handles = SegmentHandles { is_cached: handles.is_cached, ..SegmentHandles::default() };
     }
 
     /// Drops only the cached indexes, before they are rewritten.
     pub(crate) fn close_indexes(&self) {
-        let mut handles = self.lock_handles();
+        let mut handles = lock(&self.handles);
         handles.offset_index = None;
         handles.time_index = None;
         handles.aborted_txns = None;
@@ -383,11 +383,7 @@ impl SegmentFiles {
 
     #[cfg(test)]
     pub(crate) fn is_log_open(&self) -> bool {
-        self.lock_handles().log.is_some()
-    }
-
-    fn lock_handles(&self) -> MutexGuard<'_, SegmentHandles> {
-        lock(&self.handles)
+        lock(&self.handles).log.is_some()
     }
 }
 

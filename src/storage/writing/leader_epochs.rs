@@ -91,10 +91,7 @@ impl LeaderEpochs {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, MalformedFileError> {
         let mut epochs = Self::default();
         for (number, line) in checkpoint::decode(bytes)? {
-            let malformed = || MalformedFileError {
-                line: number,
-                reason: format!("invalid epoch row `{line}`"),
-            };
+            let malformed = || checkpoint::malformed(number, format!("invalid epoch row `{line}`"));
             let (epoch, start) = line.split_once(' ').ok_or_else(malformed)?;
             let epoch = LeaderEpoch(epoch.parse().map_err(|_| malformed())?);
             let start = start.parse().map_err(|_| malformed())?;

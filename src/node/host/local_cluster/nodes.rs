@@ -168,7 +168,7 @@ impl LocalNodes {
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.status().is_closed
+        lock(&self.status).is_closed
     }
 
     pub(super) async fn wait_until_stopped(&self) {
@@ -183,7 +183,7 @@ impl LocalNodes {
     }
 
     pub fn describe(&self) -> Vec<NodeDescription> {
-        let status = self.status();
+        let status = lock(&self.status);
         let describe = |(node, run): (&LocalNode, &NodeRun)| {
             let controller = node.config.listeners.controller.first();
             NodeDescription {
@@ -308,7 +308,7 @@ impl LocalNodes {
     }
 
     fn outcome(&self, id: i32, index: usize) -> Result<(), NodeActionError> {
-        let reason = self.status().runs[index].error.clone();
+        let reason = lock(&self.status).runs[index].error.clone();
         reason.map_or(Ok(()), |reason| Err(NodeActionError::Failure { id, reason }))
     }
 
@@ -318,18 +318,14 @@ impl LocalNodes {
     }
 
     fn update<T>(&self, change: impl FnOnce(&mut ClusterStatus) -> T) -> T {
-        let output = change(&mut self.status());
+        let output = change(&mut lock(&self.status));
         self.changes.send_replace(());
         output
     }
 
-    fn status(&self) -> MutexGuard<'_, ClusterStatus> {
-        lock(&self.status)
-    }
-
     async fn wait_for(&self, condition: impl Fn(&ClusterStatus) -> bool) {
         let mut changes = self.changes.subscribe();
-        while !condition(&self.status()) {
+        while !condition(&lock(&self.status)) {
             // The sender lives in `self`, so waiting cannot fail.
             let _ = changes.changed().await;
         }
