@@ -18,6 +18,11 @@ use ottla_quorum::{FetchSnapshotError, VoterChangeError};
 use ottla_replica::{FetchSessionError, ReplicaClientError, ReplicaError, RetriableReplicaError};
 use ottla_storage::LogClientError;
 
+/// Kafka's default message for INVALID_REQUEST.
+pub const INVALID_REQUEST_MESSAGE: &str = "This most likely occurs because of a request being \
+    malformed by the client library or the message was sent to an incompatible broker. See the \
+    broker logs for more details.";
+
 /// The error fields of a response, or of one of its items.
 #[derive(Debug, Clone)]
 pub struct Outcome {

@@ -5,6 +5,7 @@ use super::{Call, Handler};
 use crate::convert::{arc_str, wire_str};
 use crate::duplicates::any_occurs_once;
 use crate::error_mapping;
+use crate::error_mapping::Outcome;
 use crate::forwarding::{ForwardedHandler, forward};
 use crate::partition_memory::PartitionMemoryError;
 use crate::throttling::throttle_time_ms;
@@ -53,7 +54,7 @@ impl Handler<ControllerApis> for Api {
 impl ForwardedHandler for Api {
     fn error_response(call: &Call<CreateTopicsRequest>, code: ErrorCode) -> CreateTopicsResponse {
         let topics = call.request.topics.iter();
-        let topics = topics.map(|topic| topic_error(topic.name.clone(), code, None));
+        let topics = topics.map(|topic| topic_error(topic.name.clone(), Outcome::bare(code)));
         CreateTopicsResponse::default().with_topics(topics.collect())
     }
 
@@ -71,7 +72,7 @@ impl ForwardedHandler for Api {
         let is_new =
             |topic: &mut CreatableTopic| broker.new_partition_count(&to_new_topic(topic)).is_some();
         let over_quota = rest.request.topics.extract_if(.., is_new).map(|topic| {
-            topic_error(topic.name, PartitionMemoryError::CODE, Some(shortage.to_string()))
+            topic_error(topic.name, Outcome::new(PartitionMemoryError::CODE, &shortage.to_string()))
         });
         let over_quota: Vec<_> = over_quota.collect();
         let mut response = forward::<Self>(broker, &rest).await;
@@ -115,10 +116,7 @@ fn topic_result(result: CreateTopicResult) -> CreatableTopicResult {
     let name = TopicName(wire_str(&result.name));
     match result.result {
         Ok(created) => created_topic_result(name, &created),
-        Err(error) => {
-            let code = error_mapping::controller_code(&error);
-            topic_error(name, code, Some(error.to_string()))
-        }
+        Err(error) => topic_error(name, Outcome::from(&error)),
     }
 }
 
@@ -141,11 +139,11 @@ fn config_entry(config: &ConfigEntry) -> CreatableTopicConfigs {
         .with_is_sensitive(config.is_sensitive)
 }
 
-fn topic_error(name: TopicName, code: ErrorCode, message: Option<String>) -> CreatableTopicResult {
+fn topic_error(name: TopicName, failure: Outcome) -> CreatableTopicResult {
     CreatableTopicResult::default()
         .with_name(name)
-        .with_error_code(code as i16)
-        .with_error_message(message.map(|message| wire_str(&message)))
+        .with_error_code(failure.code)
+        .with_error_message(failure.message)
         .with_num_partitions(-1)
         .with_replication_factor(-1)
         .with_configs(Some(Vec::new()))

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::{Call, Handler};
 use crate::convert::{CLUSTER_OPERATIONS, authorized_operations, optional_wire_str, wire_str};
+use crate::error_mapping::Outcome;
 use crate::{Broker, ControllerApis, Role, voters};
 use ottla_base::common;
 use ottla_controller::METADATA_FEATURE;
@@ -32,7 +33,7 @@ impl Handler for Api {
     ) -> DescribeClusterResponse {
         let response = match response_without_nodes(broker, call, BROKERS) {
             Ok(response) => response,
-            Err((code, message)) => return error_response(code, &message),
+            Err(failure) => return error_response(failure),
         };
         let Call { request, listener, .. } = call;
         let image = broker.image();
@@ -64,12 +65,12 @@ impl Handler<ControllerApis> for Api {
             let message = "Direct-to-controller communication is not supported with the current \
                            MetadataVersion.";
             // Kafka leaves the id out, but an unformatted broker has no other way to learn it.
-            return error_response(ErrorCode::UnsupportedVersion, message)
+            return error_response(Outcome::new(ErrorCode::UnsupportedVersion, message))
                 .with_cluster_id(wire_str(controller.cluster_id()));
         }
         let response = match response_without_nodes(controller, call, CONTROLLERS) {
             Ok(response) => response,
-            Err((code, message)) => return error_response(code, &message),
+            Err(failure) => return error_response(failure),
         };
         let leader = wait_for_leader(controller).await;
         let nodes = controller_endpoints(controller, &call.listener);
@@ -111,7 +112,7 @@ fn response_without_nodes(
     role: &impl Role,
     call: &Call<DescribeClusterRequest>,
     listener_type: i8,
-) -> Result<DescribeClusterResponse, (ErrorCode, String)> {
+) -> Result<DescribeClusterResponse, Outcome> {
     let Call { request, header, .. } = call;
     if let Some(error) = endpoint_type_error(listener_type, request.endpoint_type, header.version) {
         return Err(error);
@@ -126,11 +127,7 @@ fn response_without_nodes(
 
 /// The error for a request that expects another endpoint type than this listener's. v0 has neither
 /// the field nor the specific error codes.
-fn endpoint_type_error(
-    listener_type: i8,
-    requested: i8,
-    version: i16,
-) -> Option<(ErrorCode, String)> {
+fn endpoint_type_error(listener_type: i8, requested: i8, version: i16) -> Option<Outcome> {
     let name = |endpoint_type| {
         if endpoint_type == BROKERS { "BROKER" } else { "CONTROLLER" }
     };
@@ -147,7 +144,7 @@ fn endpoint_type_error(
         }
         other => (ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {other}")),
     };
-    Some((if version == 0 { ErrorCode::InvalidRequest } else { code }, message))
+    Some(Outcome::new(if version == 0 { ErrorCode::InvalidRequest } else { code }, &message))
 }
 
 fn described_node(id: common::BrokerId, endpoint: &Endpoint) -> DescribeClusterBroker {
@@ -157,10 +154,10 @@ fn described_node(id: common::BrokerId, endpoint: &Endpoint) -> DescribeClusterB
         .with_port(i32::from(endpoint.port))
 }
 
-fn error_response(code: ErrorCode, message: &str) -> DescribeClusterResponse {
+fn error_response(failure: Outcome) -> DescribeClusterResponse {
     DescribeClusterResponse::default()
-        .with_error_code(code as i16)
-        .with_error_message(Some(wire_str(message)))
+        .with_error_code(failure.code)
+        .with_error_message(failure.message)
         .with_endpoint_type(BROKERS)
 }
 
@@ -181,9 +178,12 @@ mod tests {
             (BROKERS,     3,           2,       Some(ErrorCode::UnsupportedEndpointType)),
         ];
         for (listener_type, requested, version, code) in table {
-            let actual =
-                endpoint_type_error(listener_type, requested, version).map(|(code, _)| code);
-            assert_eq!(actual, code, "{requested} of {listener_type}, v{version}");
+            let actual = endpoint_type_error(listener_type, requested, version).map(|it| it.code);
+            assert_eq!(
+                actual,
+                code.map(|code| code as i16),
+                "{requested} of {listener_type}, v{version}"
+            );
         }
     }
 }

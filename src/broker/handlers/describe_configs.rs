@@ -3,6 +3,7 @@
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::convert::wire_str;
+use crate::error_mapping::{INVALID_REQUEST_MESSAGE, Outcome};
 use crate::{Role, loggers};
 use ottla_base::telemetry::loggers::global;
 use ottla_config::{self as config, ConfigEntry};
@@ -22,8 +23,6 @@ use ottla_protocol::messages::describe_configs_response::{
 const CLIENT_METRICS_SOURCE: i8 = 7;
 
 pub struct Api;
-
-type CodeAndMessage = (ErrorCode, String);
 
 impl<S: Role> Handler<S> for Api {
     type Request = StreamedDescribeConfigsRequest;
@@ -48,8 +47,8 @@ impl<S: Role> Handler<S> for Api {
                 .with_resource_name(resource.resource_name.clone());
             match describe_resource(role, resource, request) {
                 Ok(configs) => result.with_configs(configs),
-                Err((code, message)) => {
-                    result.with_error_code(code as i16).with_error_message(Some(wire_str(&message)))
+                Err(Outcome { code, message }) => {
+                    result.with_error_code(code).with_error_message(message)
                 }
             }
         });
@@ -61,7 +60,7 @@ fn describe_resource(
     role: &dyn Role,
     resource: &DescribeConfigsResource,
     request: &DescribeConfigsRequest,
-) -> Result<Vec<DescribeConfigsResourceResult>, CodeAndMessage> {
+) -> Result<Vec<DescribeConfigsResourceResult>, Outcome> {
     let keys: Vec<&str> = resource.configuration_keys.iter().flatten().map(|key| &**key).collect();
     let name: &str = &resource.resource_name;
     let to_entries = |entries: Vec<ConfigEntry>| {
@@ -71,44 +70,38 @@ fn describe_resource(
         Some(ConfigResourceType::Topic) => describe_topic(role, name, &keys).map(to_entries),
         Some(ConfigResourceType::Broker) => describe_broker(role, name, &keys).map(to_entries),
         Some(ConfigResourceType::BrokerLogger) if name.is_empty() => {
-            Err((ErrorCode::InvalidRequest, "Broker id must not be empty".to_owned()))
+            Err(invalid("Broker id must not be empty"))
         }
         Some(ConfigResourceType::BrokerLogger) => {
             check_broker_id(role, name, "").map(|()| loggers::describe(global(), &keys))
         }
         Some(ConfigResourceType::ClientMetrics) if name.is_empty() => {
-            let message = "Client metrics subscription name must not be empty";
-            Err((ErrorCode::InvalidRequest, message.to_owned()))
+            Err(invalid("Client metrics subscription name must not be empty"))
         }
         Some(ConfigResourceType::ClientMetrics) => Ok(describe_client_metrics(role, name, &keys)),
         Some(ConfigResourceType::Group) if name.is_empty() => {
-            Err((ErrorCode::InvalidRequest, "Group name must not be empty".to_owned()))
+            Err(invalid("Group name must not be empty"))
         }
         Some(ConfigResourceType::Group) => {
             let overrides = role.image().configs(&ConfigResource::group(name)).map(to_values);
             let entries = role.config().describe_group(&overrides.unwrap_or_default(), &keys);
             Ok(to_entries(entries))
         }
-        None => {
-            let message = "This most likely occurs because of a request being malformed by the \
-                           client library or the message was sent to an incompatible broker. See \
-                           the broker logs for more details.";
-            Err((ErrorCode::InvalidRequest, message.to_owned()))
-        }
+        None => Err(invalid(INVALID_REQUEST_MESSAGE)),
     }
 }
 
-fn describe_topic(
-    role: &dyn Role,
-    name: &str,
-    keys: &[&str],
-) -> Result<Vec<ConfigEntry>, CodeAndMessage> {
+fn invalid(message: &str) -> Outcome {
+    Outcome::new(ErrorCode::InvalidRequest, message)
+}
+
+fn describe_topic(role: &dyn Role, name: &str, keys: &[&str]) -> Result<Vec<ConfigEntry>, Outcome> {
     if let Err(error) = ottla_controller::check_topic_name(name) {
-        return Err((ErrorCode::InvalidTopicException, error.to_string()));
+        return Err(Outcome::new(ErrorCode::InvalidTopicException, &error.to_string()));
     }
     let image = role.image();
     if image.topic(name).is_none() {
-        return Err((ErrorCode::UnknownTopicOrPartition, String::new()));
+        return Err(Outcome::new(ErrorCode::UnknownTopicOrPartition, ""));
     }
     let overrides = image.topic_configs(name).map(to_values).unwrap_or_default();
     Ok(role.config().describe_topic(&overrides, keys))
@@ -118,7 +111,7 @@ fn describe_broker(
     role: &dyn Role,
     name: &str,
     keys: &[&str],
-) -> Result<Vec<ConfigEntry>, CodeAndMessage> {
+) -> Result<Vec<ConfigEntry>, Outcome> {
     if name.is_empty() {
         let image = role.image();
         let cluster =
@@ -131,14 +124,13 @@ fn describe_broker(
 
 /// Checks that `name` is this node's id. `alternative` is the part of Kafka's error message that
 /// names other accepted values.
-fn check_broker_id(role: &dyn Role, name: &str, alternative: &str) -> Result<(), CodeAndMessage> {
-    let invalid = |message: String| (ErrorCode::InvalidRequest, message);
+fn check_broker_id(role: &dyn Role, name: &str, alternative: &str) -> Result<(), Outcome> {
     let id: i32 = name
         .parse()
-        .map_err(|_| invalid(format!("Broker id must be an integer, but it is: {name}")))?;
+        .map_err(|_| invalid(&format!("Broker id must be an integer, but it is: {name}")))?;
     if id != role.id().0 {
         let expected = role.id();
-        return Err(invalid(format!(
+        return Err(invalid(&format!(
             "Unexpected broker id, expected {expected}{alternative} but received {name}"
         )));
     }

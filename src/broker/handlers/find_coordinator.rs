@@ -4,6 +4,7 @@
 use super::{Call, Handler};
 use crate::auto_create;
 use crate::convert::wire_str;
+use crate::error_mapping::INVALID_REQUEST_MESSAGE;
 use crate::{Broker, Role};
 use ottla_base::common::BrokerId;
 use ottla_metadata::{GROUP_TOPIC, TXN_TOPIC};
@@ -141,10 +142,6 @@ fn coordinator_entry(
 fn error_message(code: ErrorCode) -> StrBytes {
     wire_str(match code {
         ErrorCode::CoordinatorNotAvailable => "The coordinator is not available.",
-        _ => {
-            "This most likely occurs because of a request being malformed by the client library \
-             or the message was sent to an incompatible broker. See the broker logs for more \
-             details."
-        }
+        _ => INVALID_REQUEST_MESSAGE,
     })
 }
