@@ -1,16 +1,13 @@
 //! Authorization of the APIs that log clients in, or manage ACLs, SCRAM users, delegation tokens
 //! and quotas.
 
-use std::collections::BTreeSet;
-
 use super::{AccessContext, AccessDecision, Authorize, cluster_rules, denial_message, open_rules};
 use crate::convert::wire_str;
+use crate::error_mapping::Outcome;
 use crate::handlers::create_delegation_token::token_owner;
 use crate::handlers::describe_delegation_token::TokenQuery;
+use crate::handlers::{alter_user_scram_credentials, create_acls, delete_acls};
 use ottla_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
-use ottla_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
-use ottla_protocol::messages::create_acls_response::AclCreationResult;
-use ottla_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use ottla_protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
 use ottla_protocol::messages::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
@@ -29,13 +26,14 @@ open_rules! { RenewDelegationTokenRequest, ExpireDelegationTokenRequest }
 
 cluster_rules! { DescribeAclsRequest: Describe, with_error_message; }
 
+fn denial_outcome(code: i16) -> Outcome {
+    Outcome { code, message: denial_message(code) }
+}
+
 impl Authorize for CreateAclsRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         AccessDecision::deny_if(access.denial(Alter, Cluster), |code| {
-            let result = AclCreationResult::default()
-                .with_error_code(code)
-                .with_error_message(denial_message(code));
-            Self::Response::default().with_results(vec![result; self.creations.len()])
+            create_acls::failure(self, denial_outcome(code))
         })
     }
 }
@@ -43,10 +41,7 @@ impl Authorize for CreateAclsRequest {
 impl Authorize for DeleteAclsRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         AccessDecision::deny_if(access.denial(Alter, Cluster), |code| {
-            let result = DeleteAclsFilterResult::default()
-                .with_error_code(code)
-                .with_error_message(denial_message(code));
-            Self::Response::default().with_filter_results(vec![result; self.filters.len()])
+            delete_acls::failure(self, denial_outcome(code))
         })
     }
 }
@@ -95,14 +90,7 @@ impl Authorize for DescribeUserScramCredentialsRequest {
 impl Authorize for AlterUserScramCredentialsRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         AccessDecision::deny_if(access.denial(Alter, Cluster), |code| {
-            let deleted = self.deletions.iter().map(|it| &it.name);
-            let users: BTreeSet<_> =
-                deleted.chain(self.upsertions.iter().map(|it| &it.name)).collect();
-            let results = users.into_iter().map(|user| {
-                let result = AlterUserScramCredentialsResult::default().with_user(user.clone());
-                result.with_error_code(code).with_error_message(denial_message(code))
-            });
-            Self::Response::default().with_results(results.collect())
+            alter_user_scram_credentials::failure(self, denial_outcome(code))
         })
     }
 }

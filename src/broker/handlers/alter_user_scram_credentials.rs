@@ -30,7 +30,7 @@ impl Handler<ControllerApis> for Api {
     ) -> AlterUserScramCredentialsResponse {
         let results = match submit(controller, to_params(&call.request)).await {
             Ok(results) => results,
-            Err(outcome) => return failure(call, &outcome),
+            Err(outcome) => return failure(&call.request, outcome),
         };
         let results = results.iter().map(|(user, result)| user_result(user, Outcome::of(result)));
         AlterUserScramCredentialsResponse::default().with_results(results.collect())
@@ -39,7 +39,7 @@ impl Handler<ControllerApis> for Api {
 
 impl ForwardedHandler for Api {
     fn error_response(call: &AlterCall, code: ErrorCode) -> AlterUserScramCredentialsResponse {
-        failure(call, &failure_outcome(code))
+        failure(&call.request, failure_outcome(code))
     }
 }
 
@@ -61,9 +61,12 @@ fn to_params(request: &AlterUserScramCredentialsRequest) -> AlterCredentialsPara
     AlterCredentialsParams { alterations: deletions.chain(upsertions).collect() }
 }
 
-fn failure(call: &AlterCall, outcome: &Outcome) -> AlterUserScramCredentialsResponse {
-    let deleted = call.request.deletions.iter().map(|it| it.name.as_str());
-    let upserted = call.request.upsertions.iter().map(|it| it.name.as_str());
+pub fn failure(
+    request: &AlterUserScramCredentialsRequest,
+    outcome: Outcome,
+) -> AlterUserScramCredentialsResponse {
+    let deleted = request.deletions.iter().map(|it| it.name.as_str());
+    let upserted = request.upsertions.iter().map(|it| it.name.as_str());
     let users: BTreeSet<&str> = deleted.chain(upserted).collect();
     let results = users.into_iter().map(|user| user_result(user, outcome.clone()));
     AlterUserScramCredentialsResponse::default().with_results(results.collect())

@@ -28,7 +28,7 @@ impl Handler<ControllerApis> for Api {
     ) -> CreateAclsResponse {
         let creations = &call.request.creations;
         if let Err(outcome) = check_authorizer(controller) {
-            return failure(call, outcome);
+            return failure(&call.request, outcome);
         }
         // Kafka fails on these before it looks at any single ACL.
         if creations.iter().any(has_filter_code) {
@@ -37,14 +37,14 @@ impl Handler<ControllerApis> for Api {
         let params = CreateAclsParams { acls: creations.iter().map(parse_acl).collect() };
         match submit(controller, params).await {
             Ok(results) => response(results.iter().map(Outcome::of)),
-            Err(outcome) => failure(call, outcome),
+            Err(outcome) => failure(&call.request, outcome),
         }
     }
 }
 
 impl ForwardedHandler for Api {
     fn error_response(call: &Call<CreateAclsRequest>, code: ErrorCode) -> CreateAclsResponse {
-        failure(call, failure_outcome(code))
+        failure(&call.request, failure_outcome(code))
     }
 }
 
@@ -80,8 +80,8 @@ fn parse_acl(creation: &AclCreation) -> Result<AclBinding, AclError> {
     })
 }
 
-fn failure(call: &Call<CreateAclsRequest>, outcome: Outcome) -> CreateAclsResponse {
-    response(std::iter::repeat_n(outcome, call.request.creations.len()))
+pub fn failure(request: &CreateAclsRequest, outcome: Outcome) -> CreateAclsResponse {
+    response(std::iter::repeat_n(outcome, request.creations.len()))
 }
 
 fn response(outcomes: impl Iterator<Item = Outcome>) -> CreateAclsResponse {

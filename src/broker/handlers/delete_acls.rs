@@ -30,12 +30,12 @@ impl Handler<ControllerApis> for Api {
         call: &Call<DeleteAclsRequest>,
     ) -> DeleteAclsResponse {
         if let Err(outcome) = check_authorizer(controller) {
-            return failure(call, outcome);
+            return failure(&call.request, outcome);
         }
         let filters = call.request.filters.iter().map(parse_filter).collect();
         let results = match submit(controller, DeleteAclsParams { filters }).await {
             Ok(results) => results,
-            Err(outcome) => return failure(call, outcome),
+            Err(outcome) => return failure(&call.request, outcome),
         };
         let results = results.iter().map(|result| {
             let acls = result.iter().flatten().map(matching_acl);
@@ -47,7 +47,7 @@ impl Handler<ControllerApis> for Api {
 
 impl ForwardedHandler for Api {
     fn error_response(call: &Call<DeleteAclsRequest>, code: ErrorCode) -> DeleteAclsResponse {
-        failure(call, failure_outcome(code))
+        failure(&call.request, failure_outcome(code))
     }
 }
 
@@ -70,8 +70,8 @@ pub(super) fn parse_filter(filter: &DeleteAclsFilter) -> Result<AclFilter, AclEr
     })
 }
 
-fn failure(call: &Call<DeleteAclsRequest>, outcome: Outcome) -> DeleteAclsResponse {
-    let results = vec![filter_result(outcome); call.request.filters.len()];
+pub fn failure(request: &DeleteAclsRequest, outcome: Outcome) -> DeleteAclsResponse {
+    let results = vec![filter_result(outcome); request.filters.len()];
     DeleteAclsResponse::default().with_filter_results(results)
 }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use super::metadata::is_reachable;
 use super::{Call, Handler};
 use crate::Broker;
 use crate::convert::{TOPIC_OPERATIONS, wire_str};
@@ -170,11 +171,7 @@ impl PageBuilder<'_> {
         index: i32,
         partition: &PartitionRegistration,
     ) -> DescribeTopicPartitionsResponsePartition {
-        let is_reachable = |id: &common::BrokerId| {
-            self.image.broker(*id).is_some_and(|node| {
-                !node.is_fenced && node.endpoints.iter().any(|e| *e.name == *self.listener)
-            })
-        };
+        let is_reachable = |id: &common::BrokerId| is_reachable(self.image, *id, self.listener);
         let ids =
             |ids: &[common::BrokerId]| ids.iter().map(|id| BrokerId(id.0)).collect::<Vec<_>>();
         let leader = partition.leader.filter(is_reachable);

@@ -12,7 +12,7 @@ use crate::convert::{
     authorized_operations, optional_wire_str, wire_str,
 };
 use crate::{Broker, Role, auto_create};
-use ottla_base::common::TopicId;
+use ottla_base::common::{self, TopicId};
 use ottla_metadata::{self as metadata, Image, PartitionRegistration, TopicImage};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -150,12 +150,8 @@ fn describe_partition(
     image: &Image,
     options: &ResponseOptions<'_>,
 ) -> MetadataResponsePartition {
-    let is_reachable = |id: &ottla_base::common::BrokerId| {
-        image.broker(*id).is_some_and(|node| {
-            !node.is_fenced && listener_endpoint(node, options.listener).is_some()
-        })
-    };
-    let ids = |ids: &[ottla_base::common::BrokerId]| {
+    let is_reachable = |id: &common::BrokerId| is_reachable(image, *id, options.listener);
+    let ids = |ids: &[common::BrokerId]| {
         // v0 lists only reachable replicas.
         let listed = ids.iter().filter(|id| options.version > 0 || is_reachable(id));
         listed.map(|id| BrokerId(id.0)).collect::<Vec<_>>()
@@ -188,11 +184,10 @@ fn describe_partition(
         .with_offline_replicas(offline.map(|id| BrokerId(id.0)).collect())
 }
 
-fn listener_endpoint<'a>(
-    node: &'a metadata::BrokerRegistration,
-    listener: &str,
-) -> Option<&'a metadata::Endpoint> {
-    node.endpoints.iter().find(|endpoint| *endpoint.name == *listener)
+/// Whether a client of `listener` can connect to the broker `id`.
+pub fn is_reachable(image: &Image, id: common::BrokerId, listener: &str) -> bool {
+    let node = image.broker(id).filter(|node| !node.is_fenced);
+    node.is_some_and(|node| node.endpoints.iter().any(|endpoint| *endpoint.name == *listener))
 }
 
 pub fn invalid_request_response(topics: &[MetadataRequestTopic]) -> MetadataResponse {
