@@ -74,7 +74,7 @@ impl ControllerDispatcher {
             Err(code) => Err(code),
         };
         let response = match message {
-            Ok(message) => OttlaQuorumResponse::default().with_error_code(0).with_message(message),
+            Ok(message) => OttlaQuorumResponse::default().with_message(message),
             Err(code) => OttlaQuorumResponse::default().with_error_code(code as i16),
         };
         let reply = encode_frame(&call.header, response.error_code != 0, &|out| {

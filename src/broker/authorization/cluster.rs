@@ -120,11 +120,10 @@ impl Authorize for ListPartitionReassignmentsRequest {
                     .with_name(topic.name.clone())
                     .with_partitions(topic.partition_indexes.iter().map(to_partition).collect())
             });
-            let (error_message, topics) = (denial_message(error_code), topics.collect());
             Self::Response::default()
                 .with_error_code(error_code)
-                .with_error_message(error_message)
-                .with_topics(topics)
+                .with_error_message(denial_message(error_code))
+                .with_topics(topics.collect())
         })
     }
 }

@@ -128,13 +128,9 @@ impl Authorize for DeleteGroupsRequest {
         let mut seen = HashSet::new();
         self.groups_names.retain(|id| seen.insert(id.clone()));
         let denied = take_denied(&mut self.groups_names, |id| {
-            let error_code = access.denial(Delete, Group(id))?;
-            Some(
-                DeletableGroupResult::default()
-                    .with_group_id(id.clone())
-                    .with_error_code(error_code)
-                    .with_error_message(None),
-            )
+            let code = access.denial(Delete, Group(id))?;
+            let result = DeletableGroupResult::default().with_group_id(id.clone());
+            Some(result.with_error_code(code).with_error_message(None))
         });
         AccessDecision::append(denied, |response: &mut Self::Response| &mut response.results)
     }

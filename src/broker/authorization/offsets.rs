@@ -118,12 +118,8 @@ impl Authorize for OffsetFetchRequest {
         }
         let denied_groups = take_denied(&mut self.groups, |group| {
             let error_code = access.denial(Describe, Group(&group.group_id))?;
-            let group_id = group.group_id.clone();
-            Some(
-                OffsetFetchResponseGroup::default()
-                    .with_group_id(group_id)
-                    .with_error_code(error_code),
-            )
+            let result = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
+            Some(result.with_error_code(error_code))
         });
         let denied_topics: Vec<_> =
             self.groups.iter_mut().map(|group| take_denied_topics(group, &access)).collect();
@@ -159,12 +155,8 @@ fn take_denied_topics(
                 .with_metadata(Some(wire_str("")))
                 .with_error_code(error_code)
         });
-        Some(
-            OffsetFetchResponseTopics::default()
-                .with_name(topic.name.clone())
-                .with_topic_id(topic.topic_id)
-                .with_partitions(partitions.collect()),
-        )
+        let result = OffsetFetchResponseTopics::default().with_name(topic.name.clone());
+        Some(result.with_topic_id(topic.topic_id).with_partitions(partitions.collect()))
     }))
 }
 

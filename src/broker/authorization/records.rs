@@ -166,11 +166,8 @@ impl Authorize for ListOffsetsRequest {
                     .with_offset(NO_OFFSET)
                     .with_leader_epoch(-1)
             });
-            Some(
-                ListOffsetsTopicResponse::default()
-                    .with_name(topic.name.clone())
-                    .with_partitions(partitions.collect()),
-            )
+            let result = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
+            Some(result.with_partitions(partitions.collect()))
         });
         AccessDecision::append(denied, |response: &mut Self::Response| &mut response.topics)
     }

@@ -50,21 +50,14 @@ fn dir_result(dir: LogDirDescription, has_cordons: bool) -> DescribeLogDirsResul
         return result.with_error_code(ErrorCode::KafkaStorageError as i16);
     };
     let bytes = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
-    let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
     // The logs are sorted, so the partitions of a topic are adjacent.
-    for log in &online.logs {
-        let name = &log.partition.topic;
-        match topics.last_mut().filter(|last| *last.name == **name) {
-            Some(topic) => topic.partitions.push(partition_result(log)),
-            None => topics.push(
-                DescribeLogDirsTopic::default()
-                    .with_name(wire_str(name))
-                    .with_partitions(vec![partition_result(log)]),
-            ),
-        }
-    }
+    let topics = online.logs.chunk_by(|a, b| a.partition.topic == b.partition.topic).map(|logs| {
+        DescribeLogDirsTopic::default()
+            .with_name(wire_str(&logs[0].partition.topic))
+            .with_partitions(logs.iter().map(partition_result).collect())
+    });
     result
-        .with_topics(topics)
+        .with_topics(topics.collect())
         .with_is_cordoned(has_cordons && online.is_cordoned)
         .with_total_bytes(bytes(online.space.total_bytes))
         .with_usable_bytes(bytes(online.space.usable_bytes))

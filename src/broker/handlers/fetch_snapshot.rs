@@ -39,27 +39,23 @@ impl Handler<ControllerApis> for Api {
             false => Err(ErrorCode::UnknownTopicOrPartition),
         };
         let leader = leader_hint(controller);
+        let failure =
+            |code: ErrorCode| PartitionSnapshotResponse::default().with_error_code(code as i16);
+        let hint =
+            LeaderIdAndEpoch::default().with_leader_id(leader.id).with_leader_epoch(leader.epoch);
         let partition = result
-            .unwrap_or_else(|code| {
-                PartitionSnapshotResponse::default().with_error_code(code as i16)
-            })
+            .unwrap_or_else(failure)
             .with_index(requested.partition)
-            .with_current_leader(
-                LeaderIdAndEpoch::default()
-                    .with_leader_id(leader.id)
-                    .with_leader_epoch(leader.epoch),
-            );
+            .with_current_leader(hint);
         let node_endpoints = leader.endpoint.iter().map(|endpoint| {
             NodeEndpoint::default()
                 .with_node_id(leader.id)
                 .with_host(wire_str(&endpoint.host))
                 .with_port(endpoint.port)
         });
-        let name = wire_str(&topic.name);
+        let topic = TopicSnapshotResponse::default().with_name(wire_str(&topic.name));
         FetchSnapshotResponse::default()
-            .with_topics(vec![
-                TopicSnapshotResponse::default().with_name(name).with_partitions(vec![partition]),
-            ])
+            .with_topics(vec![topic.with_partitions(vec![partition])])
             .with_node_endpoints(node_endpoints.collect())
     }
 }

@@ -60,9 +60,8 @@ impl ForwardedHandler for Api {
         _: &Call<ListPartitionReassignmentsRequest>,
         code: ErrorCode,
     ) -> ListPartitionReassignmentsResponse {
-        let error_code = code as i16;
         ListPartitionReassignmentsResponse::default()
-            .with_error_code(error_code)
+            .with_error_code(code as i16)
             .with_error_message(None)
     }
 }
@@ -74,13 +73,12 @@ fn ongoing<'a>(
     let numbers = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect();
     let partitions = indexes.filter_map(|index| {
         let partition = topic.partition(*index).filter(|it| it.is_reassigning())?;
-        Some(
-            OngoingPartitionReassignment::default()
-                .with_partition_index(*index)
-                .with_replicas(numbers(&partition.replicas))
-                .with_adding_replicas(numbers(&partition.adding_replicas))
-                .with_removing_replicas(numbers(&partition.removing_replicas)),
-        )
+        let ongoing = OngoingPartitionReassignment::default()
+            .with_partition_index(*index)
+            .with_replicas(numbers(&partition.replicas))
+            .with_adding_replicas(numbers(&partition.adding_replicas))
+            .with_removing_replicas(numbers(&partition.removing_replicas));
+        Some(ongoing)
     });
     let partitions: Vec<_> = partitions.collect();
     (!partitions.is_empty()).then(|| {
