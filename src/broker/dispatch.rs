@@ -93,11 +93,8 @@ impl<S: Role> Dispatcher<S> {
         }
         let mut meter = self.meter(&call, start);
         let mut response = meter.excluding_waits(pin!(self.respond::<H>(&mut call))).await;
-        RequestProgress::Done(self.throttled_reply(
-            &call.header,
-            &mut response,
-            meter.charge_time(),
-        ))
+        let throttle = meter.charge_time();
+        RequestProgress::Done(self.throttled_reply(&call.header, &mut response, throttle))
     }
 
     /// Encodes a response after which the client must wait for at least `throttle`.

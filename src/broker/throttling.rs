@@ -142,13 +142,13 @@ impl<'a> Meter<'a> {
 impl Drop for Meter<'_> {
     #[inline]
     fn drop(&mut self) {
-        if let Some(account) = self.0.take() {
+        if let Some(account) = &mut self.0 {
             account.close();
         }
     }
 }
 
-// These are not inlined, because every API would get a copy of them.
+// If these were inlined, every API would get a copy of them.
 impl Account<'_> {
     fn take_busy_time(&mut self) -> Duration {
         let now = self.clock.now();
@@ -169,7 +169,7 @@ impl Account<'_> {
 
     /// Charges the encoding of the response, or the work on a request that was abandoned.
     #[inline(never)]
-    fn close(mut self: Box<Self>) {
+    fn close(&mut self) {
         let elsewhere = self.heavy_check_time.as_ref().map_or(Duration::ZERO, |time| *lock(time));
         let busy = self.take_busy_time() + elsewhere;
         self.quotas.record_late_request_time(&self.client, busy);
