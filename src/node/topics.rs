@@ -49,8 +49,9 @@ pub async fn create(broker: &Broker, topics: Vec<TopicSpec>) -> Result<(), NodeE
         broker.reserve_topics(&topics).map_err(|shortage| topic_error(&last.name, shortage))?;
     let deadline = broker.env.clock.deadline_in(CREATION_TIMEOUT);
     for result in broker.create_topics(&topics, deadline).await {
-        let code = ErrorCode::try_from(result.error_code).unwrap_or(ErrorCode::UnknownServerError);
-        if !matches!(code, ErrorCode::None | ErrorCode::TopicAlreadyExists) {
+        if let Err(code) = ErrorCode::check(result.error_code)
+            && code != ErrorCode::TopicAlreadyExists
+        {
             let reason = result.error_message.as_deref().unwrap_or(code.name());
             return Err(topic_error(&result.name, reason));
         }

@@ -94,13 +94,12 @@ impl From<SubmitError> for AttemptError {
 /// Turns an error code of another node's controller into a failed attempt.
 fn check_code(code: i16) -> Result<(), AttemptError> {
     use ErrorCode::{NotController, NotLeaderOrFollower, RequestTimedOut};
-    match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
-        ErrorCode::None => Ok(()),
-        code @ (NotController | NotLeaderOrFollower | RequestTimedOut) => {
-            Err(AttemptError::Retriable(code.name().to_owned()))
+    ErrorCode::check(code).map_err(|code| match code {
+        NotController | NotLeaderOrFollower | RequestTimedOut => {
+            AttemptError::Retriable(code.name().to_owned())
         }
-        code => Err(AttemptError::Final(ControllerClientError::Code(code))),
-    }
+        _ => AttemptError::Final(ControllerClientError::Code(code)),
+    })
 }
 
 impl ControllerClient {

@@ -57,11 +57,10 @@ enum ObserverError {
 }
 
 fn check_code(code: i16) -> Result<(), ObserverError> {
-    match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
-        ErrorCode::None => Ok(()),
-        ErrorCode::OffsetOutOfRange => Err(ObserverError::LogReplaced),
-        code => Err(ObserverError::Code(code)),
-    }
+    ErrorCode::check(code).map_err(|code| match code {
+        ErrorCode::OffsetOutOfRange => ObserverError::LogReplaced,
+        _ => ObserverError::Code(code),
+    })
 }
 
 /// Asks the controllers at `contacts` in turn for the cluster's id, until one knows it.

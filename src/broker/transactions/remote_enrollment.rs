@@ -89,8 +89,7 @@ fn to_results(
 }
 
 fn to_result(code: i16, enrollment: PartitionEnrollment) -> Result<(), TxnCoordinatorError> {
-    Err(match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
-        ErrorCode::None => return Ok(()),
+    ErrorCode::check(code).map_err(|error| match error {
         ErrorCode::CoordinatorLoadInProgress => RetriableTxnError::Loading.into(),
         ErrorCode::NotCoordinator => RetriableTxnError::NotCoordinator.into(),
         ErrorCode::CoordinatorNotAvailable => RetriableTxnError::NotAvailable.into(),

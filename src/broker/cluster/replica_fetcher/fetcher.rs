@@ -171,7 +171,7 @@ impl Fetcher {
         tokio::select! {
             biased;
             result = peers.try_call(leader, request, FETCH_VERSION, timeout) => match result {
-                Ok(response) => match check_code(response.error_code) {
+                Ok(response) => match ErrorCode::check(response.error_code) {
                     Ok(()) => Exchange::Response(response),
                     Err(code) => Exchange::Failed(code.name().to_owned()),
                 },
@@ -366,7 +366,7 @@ impl Fetcher {
         let partition = followed.partition.clone();
         let first_batch = BatchHeader::parse(batches).ok();
         let first_offset = first_batch.map_or(position.end_offset, |header| header.base_offset);
-        let truncation = match check_code(data.error_code) {
+        let truncation = match ErrorCode::check(data.error_code) {
             Ok(()) if data.diverging_epoch.end_offset >= 0 => Truncation::Diverged {
                 epoch: LeaderEpoch(data.diverging_epoch.epoch),
                 end_offset: data.diverging_epoch.end_offset,
@@ -405,13 +405,6 @@ impl Fetcher {
         };
         self.truncations.push(PendingTruncation { partition, position, truncation });
         true
-    }
-}
-
-fn check_code(code: i16) -> Result<(), ErrorCode> {
-    match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
-        ErrorCode::None => Ok(()),
-        code => Err(code),
     }
 }
 
