@@ -36,10 +36,7 @@ impl Exception {
     pub fn check(code: i16, message: Option<&str>) -> Result<(), Self> {
         // In versions without a message the codec fills in an empty one.
         let message = message.filter(|message| !message.is_empty());
-        match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
-            ErrorCode::None => Ok(()),
-            code => Err(Self::from_code(code, message)),
-        }
+        ErrorCode::check(code).map_err(|code| Self::from_code(code, message))
     }
 
     pub fn is(&self, code: ErrorCode) -> bool {
