@@ -6,17 +6,10 @@
 //! Both deliberately leak their client, because destroying it waits for its threads and their
 //! pending DNS lookups.
 
-mod assignment;
 pub mod consumer;
-mod consumer_options;
-mod deserializer;
-mod formatter;
 mod metadata;
 mod monitor;
-mod partitioner;
 pub mod producer;
-mod producer_options;
-mod reader;
 mod shutdown;
 
 use std::fmt::Display;

@@ -26,7 +26,7 @@ impl Partitioner {
             Some(ROUND_ROBIN) => {
                 Ok(Self { ignores_keys: true, bytes_per_partition: 0, bytes: 0, cursor: 0 })
             }
-            Some(class) => Err(super::unknown_class(class, ROUND_ROBIN)),
+            Some(class) => Err(crate::console::unknown_class(class, ROUND_ROBIN)),
         }
     }
 

@@ -3,6 +3,10 @@
 //! As with Kafka's tool, a record that cannot be sent is reported on stderr, and changes the exit
 //! code only with `--sync`.
 
+mod options;
+mod partitioner;
+mod reader;
+
 use std::io::{self, BufReader, ErrorKind, IsTerminal, Read};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::sleep;
@@ -16,14 +20,14 @@ use rdkafka::producer::{
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::monitor::{ClientMonitor, exception, timeout_exception};
-use super::partitioner::Partitioner;
-use super::producer_options::ProducerOptions;
-use super::reader::{LineParser, LineReader, ParsedRecord};
 use super::shutdown::ShutdownSignal;
 use super::{BUSY_TICK, IDLE_TICK, log, metadata, spawn};
 use crate::client::librdkafka;
 use crate::{Exception, Output, ToolError, ToolResult};
+use options::ProducerOptions;
 use ottla_protocol::error::ErrorCode;
+use partitioner::Partitioner;
+use reader::{LineParser, LineReader, ParsedRecord};
 
 const EVENTS_PER_TICK: usize = 16;
 const READ_BYTES: usize = 64 << 10;

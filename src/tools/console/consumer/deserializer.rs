@@ -1,6 +1,6 @@
 //! Kafka's standard deserializers, each followed by Java's `toString()`.
 
-use super::unknown_class;
+use crate::console::unknown_class;
 use crate::{Exception, ToolResult, java};
 
 pub type Deserializer = fn(&[u8]) -> Result<String, Exception>;

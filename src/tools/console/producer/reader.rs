@@ -5,8 +5,8 @@ use std::io::{self, BufRead};
 use rdkafka::message::Header;
 use regex::Regex;
 
-use super::{kafka_exception, warn_of_unknown_keys};
 use crate::client::properties::ClientProperties;
+use crate::console::{kafka_exception, warn_of_unknown_keys};
 use crate::{Exception, ToolError, ToolResult};
 
 /// Splits input where Java's `readLine` does: at LF, CR and CRLF.

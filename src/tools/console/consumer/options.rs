@@ -6,10 +6,10 @@ use rdkafka::Offset;
 use regex::Regex;
 
 use super::formatter::Formatter;
-use super::{
+use crate::client::properties::ClientProperties;
+use crate::console::{
     add_pairs, choose_option_name, complete_properties, deprecation_notice, properties_file,
 };
-use crate::client::properties::ClientProperties;
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use crate::{Output, ToolError, ToolResult, java};
 

@@ -1,12 +1,12 @@
 //! The command line of `kafka-console-producer`.
 
 use super::reader::LineParser;
-use super::{
+use crate::admin::Bootstrap;
+use crate::client::properties::ClientProperties;
+use crate::console::{
     add_pairs, choose_option_name, complete_properties, deprecation_notice, properties_file,
     unknown_class,
 };
-use crate::admin::Bootstrap;
-use crate::client::properties::ClientProperties;
 use crate::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, optional, value,
 };

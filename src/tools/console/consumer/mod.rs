@@ -1,5 +1,10 @@
 //! `kafka-console-consumer`: prints records, and commits exactly those that it has printed.
 
+mod assignment;
+mod deserializer;
+mod formatter;
+mod options;
+
 use std::time::{Duration, Instant};
 
 use rdkafka::Offset;
@@ -7,13 +12,13 @@ use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Message};
 
-use super::assignment::{self, ConsoleConsumer, ConsumerPolicy};
-use super::consumer_options::{ConsumerOptions, ConsumerSource};
 use super::monitor::{ClientMonitor, exception, timeout_exception};
 use super::shutdown::ShutdownSignal;
 use super::{BUSY_TICK, IDLE_TICK, log, spawn};
 use crate::client::librdkafka;
 use crate::{Output, ToolError, ToolResult};
+use assignment::{self, ConsoleConsumer, ConsumerPolicy};
+use options::{ConsumerOptions, ConsumerSource};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 

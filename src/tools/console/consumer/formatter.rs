@@ -6,8 +6,8 @@ use bytes::Bytes;
 use rdkafka::message::{BorrowedMessage, Header, Headers, Message, Timestamp};
 
 use super::deserializer::{self, Deserializer, serialization_exception};
-use super::{unknown_class, warn_of_unknown_keys};
 use crate::client::properties::ClientProperties;
+use crate::console::{unknown_class, warn_of_unknown_keys};
 use crate::coordinator_record::{self, RecordJson, SchemaTable, ValueJson};
 use crate::{Output, ToolError, ToolResult};
 use ottla_protocol::records::{group, txn};

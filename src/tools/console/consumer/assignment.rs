@@ -13,11 +13,11 @@ use rdkafka::types::RDKafkaRespErr;
 use rdkafka::{Offset, TopicPartitionList};
 use regex::Regex;
 
-use super::consumer_options::ConsumerSource;
-use super::monitor::{ClientMonitor, exception};
-use super::{log, metadata};
+use super::options::ConsumerSource;
 use crate::client::ClientError;
 use crate::client::properties::ClientProperties;
+use crate::console::monitor::{ClientMonitor, exception};
+use crate::console::{log, metadata};
 use crate::{Exception, ToolResult};
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
