@@ -23,15 +23,10 @@ class CLibrary:
 # By the crate that carries the source. A crate's own metadata does not cover it.
 C_LIBRARIES = {
     "aws-lc-sys": CLibrary("AWS-LC", "Apache-2.0 OR ISC, and others", "aws-lc/LICENSE"),
-    "libz-sys": CLibrary("zlib", "Zlib", "src/zlib/LICENSE"),
     "lz4-sys": CLibrary("LZ4", "BSD-2-Clause", "liblz4/lib/LICENSE"),
-    "openssl-src": CLibrary("OpenSSL", "Apache-2.0", "openssl/LICENSE.txt"),
-    "rdkafka-sys": CLibrary("librdkafka", "BSD-2-Clause and others", "librdkafka/LICENSES.txt"),
     "zstd-sys": CLibrary("Zstandard", "BSD-3-Clause", "zstd/LICENSE"),
 }
-BINDINGS_ONLY = {"linux-raw-sys", "openssl-sys"}
-# Crates that are published without their licence, and another crate of the same project.
-LICENCE_HOLDERS = {"rdkafka-sys": "rdkafka"}
+BINDINGS_ONLY = {"linux-raw-sys"}
 
 
 @dataclass(frozen=True)
@@ -52,10 +47,8 @@ def components() -> list[Component]:
             title = f"C library {library.name}, from {crate['name']} {crate['version']}"
             text = Path(crate["manifest_path"]).parent / library.licence_file
             found.append(Component(title, library.licence, [text]))
-    by_name = {crate["name"]: crate for crate in linked}
     for crate in linked:
-        holder = LICENCE_HOLDERS.get(crate["name"])
-        texts = licence_files(by_name[holder] if holder else crate)
+        texts = licence_files(crate)
         found.append(Component(f"crate {crate['name']} {crate['version']}", crate["license"], texts))
     return found
 

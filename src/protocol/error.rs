@@ -27,7 +27,6 @@ macro_rules! error_codes {
             }
 
             /// Whether a client may send the same request again.
-            #[cfg(any(test, feature = "testing"))]
             pub const fn is_retriable(self) -> bool {
                 match self {
                     $(Self::$name => error_codes!(@is_retriable $($retriable)?),)*

@@ -59,3 +59,8 @@ impl Output {
 pub fn warn(line: impl Display) {
     let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
 }
+
+/// Writes a line to stderr in the log format of Kafka's tools.
+pub fn log(level: &str, message: impl Display) {
+    warn(format!("[{}] {level} {message}", jiff::ZonedDateTime::now().strftime("%F %T,%3f")));
+}

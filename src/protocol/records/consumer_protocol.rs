@@ -20,6 +20,14 @@ impl ConsumerProtocolSubscription {
         let (mut bytes, version) = split_prefix(metadata)?;
         Ok((Self::decode(&mut bytes, version.clamp(0, LATEST_VERSION))?, version))
     }
+
+    /// Encodes the subscription in the latest version.
+    ///
+    /// # Errors
+    /// [`EncodeError`] if a topic name is too long.
+    pub fn to_bytes(&self) -> Result<Bytes, EncodeError> {
+        encode_with_prefix(LATEST_VERSION, |out| self.encode(out, LATEST_VERSION))
+    }
 }
 
 impl ConsumerProtocolAssignment {

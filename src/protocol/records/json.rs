@@ -4,6 +4,7 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -103,7 +104,7 @@ impl JsonConverter {
             FieldType::String => Arc::<str>::read_nullable(bytes, format)?.map(|text| quote(&text)),
             FieldType::Bytes | FieldType::Records => {
                 Bytes::read_nullable(bytes, format)?.map(|content| {
-                    let base64 = || quote(&openssl::base64::encode_block(&content));
+                    let base64 = || quote(&BASE64_STANDARD.encode(&content));
                     self.convert_consumer_protocol(field, &content).unwrap_or_else(base64)
                 })
             }

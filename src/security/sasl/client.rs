@@ -34,10 +34,6 @@ impl PasswordLogin {
         Ok(Self(PasswordMechanism::Scram(Arc::new(login))))
     }
 
-    pub fn is_token(&self) -> bool {
-        matches!(&self.0, PasswordMechanism::Scram(login) if login.is_token)
-    }
-
     pub fn start(&self) -> ClientExchange {
         match &self.0 {
             PasswordMechanism::Plain { message } => {

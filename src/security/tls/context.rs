@@ -27,6 +27,27 @@ pub fn client_config(keys: &SslKeys, env: &Env) -> Result<Arc<ClientConfig>, Tls
     Ok(TlsContext::new(&StoreFiles::read(keys, &env.files)?, &env.clock)?.client)
 }
 
+/// The same for a caller that has loaded the stores. Of `keys`, it takes only the algorithms.
+pub fn client_config_with_stores(
+    keys: &SslKeys,
+    identity: Option<Arc<Identity>>,
+    trust_store: Arc<TrustStore>,
+    clock: &Clock,
+) -> Result<Arc<ClientConfig>, TlsError> {
+    let (provider, versions) = select_algorithms(keys)?;
+    let verifier = ServerVerifier { trust_store, checks_host: checks_host(keys)? };
+    let builder = ClientConfig::builder_with_details(provider, Arc::new(WallClock(clock.clone())));
+    let builder = builder.with_protocol_versions(&versions);
+    let builder = builder.map_err(|error| TlsError::new(error.to_string()))?;
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    let mut client = match identity {
+        Some(identity) => builder.with_client_cert_resolver(identity),
+        None => builder.with_no_client_auth(),
+    };
+    client.resumption = Resumption::disabled();
+    Ok(Arc::new(client))
+}
+
 pub struct TlsContext {
     pub keys: SslKeys,
     pub digest: StoreDigest,
@@ -41,13 +62,13 @@ impl TlsContext {
     pub fn new(files: &StoreFiles<'_>, clock: &Clock) -> Result<Self, TlsError> {
         let keys = files.keys;
         let (provider, versions) = select_algorithms(keys)?;
-        let checks_host = checks_host(keys)?;
         let identity = files.identity()?.map(Arc::new);
         let trust_store = Arc::new(files.trust_store()?);
+        let client = client_config_with_stores(keys, identity.clone(), trust_store.clone(), clock)?;
         let clock = Arc::new(WallClock(clock.clone()));
         let invalid = |error: rustls::Error| TlsError::new(error.to_string());
 
-        let builder = ServerConfig::builder_with_details(provider.clone(), clock.clone());
+        let builder = ServerConfig::builder_with_details(provider, clock);
         let builder = builder.with_protocol_versions(&versions).map_err(invalid)?;
         let builder = match keys.client_auth {
             ClientAuth::None => builder.with_no_client_auth(),
@@ -65,17 +86,7 @@ impl TlsContext {
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
 
-        let builder = ClientConfig::builder_with_details(provider, clock);
-        let builder = builder.with_protocol_versions(&versions).map_err(invalid)?;
-        let verifier = ServerVerifier { trust_store: trust_store.clone(), checks_host };
-        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-        let mut client = match &identity {
-            Some(identity) => builder.with_client_cert_resolver(identity.clone()),
-            None => builder.with_no_client_auth(),
-        };
-        client.resumption = Resumption::disabled();
-
-        let (server, client) = (Arc::new(server), Arc::new(client));
+        let server = Arc::new(server);
         Ok(Self {
             keys: keys.clone(),
             digest: files.digest(),

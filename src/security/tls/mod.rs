@@ -29,10 +29,12 @@ pub mod testing;
 mod tests;
 mod trust;
 
-pub use context::client_config;
+pub use context::{client_config, client_config_with_stores};
 pub use error::{StoreError, TlsError};
 pub use generate::generate;
+pub use identity::Identity;
 pub use listener::ListenerTls;
 pub use names::server_name;
 pub use sources::{StoreDigest, StoreFiles};
 pub use stores::KeyStore;
+pub use trust::TrustStore;

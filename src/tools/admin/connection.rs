@@ -1,55 +1,85 @@
-//! A connection to one node. It negotiates API versions and sends one request at a time.
+//! A connection to one node. It negotiates API versions, logs in, and frames requests.
+//!
+//! [`NodeConnection::send`] takes kafka-protocol's messages. `write` and `read` take those with
+//! Ottla's own codec, and let several requests be in flight.
 
-use std::io::{self, Read, Write};
-use std::time::Duration;
+use std::collections::VecDeque;
+use std::fmt::Display;
+use std::io::{self, ErrorKind};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
+    SaslAuthenticateRequest, SaslHandshakeRequest,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
-
-use super::{AttemptError, str_bytes};
-use crate::Exception;
-use crate::client::properties::ClientProperties;
-use crate::client::response;
-use crate::client::transport::{Transport, connect};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
+use ottla_protocol::peer::{self, PeerRequest};
+use ottla_security::sasl::ClientStep;
+
+use super::{AttemptError, str_bytes};
+use crate::client::transport::{Connector, Transport, is_readable};
+use crate::client::{ClientError, response};
+use crate::output::log;
+use crate::{Exception, java};
 
 /// The limit is low enough to reject a TLS alert or an HTTP response misread as a frame length.
-const RESPONSE_BYTES_MAX: u32 = 256 << 20;
+pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// How often a wait for a slow response asks whether to go on.
+const PATIENCE_TICK: Duration = Duration::from_millis(25);
 
-pub(super) struct NodeConnection {
+pub struct NodeConnection {
+    connector: Arc<Connector>,
     transport: Transport,
-    address: String,
-    client_id: StrBytes,
+    pub(super) address: String,
     correlation_id: i32,
+    in_flight: VecDeque<InFlightRequest>,
+    last_use: Instant,
+    /// When to log in again, if the node limits the session's lifetime (KIP-368).
+    login_renewal: Option<Instant>,
     pub versions: ApiVersionsResponse,
 }
 
+struct InFlightRequest {
+    correlation_id: i32,
+    version: i16,
+}
+
 impl NodeConnection {
-    pub fn open(
+    pub(super) fn open(
         address: &str,
-        properties: &ClientProperties,
+        connector: Arc<Connector>,
         timeout: Duration,
     ) -> Result<Self, AttemptError> {
-        let transport = connect(address, properties, timeout).map_err(|error| {
-            if error.is_retriable() {
-                AttemptError::Network(format!("Cannot connect to {address}: {error}"))
-            } else {
-                AttemptError::Fatal(error.into())
-            }
-        })?;
+        let transport = connector
+            .connect(address, timeout.min(connector.tuning.setup_timeout))
+            .map_err(|it| AttemptError::Network(format!("Cannot connect to {address}: {it}")))?;
         let mut connection = Self {
+            connector,
             transport,
             address: address.to_owned(),
-            client_id: str_bytes(properties.get("client.id").unwrap_or("adminclient-1")),
             correlation_id: 0,
+            in_flight: VecDeque::new(),
+            last_use: Instant::now(),
+            login_renewal: None,
             versions: ApiVersionsResponse::default(),
         };
         connection.versions = connection.fetch_api_versions()?;
+        connection.log_in()?;
         Ok(connection)
+    }
+
+    /// Renews the login if that is due. Returns `None` if a new connection is needed: one that has
+    /// something to read between two calls was closed by the node.
+    pub(super) fn reuse(mut self) -> Option<Self> {
+        let is_usable = self.last_use.elapsed() < self.connector.tuning.idle_max
+            && !is_readable(&self.transport.socket, Duration::ZERO)
+            && (self.login_renewal.is_none_or(|it| it > Instant::now()) || self.log_in().is_ok());
+        is_usable.then_some(self)
     }
 
     pub fn set_timeout(&self, timeout: Duration) -> Result<(), AttemptError> {
@@ -61,8 +91,8 @@ impl NodeConnection {
             .with_client_software_name(str_bytes("ottla-tools"))
             .with_client_software_version(str_bytes(env!("CARGO_PKG_VERSION")));
         let unsupported_code = (ErrorCode::UnsupportedVersion as i16).to_be_bytes();
-        for version in (0..=newest_version::<ApiVersionsRequest>()).rev() {
-            let mut body = self.exchange(&request, version)?;
+        for version in (0..=ApiVersionsRequest::VERSIONS.max).rev() {
+            let mut body = self.exchange(&request, version, None)?;
             // An `UNSUPPORTED_VERSION` response is always encoded as version 0.
             if !body.starts_with(&unsupported_code) {
                 let response: ApiVersionsResponse = self.decode(&mut body, version)?;
@@ -73,19 +103,63 @@ impl NodeConnection {
         Err(Exception::from_code(ErrorCode::UnsupportedVersion, None).into())
     }
 
+    fn log_in(&mut self) -> Result<(), AttemptError> {
+        let connector = self.connector.clone();
+        let Some(login) = &connector.login else { return Ok(()) };
+        self.choose_mechanism(login.mechanism.name())?;
+        let start = Instant::now();
+        let mut exchange = login.start()?;
+        let mut message = exchange.first_message();
+        loop {
+            let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
+            let response = self.send(&request, i16::MAX)?;
+            if response.error_code != 0 {
+                let text = response.error_message.as_deref().unwrap_or("Authentication failed");
+                return Err(ClientError::Sasl(text.to_owned()).into());
+            }
+            match exchange.step(&response.auth_bytes).map_err(ClientError::from)? {
+                ClientStep::Send(next) => message = next,
+                ClientStep::Done => {
+                    // Java's client renews a session after about as much of its lifetime.
+                    let lifetime =
+                        Duration::from_millis(response.session_lifetime_ms.max(0) as u64);
+                    self.login_renewal = (!lifetime.is_zero()).then(|| start + lifetime / 20 * 17);
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    fn choose_mechanism(&mut self, mechanism: &str) -> Result<(), AttemptError> {
+        let request = SaslHandshakeRequest::default().with_mechanism(str_bytes(mechanism));
+        let response = self.send(&request, i16::MAX)?;
+        let offers = format!("enabled mechanisms are [{}]", java::join(&response.mechanisms, ", "));
+        Err(AttemptError::from(match ErrorCode::try_from(response.error_code) {
+            Ok(ErrorCode::None) => return Ok(()),
+            Ok(ErrorCode::UnsupportedSaslMechanism) => ClientError::SaslMechanism(format!(
+                "Client SASL mechanism '{mechanism}' not enabled in the server, {offers}"
+            )),
+            _ => ClientError::Sasl(format!(
+                "Unexpected handshake request with client mechanism {mechanism}, {offers}"
+            )),
+        }))
+    }
+
     /// Returns the newest version of `R` that both sides support.
     pub fn version<R: Request>(&self) -> Result<i16, Exception> {
-        let address = &self.address;
-        let api = api_name::<R>();
-        let Some(supported) = self.versions.api_keys.iter().find(|it| it.api_key == R::KEY) else {
+        self.negotiate(R::KEY, R::VERSIONS.min..=R::VERSIONS.max)
+    }
+
+    fn negotiate(&self, key: i16, ours: RangeInclusive<i16>) -> Result<i16, Exception> {
+        let (address, api) = (&self.address, api_name(key));
+        let Some(theirs) = self.versions.api_keys.iter().find(|it| it.api_key == key) else {
             return Err(unsupported(&format!(
                 "The node at {address} does not support the {api} API."
             )));
         };
-        let min = supported.min_version;
-        let max = supported.max_version;
-        let version = max.min(newest_version::<R>());
-        if version < min.max(R::VERSIONS.min) {
+        let (min, max) = (theirs.min_version, theirs.max_version);
+        let version = max.min(*ours.end());
+        if version < min.max(*ours.start()) {
             return Err(unsupported(&format!(
                 "The node at {address} supports only versions {min} to {max} of the {api} API."
             )));
@@ -93,88 +167,159 @@ impl NodeConnection {
         Ok(version)
     }
 
+    /// Sends the newest version up to `max_version` that both sides support, and waits for the
+    /// response.
     pub fn send<R: Request>(
         &mut self,
         request: &R,
-        version: i16,
+        max_version: i16,
     ) -> Result<R::Response, AttemptError> {
-        let mut body = self.exchange(request, version)?;
-        Ok(self.decode(&mut body, version.min(R::VERSIONS.max))?)
+        self.send_patiently(request, max_version, None)
+    }
+
+    /// Like [`Self::send`], but `keeps_waiting` replaces the timeout until the response begins.
+    pub fn send_patiently<R: Request>(
+        &mut self,
+        request: &R,
+        max_version: i16,
+        keeps_waiting: Option<&dyn Fn() -> bool>,
+    ) -> Result<R::Response, AttemptError> {
+        let version = self.version::<R>()?.min(max_version);
+        let mut body = self.exchange(request, version, keeps_waiting)?;
+        Ok(self.decode(&mut body, version)?)
     }
 
     /// Returns the body of the response.
-    fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<Bytes, AttemptError> {
-        self.correlation_id += 1;
+    fn exchange<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+        keeps_waiting: Option<&dyn Fn() -> bool>,
+    ) -> Result<Bytes, AttemptError> {
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
-            .with_correlation_id(self.correlation_id)
-            .with_client_id(Some(self.client_id.clone()));
-        let mut frame = vec![0; 4];
+            .with_correlation_id(self.correlation_id.wrapping_add(1))
+            .with_client_id(Some(str_bytes(&self.connector.client_id)));
+        let mut frame = BytesMut::zeroed(4);
         header
             .encode(&mut frame, R::header_version(version))
-            .and_then(|()| request.encode(&mut frame, version.min(R::VERSIONS.max)))
-            .map_err(|error| {
-                let api = api_name::<R>();
-                unsupported(&format!(
-                    "Version {version} of {api} cannot carry the request: {error}"
-                ))
-            })?;
-        let length = (frame.len() - 4) as u32;
-        frame[..4].copy_from_slice(&length.to_be_bytes());
-        self.transport.write_all(&frame).map_err(|error| self.network_error(&error))?;
-
-        let mut response = self.read_frame()?;
-        if !response.starts_with(&self.correlation_id.to_be_bytes()) {
-            return Err(self.protocol_error("it answers another request").into());
+            .and_then(|()| request.encode(&mut frame, version))
+            .map_err(|error| encode_error(R::KEY, version, &error))?;
+        self.write_frame(frame, R::KEY, version)?;
+        while let Some(keeps_waiting) = keeps_waiting
+            && !is_readable(&self.transport.socket, PATIENCE_TICK)
+        {
+            if !keeps_waiting() {
+                return Err(self.network_error(&ErrorKind::TimedOut.into()));
+            }
         }
+        let (mut response, _) = self.read_frame()?;
         self.decode::<ResponseHeader>(&mut response, R::Response::header_version(version))?;
         Ok(response)
     }
 
-    fn read_frame(&mut self) -> Result<Bytes, AttemptError> {
-        let mut length = [0; 4];
-        self.transport.read_exact(&mut length).map_err(|error| self.network_error(&error))?;
-        let length = u32::from_be_bytes(length);
-        if length > RESPONSE_BYTES_MAX {
-            return Err(self.protocol_error("check the port and security.protocol").into());
+    /// Sends the newest of `versions` that the node supports, and does not wait for the response.
+    pub fn write<R: PeerRequest>(
+        &mut self,
+        request: &R,
+        versions: RangeInclusive<i16>,
+    ) -> Result<(), AttemptError> {
+        let version = self.negotiate(R::KEY as i16, versions)?;
+        let (mut frame, id) = (BytesMut::zeroed(4), self.correlation_id.wrapping_add(1));
+        peer::write_request(request, version, id, &self.connector.client_id, &mut frame)
+            .map_err(|error| encode_error(R::KEY as i16, version, &error))?;
+        self.write_frame(frame, R::KEY as i16, version)
+    }
+
+    /// Reads the response to the oldest request in flight.
+    pub fn read<R: PeerRequest>(&mut self) -> Result<R::Response, AttemptError> {
+        let (frame, version) = self.read_frame()?;
+        Ok(peer::read_response::<R>(frame, version).map_err(|it| self.protocol_error(&it))?.1)
+    }
+
+    /// Forgets the requests in flight, for a Produce with `acks=0`.
+    pub fn expect_no_response(&mut self) {
+        self.in_flight.clear();
+    }
+
+    /// `frame` begins with room for its length.
+    fn write_frame(
+        &mut self,
+        mut frame: BytesMut,
+        key: i16,
+        version: i16,
+    ) -> Result<(), AttemptError> {
+        let length = (frame.len() - 4) as u32;
+        frame[..4].copy_from_slice(&length.to_be_bytes());
+        if self.connector.tuning.logs_requests {
+            let (api, address) = (api_name(key), &self.address);
+            log("DEBUG", format!("Sending {api} v{version} of {length} bytes to {address}"));
         }
-        let mut frame = vec![0; length as usize];
-        self.transport.read_exact(&mut frame).map_err(|error| self.network_error(&error))?;
-        Ok(frame.into())
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        self.in_flight.push_back(InFlightRequest { correlation_id: self.correlation_id, version });
+        self.last_use = Instant::now();
+        let stream = &mut self.transport.stream;
+        stream.write_all(&frame).and_then(|()| stream.flush()).map_err(|it| self.network_error(&it))
+    }
+
+    /// Returns a response with its header, and its version.
+    fn read_frame(&mut self) -> Result<(Bytes, i16), AttemptError> {
+        let mut length = [0; 4];
+        self.transport.stream.read_exact(&mut length).map_err(|it| self.network_error(&it))?;
+        let length = u32::from_be_bytes(length) as usize;
+        if length > RESPONSE_BYTES_MAX {
+            return Err(self.protocol_error(&"check the port and security.protocol").into());
+        }
+        let mut frame = vec![0; length];
+        self.transport.stream.read_exact(&mut frame).map_err(|it| self.network_error(&it))?;
+        match self.in_flight.pop_front() {
+            Some(request) if frame.starts_with(&request.correlation_id.to_be_bytes()) => {
+                Ok((frame.into(), request.version))
+            }
+            _ => Err(self.protocol_error(&"it answers another request").into()),
+        }
     }
 
     fn decode<T: Decodable>(&self, bytes: &mut Bytes, version: i16) -> Result<T, Exception> {
-        response::decode(bytes, version).map_err(|error| self.protocol_error(&error.to_string()))
+        response::decode(bytes, version).map_err(|error| self.protocol_error(&error))
     }
 
+    /// The TLS handshake lasts until the first response, because only then does a client of TLS 1.3
+    /// learn that its certificate was rejected.
     fn network_error(&self, error: &io::Error) -> AttemptError {
         let address = &self.address;
+        let is_handshake = self.connector.has_tls() && self.versions.api_keys.is_empty();
         AttemptError::Network(match error.kind() {
-            io::ErrorKind::UnexpectedEof => format!("{address} closed the connection"),
-            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
+            ErrorKind::InvalidData if is_handshake => {
+                return ClientError::Tls(error.to_string()).into();
+            }
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => {
                 format!("{address} did not answer in time")
             }
+            _ if is_handshake => {
+                format!("{address} closed during the TLS handshake; does the listener speak TLS?")
+            }
+            ErrorKind::UnexpectedEof => format!("{address} closed the connection"),
             _ => format!("The connection to {address} failed: {error}"),
         })
     }
 
-    fn protocol_error(&self, detail: &str) -> Exception {
+    fn protocol_error(&self, detail: &dyn Display) -> Exception {
         let message = format!("{} does not answer in Kafka's protocol: {detail}", self.address);
         Exception::new("org.apache.kafka.common.KafkaException", message)
     }
 }
 
-/// ListOffsets v11 has the layout of v10 and only adds a special timestamp, so it can be sent even
-/// if the codec lacks it.
-fn newest_version<R: Request>() -> i16 {
-    if R::KEY == ApiKey::ListOffsets as i16 { R::VERSIONS.max.max(11) } else { R::VERSIONS.max }
+pub(super) fn api_name(key: i16) -> &'static str {
+    ApiKey::try_from(key).map_or("unknown", ApiKey::name)
 }
 
-pub(super) fn api_name<R: Request>() -> &'static str {
-    ApiKey::try_from(R::KEY).map_or("unknown", ApiKey::name)
+fn encode_error(key: i16, version: i16, error: &dyn Display) -> Exception {
+    let api = api_name(key);
+    unsupported(&format!("Version {version} of {api} cannot carry the request: {error}"))
 }
 
-pub(super) fn unsupported(message: &str) -> Exception {
+fn unsupported(message: &str) -> Exception {
     Exception::from_code(ErrorCode::UnsupportedVersion, Some(message))
 }

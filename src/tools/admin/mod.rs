@@ -2,9 +2,12 @@
 //! the version and, like Java's, retries until `default.api.timeout.ms`.
 //!
 //! This file has the retry loop. `bootstrap`, `routing` and `connection` reach a node; the other
-//! files hold calls that several tools share. Output formatting belongs in the tools.
+//! files hold calls that several tools share. The console tools have loops of their own around the
+//! single attempts, which are the functions that return an [`AttemptError`]. Output formatting belongs
+//! in the tools.
 
 mod bootstrap;
+mod commits;
 mod configs;
 mod connection;
 mod offsets;
@@ -17,42 +20,49 @@ mod topics;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{ApiVersionsResponse, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
+use ottla_base::common::TopicPartition;
+use ottla_protocol::error::ErrorCode;
 
 pub use bootstrap::{Bootstrap, address, await_resolution};
+pub use commits::{Position, Positions};
 pub use configs::{ConfigEntry, ResourceType};
-use connection::{NodeConnection, api_name};
-pub use offsets::{EARLIEST, LATEST};
+use connection::api_name;
+pub use connection::{NodeConnection, RESPONSE_BYTES_MAX};
+pub use offsets::{EARLIEST, LATEST, OffsetQuery, OffsetResults};
 pub use replicas::{ElectionType, Reassignments, Replica};
 pub use routing::{Cluster, Node, RequestTarget};
-pub use topics::{Topics, check_topic_name, reject_empty_name};
+pub use topics::{Topics, check_topic_name, partition_of, reject_empty_name};
 
+use super::client::ClientError;
 use super::client::properties::ClientProperties;
+use super::client::transport::{ConnectionTuning, Connector};
 use super::options::Options;
 use super::output::warn;
 use super::{Exception, ToolResult};
-use ottla_protocol::error::ErrorCode;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(250);
-/// Limits connection setup, so that an unresponsive address leaves time to try the next one.
-const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// An attempt gets this long even near the deadline, so that a slow node is not marked as down.
 const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 pub struct Admin {
-    properties: ClientProperties,
+    /// Bad security settings fail the first call, where each tool has its way to report errors.
+    connector: Result<Arc<Connector>, Exception>,
     /// The bootstrap addresses. The one that responded most recently comes first.
     bootstrap: Vec<String>,
+    /// If this is set, `bootstrap` becomes these addresses and those of the live brokers.
+    seeds: Option<Vec<String>>,
     is_for_controllers: bool,
     reconnects: bool,
     api_timeout: Duration,
     request_timeout: Duration,
     /// The deadline of the current call.
-    deadline: Instant,
+    pub deadline: Option<Instant>,
     /// Tools make a call for each of thousands of groups or partitions, and must not wait for a
     /// lost node every time. After one timeout, calls get one attempt and avoid the `outages`.
     has_timed_out: bool,
@@ -68,7 +78,7 @@ pub struct Admin {
 }
 
 /// Why one attempt at a call failed.
-enum AttemptError {
+pub enum AttemptError {
     /// The node is unreachable; it may still be starting.
     Network(String),
     /// The cluster is in transition, such as a leader change or a coordinator load.
@@ -82,6 +92,22 @@ impl From<Exception> for AttemptError {
     }
 }
 
+impl From<ClientError> for AttemptError {
+    fn from(error: ClientError) -> Self {
+        Self::Fatal(error.into())
+    }
+}
+
+impl AttemptError {
+    /// Retries what Java's producer and consumer retry.
+    pub fn by_code(exception: Exception) -> Self {
+        match exception.code {
+            Some(code) if code.is_retriable() => Self::Retriable(exception),
+            _ => Self::Fatal(exception),
+        }
+    }
+}
+
 impl Admin {
     /// Creates a client, which connects on its first call.
     pub fn new(bootstrap: Bootstrap<'_>, properties: ClientProperties) -> ToolResult<Self> {
@@ -91,21 +117,57 @@ impl Admin {
         let resolve_timeout = parse_duration(&properties, "bootstrap.resolve.timeout.ms")?;
         let addresses = bootstrap.addresses()?;
         bootstrap::await_resolution(&addresses, resolve_timeout.unwrap_or_default())?;
+        let connector = Connector::new(&properties, ConnectionTuning::default());
         Ok(Self {
-            properties,
-            bootstrap: addresses,
             is_for_controllers: matches!(bootstrap, Bootstrap::Controllers(_)),
-            reconnects: true,
             api_timeout: api_timeout.unwrap_or(request_timeout.max(Duration::from_secs(60))),
+            ..Self::for_brokers(
+                addresses,
+                connector.map(Arc::new).map_err(Into::into),
+                request_timeout,
+            )
+        })
+    }
+
+    fn for_brokers(
+        bootstrap: Vec<String>,
+        connector: Result<Arc<Connector>, Exception>,
+        request_timeout: Duration,
+    ) -> Self {
+        Self {
+            connector,
+            bootstrap,
+            seeds: None,
+            is_for_controllers: false,
+            reconnects: true,
+            api_timeout: request_timeout,
             request_timeout,
-            deadline: Instant::now(),
+            deadline: None,
             has_timed_out: false,
             outages: HashMap::new(),
             connections: HashMap::new(),
             cluster: None,
             coordinators: HashMap::new(),
             warnings: HashSet::new(),
-        })
+        }
+    }
+
+    /// Creates a client that outlives its bootstrap brokers, by asking the others and the `seeds`.
+    pub fn for_console(
+        bootstrap: Vec<String>,
+        seeds: Vec<String>,
+        connector: Connector,
+        request_timeout: Duration,
+    ) -> Self {
+        let connector = Ok(Arc::new(connector));
+        Self { seeds: Some(seeds), ..Self::for_brokers(bootstrap, connector, request_timeout) }
+    }
+
+    /// Creates a client for the same brokers, with connections of its own.
+    pub fn duplicate(&self) -> Self {
+        let (bootstrap, connector) = (self.bootstrap.clone(), self.connector.clone());
+        let admin = Self::for_brokers(bootstrap, connector, self.request_timeout);
+        Self { seeds: self.seeds.clone(), ..admin }
     }
 
     /// Creates a client with the properties from an optional `--command-config` file.
@@ -154,22 +216,8 @@ impl Admin {
         request: &R,
         error_codes: impl Fn(&R::Response) -> Codes,
     ) -> Result<R::Response, Exception> {
-        self.call_up_to_version(target, request, i16::MAX, error_codes)
-    }
-
-    /// Like [`Self::call_with_retries`], for a request whose layout changes after `max_version`.
-    pub fn call_up_to_version<R: Request, Codes: IntoIterator<Item = i16>>(
-        &mut self,
-        target: RequestTarget<'_>,
-        request: &R,
-        max_version: i16,
-        error_codes: impl Fn(&R::Response) -> Codes,
-    ) -> Result<R::Response, Exception> {
-        self.retry(api_name::<R>(), |admin| {
-            let address = admin.address_of(target)?;
-            let response = admin.on_connection(&address, |it| {
-                it.send(request, it.version::<R>()?.min(max_version))
-            })?;
+        self.retry(api_name(R::KEY), |admin| {
+            let response = admin.send(target, request)?;
             error_codes(&response).into_iter().try_for_each(check_retriable)?;
             Ok(response)
         })
@@ -178,10 +226,7 @@ impl Admin {
     /// The version in which `R` will be sent, for requests whose fields depend on it. Fails with
     /// `UnsupportedVersion` and the name of the API if the node does not serve it.
     pub fn version<R: Request>(&mut self, target: RequestTarget<'_>) -> Result<i16, Exception> {
-        self.retry(api_name::<R>(), |admin| {
-            let address = admin.address_of(target)?;
-            admin.on_connection(&address, |connection| Ok(connection.version::<R>()?))
-        })
+        self.retry(api_name(R::KEY), |admin| admin.on_node(target, |it| Ok(it.version::<R>()?)))
     }
 
     /// Returns the APIs and features that the node reported when the connection was opened.
@@ -189,10 +234,7 @@ impl Admin {
         &mut self,
         target: RequestTarget<'_>,
     ) -> Result<ApiVersionsResponse, Exception> {
-        self.retry("ApiVersions", |admin| {
-            let address = admin.address_of(target)?;
-            admin.on_connection(&address, |connection| Ok(connection.versions.clone()))
-        })
+        self.retry("ApiVersions", |admin| admin.on_node(target, |it| Ok(it.versions.clone())))
     }
 
     fn retry<T>(
@@ -200,7 +242,7 @@ impl Admin {
         call: &str,
         mut attempt: impl FnMut(&mut Self) -> Result<T, AttemptError>,
     ) -> Result<T, Exception> {
-        self.deadline = Instant::now() + self.api_timeout;
+        self.deadline = Some(Instant::now() + self.api_timeout);
         let mut backoff = BACKOFF_MIN;
         loop {
             let message = match attempt(self) {
@@ -220,8 +262,7 @@ impl Admin {
                     format!("Timed out waiting for a node assignment. Call: {initial}{rest}")
                 }
             };
-            self.cluster = None;
-            self.coordinators.clear();
+            self.forget_routes();
             if !self.has_timed_out {
                 std::thread::sleep(backoff.min(self.remaining_time()));
                 self.has_timed_out = self.remaining_time().is_zero();
@@ -234,19 +275,34 @@ impl Admin {
     }
 
     fn remaining_time(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
+        self.deadline.map_or(Duration::MAX, |it| it.saturating_duration_since(Instant::now()))
+    }
+
+    /// Makes the next attempt look for brokers and coordinators again.
+    pub fn forget_routes(&mut self) {
+        self.cluster = None;
+        self.coordinators.clear();
     }
 
     /// Sends a request once, without retrying.
-    fn send<R: Request>(
+    pub fn send<R: Request>(
         &mut self,
         target: RequestTarget<'_>,
         request: &R,
     ) -> Result<R::Response, AttemptError> {
-        let address = self.address_of(target)?;
-        self.on_connection(&address, |it| it.send(request, it.version::<R>()?))
+        self.on_node(target, |connection| connection.send(request, i16::MAX))
     }
 
+    pub fn on_node<T>(
+        &mut self,
+        target: RequestTarget<'_>,
+        action: impl FnOnce(&mut NodeConnection) -> Result<T, AttemptError>,
+    ) -> Result<T, AttemptError> {
+        let address = self.address_of(target)?;
+        self.on_connection(&address, action)
+    }
+
+    /// Runs `action` on a cached or new connection, and discards the connection if it fails.
     fn on_connection<T>(
         &mut self,
         address: &str,
@@ -254,7 +310,9 @@ impl Admin {
     ) -> Result<T, AttemptError> {
         let result = match self.outages.remove(address) {
             Some(cause) if self.has_timed_out => Err(AttemptError::Network(cause)),
-            _ => self.use_connection(address, action),
+            _ => self.connect(address).and_then(|mut connection| {
+                action(&mut connection).inspect(|_| self.return_connection(connection))
+            }),
         };
         if let Err(AttemptError::Network(cause)) = &result {
             self.outages.insert(address.to_owned(), cause.clone());
@@ -262,24 +320,30 @@ impl Admin {
         result
     }
 
-    /// Runs `action` on a cached or new connection, and discards the connection if it fails.
-    fn use_connection<T>(
+    /// Lends a connection to a caller that talks to several nodes at once.
+    pub fn take_connection(
         &mut self,
-        address: &str,
-        action: impl FnOnce(&mut NodeConnection) -> Result<T, AttemptError>,
-    ) -> Result<T, AttemptError> {
+        target: RequestTarget<'_>,
+    ) -> Result<NodeConnection, AttemptError> {
+        let address = self.address_of(target)?;
+        self.connect(&address)
+    }
+
+    /// Keeps a connection that has no request in flight.
+    pub fn return_connection(&mut self, connection: NodeConnection) {
+        self.connections.insert(connection.address.clone(), connection);
+    }
+
+    fn connect(&mut self, address: &str) -> Result<NodeConnection, AttemptError> {
         let timeout = self
             .request_timeout
             .min(self.remaining_time().max(ATTEMPT_TIMEOUT_MIN))
             .max(BACKOFF_MIN);
-        let mut connection = match self.connections.remove(address) {
+        let connection = match self.connections.remove(address).and_then(NodeConnection::reuse) {
             Some(connection) => connection,
-            None => NodeConnection::open(address, &self.properties, timeout.min(SETUP_TIMEOUT))?,
+            None => NodeConnection::open(address, self.connector.clone()?, timeout)?,
         };
-        connection.set_timeout(timeout)?;
-        let value = action(&mut connection)?;
-        self.connections.insert(address.to_owned(), connection);
-        Ok(value)
+        connection.set_timeout(timeout).map(|()| connection)
     }
 }
 
@@ -321,6 +385,17 @@ pub fn single_result<T>(results: impl IntoIterator<Item = T>) -> Result<T, Excep
         .into_iter()
         .next()
         .ok_or_else(|| Exception::from_code(ErrorCode::UnknownServerError, Some(message)))
+}
+
+/// Groups neighbouring partitions of a topic, as requests list them.
+pub fn by_topic<'a, T>(
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+    row: impl Fn(&TopicPartition) -> T,
+) -> std::vec::IntoIter<(TopicName, Vec<T>)> {
+    let partitions = Vec::from_iter(partitions);
+    let chunks = partitions.chunk_by(|a, b| a.topic == b.topic);
+    let topics = chunks.map(|it| (topic_name(&it[0].topic), it.iter().map(|it| row(it)).collect()));
+    Vec::from_iter(topics).into_iter()
 }
 
 pub fn str_bytes(text: &str) -> StrBytes {

@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::ListOffsetsRequest;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-
-use super::connection::unsupported;
-use super::topics::leader_of;
-use super::{Admin, AttemptError, RequestTarget, check_retriable, topic_name};
-use crate::Exception;
 use ottla_base::common::{Offset, TopicPartition};
+use ottla_protocol::messages::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+
+use super::{Admin, AttemptError, RequestTarget, by_topic, check_retriable, partition_of};
+use crate::Exception;
 
 pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;
@@ -17,13 +16,23 @@ pub const EARLIEST: i64 = -2;
 /// The offset is -1 if the partition has no record at or after the timestamp.
 pub type OffsetResults = BTreeMap<TopicPartition, Result<Offset, Exception>>;
 
+#[derive(Clone, Copy)]
+pub struct OffsetQuery {
+    pub timestamp: i64,
+    pub isolation_level: i8,
+}
+
 impl Admin {
     /// Returns an entry for every partition. A failure in one does not affect the others.
     pub fn list_offsets(&mut self, partitions: &[TopicPartition], timestamp: i64) -> OffsetResults {
         let mut offsets = OffsetResults::new();
         let result = self.retry("listOffsets", |admin| {
             let pending = partitions.iter().filter(|it| !offsets.contains_key(it)).collect();
-            admin.query_leaders(&pending, timestamp, &mut offsets)
+            admin.query_leaders(
+                &pending,
+                OffsetQuery { timestamp, isolation_level: 0 },
+                &mut offsets,
+            )
         });
         let exception = result.err().unwrap_or_else(|| {
             let class = "org.apache.kafka.common.errors.ApiException";
@@ -35,20 +44,20 @@ impl Admin {
         offsets
     }
 
-    fn query_leaders(
+    pub fn query_leaders(
         &mut self,
         partitions: &BTreeSet<&TopicPartition>,
-        timestamp: i64,
+        query: OffsetQuery,
         offsets: &mut OffsetResults,
     ) -> Result<(), AttemptError> {
         let mut names: Vec<&str> = partitions.iter().map(|it| &*it.topic).collect();
         names.dedup();
-        let topics = self.fetch_metadata(Some(&names))?;
+        let topics = self.query_topics(Some(&names), false)?;
         let mut result = Ok(());
         let mut by_leader: BTreeMap<i32, Vec<&TopicPartition>> = BTreeMap::new();
         for &partition in partitions {
-            match leader_of(&topics, partition) {
-                Ok(leader) => by_leader.entry(leader).or_default().push(partition),
+            match partition_of(&topics, partition) {
+                Ok(it) => by_leader.entry(it.leader_id.0).or_default().push(partition),
                 Err(AttemptError::Fatal(error)) => {
                     _ = offsets.insert(partition.clone(), Err(error))
                 }
@@ -56,7 +65,7 @@ impl Admin {
             }
         }
         for (leader, partitions) in by_leader {
-            result = result.and(self.query_leader(leader, &partitions, timestamp, offsets));
+            result = result.and(self.query_leader(leader, &partitions, query, offsets));
         }
         result
     }
@@ -65,28 +74,21 @@ impl Admin {
         &mut self,
         leader: i32,
         partitions: &[&TopicPartition],
-        timestamp: i64,
+        query: OffsetQuery,
         offsets: &mut OffsetResults,
     ) -> Result<(), AttemptError> {
-        let query = ListOffsetsPartition::default().with_timestamp(timestamp);
-        let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
-            let queries = chunk.iter().map(|it| query.clone().with_partition_index(it.partition));
-            ListOffsetsTopic::default()
-                .with_name(topic_name(&chunk[0].topic))
-                .with_partitions(queries.collect())
+        let OffsetQuery { timestamp, isolation_level } = query;
+        let rows = by_topic(partitions.iter().copied(), |it| ListOffsetsPartition {
+            partition_index: it.partition,
+            current_leader_epoch: -1,
+            timestamp,
         });
-        let request = ListOffsetsRequest::default()
-            .with_replica_id((-1).into())
-            .with_timeout_ms(self.timeout_ms())
-            .with_topics(topics.collect());
-        let address = self.address_of(RequestTarget::Node(leader))?;
-        let response = self.on_connection(&address, |connection| {
-            let version = connection.version::<ListOffsetsRequest>()?;
-            if version < min_version_for(timestamp) {
-                let message = format!("Broker {leader} does not support the timestamp {timestamp}");
-                return Err(unsupported(&message).into());
-            }
-            connection.send(&request, version)
+        let topics = rows.map(|(name, partitions)| ListOffsetsTopic { name: name.0, partitions });
+        let (topics, timeout_ms) = (topics.collect(), self.timeout_ms());
+        let request = ListOffsetsRequest { replica_id: -1, isolation_level, topics, timeout_ms };
+        let response = self.on_node(RequestTarget::Node(leader), |connection| {
+            connection.write(&request, min_version_for(timestamp)..=11)?;
+            connection.read::<ListOffsetsRequest>()
         })?;
         let mut result = Ok(());
         for topic in &response.topics {
@@ -112,6 +114,6 @@ fn min_version_for(timestamp: i64) -> i16 {
         -4 => 8,
         -5 => 9,
         -6 => 11,
-        _ => 0,
+        _ => 1,
     }
 }

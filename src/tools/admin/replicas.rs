@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
     DescribeLogDirsRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest,
 };
 
-use super::{Admin, RequestTarget, single_result, str_bytes, topic_name};
+use super::{Admin, RequestTarget, by_topic, single_result, str_bytes, topic_name};
 use crate::Exception;
 use ottla_base::common::TopicPartition;
 use ottla_protocol::error::ErrorCode;
@@ -109,10 +109,8 @@ impl Admin {
         partitions: Option<&[TopicPartition]>,
     ) -> Result<Outcomes, Exception> {
         let topics = partitions.map(|partitions| {
-            let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|rows| {
-                TopicPartitions::default()
-                    .with_topic(topic_name(&rows[0].topic))
-                    .with_partitions(rows.iter().map(|it| it.partition).collect())
+            let topics = by_topic(partitions, |it| it.partition).map(|(name, rows)| {
+                TopicPartitions::default().with_topic(name).with_partitions(rows)
             });
             topics.collect::<Vec<_>>()
         });

@@ -73,8 +73,8 @@ impl Admin {
             RequestTarget::Any | RequestTarget::Controller => cluster.controller_id,
             RequestTarget::Node(id) => id,
             RequestTarget::Leader(partition) => {
-                let topics = self.fetch_metadata(Some(&[&partition.topic]))?;
-                super::topics::leader_of(&topics, partition)?
+                let topics = self.query_topics(Some(&[&partition.topic]), false)?;
+                super::partition_of(&topics, partition)?.leader_id.0
             }
             RequestTarget::GroupCoordinator(group) => {
                 return self.find_coordinator(GROUP_KEY, group);
@@ -101,11 +101,8 @@ impl Admin {
         }
         let request =
             FindCoordinatorRequest::default().with_key_type(key_type).with_key(str_bytes(key));
-        let address = self.address_of(RequestTarget::Any)?;
-        let response = self.on_connection(&address, |connection| {
-            // Later versions only add batches of keys.
-            connection.send(&request, connection.version::<FindCoordinatorRequest>()?.min(3))
-        })?;
+        // Later versions only add batches of keys.
+        let response = self.on_node(RequestTarget::Any, |it| it.send(&request, 3))?;
         check_retriable(response.error_code)?;
         Exception::check(response.error_code, response.error_message.as_deref())?;
         let host = response.host.to_string();
@@ -126,7 +123,10 @@ impl Admin {
                 Ok(cluster) if cluster.nodes.is_empty() => {
                     causes.push(format!("{address} knows no live node"));
                 }
-                Ok(cluster) => return Ok(self.cluster.insert(cluster).clone()),
+                Ok(cluster) => {
+                    self.learn_addresses(&cluster);
+                    return Ok(self.cluster.insert(cluster).clone());
+                }
                 Err(AttemptError::Network(cause)) => causes.push(cause),
                 Err(failure) => return Err(failure),
             }
@@ -134,11 +134,19 @@ impl Admin {
         }
         Err(AttemptError::Network(causes.join("; ")))
     }
+
+    fn learn_addresses(&mut self, cluster: &Cluster) {
+        let Some(mut known) = self.seeds.clone() else { return };
+        known.extend(cluster.nodes.iter().map(|node| address(&node.host, node.port)));
+        self.bootstrap.retain(|address| known.contains(address));
+        known.retain(|address| !self.bootstrap.contains(address));
+        self.bootstrap.extend(known);
+    }
 }
 
 fn describe_brokers(connection: &mut NodeConnection) -> Result<Cluster, AttemptError> {
     let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-    let response = connection.send(&request, connection.version::<MetadataRequest>()?)?;
+    let response = connection.send(&request, i16::MAX)?;
     let nodes = response.brokers.iter().map(|broker| Node {
         id: broker.node_id.0,
         host: broker.host.to_string(),
@@ -154,7 +162,7 @@ fn describe_brokers(connection: &mut NodeConnection) -> Result<Cluster, AttemptE
 
 fn describe_controllers(connection: &mut NodeConnection) -> Result<Cluster, AttemptError> {
     let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLER_ENDPOINTS);
-    let response = connection.send(&request, connection.version::<DescribeClusterRequest>()?)?;
+    let response = connection.send(&request, i16::MAX)?;
     Exception::check(response.error_code, response.error_message.as_deref())?;
     let nodes = response.brokers.iter().map(|controller| Node {
         id: controller.broker_id.0,

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::metadata_response::{
+    MetadataResponsePartition, MetadataResponseTopic,
+};
 
 use super::{Admin, AttemptError, RequestTarget, check_retriable, topic_name};
 use crate::Exception;
@@ -17,7 +19,7 @@ pub type Topics = BTreeMap<String, MetadataResponseTopic>;
 impl Admin {
     /// Lists all topics, including internal ones.
     pub fn list_topics(&mut self) -> Result<Topics, Exception> {
-        self.retry("listTopics", |admin| admin.fetch_metadata(None))
+        self.retry("listTopics", |admin| admin.query_topics(None, false))
     }
 
     /// Lists topic names in the broker's order, which breaks ties in Java's hash order.
@@ -30,17 +32,18 @@ impl Admin {
     /// Describes topics without auto-creating them. Each topic has its own error code.
     pub fn describe_topics(&mut self, names: &[&str]) -> Result<Topics, Exception> {
         names.iter().copied().try_for_each(reject_empty_name)?;
-        self.retry("describeTopics", |admin| admin.fetch_metadata(Some(names)))
+        self.retry("describeTopics", |admin| admin.query_topics(Some(names), false))
     }
 
-    pub(super) fn fetch_metadata(
+    pub fn query_topics(
         &mut self,
         names: Option<&[&str]>,
+        allows_creation: bool,
     ) -> Result<Topics, AttemptError> {
         let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let request = MetadataRequest::default()
             .with_topics(names.map(|names| names.iter().map(topic).collect()))
-            .with_allow_auto_topic_creation(false);
+            .with_allow_auto_topic_creation(allows_creation);
         let topics =
             self.send(RequestTarget::Any, &request)?.topics.into_iter().filter_map(|mut topic| {
                 topic.partitions.sort_by_key(|partition| partition.partition_index);
@@ -65,17 +68,20 @@ pub fn check_topic_name(name: &str) -> Result<(), Exception> {
     })
 }
 
-pub(super) fn leader_of(topics: &Topics, partition: &TopicPartition) -> Result<i32, AttemptError> {
+/// Fails if the partition has no leader.
+pub fn partition_of<'a>(
+    topics: &'a Topics,
+    partition: &TopicPartition,
+) -> Result<&'a MetadataResponsePartition, AttemptError> {
     let unknown = || Exception::from_code(ErrorCode::UnknownTopicOrPartition, None);
     let topic = topics.get(&*partition.topic).ok_or_else(unknown)?;
     check_retriable(topic.error_code)?;
     Exception::check(topic.error_code, None)?;
     let index =
         topic.partitions.binary_search_by_key(&partition.partition, |it| it.partition_index);
-    match topic.partitions[index.map_err(|_| unknown())?].leader_id.0 {
-        ..0 => {
-            Err(AttemptError::Retriable(Exception::from_code(ErrorCode::LeaderNotAvailable, None)))
-        }
-        leader => Ok(leader),
+    let metadata = &topic.partitions[index.map_err(|_| unknown())?];
+    if metadata.leader_id.0 < 0 {
+        check_retriable(ErrorCode::LeaderNotAvailable as i16)?;
     }
+    Ok(metadata)
 }

@@ -1,20 +1,18 @@
 //! Client configuration and connection security, shared by the admin and console tools.
 //!
-//! `properties` reads Java client properties, and `security`, `tls`, `sasl` and `oauth` interpret
-//! the security settings, with the broker's own readers of stores and its SASL mechanisms.
-//! `transport` and `response` serve the admin client; `librdkafka` configures the console tools.
-//! Routing and retries belong in `admin`.
+//! `properties` reads Java client properties. `tls`, `sasl` and `oauth` interpret the security
+//! settings, with the broker's own readers of stores, rules of trust and SASL mechanisms. `transport`
+//! opens sockets, and `response` decodes what comes from them. Requests, routing and retries belong
+//! in `admin`.
 
-pub mod librdkafka;
 mod oauth;
 pub mod properties;
 pub mod response;
 mod sasl;
-mod security;
 mod tls;
 pub mod transport;
 
-/// A failure to configure or connect a client. Only `Io` is retriable.
+/// A failure to configure a client or to log in. No retry would mend it.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     #[error("{0}")]
@@ -32,10 +30,6 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    pub fn is_retriable(&self) -> bool {
-        matches!(self, Self::Io(_))
-    }
-
     /// The class of the exception that Java's client throws in this case.
     pub fn exception(&self) -> &'static str {
         match self {
@@ -52,11 +46,5 @@ impl ClientError {
 
     pub fn invalid_value(key: &str, value: &str, reason: &str) -> Self {
         Self::Config(format!("Invalid value {value} for configuration {key}: {reason}"))
-    }
-}
-
-impl From<openssl::error::ErrorStack> for ClientError {
-    fn from(error: openssl::error::ErrorStack) -> Self {
-        Self::Config(format!("OpenSSL refuses the security settings: {error}"))
     }
 }

@@ -5,9 +5,8 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::ClientError;
 use super::properties::ClientProperties;
-use super::security::reject_classes;
 use ottla_base::common::Secret;
-use ottla_base::env::{Clock, Env, Net, Tasks};
+use ottla_base::env::{Env, Net, Tasks};
 use ottla_config::{BrokerConfig, SaslKeys};
 use ottla_security::sasl::{ClientExchange, LoginModules, OAuthLogin};
 
@@ -18,19 +17,17 @@ const URL_KEY: &str = "sasl.oauthbearer.token.endpoint.url";
 const ID_KEY: &str = "sasl.oauthbearer.client.credentials.client.id";
 const SECRET_KEY: &str = "sasl.oauthbearer.client.credentials.client.secret";
 const SCOPE_KEY: &str = "sasl.oauthbearer.scope";
-pub(super) const KEYS: &[&str] =
-    &[HANDLER_KEY, RETRIEVER_KEY, URL_KEY, ID_KEY, SECRET_KEY, SCOPE_KEY];
 
 /// Makes unsecured tokens, or gets them from a file or by the client credentials grant.
 pub(super) struct TokenSource {
-    pub login: OAuthLogin,
-    clock: Clock,
+    login: OAuthLogin,
     runtime: Runtime,
 }
 
 impl TokenSource {
     pub fn new(properties: &ClientProperties, modules: &LoginModules) -> Result<Self, ClientError> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        // Its thread fetches the next token while the last one is still in use.
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let env = runtime.block_on(async { Env::real(Net::default(), Tasks::current()) });
         let login = match properties.non_empty(HANDLER_KEY).map(|it| it.strip_prefix(PACKAGE)) {
             None | Some(Some("internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler")) => {
@@ -41,15 +38,11 @@ impl TokenSource {
             )) => OAuthLogin::from_provider(&provider_keys(properties)?, modules, None, &env)?,
             Some(_) => return Err(unknown_class(properties, HANDLER_KEY)),
         };
-        Ok(Self { login, clock: env.clock, runtime })
+        Ok(Self { login, runtime })
     }
 
     pub fn start(&self) -> Result<ClientExchange, ClientError> {
         Ok(self.runtime.block_on(self.login.start())?)
-    }
-
-    pub fn token_and_expiry_ms(&self) -> Result<(Secret, i64), ClientError> {
-        Ok(self.runtime.block_on(self.login.token_and_expiry_ms(self.clock.wall_ms()))?)
     }
 }
 
@@ -60,7 +53,7 @@ fn unknown_class(properties: &ClientProperties, key: &str) -> ClientError {
 
 /// Refuses what would make Java's client send another request to the provider.
 fn provider_keys(properties: &ClientProperties) -> Result<SaslKeys, ClientError> {
-    reject_classes(properties, &["sasl.oauthbearer.jwt.validator.class"])?;
+    properties.reject_classes(&["sasl.oauthbearer.jwt.validator.class"])?;
     let retriever = properties.non_empty(RETRIEVER_KEY).map(|it| it.strip_prefix(PACKAGE));
     let built_in = ["DefaultJwtRetriever", "ClientCredentialsJwtRetriever", "FileJwtRetriever"];
     if retriever.is_some_and(|name| name.is_none_or(|name| !built_in.contains(&name))) {
@@ -88,7 +81,6 @@ fn provider_keys(properties: &ClientProperties) -> Result<SaslKeys, ClientError>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::librdkafka::{consumer_config, oauth_token};
     use crate::client::sasl::SaslLogin;
 
     const SUBJECT: &str = "unsecuredLoginStringClaim_sub=\"ann\"";
@@ -105,15 +97,19 @@ mod tests {
 
     #[test]
     fn a_token_is_made_from_the_login_module_or_read_from_the_endpoint() {
-        let unsecured = oauth_token(&properties(SUBJECT, &[])).unwrap();
-        assert!(unsecured.token.starts_with("eyJhbGciOiJub25lIn0."), "alg is not none");
+        let first_message = |properties: ClientProperties| {
+            let exchange = SaslLogin::from_properties(&properties).unwrap().start().unwrap();
+            String::from_utf8(exchange.first_message()).unwrap()
+        };
+        let unsecured = first_message(properties(SUBJECT, &[]));
+        let token = unsecured.split_once("Bearer ").unwrap().1.trim_end_matches('\x01');
+        assert!(token.starts_with("eyJhbGciOiJub25lIn0."), "alg is not none");
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), &unsecured.token).unwrap();
+        std::fs::write(file.path(), token).unwrap();
         let handler = format!("{PACKAGE}OAuthBearerLoginCallbackHandler");
         let url = format!("file:{}", file.path().display());
-        let read = oauth_token(&properties("", &[[HANDLER_KEY, &handler], [URL_KEY, &url]]));
-        let read = read.unwrap();
-        assert_eq!((read.token, read.lifetime_ms), (unsecured.token, unsecured.lifetime_ms));
+        let settings = [[HANDLER_KEY, &handler], [URL_KEY, &url]];
+        assert_eq!(first_message(properties("", &settings)), unsecured);
     }
 
     #[test]
@@ -130,8 +126,5 @@ mod tests {
             let error = SaslLogin::from_properties(&properties("", &settings)).err().unwrap();
             assert!(error.to_string().contains(key), "{error}");
         }
-        let extended = properties(&format!("{SUBJECT} unsecuredLoginExtension_a=\"b\""), &[]);
-        assert!(SaslLogin::from_properties(&extended).is_ok());
-        assert!(consumer_config(&extended).err().unwrap().to_string().contains("extension"));
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read};
 use std::path::Path;
+use std::time::Duration;
 
 use super::ClientError;
 use crate::Exception;
@@ -46,6 +47,46 @@ impl ClientProperties {
         self.get(key).map(|text| text.parse().map_err(|_| invalid(text))).transpose()
     }
 
+    pub fn at_least(&self, key: &str, min: i64, default: i64) -> Result<i64, ClientError> {
+        match self.number(key)?.unwrap_or(default) {
+            value if value >= min => Ok(value),
+            value => {
+                let reason = format!("Value must be at least {min}");
+                Err(ClientError::invalid_value(key, &value.to_string(), &reason))
+            }
+        }
+    }
+
+    /// A number for a field of a request, clamped to its range.
+    pub fn int(&self, key: &str, default: i32) -> Result<i32, ClientError> {
+        Ok(self.at_least(key, 0, default.into())?.try_into().unwrap_or(i32::MAX))
+    }
+
+    pub fn millis(&self, key: &str, default: i64) -> Result<Duration, ClientError> {
+        Ok(Duration::from_millis(self.at_least(key, 0, default)?.unsigned_abs()))
+    }
+
+    /// Returns the one of `choices` that the value names in any case. The first is the default.
+    pub fn choice<'a>(&self, key: &str, choices: &[&'a str]) -> Result<&'a str, ClientError> {
+        let value = self.get(key).unwrap_or(choices[0]);
+        choices.iter().copied().find(|it| it.eq_ignore_ascii_case(value)).ok_or_else(|| {
+            let reason = format!("String must be one of: {}", choices.join(", "));
+            ClientError::invalid_value(key, value, &reason)
+        })
+    }
+
+    pub fn list(&self, key: &str) -> impl Iterator<Item = &str> {
+        self.get(key).unwrap_or_default().split(',').map(str::trim).filter(|it| !it.is_empty())
+    }
+
+    /// Fails if one of the keys is set: each names a plug-in for Java's client.
+    pub fn reject_classes(&self, keys: &[&str]) -> Result<(), ClientError> {
+        keys.iter().try_for_each(|key| match self.non_empty(key) {
+            Some(it) => Err(ClientError::invalid_value(key, it, "Java classes cannot be loaded")),
+            None => Ok(()),
+        })
+    }
+
     /// Parses like Java's `Boolean.parseBoolean`: anything other than `true` is false.
     pub fn flag(&self, key: &str) -> Option<bool> {
         let text = self.get(key)?;
@@ -60,7 +101,7 @@ impl ClientProperties {
     }
 
     /// Treats an empty value as unset, which is what config templates mean by it.
-    pub(super) fn non_empty(&self, key: &str) -> Option<&str> {
+    pub fn non_empty(&self, key: &str) -> Option<&str> {
         self.get(key).filter(|value| !value.is_empty())
     }
 }

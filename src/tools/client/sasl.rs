@@ -1,23 +1,17 @@
-//! Java's `sasl.*` properties, and a login with them on a blocking connection.
+//! Java's `sasl.*` properties, as the credentials of a login.
 
-use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use kafka_protocol::protocol::StrBytes;
+use ottla_security::sasl::{
+    ClientExchange, LoginError, LoginModules, Mechanism, PasswordLogin, SaslConfigError,
+};
 
 use super::ClientError;
 use super::oauth::{HANDLER_KEY, TokenSource};
 use super::properties::ClientProperties;
-use super::security::reject_classes;
-use super::transport::{Transport, call, decode};
-use ottla_security::sasl::{
-    ClientStep, LoginError, LoginModules, Mechanism, PasswordLogin, SaslConfigError,
-};
 
 const JAAS_KEY: &str = "sasl.jaas.config";
 
-pub(super) struct SaslLogin {
-    mechanism: Mechanism,
-    modules: LoginModules,
+pub struct SaslLogin {
+    pub mechanism: Mechanism,
     credentials: Credentials,
 }
 
@@ -45,9 +39,9 @@ impl SaslLogin {
             let reason = "the tools have PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER";
             ClientError::invalid_value("sasl.mechanism", name, reason)
         })?;
-        reject_classes(properties, &["sasl.client.callback.handler.class", "sasl.login.class"])?;
+        properties.reject_classes(&["sasl.client.callback.handler.class", "sasl.login.class"])?;
         if mechanism != Mechanism::OAuthBearer {
-            reject_classes(properties, &[HANDLER_KEY])?;
+            properties.reject_classes(&[HANDLER_KEY])?;
         }
         let text = properties.non_empty(JAAS_KEY).ok_or_else(|| {
             ClientError::Config(format!(
@@ -62,74 +56,13 @@ impl SaslLogin {
                 Credentials::OAuth(Box::new(TokenSource::new(properties, &modules)?))
             }
         };
-        Ok(Self { mechanism, modules, credentials })
+        Ok(Self { mechanism, credentials })
     }
 
-    /// The same login as properties of librdkafka, which asks for OAuth tokens by a callback. Its
-    /// SCRAM has no extensions, and the callback cannot pass any.
-    pub fn librdkafka_properties(&self) -> Result<Vec<(&'static str, &str)>, ClientError> {
-        let refuse = |reason| Err(ClientError::Config(format!("{JAAS_KEY} has {reason}")));
-        let option = |key| self.modules.option(key).unwrap_or_default();
-        let mechanism = ("sasl.mechanism", self.mechanism.name());
+    pub fn start(&self) -> Result<ClientExchange, ClientError> {
         match &self.credentials {
-            Credentials::Password(login) if login.is_token() => {
-                refuse("tokenauth, and only the admin tools can use delegation tokens")
-            }
-            Credentials::Password(_) => Ok(vec![
-                mechanism,
-                ("sasl.username", option("username")),
-                ("sasl.password", option("password")),
-            ]),
-            Credentials::OAuth(tokens) if tokens.login.has_extensions() => {
-                refuse("a SASL extension, and only the admin tools can send one")
-            }
-            Credentials::OAuth(_) => Ok(vec![mechanism]),
-        }
-    }
-
-    pub fn token_source(&self) -> Option<&TokenSource> {
-        match &self.credentials {
-            Credentials::Password(_) => None,
-            Credentials::OAuth(tokens) => Some(tokens),
-        }
-    }
-
-    pub fn authenticate(&self, transport: &mut Transport) -> Result<(), ClientError> {
-        self.handshake(transport)?;
-        let mut exchange = match &self.credentials {
-            Credentials::Password(login) => login.start(),
-            Credentials::OAuth(tokens) => tokens.start()?,
-        };
-        let mut message = exchange.first_message();
-        loop {
-            let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
-            let response = decode::<SaslAuthenticateRequest>(&mut call(transport, &request)?)?;
-            if response.error_code != 0 {
-                let text = response.error_message.as_deref().unwrap_or("Authentication failed");
-                return Err(ClientError::Sasl(text.to_owned()));
-            }
-            match exchange.step(&response.auth_bytes)? {
-                ClientStep::Send(next) => message = next,
-                ClientStep::Done => return Ok(()),
-            }
-        }
-    }
-
-    fn handshake(&self, transport: &mut Transport) -> Result<(), ClientError> {
-        let mechanism = self.mechanism.name();
-        let request =
-            SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
-        let response = decode::<SaslHandshakeRequest>(&mut call(transport, &request)?)?;
-        let offers: Vec<&str> = response.mechanisms.iter().map(StrBytes::as_str).collect();
-        let offers = format!("enabled mechanisms are [{}]", offers.join(", "));
-        match ResponseError::try_from_code(response.error_code) {
-            None => Ok(()),
-            Some(ResponseError::UnsupportedSaslMechanism) => Err(ClientError::SaslMechanism(
-                format!("Client SASL mechanism '{mechanism}' not enabled in the server, {offers}"),
-            )),
-            Some(_) => Err(ClientError::Sasl(format!(
-                "Unexpected handshake request with client mechanism {mechanism}, {offers}"
-            ))),
+            Credentials::Password(login) => Ok(login.start()),
+            Credentials::OAuth(tokens) => tokens.start(),
         }
     }
 }

@@ -1,31 +1,23 @@
-//! `kafka-console-producer` and `kafka-console-consumer`, built on librdkafka.
-//!
-//! `producer` uses `reader` and `partitioner`; `consumer` uses `assignment`, `formatter` and
-//! `deserializer`. They share `metadata`, `monitor` and `shutdown`.
-//!
-//! Both deliberately leak their client, because destroying it waits for its threads and their
-//! pending DNS lookups.
+//! `kafka-console-producer` and `kafka-console-consumer`. They share `client`, which is the admin
+//! client with the patience of a producer or consumer, and `shutdown`.
 
+mod client;
 pub mod consumer;
-mod metadata;
-mod monitor;
 pub mod producer;
 mod shutdown;
 
 use std::fmt::Display;
 use std::time::Duration;
 
-use super::admin::{Bootstrap, await_resolution};
-use super::client::librdkafka;
+use ottla_protocol::error::ErrorCode;
+
 use super::client::properties::ClientProperties;
 use super::options::Options;
 use super::output::warn;
 use super::{Exception, ToolError, ToolResult};
 
-/// How often an idle tool checks for a signal.
+/// How often an idle thread looks for a signal or for work that has become due.
 const IDLE_TICK: Duration = Duration::from_millis(25);
-/// How often a tool polls while it waits for the broker.
-const BUSY_TICK: Duration = Duration::from_millis(1);
 
 /// Returns the one of an option's two names that was used, or `first` if neither was.
 fn choose_option_name<'a>(
@@ -55,18 +47,6 @@ fn add_pairs(properties: &mut ClientProperties, pairs: &[&str]) {
     }
 }
 
-/// Validates and sets the bootstrap addresses as Java's clients do, and warns of unused properties.
-fn complete_properties(properties: &mut ClientProperties, bootstrap: &str) -> ToolResult {
-    let addresses = Bootstrap::Brokers(bootstrap).addresses()?;
-    let timeout_ms = properties.number("bootstrap.resolve.timeout.ms")?.unwrap_or(0);
-    await_resolution(&addresses, Duration::from_millis(timeout_ms))?;
-    properties.set("bootstrap.servers", addresses.join(","));
-    for key in librdkafka::unused_keys(properties) {
-        warn(format!("Warning: the client property {key} has no effect in this tool."));
-    }
-    Ok(())
-}
-
 fn warn_of_unknown_keys(owner: &str, properties: &ClientProperties, known: &[&str]) {
     for (key, _) in properties.iter().filter(|(key, _)| !known.contains(key)) {
         warn(format!("Warning: the {owner} has no property {key}."));
@@ -82,12 +62,11 @@ fn kafka_exception(message: impl Display) -> Exception {
     Exception::new("org.apache.kafka.common.KafkaException", message)
 }
 
-/// Writes a line to stderr in the log format of Kafka's tools.
-fn log(level: &str, message: impl Display) {
-    warn(format!("[{}] {level} {message}", jiff::ZonedDateTime::now().strftime("%F %T,%3f")));
+fn timeout_exception(message: &str) -> Exception {
+    Exception::from_code(ErrorCode::RequestTimedOut, Some(message))
 }
 
-fn spawn(work: impl FnOnce() + Send + 'static) -> ToolResult {
+fn spawn(work: impl FnOnce() + Send + 'static) -> Result<(), Exception> {
     let thread = std::thread::Builder::new().spawn(work);
-    thread.map(drop).map_err(|error| ToolError::message(format!("Cannot start a thread: {error}")))
+    thread.map(drop).map_err(|error| kafka_exception(format!("Cannot start a thread: {error}")))
 }

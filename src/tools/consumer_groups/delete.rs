@@ -9,7 +9,7 @@ use kafka_protocol::messages::{DeleteGroupsRequest, OffsetDeleteRequest};
 
 use super::partitions::{TopicSelection, fetch_leaders};
 use super::{WIDTH, or_dash, print_error};
-use crate::admin::{Admin, RequestTarget, single_result, str_bytes, topic_name};
+use crate::admin::{Admin, RequestTarget, by_topic, single_result, str_bytes};
 use crate::columns::Columns;
 use crate::options::Options;
 use crate::{Exception, Output, ToolResult, java};
@@ -112,10 +112,8 @@ fn delete_offsets(
     partitions: &[TopicPartition],
 ) -> Result<DeletionResults, Exception> {
     let row = |index| OffsetDeleteRequestPartition::default().with_partition_index(index);
-    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
-        OffsetDeleteRequestTopic::default()
-            .with_name(topic_name(&chunk[0].topic))
-            .with_partitions(chunk.iter().map(|it| row(it.partition)).collect())
+    let topics = by_topic(partitions, |it| row(it.partition)).map(|(name, rows)| {
+        OffsetDeleteRequestTopic::default().with_name(name).with_partitions(rows)
     });
     let request = OffsetDeleteRequest::default()
         .with_group_id(str_bytes(id).into())

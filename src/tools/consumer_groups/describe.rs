@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::group::{self, GroupDetails, MemberDetails};
 use super::partitions::{fetch_leaders, offsets_at};
 use super::{WIDTH, or_dash, print_error, unchecked_call};
-use crate::admin::{Admin, LATEST, Node, RequestTarget};
+use crate::admin::{Admin, LATEST, Node, RequestTarget, by_topic};
 use crate::columns::Columns;
 use crate::options::Options;
 use crate::{Exception, Output, ToolResult, java};
@@ -58,12 +58,12 @@ fn fetch_positions<'a>(
     admin: &mut Admin,
     group: &'a GroupDetails,
 ) -> Result<Vec<PartitionPosition<'a>>, Exception> {
-    let commits = group::fetch_offsets(admin, &group.id).map_err(unchecked_call)?;
+    let commits = admin.fetch_commits(&group.id).map_err(unchecked_call)?;
     let position = |partition: &TopicPartition, owner| PartitionPosition {
         partition: partition.clone(),
         owner,
         offset: commits.get(partition).map(|commit| commit.offset),
-        leader_epoch: commits.get(partition).and_then(|commit| commit.leader_epoch),
+        leader_epoch: commits.get(partition).map(|it| it.leader_epoch).filter(|epoch| *epoch >= 0),
         log_end: None,
     };
     let mut members: Vec<&MemberDetails> = group.members.iter().collect();
@@ -139,12 +139,9 @@ fn print_members(group: &GroupDetails, is_verbose: bool, out: &mut Output) -> To
 
 /// Formats an assignment like `orders:0,1;payments:2`.
 fn assignment_text(assignment: &BTreeSet<TopicPartition>) -> String {
-    let partitions = Vec::from_iter(assignment);
-    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
-        let indexes = java::join(chunk.iter().map(|it| it.partition), ",");
-        format!("{}:{indexes}", chunk[0].topic)
-    });
-    or_dash((!partitions.is_empty()).then(|| java::join(BTreeSet::from_iter(topics), ";")))
+    let topics = by_topic(assignment, |it| it.partition)
+        .map(|(name, indexes)| format!("{}:{}", name.0, java::join(indexes, ",")));
+    or_dash((!assignment.is_empty()).then(|| java::join(BTreeSet::from_iter(topics), ";")))
 }
 
 fn print_state(

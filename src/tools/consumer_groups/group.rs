@@ -1,16 +1,14 @@
 //! Fetches a group's description and offsets, in one form for the classic and consumer protocols.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use kafka_protocol::messages::consumer_group_describe_response::Assignment;
 use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
-use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, DescribeGroupsRequest, OffsetFetchRequest,
-};
+use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
 
 use crate::admin::{Admin, RequestTarget, single_result, str_bytes};
 use crate::{Exception, groups};
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::TopicPartition;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::records::consumer_protocol::ConsumerProtocolAssignment;
 
@@ -36,11 +34,6 @@ pub struct MemberDetails {
     pub epoch: Option<i32>,
     /// Whether a member of a consumer group speaks the consumer protocol itself.
     pub is_upgraded: Option<bool>,
-}
-
-pub struct GroupOffset {
-    pub offset: Offset,
-    pub leader_epoch: Option<i32>,
 }
 
 pub fn describe(admin: &mut Admin, id: &str) -> Result<GroupDetails, Exception> {
@@ -128,26 +121,4 @@ fn classic_member(member: &DescribedGroupMember) -> Result<MemberDetails, Except
 
 fn partitions_of(topic: &str, indexes: &[i32]) -> impl Iterator<Item = TopicPartition> {
     indexes.iter().map(move |index| TopicPartition::new(topic, *index))
-}
-
-pub fn fetch_offsets(
-    admin: &mut Admin,
-    id: &str,
-) -> Result<BTreeMap<TopicPartition, GroupOffset>, Exception> {
-    // Later versions only add batches of groups, in another layout.
-    const VERSION: i16 = 7;
-    let request =
-        OffsetFetchRequest::default().with_group_id(str_bytes(id).into()).with_topics(None);
-    let target = RequestTarget::GroupCoordinator(id);
-    let response = admin.call_up_to_version(target, &request, VERSION, |it| [it.error_code])?;
-    Exception::check(response.error_code, None)?;
-    let mut commits = BTreeMap::new();
-    for topic in &response.topics {
-        for row in topic.partitions.iter().filter(|row| row.committed_offset >= 0) {
-            let leader_epoch = Some(row.committed_leader_epoch).filter(|epoch| *epoch >= 0);
-            let partition = TopicPartition::new(topic.name.as_str(), row.partition_index);
-            commits.insert(partition, GroupOffset { offset: row.committed_offset, leader_epoch });
-        }
-    }
-    Ok(commits)
 }

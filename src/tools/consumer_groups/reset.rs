@@ -1,16 +1,12 @@
 //! `kafka-consumer-groups --reset-offsets`: computes new offsets and optionally commits them.
 
 use indexmap::IndexSet;
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::command_line::{SCENARIOS, in_brackets};
 use super::partitions::{Offsets, TopicSelection, fetch_leaders, offsets_at};
 use super::plan::{self, NewOffset};
 use super::{WIDTH, group, print_error, time, unchecked, unchecked_call};
-use crate::admin::{Admin, EARLIEST, LATEST, RequestTarget, str_bytes, topic_name};
+use crate::admin::{Admin, EARLIEST, LATEST};
 use crate::client::properties::read_text;
 use crate::columns::{Columns, width};
 use crate::options::Options;
@@ -179,7 +175,7 @@ impl GroupReset<'_> {
     }
 
     fn committed_offsets(&mut self) -> Result<Offsets, Exception> {
-        let commits = group::fetch_offsets(self.admin, self.id).map_err(unchecked_call)?;
+        let commits = self.admin.fetch_commits(self.id).map_err(unchecked_call)?;
         Ok(commits.into_iter().map(|(partition, commit)| (partition, commit.offset)).collect())
     }
 
@@ -264,25 +260,7 @@ impl GroupReset<'_> {
     }
 
     fn commit(&mut self, offsets: &Offsets) -> Result<(), Exception> {
-        let partitions = Vec::from_iter(offsets.keys());
-        let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
-            let rows = chunk.iter().map(|it| {
-                OffsetCommitRequestPartition::default()
-                    .with_partition_index(it.partition)
-                    .with_committed_offset(offsets[*it])
-            });
-            OffsetCommitRequestTopic::default()
-                .with_name(topic_name(&chunk[0].topic))
-                .with_partitions(rows.collect())
-        });
-        let request = OffsetCommitRequest::default()
-            .with_group_id(str_bytes(self.id).into())
-            .with_topics(topics.collect());
-        let codes = |response: &OffsetCommitResponse| -> Vec<i16> {
-            response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).collect()
-        };
-        let target = RequestTarget::GroupCoordinator(self.id);
-        let response = self.admin.call_with_retries(target, &request, codes)?;
-        codes(&response).into_iter().try_for_each(|code| Exception::check(code, None))
+        let positions = offsets.iter().map(|(partition, it)| (partition.clone(), (*it).into()));
+        self.admin.commit(self.id, &positions.collect())
     }
 }

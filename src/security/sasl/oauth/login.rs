@@ -97,17 +97,6 @@ impl OAuthLogin {
             TokenOrigin::Provider(fetcher) => fetcher.token().await.map_err(LoginError::NoToken),
         }
     }
-
-    /// A token and the wall time of its expiry, for a library that makes the message itself.
-    pub async fn token_and_expiry_ms(&self, now_ms: i64) -> Result<(Secret, i64), LoginError> {
-        let token = self.token().await?;
-        let expiry_ms = Jwt::parse(token.expose()).and_then(|jwt| jwt.expiry_ms(now_ms, 0));
-        Ok((token, expiry_ms.map_err(LoginError::NoToken)?))
-    }
-
-    pub fn has_extensions(&self) -> bool {
-        !self.extensions.is_empty()
-    }
 }
 
 impl TokenFetcher {

@@ -60,10 +60,6 @@ impl Extensions {
         Ok(Self(text))
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     pub fn message_with(&self, token: &str) -> Zeroizing<Vec<u8>> {
         let parts = ["n,,\x01", AUTH_KEY, "=Bearer ", token, "\x01", &self.0, "\x01"];
         Zeroizing::new(parts.concat().into_bytes())

@@ -1,181 +1,124 @@
-//! Which partitions the console consumer reads, and where it starts in them.
+//! The partitions that the consumer reads, as its threads share them.
 //!
-//! Java's consumer commits its position in every partition, and librdkafka only where it has read a
-//! record. A group that started at the end would then miss what arrives before its next run. So the
-//! first positions are looked up here, and handed to librdkafka to be committed.
+//! # Invariants
+//!
+//! - `printed` moves only after the output was flushed, and nothing else is committed.
+//! - A revoked partition is not printed again, and is given up only when no printing of it is under
+//!   way. So its next owner repeats nothing.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
-use jiff::{Span, SpanRelativeTo, Timestamp};
-use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext, RebalanceProtocol};
-use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
-use rdkafka::types::RDKafkaRespErr;
-use rdkafka::{Offset, TopicPartitionList};
-use regex::Regex;
+use ottla_base::common::{NO_OFFSET, TopicPartition, lock};
+use uuid::Uuid;
 
-use super::options::ConsumerSource;
-use crate::client::ClientError;
-use crate::client::properties::ClientProperties;
-use crate::console::monitor::{ClientMonitor, exception};
-use crate::console::{log, metadata};
-use crate::{Exception, ToolResult};
+use crate::admin::Position;
 
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
-const INTERNAL_TOPICS: &[&str] =
-    &["__consumer_offsets", "__transaction_state", "__share_group_state"];
-
-pub type ConsoleConsumer = BaseConsumer<ClientMonitor<ConsumerPolicy>>;
-
-pub struct ConsumerPolicy {
-    pub commits: bool,
-    /// The lookups to try in order for a partition with no committed offset. A numeric offset is a
-    /// timestamp.
-    resets: Vec<Offset>,
-    excludes_internal_topics: bool,
-    metadata_max_age: Duration,
+#[derive(Default)]
+pub struct Assignment {
+    state: Mutex<AssignmentState>,
+    change: Condvar,
 }
 
-impl ConsumerPolicy {
-    pub fn new(properties: &ClientProperties) -> ToolResult<Self> {
-        let resets = match properties.get("auto.offset.reset").unwrap_or("latest") {
-            "earliest" => vec![Offset::Beginning],
-            "latest" => vec![Offset::End],
-            "none" => Vec::new(),
-            other => {
-                let reason = "The value must be either 'earliest', 'latest', 'none' or of the \
-                              format 'by_duration:<PnDTnHnMn.nS.>'.";
-                let invalid = || ClientError::invalid_value("auto.offset.reset", other, reason);
-                vec![Offset::Offset(start_time(other).ok_or_else(invalid)?), Offset::End]
-            }
+#[derive(Default)]
+pub struct AssignmentState {
+    pub claims: BTreeMap<TopicPartition, Claim>,
+    claim_count: u64,
+    pub printing: Option<Printing>,
+    /// Whether there may be offsets to commit or a group to leave.
+    pub needs_closing: bool,
+    pub is_closing: bool,
+}
+
+/// One spell of owning a partition. What was fetched under an earlier `id` is dropped.
+#[derive(Clone)]
+pub struct Claim {
+    pub id: u64,
+    pub next_fetch: Start,
+    pub printed: Option<Position>,
+    pub is_revoked: bool,
+    /// Only the router sets this, and only the fetcher of that broker clears it.
+    pub route: Option<Route>,
+    /// The replica that the leader has recommended for `client.rack`, for the next route.
+    pub preferred_replica: Option<i32>,
+    pub topic_id: Uuid,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Start {
+    Position(Position),
+    /// A timestamp for ListOffsets.
+    Lookup(i64),
+}
+
+#[derive(Clone, Copy)]
+pub struct Route {
+    pub broker: i32,
+    pub is_leader: bool,
+    pub leader_epoch: i32,
+    pub expiry: Instant,
+}
+
+pub struct Printing {
+    pub claim_id: u64,
+    pub start: Instant,
+}
+
+impl Claim {
+    /// Where the next fetch begins. A claim with a route has been looked up.
+    pub fn position(&self) -> Position {
+        match self.next_fetch {
+            Start::Position(position) => position,
+            Start::Lookup(_) => NO_OFFSET.into(),
+        }
+    }
+}
+
+impl Assignment {
+    /// For changes that no other thread waits for.
+    pub fn lock(&self) -> MutexGuard<'_, AssignmentState> {
+        lock(&self.state)
+    }
+
+    pub fn update<T>(&self, change: impl FnOnce(&mut AssignmentState) -> T) -> T {
+        let result = change(&mut self.lock());
+        self.change.notify_all();
+        result
+    }
+
+    /// Waits until `filter` selects a claim, and returns all that it selects.
+    pub fn await_claims(&self, filter: impl Fn(&Claim) -> bool) -> BTreeMap<TopicPartition, Claim> {
+        let filter = |claim: &Claim| !claim.is_revoked && filter(claim);
+        let state = self.change.wait_while(self.lock(), |it| !it.claims.values().any(filter));
+        let mut claims = state.unwrap_or_else(PoisonError::into_inner).claims.clone();
+        claims.retain(|_, claim| filter(claim));
+        claims
+    }
+
+    /// Sleeps unless the consumer is closing, and returns whether it is.
+    pub fn await_closing(&self, timeout: Duration) -> bool {
+        let result = self.change.wait_timeout_while(self.lock(), timeout, |it| !it.is_closing);
+        result.unwrap_or_else(PoisonError::into_inner).0.is_closing
+    }
+}
+
+impl AssignmentState {
+    pub fn add(&mut self, partition: TopicPartition, start: Start) {
+        self.claim_count += 1;
+        let claim = Claim {
+            id: self.claim_count,
+            next_fetch: start,
+            printed: None,
+            is_revoked: false,
+            route: None,
+            preferred_replica: None,
+            topic_id: Uuid::nil(),
         };
-        Ok(Self {
-            commits: properties.flag("enable.auto.commit").unwrap_or(true),
-            resets,
-            excludes_internal_topics: properties.flag("exclude.internal.topics").unwrap_or(true),
-            metadata_max_age: metadata::max_age(properties)?,
-        })
-    }
-}
-
-fn start_time(reset: &str) -> Option<i64> {
-    let span: Span = reset.strip_prefix("by_duration:")?.parse().ok()?;
-    let age = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
-    let age = i64::try_from(age.as_millis()).ok().filter(|age| *age >= 0)?;
-    Some((Timestamp::now().as_millisecond() - age).max(0))
-}
-
-/// Blocks until the topic exists. For a pattern it looks for new topics until the process ends.
-pub fn subscribe(consumer: &ConsoleConsumer, source: &ConsumerSource) -> Result<(), Exception> {
-    let result = match source {
-        ConsumerSource::Topic(topic) => {
-            metadata::await_partitions(consumer.client(), topic)?;
-            consumer.subscribe(&[topic])
-        }
-        ConsumerSource::Partition { topic, partition, offset } => {
-            if !metadata::await_partitions(consumer.client(), topic)?.contains(partition) {
-                log("WARN", format!("{topic}-{partition} does not exist or has no leader."));
-            }
-            let mut partitions = TopicPartitionList::new();
-            partitions
-                .add_partition_offset(topic, *partition, *offset)
-                .and_then(|()| consumer.assign(&partitions))
-        }
-        ConsumerSource::Pattern(pattern) => follow_pattern(consumer, pattern),
-    };
-    result.map_err(|error| exception(&error))
-}
-
-/// Matches topic names here, because librdkafka's patterns use a different dialect from Java's and
-/// also match internal topics.
-fn follow_pattern(consumer: &ConsoleConsumer, pattern: &Regex) -> KafkaResult<()> {
-    let policy = &consumer.context().role;
-    let is_hidden = |name: &str| policy.excludes_internal_topics && INTERNAL_TOPICS.contains(&name);
-    let mut subscription: Vec<String> = Vec::new();
-    loop {
-        let metadata = metadata::fetch(consumer.client(), None);
-        let mut names: Vec<&str> = metadata.topics().iter().map(|topic| topic.name()).collect();
-        names.retain(|name| pattern.is_match(name) && !is_hidden(name));
-        names.sort_unstable();
-        if names != subscription {
-            match names[..] {
-                [] => consumer.unsubscribe(),
-                _ => consumer.subscribe(&names)?,
-            }
-            subscription = names.into_iter().map(str::to_owned).collect();
-        }
-        std::thread::sleep(policy.metadata_max_age);
-    }
-}
-
-impl ConsumerContext for ClientMonitor<ConsumerPolicy> {
-    fn rebalance(
-        &self,
-        consumer: &ConsoleConsumer,
-        event: RDKafkaRespErr,
-        partitions: &mut TopicPartitionList,
-    ) {
-        let is_incremental =
-            matches!(consumer.rebalance_protocol(), RebalanceProtocol::Cooperative);
-        let result = if event == RDKafkaRespErr::RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS {
-            // If the lookup fails, librdkafka keeps retrying on its own.
-            let positions =
-                initial_positions(consumer, partitions).unwrap_or_else(|_| partitions.clone());
-            let result = if is_incremental {
-                consumer.incremental_assign(&positions)
-            } else {
-                consumer.assign(&positions)
-            };
-            store_positions(consumer, &positions);
-            result
-        } else if is_incremental {
-            consumer.incremental_unassign(partitions)
-        } else {
-            consumer.unassign()
-        };
-        if let Err(error) = result {
-            self.fail(exception(&error));
-        }
+        self.claims.insert(partition, claim);
     }
 
-    fn commit_callback(&self, result: KafkaResult<()>, _: &TopicPartitionList) {
-        match result {
-            Ok(()) | Err(KafkaError::ConsumerCommit(RDKafkaErrorCode::NoOffset)) => {}
-            Err(error) => log("WARN", format!("Offset commit failed: {}", exception(&error))),
-        }
+    pub fn claim(&mut self, partition: &TopicPartition, id: u64) -> Option<&mut Claim> {
+        self.claims.get_mut(partition).filter(|claim| claim.id == id)
     }
-}
-
-fn initial_positions(
-    consumer: &ConsoleConsumer,
-    partitions: &TopicPartitionList,
-) -> KafkaResult<TopicPartitionList> {
-    let mut positions = consumer.committed_offsets(partitions.clone(), LOOKUP_TIMEOUT)?;
-    for reset in &consumer.context().role.resets {
-        let mut queries = TopicPartitionList::new();
-        for position in positions.elements() {
-            position.error()?;
-            if position.offset() == Offset::Invalid {
-                queries.add_partition_offset(position.topic(), position.partition(), *reset)?;
-            }
-        }
-        if queries.count() == 0 {
-            break;
-        }
-        for result in consumer.offsets_for_times(queries, LOOKUP_TIMEOUT)?.elements() {
-            result.error()?;
-            if let offset @ Offset::Offset(_) = result.offset() {
-                positions.set_partition_offset(result.topic(), result.partition(), offset)?;
-            }
-        }
-    }
-    Ok(positions)
-}
-
-/// Stores the resolved positions for the next commit.
-pub fn store_positions(consumer: &ConsoleConsumer, positions: &TopicPartitionList) {
-    let mut resolved = positions.to_topic_map();
-    resolved.retain(|_, offset| matches!(offset, Offset::Offset(_)));
-    // This fails only for partitions that were reassigned, which their new owner commits.
-    let _ =
-        TopicPartitionList::from_topic_map(&resolved).and_then(|it| consumer.store_offsets(&it));
 }

@@ -30,7 +30,7 @@ pub fn by_class(class: &str) -> ToolResult<Deserializer> {
     })
 }
 
-pub fn serialization_exception(message: &str) -> Exception {
+fn serialization_exception(message: &str) -> Exception {
     Exception::new("org.apache.kafka.common.errors.SerializationException", message)
 }
 

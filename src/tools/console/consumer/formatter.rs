@@ -1,11 +1,9 @@
 //! Kafka's message formatters for the console consumer, selected by class name.
 
-use std::panic::{self, AssertUnwindSafe};
+use ottla_protocol::batch::{Record, RecordHeader, TimestampType};
 
-use bytes::Bytes;
-use rdkafka::message::{BorrowedMessage, Header, Headers, Message, Timestamp};
-
-use super::deserializer::{self, Deserializer, serialization_exception};
+use super::delivery::ConsumerRecord;
+use super::deserializer::{self, Deserializer};
 use crate::client::properties::ClientProperties;
 use crate::console::{unknown_class, warn_of_unknown_keys};
 use crate::coordinator_record::{self, RecordJson, SchemaTable, ValueJson};
@@ -43,14 +41,14 @@ impl Formatter {
     }
 
     /// Fails with an `Exception` if the record is malformed; any other error is an output failure.
-    pub fn write(&self, record: &BorrowedMessage<'_>, out: &mut Output) -> ToolResult {
+    pub fn write(&self, record: &ConsumerRecord, out: &mut Output) -> ToolResult {
         match self {
             Self::Default(columns) => columns.write(record, out),
-            Self::Coordinator(table) => match coordinator_json(*table, record) {
+            Self::Coordinator(table) => match coordinator_json(*table, &record.record) {
                 Ok(json) => out.write_all(json.as_bytes()),
                 Err(error) => Err(ToolError::runtime(format!(
                     "Could not read record at offset {} due to: {error}",
-                    record.offset()
+                    record.record.offset
                 ))),
             },
             Self::NoOp => Ok(()),
@@ -67,13 +65,9 @@ const GROUP_METADATA: i16 = 2;
 
 /// Returns an empty string for a type that is not in `table`. Kafka prints no newline between
 /// records.
-fn coordinator_json(
-    table: SchemaTable,
-    record: &BorrowedMessage<'_>,
-) -> Result<String, DecodeError> {
-    let Some(key) = record.key().map(Bytes::copy_from_slice) else { return Ok(String::new()) };
-    let value = record.payload().map(Bytes::copy_from_slice);
-    let json = coordinator_record::decode(table, key, value)?;
+fn coordinator_json(table: SchemaTable, record: &Record) -> Result<String, DecodeError> {
+    let Some(key) = record.key.clone() else { return Ok(String::new()) };
+    let json = coordinator_record::decode(table, key, record.value.clone())?;
     let RecordJson::Known { record_type, key, value } = json else { return Ok(String::new()) };
     let value = match value {
         None => "null".to_owned(),
@@ -134,42 +128,42 @@ impl DefaultFormatter {
         })
     }
 
-    fn write(&self, record: &BorrowedMessage<'_>, out: &mut Output) -> ToolResult {
+    fn write(&self, record: &ConsumerRecord, out: &mut Output) -> ToolResult {
+        let Record { offset, timestamp, key, value, headers } = &record.record;
         for (index, column) in self.columns.iter().enumerate() {
             match *column {
-                Column::Timestamp => match record.timestamp() {
-                    Timestamp::CreateTime(time) => write!(out, "CreateTime:{time}"),
-                    Timestamp::LogAppendTime(time) => write!(out, "LogAppendTime:{time}"),
-                    // A v2 batch always has a timestamp type, even without a timestamp.
-                    Timestamp::NotAvailable => write!(out, "CreateTime:-1"),
+                Column::Timestamp => match record.timestamp_type {
+                    TimestampType::CreateTime => write!(out, "CreateTime:{timestamp}"),
+                    TimestampType::LogAppendTime => write!(out, "LogAppendTime:{timestamp}"),
                 },
-                Column::Partition => write!(out, "Partition:{}", record.partition()),
-                Column::Offset => write!(out, "Offset:{}", record.offset()),
+                Column::Partition => write!(out, "Partition:{}", record.partition),
+                Column::Offset => write!(out, "Offset:{offset}"),
                 Column::Text(text) => write!(out, "{text}"),
-                Column::Headers(class) => self.write_headers(record, class, out),
-                Column::Key(class) => self.write_field(record.key(), class, out),
-                Column::Value(class) => self.write_field(record.payload(), class, out),
+                Column::Headers(class) => self.write_headers(headers, class, out),
+                Column::Key(class) => self.write_field(key.as_deref(), class, out),
+                Column::Value(class) => self.write_field(value.as_deref(), class, out),
             }?;
             let is_last = index + 1 == self.columns.len();
-            write!(out, "{}", if is_last { &self.line_separator } else { &self.key_separator })?;
+            out.write_all(
+                if is_last { &self.line_separator } else { &self.key_separator }.as_bytes(),
+            )?;
         }
         Ok(())
     }
 
     fn write_headers(
         &self,
-        record: &BorrowedMessage<'_>,
+        headers: &[RecordHeader],
         class: Option<Deserializer>,
         out: &mut Output,
     ) -> ToolResult {
-        let headers = headers(record)?;
         if headers.is_empty() {
             return write!(out, "NO_HEADERS");
         }
         for (index, header) in headers.iter().enumerate() {
             let separator = if index == 0 { "" } else { &self.headers_separator };
-            write!(out, "{separator}{}:", header.key)?;
-            self.write_field(header.value, class, out)?;
+            write!(out, "{separator}{}:", String::from_utf8_lossy(&header.key))?;
+            self.write_field(header.value.as_deref(), class, out)?;
         }
         Ok(())
     }
@@ -187,14 +181,4 @@ impl DefaultFormatter {
             None => out.write_all(data),
         }
     }
-}
-
-/// The rdkafka crate panics at a header whose name is not UTF-8, and has no other way to read it.
-fn headers<'a>(record: &'a BorrowedMessage<'_>) -> ToolResult<Vec<Header<'a, &'a [u8]>>> {
-    let Some(headers) = record.headers() else { return Ok(Vec::new()) };
-    let hook = panic::take_hook();
-    panic::set_hook(Box::new(|_| {}));
-    let headers = panic::catch_unwind(AssertUnwindSafe(|| headers.iter().collect()));
-    panic::set_hook(hook);
-    headers.map_err(|_| serialization_exception("The name of a header is not UTF-8").into())
 }

@@ -1,166 +1,220 @@
 //! `kafka-console-consumer`: prints records, and commits exactly those that it has printed.
+//!
+//! The main thread only prints, so it notices a signal or `--timeout-ms` whatever the brokers do.
+//! The other threads share the `assignment`: `member` decides which partitions it has, with
+//! `protocols` and `assignor`, and `fetcher` reads them and passes on each `delivery`.
 
 mod assignment;
+mod assignor;
+mod delivery;
 mod deserializer;
+mod fetcher;
 mod formatter;
+mod member;
 mod options;
+mod protocols;
+mod settings;
 
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, channel, sync_channel};
 use std::time::{Duration, Instant};
 
-use rdkafka::Offset;
-use rdkafka::consumer::Consumer;
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::message::{BorrowedMessage, Message};
-
-use super::monitor::{ClientMonitor, exception, timeout_exception};
 use super::shutdown::ShutdownSignal;
-use super::{BUSY_TICK, IDLE_TICK, log, spawn};
-use crate::client::librdkafka;
-use crate::{Output, ToolError, ToolResult};
-use assignment::{self, ConsoleConsumer, ConsumerPolicy};
-use options::{ConsumerOptions, ConsumerSource};
+use super::{IDLE_TICK, spawn, timeout_exception};
+use crate::admin::Position;
+use crate::output::log;
+use crate::{Exception, Output, ToolError, ToolResult};
+use assignment::{Assignment, Printing};
+use delivery::{ConsumerRecord, Delivery};
+use member::Member;
+use options::{ConsumerOptions, ConsumerSource, PrintOptions};
+use settings::ConsumerSettings;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// What the threads share.
+struct Consumer {
+    settings: ConsumerSettings,
+    source: ConsumerSource,
+    assignment: Assignment,
+    /// It holds one delivery, so a fetcher is at most one response ahead of the output.
+    deliveries: SyncSender<Result<Delivery, Exception>>,
+}
+
+impl Consumer {
+    /// The failure of a thread ends the tool, after the records that came before it.
+    fn spawn(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Arc<Self>) -> Result<(), Exception> + Send + 'static,
+    ) -> Result<(), Exception> {
+        let consumer = self.clone();
+        spawn(move || _ = work(&consumer).map_err(|error| consumer.deliveries.send(Err(error))))
+    }
+
+    fn deliver(&self, delivery: Delivery) {
+        // This fails only when the tool is ending.
+        let _ = self.deliveries.send(Ok(delivery));
+    }
+}
+
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     out.exit_on_broken_pipe();
-    let options = ConsumerOptions::parse(arguments, out)?;
+    let ConsumerOptions { source, settings, client, printing } =
+        ConsumerOptions::parse(arguments, out)?;
     let shutdown = ShutdownSignal::watch()?;
-    let mut session = ConsumerSession { consumer: start(&options)?, options, shutdown, count: 0 };
-    let result = session.print_records(out);
-    session.close();
-    out.warn(format!("Processed a total of {} messages", session.count));
-    if session.options.prints_events {
+    let (deliveries, inbox) = sync_channel(1);
+    let assignment = Assignment::default();
+    let consumer = Arc::new(Consumer { settings, source, assignment, deliveries });
+    let (closed, closing) = channel();
+    let (router_client, shared) = (client.duplicate(), consumer.clone());
+    consumer.spawn(move |consumer| fetcher::run_router(consumer, router_client))?;
+    spawn(move || {
+        let mut member = Member::new(&shared, client);
+        let _ = member.run().map_err(|error| shared.deliveries.send(Err(error)));
+        shared.assignment.await_closing(Duration::MAX);
+        member.close();
+        let _ = closed.send(());
+    })?;
+
+    let mut printer = Printer { consumer: &consumer, options: printing, shutdown, count: 0 };
+    let result = printer.run(inbox, out);
+    let needs_closing = consumer.assignment.update(|state| {
+        state.is_closing = true;
+        state.needs_closing
+    });
+    if needs_closing && closing.recv_timeout(CLOSE_TIMEOUT).is_err() {
+        let text =
+            "The group's coordinator does not answer; the last offsets may not be committed.";
+        log("WARN", text);
+    }
+    out.warn(format!("Processed a total of {} messages", printer.count));
+    if printer.options.prints_events {
         writeln!(out, "shutdown_complete")?;
     }
     result
 }
 
-fn start(options: &ConsumerOptions) -> ToolResult<&'static ConsoleConsumer> {
-    let monitor =
-        ClientMonitor::new(ConsumerPolicy::new(&options.properties)?, &options.properties);
-    let consumer = librdkafka::consumer_config(&options.properties)?.create_with_context(monitor);
-    let consumer: &ConsoleConsumer = Box::leak(Box::new(consumer.map_err(|it| exception(&it))?));
-    let source = options.source.clone();
-    spawn(move || {
-        if let Err(exception) = assignment::subscribe(consumer, &source) {
-            consumer.context().fail(exception);
-        }
-    })?;
-    Ok(consumer)
-}
-
-struct ConsumerSession {
-    consumer: &'static ConsoleConsumer,
-    options: ConsumerOptions,
+struct Printer<'a> {
+    consumer: &'a Consumer,
+    options: PrintOptions,
     shutdown: ShutdownSignal,
     count: i64,
 }
 
-impl ConsumerSession {
-    fn print_records(&mut self, out: &mut Output) -> ToolResult {
+/// Why printing ends early.
+enum PrintError {
+    /// Kafka's tool exits with 0 here, and scripts that use `--timeout-ms` rely on it.
+    Consumer(Exception),
+    Tool(ToolError),
+}
+
+impl From<ToolError> for PrintError {
+    fn from(error: ToolError) -> Self {
+        Self::Tool(error)
+    }
+}
+
+impl Printer<'_> {
+    fn run(
+        &mut self,
+        inbox: Receiver<Result<Delivery, Exception>>,
+        out: &mut Output,
+    ) -> ToolResult {
+        match self.print_deliveries(&inbox, out) {
+            Err(PrintError::Tool(error)) => return Err(error),
+            Err(PrintError::Consumer(cause)) => {
+                let text = "Error processing message, terminating consumer process";
+                log("ERROR", format!("{text}: \n{cause}"));
+            }
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+
+    fn print_deliveries(
+        &mut self,
+        inbox: &Receiver<Result<Delivery, Exception>>,
+        out: &mut Output,
+    ) -> Result<(), PrintError> {
+        let timeout = self.options.timeout;
+        let mut last_record = Instant::now();
         while self.count < self.options.max_messages {
-            let record = match self.receive() {
-                // Kafka's tool exits with 0 here, and scripts that use --timeout-ms rely on it.
-                Err(ToolError::Exception(cause)) => {
-                    log(
-                        "ERROR",
-                        format!(
-                            "Error processing message, terminating consumer process: \n{cause}"
-                        ),
-                    );
-                    return Ok(());
-                }
-                other => other?,
-            };
+            self.shutdown.check()?;
+            let old_count = self.count;
+            let wait = timeout.saturating_sub(last_record.elapsed()).min(IDLE_TICK);
+            if let Ok(delivery) = inbox.recv_timeout(wait) {
+                self.print_delivery(&delivery.map_err(PrintError::Consumer)?, out)?;
+            }
+            if self.count > old_count {
+                last_record = Instant::now();
+            } else if last_record.elapsed() >= timeout {
+                let text = format!("No record came within {} ms.", timeout.as_millis());
+                return Err(PrintError::Consumer(timeout_exception(&text)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints `max.poll.records` at a time, for as long as the partition is owned.
+    fn print_delivery(&mut self, delivery: &Delivery, out: &mut Output) -> Result<(), PrintError> {
+        let Delivery { partition, claim_id, .. } = delivery;
+        let mut records = delivery.records().peekable();
+        loop {
+            let mut state = self.consumer.assignment.lock();
+            if state.claim(partition, *claim_id).is_none_or(|claim| claim.is_revoked) {
+                return Ok(());
+            }
+            state.printing = Some(Printing { claim_id: *claim_id, start: Instant::now() });
+            drop(state);
+
+            let mut position = None;
+            let result = self.print_records(&mut records, &mut position, out);
+            // The position passes the markers before the next record, which would count as lag.
+            match records.peek() {
+                Some(Ok(next)) if result.is_ok() => position = Some(next.position()),
+                None if result.is_ok() => position = Some(delivery.end),
+                _ => {}
+            }
+            let flush = out.flush();
+            let mut state = self.consumer.assignment.lock();
+            state.printing = None;
+            if let Some(claim) = state.claim(partition, *claim_id).filter(|_| flush.is_ok()) {
+                claim.printed = position.or(claim.printed);
+            }
+            result.and(flush.map_err(PrintError::Tool))?;
+            if records.peek().is_none() || self.count >= self.options.max_messages {
+                return Ok(());
+            }
+        }
+    }
+
+    fn print_records(
+        &mut self,
+        records: impl Iterator<Item = Result<ConsumerRecord, Exception>>,
+        position: &mut Option<Position>,
+        out: &mut Output,
+    ) -> Result<(), PrintError> {
+        let rest = usize::try_from(self.options.max_messages - self.count).unwrap_or(usize::MAX);
+        for record in records.take(rest.min(self.consumer.settings.poll_records_max)) {
+            self.shutdown.check()?;
+            let record = record.map_err(PrintError::Consumer)?;
             self.count += 1;
             let error = match self.options.formatter.write(&record, out) {
                 Err(ToolError::Exception(error)) => Some(error),
                 other => other.map(|()| None)?,
             };
-            out.flush()?;
             // As in Kafka's tool, a record that the formatter rejects still counts as consumed.
-            let _ = self.consumer.store_offset_from_message(&record);
+            *position = Some(Position { offset: record.record.offset + 1, ..record.position() });
             match error {
                 Some(error) if self.options.skips_errors => {
-                    log(
-                        "ERROR",
-                        format!("Error processing message, skipping this message: \n{error}"),
-                    );
+                    out.flush()?;
+                    let text = "Error processing message, skipping this message";
+                    log("ERROR", format!("{text}: \n{error}"));
                 }
-                Some(error) => return Err(error.into()),
+                Some(error) => return Err(PrintError::Tool(error.into())),
                 None => {}
             }
         }
-        let next = self.consumer.poll(Duration::ZERO).and_then(Result::ok);
-        self.store_positions(next.as_ref());
         Ok(())
-    }
-
-    fn receive(&self) -> ToolResult<BorrowedMessage<'static>> {
-        let start = Instant::now();
-        let timeout = self.options.timeout;
-        loop {
-            self.shutdown.check()?;
-            self.consumer.context().check()?;
-            match self.consumer.poll(timeout.saturating_sub(start.elapsed()).min(IDLE_TICK)) {
-                Some(Ok(record)) => return Ok(record),
-                Some(Err(error)) if self.is_fatal(&error) => return Err(exception(&error).into()),
-                // The monitor has already received this error, along with its reason.
-                Some(Err(_)) => {}
-                None => self.store_positions(None),
-            }
-            if start.elapsed() >= timeout {
-                let text = format!("No record came within {} ms.", timeout.as_millis());
-                return Err(timeout_exception(&text).into());
-            }
-        }
-    }
-
-    fn is_fatal(&self, error: &KafkaError) -> bool {
-        match error {
-            KafkaError::MessageConsumption(RDKafkaErrorCode::GroupAuthorizationFailed) => {
-                self.needs_group()
-            }
-            other => matches!(other, KafkaError::MessageConsumptionFatal(_)),
-        }
-    }
-
-    fn needs_group(&self) -> bool {
-        self.consumer.context().role.commits
-            || !matches!(self.options.source, ConsumerSource::Partition { .. })
-    }
-
-    /// Stores the consumer's positions. They are past any transaction markers, which would
-    /// otherwise show up as lag. `next` is a record that was received but will not be printed.
-    fn store_positions(&self, next: Option<&BorrowedMessage<'_>>) {
-        if !self.consumer.context().role.commits {
-            return;
-        }
-        let Ok(mut positions) = self.consumer.position() else { return };
-        if let Some(next) = next {
-            let offset = Offset::Offset(next.offset());
-            let _ = positions.set_partition_offset(next.topic(), next.partition(), offset);
-        }
-        assignment::store_positions(self.consumer, &positions);
-    }
-
-    /// Commits the stored offsets and leaves the group.
-    fn close(&self) {
-        if !self.needs_group() || self.consumer.close_queue().is_err() {
-            return;
-        }
-        let start = Instant::now();
-        while !self.consumer.closed() {
-            if start.elapsed() > CLOSE_TIMEOUT {
-                return log(
-                    "WARN",
-                    "The group's coordinator does not answer; the last offsets may not be committed.",
-                );
-            }
-            if self.consumer.poll(Duration::ZERO).is_none() {
-                std::thread::sleep(BUSY_TICK);
-            }
-        }
     }
 }

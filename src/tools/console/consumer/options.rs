@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use rdkafka::Offset;
+use ottla_base::common::TopicPartition;
 use regex::Regex;
 
+use super::assignment::Start;
 use super::formatter::Formatter;
+use super::settings::ConsumerSettings;
+use crate::admin::{EARLIEST, LATEST};
 use crate::client::properties::ClientProperties;
-use crate::console::{
-    add_pairs, choose_option_name, complete_properties, deprecation_notice, properties_file,
-};
+use crate::console::client::Client;
+use crate::console::{add_pairs, choose_option_name, deprecation_notice, properties_file};
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use crate::{Output, ToolError, ToolResult, java};
 
@@ -43,16 +45,20 @@ const OPTIONS: &[OptionSpec] = &[
 ];
 
 /// The topics or the partition to consume.
-#[derive(Clone)]
 pub enum ConsumerSource {
     Topic(String),
     Pattern(Regex),
-    Partition { topic: String, partition: i32, offset: Offset },
+    Partition { partition: TopicPartition, start: Start },
 }
 
 pub struct ConsumerOptions {
     pub source: ConsumerSource,
-    pub properties: ClientProperties,
+    pub settings: ConsumerSettings,
+    pub client: Client,
+    pub printing: PrintOptions,
+}
+
+pub struct PrintOptions {
     pub formatter: Formatter,
     pub max_messages: i64,
     pub timeout: Duration,
@@ -65,18 +71,13 @@ impl ConsumerOptions {
         let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
         let source = parse_source(&options)?;
         let bootstrap = options.required("bootstrap-server")?;
-        let mut properties = client_properties(&options, out)?;
-        if matches!(source, ConsumerSource::Pattern(_)) {
-            // Matching topics are subscribed to by name, which must not recreate a deleted one.
-            properties.set("allow.auto.create.topics", "false");
-        }
+        let properties = client_properties(&options, out)?;
         let formatter = create_formatter(&options, out)?;
         out.flush()?;
-        complete_properties(&mut properties, bootstrap)?;
+        let settings = ConsumerSettings::new(&properties)?;
+        let client = Client::new(bootstrap, &properties, settings.request_timeout)?;
         let timeout = options.number::<i64>("timeout-ms")?.and_then(|it| u64::try_from(it).ok());
-        Ok(Self {
-            source,
-            properties,
+        let printing = PrintOptions {
             formatter,
             max_messages: options
                 .number("max-messages")?
@@ -85,7 +86,8 @@ impl ConsumerOptions {
             timeout: timeout.map_or(Duration::MAX, Duration::from_millis),
             skips_errors: options.has("skip-message-on-error"),
             prints_events: options.has("enable-systest-events"),
-        })
+        };
+        Ok(Self { source, settings, client, printing })
     }
 }
 
@@ -105,9 +107,8 @@ fn parse_source(options: &Options) -> ToolResult<ConsumerSource> {
         )),
         (_, _, Some(..0)) => reject("The partition cannot be negative."),
         (Some(topic), _, Some(partition)) => Ok(ConsumerSource::Partition {
-            topic: topic.to_owned(),
-            partition,
-            offset: parse_offset(options)?,
+            partition: TopicPartition::new(topic, partition),
+            start: parse_offset(options)?,
         }),
         (Some(topic), _, None) => Ok(ConsumerSource::Topic(topic.to_owned())),
         (_, Some(""), _) => {
@@ -120,19 +121,19 @@ fn parse_source(options: &Options) -> ToolResult<ConsumerSource> {
     }
 }
 
-fn parse_offset(options: &Options) -> ToolResult<Offset> {
+fn parse_offset(options: &Options) -> ToolResult<Start> {
     let Some(text) = options.value("offset")? else {
-        return Ok(if options.has("from-beginning") { Offset::Beginning } else { Offset::End });
+        return Ok(Start::Lookup(if options.has("from-beginning") { EARLIEST } else { LATEST }));
     };
     if options.has("from-beginning") {
         return Err(
             options.usage_error("Options from-beginning and offset cannot be specified together.")
         );
     }
-    match (text.to_ascii_lowercase().as_str(), text.parse()) {
-        ("earliest", _) => Ok(Offset::Beginning),
-        ("latest", _) => Ok(Offset::End),
-        (_, Ok(offset @ 0..)) => Ok(Offset::Offset(offset)),
+    match (text.to_ascii_lowercase().as_str(), text.parse::<i64>()) {
+        ("earliest", _) => Ok(Start::Lookup(EARLIEST)),
+        ("latest", _) => Ok(Start::Lookup(LATEST)),
+        (_, Ok(offset @ 0..)) => Ok(Start::Position(offset.into())),
         _ => Err(options.usage_error(format!(
             "The provided offset value '{text}' is incorrect. \
              Valid values are 'earliest', 'latest', or a non-negative long."

@@ -1,245 +1,179 @@
 //! `kafka-console-producer`: sends the lines of standard input.
 //!
-//! As with Kafka's tool, a record that cannot be sent is reported on stderr, and changes the exit
-//! code only with `--sync`.
+//! `reader` makes records of the lines, `partitioner` chooses their `queue`, and `sender` takes the
+//! queues' batches to the leaders. As with Kafka's tool, a record that cannot be sent is reported on
+//! stderr, and changes the exit code only with `--sync`.
 
 mod options;
 mod partitioner;
+mod queue;
 mod reader;
+mod sender;
 
 use std::io::{self, BufReader, ErrorKind, IsTerminal, Read};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::message::{Message, OwnedHeaders};
-use rdkafka::producer::{
-    BaseProducer, BaseRecord, DeliveryResult, Producer, ProducerContext, PurgeConfig,
-};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use ottla_protocol::batch::{HEADER_BYTES, records};
+use ottla_protocol::error::ErrorCode;
 
-use super::monitor::{ClientMonitor, exception, timeout_exception};
 use super::shutdown::ShutdownSignal;
-use super::{BUSY_TICK, IDLE_TICK, log, metadata, spawn};
-use crate::client::librdkafka;
+use super::{IDLE_TICK, timeout_exception};
+use crate::client::transport::is_readable;
+use crate::output::log;
 use crate::{Exception, Output, ToolError, ToolResult};
 use options::ProducerOptions;
-use ottla_protocol::error::ErrorCode;
 use partitioner::Partitioner;
+use queue::Rejection;
 use reader::{LineParser, LineReader, ParsedRecord};
+use sender::Sender;
 
-const EVENTS_PER_TICK: usize = 16;
 const READ_BYTES: usize = 64 << 10;
-/// The overhead that Java's producer adds before checking a record against its size limits: a batch
-/// header plus the largest record header.
-const OVERHEAD_BYTES: usize = 61 + 21;
+/// Input that never pauses is sent whenever this much of it has been read.
+const ROUND_BYTES: usize = 1 << 20;
+/// What Java's producer adds to a record's fields before checking its size limits.
+const RECORD_OVERHEAD_BYTES: usize = 21;
+/// How often the tool looks whether a backoff or `linger.ms` has ended.
+const BUSY_TICK: Duration = Duration::from_millis(2);
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
-    let mut options = ProducerOptions::parse(arguments, out)?;
-    let shutdown = ShutdownSignal::watch()?;
-    let mut sender = RecordSender::new(&options, &shutdown)?;
-    let result = send_lines(&mut sender, &mut options.parser, out);
-    sender.flush();
-    result.and(shutdown.check())
+    let ProducerOptions { mut parser, partitioner, sender, is_sync } =
+        ProducerOptions::parse(arguments, out)?;
+    let shutdown = &ShutdownSignal::watch()?;
+    let mut producer = Producer { partitioner, sender, is_sync, shutdown, unsent_bytes: 0 };
+    let result = producer.send_lines(&mut parser, out);
+    result.and(producer.flush()).and(shutdown.check())
 }
 
-fn send_lines(
-    sender: &mut RecordSender<'_>,
-    parser: &mut LineParser,
-    out: &mut Output,
-) -> ToolResult {
-    let has_prompt = io::stdin().is_terminal() && io::stdout().is_terminal();
-    let input = BufReader::with_capacity(READ_BYTES, PollingStdin(sender.shutdown));
-    let mut lines = LineReader::new(input, sender.record_bytes_max().saturating_add(READ_BYTES));
-    loop {
-        if has_prompt {
-            out.write_all(b">")?;
-            out.flush()?;
-        }
-        let line = loop {
-            sender.shutdown.check()?;
-            sender.producer.poll(Duration::ZERO);
-            match lines.read() {
-                Ok(Some(line)) => break line,
-                Ok(None) => return Ok(()),
-                Err(error)
-                    if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
-                Err(error) => return Err(ToolError::exception("java.io.IOException", error)),
-            }
-        };
-        sender.send(&parser.parse(&String::from_utf8_lossy(&line.bytes))?, line.excess)?;
-    }
-}
-
-/// Standard input with a short read timeout, so that signals and delivery reports are handled.
+/// Standard input that does not block, so that batches are sent and signals handled while it pauses.
 struct PollingStdin<'a>(&'a ShutdownSignal);
 
 impl Read for PollingStdin<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let stdin = io::stdin();
-        let tick = Timespec::try_from(IDLE_TICK).map_err(io::Error::other)?;
-        let ready = poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&tick))?;
-        if ready == 0 || self.0.check().is_err() {
+        if !is_readable(&io::stdin(), Duration::ZERO) || self.0.check().is_err() {
             return Err(ErrorKind::WouldBlock.into());
         }
-        Ok(rustix::io::read(&stdin, buffer)?)
+        Ok(rustix::io::read(io::stdin(), buffer)?)
     }
 }
 
-/// The target topic, and how send failures are reported.
-struct Destination {
-    topic: String,
-    is_sync: bool,
-    /// The partitions that have a leader; empty until the topic's metadata arrives.
-    partitions: Mutex<Vec<i32>>,
-}
-
-impl ClientMonitor<Destination> {
-    fn partitions(&self) -> MutexGuard<'_, Vec<i32>> {
-        self.role.partitions.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn report(&self, key_bytes: Option<usize>, value_bytes: Option<usize>, cause: Exception) {
-        if self.role.is_sync {
-            return self.fail(cause);
-        }
-        let size = |bytes: Option<usize>| bytes.map_or("null".into(), |it| format!("{it} bytes"));
-        let record = format!("key: {}, value: {}", size(key_bytes), size(value_bytes));
-        let topic = &self.role.topic;
-        log(
-            "ERROR",
-            format!(
-                "Error when sending message to topic {topic} with {record} with error:\n{cause}"
-            ),
-        );
-    }
-}
-
-impl ProducerContext for ClientMonitor<Destination> {
-    type DeliveryOpaque = ();
-
-    fn delivery(&self, result: &DeliveryResult<'_>, _: Self::DeliveryOpaque) {
-        if let Err((error, record)) = result {
-            let cause = self.check().err().unwrap_or_else(|| exception(error));
-            self.report(record.key().map(<[u8]>::len), record.payload().map(<[u8]>::len), cause);
-        }
-    }
-}
-
-struct RecordSender<'a> {
-    producer: &'static BaseProducer<ClientMonitor<Destination>>,
-    shutdown: &'a ShutdownSignal,
+struct Producer<'a> {
     partitioner: Partitioner,
-    max_block: Duration,
-    max_request_size: usize,
-    buffer_memory: usize,
-    metadata_max_age: Duration,
-    watches_topic: bool,
+    sender: Sender,
+    is_sync: bool,
+    shutdown: &'a ShutdownSignal,
+    /// What has been appended since the sender last ran.
+    unsent_bytes: usize,
 }
 
-impl<'a> RecordSender<'a> {
-    fn new(options: &ProducerOptions, shutdown: &'a ShutdownSignal) -> ToolResult<Self> {
-        let properties = &options.properties;
-        let destination = Destination {
-            topic: options.topic.clone(),
-            is_sync: options.is_sync,
-            partitions: Mutex::default(),
-        };
-        let monitor = ClientMonitor::new(destination, properties);
-        let producer = librdkafka::producer_config(properties)?.create_with_context(monitor);
-        Ok(Self {
-            producer: Box::leak(Box::new(producer.map_err(|error| exception(&error))?)),
-            shutdown,
-            partitioner: Partitioner::new(properties)?,
-            max_block: Duration::from_millis(
-                properties.number("max.block.ms")?.unwrap_or_default(),
-            ),
-            max_request_size: properties.number("max.request.size")?.unwrap_or_default(),
-            buffer_memory: properties.number("buffer.memory")?.unwrap_or_default(),
-            metadata_max_age: metadata::max_age(properties)?,
-            watches_topic: false,
-        })
+impl Producer<'_> {
+    fn send_lines(&mut self, parser: &mut LineParser, out: &mut Output) -> ToolResult {
+        let has_prompt = io::stdin().is_terminal() && io::stdout().is_terminal();
+        let input = BufReader::with_capacity(READ_BYTES, PollingStdin(self.shutdown));
+        let bytes_max = self.sender.settings.record_bytes_max().saturating_add(READ_BYTES);
+        let mut lines = LineReader::new(input, bytes_max);
+        loop {
+            if has_prompt {
+                out.write_all(b">")?;
+                out.flush()?;
+            }
+            let line = loop {
+                self.shutdown.check()?;
+                match lines.read() {
+                    Ok(Some(line)) => break line,
+                    Ok(None) => return Ok(()),
+                    Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                    Err(error) if error.kind() == ErrorKind::WouldBlock => self.await_input()?,
+                    Err(error) => return Err(ToolError::exception("java.io.IOException", error)),
+                }
+            };
+            self.send(&parser.parse(&String::from_utf8_lossy(&line.bytes))?, line.excess)?;
+        }
     }
 
-    fn record_bytes_max(&self) -> usize {
-        self.max_request_size.min(self.buffer_memory)
+    /// A metadata request may create the topic, so the sender does not run before the first record.
+    fn await_input(&mut self) -> ToolResult {
+        let is_busy = self.sender.buffered_bytes > 0;
+        if is_busy {
+            self.run_sender(self.sender.settings.linger)?;
+        }
+        is_readable(&io::stdin(), if is_busy { BUSY_TICK } else { IDLE_TICK });
+        Ok(())
     }
 
     /// `excess` is the number of bytes that were truncated from the end of the value.
     fn send(&mut self, record: &ParsedRecord<'_>, excess: usize) -> ToolResult {
-        let monitor = self.producer.context();
         match self.enqueue(record, excess) {
             Err(ToolError::Exception(cause)) => {
-                monitor.report(
-                    record.key.map(str::len),
-                    record.value.map(|it| it.len() + excess),
-                    cause,
-                );
+                let value_bytes = record.value.map(|it| it.len() + excess);
+                self.report(record.key.map(str::len), value_bytes, &cause)
             }
-            other => other?,
+            Ok(()) if self.is_sync => self.flush(),
+            Ok(()) if self.unsent_bytes >= ROUND_BYTES => {
+                self.run_sender(self.sender.settings.linger)
+            }
+            other => other,
         }
-        if monitor.role.is_sync {
-            self.flush();
-            monitor.check().map_err(Exception::into_execution_exception)?;
-        }
-        Ok(())
     }
 
     fn enqueue(&mut self, record: &ParsedRecord<'_>, excess: usize) -> ToolResult {
-        let monitor = self.producer.context();
-        let start = Instant::now();
-        self.await_topic(start)?;
-        let bytes = field_bytes(record, excess);
-        if excess > 0 || OVERHEAD_BYTES + bytes > self.record_bytes_max() {
-            return Err(self.too_large(OVERHEAD_BYTES + bytes).into());
+        let mut deadline = None;
+        if !self.wait_until(&mut deadline, |sender| !sender.available_partitions.is_empty())? {
+            let (topic, ms) = (&self.sender.topic, self.sender.settings.max_block.as_millis());
+            let text = format!("Topic {topic} not present in metadata after {ms} ms.");
+            return Err(timeout_exception(&text).into());
         }
-        let headers =
-            || record.headers.iter().cloned().fold(OwnedHeaders::new(), OwnedHeaders::insert);
-        let mut message = BaseRecord {
-            partition: self.partitioner.choose(record.key.is_some(), bytes, &monitor.partitions()),
-            key: record.key,
-            payload: record.value,
-            headers: (!record.headers.is_empty()).then(headers),
-            ..BaseRecord::to(&monitor.role.topic)
-        };
-        while let Err((error, unsent)) = self.producer.send(message) {
-            if error != KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull) {
-                return Err(exception(&error).into());
-            }
-            if start.elapsed() > self.max_block {
-                let class = "org.apache.kafka.clients.producer.BufferExhaustedException";
-                let text = format!("Failed to allocate {bytes} bytes within max.block.ms.");
-                return Err(ToolError::exception(class, text));
-            }
-            self.pause()?;
-            message = unsent;
+        let field_bytes = field_bytes(record, excess);
+        let bytes = HEADER_BYTES + RECORD_OVERHEAD_BYTES + field_bytes;
+        if excess > 0 || bytes > self.sender.settings.record_bytes_max() {
+            return Err(self.too_large(bytes).into());
         }
+        let sender = &self.sender;
+        let partition = self.partitioner.choose(
+            record.key,
+            field_bytes,
+            sender.queues.len(),
+            &sender.available_partitions,
+        );
+        let has_room = |it: &Sender| it.buffered_bytes + bytes <= it.settings.buffer_bytes_max;
+        if !self.wait_until(&mut deadline, has_room)? {
+            let class = "org.apache.kafka.clients.producer.BufferExhaustedException";
+            let text = format!("Failed to allocate {bytes} bytes within max.block.ms.");
+            return Err(ToolError::exception(class, text));
+        }
+        self.sender.append(partition, record, field_bytes);
+        self.unsent_bytes += field_bytes;
         Ok(())
     }
 
-    /// A metadata request may auto-create the topic, so it is deferred until the first record.
-    fn await_topic(&mut self, start: Instant) -> ToolResult {
-        let producer = self.producer;
-        let max_age = self.metadata_max_age;
-        let monitor = producer.context();
-        if !std::mem::replace(&mut self.watches_topic, true) {
-            spawn(move || watch_topic(producer, max_age))?;
-        }
-        while monitor.partitions().is_empty() {
-            self.pause()?;
-            if start.elapsed() > self.max_block {
-                let topic = &monitor.role.topic;
-                let millis = self.max_block.as_millis();
-                let text = format!("Topic {topic} not present in metadata after {millis} ms.");
-                return Err(timeout_exception(&text).into());
+    /// Runs the sender until `condition` holds, or returns false after `max.block.ms`. The first
+    /// wait of a record sets its `deadline`.
+    fn wait_until(
+        &mut self,
+        deadline: &mut Option<Instant>,
+        condition: impl Fn(&Sender) -> bool,
+    ) -> ToolResult<bool> {
+        let mut pause = Duration::ZERO;
+        loop {
+            match &self.sender.failure {
+                Some(failure) => return Err(failure.clone().into()),
+                None if condition(&self.sender) => return Ok(true),
+                None => self.shutdown.check()?,
             }
+            let end = *deadline.get_or_insert(Instant::now() + self.sender.settings.max_block);
+            if !pause.is_zero() && Instant::now() >= end {
+                return Ok(false);
+            }
+            std::thread::sleep(std::mem::replace(&mut pause, BUSY_TICK));
+            // Before there is anything to deliver, a silent broker must not outlast the deadline.
+            self.sender.client.admin.deadline = Some(end).filter(|_| self.sender.queues.is_empty());
+            let result = self.run_sender(Duration::ZERO);
+            self.sender.client.admin.deadline = None;
+            result?;
         }
-        Ok(())
     }
 
     fn too_large(&self, bytes: usize) -> Exception {
-        let limit = match self.max_request_size {
+        let limit = match self.sender.settings.request_bytes_max {
             size if bytes > size => format!("{size}, which is the value of the max.request.size"),
             _ => "the total memory buffer you have configured with the buffer.memory".to_owned(),
         };
@@ -249,44 +183,45 @@ impl<'a> RecordSender<'a> {
         Exception::from_code(ErrorCode::MessageTooLarge, Some(&text))
     }
 
-    fn pause(&self) -> ToolResult {
-        self.poll_events();
-        self.producer.context().check()?;
-        sleep(BUSY_TICK);
-        self.shutdown.check()
-    }
-
     /// Returns when each record is acknowledged or reported, within `delivery.timeout.ms`.
-    fn flush(&self) {
-        // Given a timeout, rdkafka's flush would wait it out even after the last response.
-        while self.producer.flush(Duration::ZERO).is_err() {
-            if self.producer.context().check().is_err() {
-                self.producer.purge(PurgeConfig::default().queue());
+    fn flush(&mut self) -> ToolResult {
+        let mut pause = Duration::ZERO;
+        while self.sender.buffered_bytes > 0 {
+            std::thread::sleep(std::mem::replace(&mut pause, BUSY_TICK));
+            self.run_sender(Duration::ZERO)?;
+        }
+        Ok(())
+    }
+
+    fn run_sender(&mut self, linger: Duration) -> ToolResult {
+        self.unsent_bytes = 0;
+        self.sender.send_ready(linger);
+        for Rejection { batch, cause } in std::mem::take(&mut self.sender.rejections) {
+            for record in records(&batch).flatten() {
+                self.report(
+                    record.key.map(|it| it.len()),
+                    record.value.map(|it| it.len()),
+                    &cause,
+                )?;
             }
-            sleep(BUSY_TICK);
-            self.poll_events();
         }
+        Ok(())
     }
 
-    /// Polls a fixed number of times: a poll handles one event and does not report whether it found
-    /// any.
-    fn poll_events(&self) {
-        (0..EVENTS_PER_TICK).for_each(|_| self.producer.poll(Duration::ZERO));
-    }
-}
-
-/// Refreshes the topic's metadata, frequently at first: librdkafka retries for a producer id on
-/// each response, and otherwise only twice a second.
-fn watch_topic(producer: &BaseProducer<ClientMonitor<Destination>>, max_age: Duration) {
-    let monitor = producer.context();
-    let mut interval = BUSY_TICK;
-    loop {
-        match metadata::await_partitions(producer.client(), &monitor.role.topic) {
-            Ok(partitions) => *monitor.partitions() = partitions,
-            Err(exception) => return monitor.fail(exception),
+    fn report(
+        &self,
+        key_bytes: Option<usize>,
+        value_bytes: Option<usize>,
+        cause: &Exception,
+    ) -> ToolResult {
+        if self.is_sync {
+            return Err(cause.clone().into_execution_exception().into());
         }
-        sleep(interval);
-        interval = (interval * 2).min(max_age);
+        let size = |bytes: Option<usize>| bytes.map_or("null".into(), |it| format!("{it} bytes"));
+        let record = format!("key: {}, value: {}", size(key_bytes), size(value_bytes));
+        let text = format!("Error when sending message to topic {}", self.sender.topic);
+        log("ERROR", format!("{text} with {record} with error:\n{cause}"));
+        Ok(())
     }
 }
 
@@ -294,10 +229,11 @@ fn watch_topic(producer: &BaseProducer<ClientMonitor<Destination>>, max_age: Dur
 fn field_bytes(record: &ParsedRecord<'_>, excess: usize) -> usize {
     let varint = |number: usize| (number * 2 + 1).ilog2() as usize / 7 + 1;
     let field = |length: usize| varint(length) + length;
-    let length = |text: Option<&str>| text.map_or(0, str::len);
-    let headers = record.headers.iter().map(|it| field(it.key.len()) + field(length(it.value)));
-    field(length(record.key))
-        + field(length(record.value) + excess)
+    let headers = record.headers.iter();
+    let headers =
+        headers.map(|it| field(it.key.len()) + field(it.value.as_deref().map_or(0, <[u8]>::len)));
+    field(record.key.map_or(0, str::len))
+        + field(record.value.map_or(0, str::len) + excess)
         + varint(record.headers.len())
         + headers.sum::<usize>()
 }

@@ -1,11 +1,18 @@
-//! The command line of `kafka-console-producer`.
+//! The command line and the properties of `kafka-console-producer`.
 
+use std::time::Duration;
+
+use ottla_protocol::batch::{Codec, Compression};
+
+use super::partitioner::Partitioner;
 use super::reader::LineParser;
+use super::sender::Sender;
 use crate::admin::Bootstrap;
+use crate::client::ClientError;
 use crate::client::properties::ClientProperties;
+use crate::console::client::Client;
 use crate::console::{
-    add_pairs, choose_option_name, complete_properties, deprecation_notice, properties_file,
-    unknown_class,
+    add_pairs, choose_option_name, deprecation_notice, properties_file, unknown_class,
 };
 use crate::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, optional, value,
@@ -42,29 +49,32 @@ const OPTIONS: &[OptionSpec] = &[
     value("property", "KEY=VALUE", "The old name of --reader-property."),
 ];
 
-/// Options that stand for a numeric property: the option, the property and its default.
-const SHORTHANDS: &[[&str; 3]] = &[
-    ["batch-size", "batch.size", "16384"],
-    ["max-partition-memory-bytes", "batch.size", "16384"],
-    ["max-block-ms", "max.block.ms", "60000"],
-    ["max-memory-bytes", "buffer.memory", "33554432"],
-    ["message-send-max-retries", "retries", "3"],
-    ["metadata-expiry-ms", "metadata.max.age.ms", "300000"],
-    ["request-timeout-ms", "request.timeout.ms", "1500"],
-    ["retry-backoff-ms", "retry.backoff.ms", "100"],
-    ["socket-buffer-size", "send.buffer.bytes", "102400"],
-    // Kafka's tool lingers for a second. The rdkafka crate's flush does not reliably cut that short.
-    ["timeout", "linger.ms", "5"],
+/// Options that stand for a numeric property.
+const SHORTHANDS: &[[&str; 2]] = &[
+    ["batch-size", "batch.size"],
+    ["max-partition-memory-bytes", "batch.size"],
+    ["max-block-ms", "max.block.ms"],
+    ["max-memory-bytes", "buffer.memory"],
+    ["message-send-max-retries", "retries"],
+    ["metadata-expiry-ms", "metadata.max.age.ms"],
+    ["request-timeout-ms", "request.timeout.ms"],
+    ["retry-backoff-ms", "retry.backoff.ms"],
+    ["socket-buffer-size", "send.buffer.bytes"],
+    ["timeout", "linger.ms"],
 ];
+
+/// `request.timeout.ms` is only 1.5 seconds by default, so the tool waits this much longer for a
+/// response than it lets the leader wait for its followers.
+const RESPONSE_MARGIN: Duration = Duration::from_secs(15);
 
 const READERS: &[&str] =
     &["org.apache.kafka.tools.LineMessageReader", "kafka.tools.ConsoleProducer$LineMessageReader"];
 
 pub struct ProducerOptions {
-    pub topic: String,
     pub is_sync: bool,
     pub parser: LineParser,
-    pub properties: ClientProperties,
+    pub partitioner: Partitioner,
+    pub sender: Sender,
 }
 
 impl ProducerOptions {
@@ -89,8 +99,11 @@ impl ProducerOptions {
         let mut properties = properties_file(&options, file)?;
         add_pairs(&mut properties, &options.values(pairs));
         add_shorthands(&options, &mut properties, out)?;
-        complete_properties(&mut properties, bootstrap)?;
-        Ok(Self { topic, is_sync: options.has("sync"), parser, properties })
+        let settings = ProducerSettings::new(&properties)?;
+        let timeout = Duration::from_millis(settings.request_timeout_ms as u64) + RESPONSE_MARGIN;
+        let sender = Sender::new(Client::new(bootstrap, &properties, timeout)?, settings, topic);
+        let partitioner = Partitioner::new(&properties, sender.settings.batch_bytes_max)?;
+        Ok(Self { is_sync: options.has("sync"), parser, partitioner, sender })
     }
 }
 
@@ -130,14 +143,11 @@ fn add_shorthands(
     out: &mut Output,
 ) -> ToolResult {
     properties.set_default("client.id", "console-producer");
-    properties.set_default("max.request.size", "1048576");
-    if options.has("sync") {
-        properties.set_default("linger.ms", "0");
-    }
-    for [option, key, default] in SHORTHANDS {
-        match options.number::<i64>(option)? {
-            Some(number) => properties.set(*key, number.to_string()),
-            None => properties.set_default(key, default),
+    properties.set_default("retry.backoff.ms", "100");
+    properties.set_default("send.buffer.bytes", "102400");
+    for [option, key] in SHORTHANDS {
+        if let Some(number) = options.number::<i64>(option)? {
+            properties.set(*key, number.to_string());
         }
     }
     if let Some(acks) = options.value("request-required-acks")? {
@@ -152,4 +162,73 @@ fn add_shorthands(
     }
     properties.set("compression.type", codec);
     Ok(())
+}
+
+/// The properties of Java's producer.
+pub struct ProducerSettings {
+    pub acks: i16,
+    pub is_idempotent: bool,
+    pub retries: i64,
+    pub in_flight_max: usize,
+    pub codec: Codec,
+    pub linger: Duration,
+    pub max_block: Duration,
+    pub delivery_timeout: Duration,
+    /// How long the leader waits for its followers.
+    pub request_timeout_ms: i32,
+    pub batch_bytes_max: usize,
+    pub request_bytes_max: usize,
+    pub buffer_bytes_max: usize,
+}
+
+impl ProducerSettings {
+    pub fn new(properties: &ClientProperties) -> Result<Self, ClientError> {
+        if let Some(id) = properties.get("transactional.id") {
+            let reason = "the console producer begins no transactions";
+            return Err(ClientError::invalid_value("transactional.id", id, reason));
+        }
+        let count = |key, default| properties.at_least(key, 0, default).map(|it| it as usize);
+        let acks = properties.choice("acks", &["all", "-1", "0", "1"])?.parse().unwrap_or(-1);
+        let retries = properties.at_least("retries", 0, 3)?;
+        let in_flight_max = count("max.in.flight.requests.per.connection", 5)?.max(1);
+        // Java disables idempotence on conflicting settings, unless it is explicitly enabled.
+        let allows_idempotence = acks == -1 && retries > 0;
+        let is_idempotent = properties.flag("enable.idempotence").unwrap_or(allows_idempotence);
+        if is_idempotent && !(allows_idempotence && in_flight_max <= 5) {
+            let text = "The idempotent producer needs acks=all, retries above 0, and \
+                        max.in.flight.requests.per.connection of at most 5.";
+            return Err(ClientError::Config(text.to_owned()));
+        }
+        let request_bytes_max = count("max.request.size", 1 << 20)?;
+        Ok(Self {
+            acks,
+            is_idempotent,
+            retries,
+            in_flight_max,
+            codec: codec(properties)?,
+            linger: properties.millis("linger.ms", 5)?,
+            max_block: properties.millis("max.block.ms", 60_000)?,
+            delivery_timeout: match properties.millis("delivery.timeout.ms", 120_000)? {
+                Duration::ZERO => Duration::MAX,
+                timeout => timeout,
+            },
+            request_timeout_ms: properties.int("request.timeout.ms", 1500)?,
+            batch_bytes_max: count("batch.size", 16384)?.min(request_bytes_max),
+            request_bytes_max,
+            buffer_bytes_max: count("buffer.memory", 32 << 20)?,
+        })
+    }
+
+    pub fn record_bytes_max(&self) -> usize {
+        self.request_bytes_max.min(self.buffer_bytes_max)
+    }
+}
+
+fn codec(properties: &ClientProperties) -> Result<Codec, ClientError> {
+    let names = ["none", "gzip", "snappy", "lz4", "zstd"];
+    let name = properties.choice("compression.type", &names)?;
+    let id = names.iter().position(|it| *it == name).unwrap_or_default();
+    let codec = Codec::with_default_level(Compression::ALL[id]);
+    let level = properties.number(&format!("compression.{name}.level"))?;
+    Ok(Codec { level: level.unwrap_or(codec.level), ..codec })
 }

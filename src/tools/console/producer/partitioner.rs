@@ -1,12 +1,13 @@
-//! Java's sticky and round-robin partitioning, for records that are not partitioned by key.
+//! Java's partitioners: by the hash of the key, sticky, and round-robin.
 
 use crate::ToolResult;
 use crate::client::properties::ClientProperties;
+use crate::console::unknown_class;
 
 const ROUND_ROBIN: &str = "org.apache.kafka.clients.producer.RoundRobinPartitioner";
 
-/// Stays with a partition for a batch's worth of bytes, so a few lines keep their order however
-/// slowly they are typed. librdkafka would move on after some milliseconds.
+/// Without a key it stays with a partition for a batch's worth of bytes, so a few lines keep their
+/// order however slowly they are typed.
 pub struct Partitioner {
     ignores_keys: bool,
     bytes_per_partition: usize,
@@ -15,34 +16,58 @@ pub struct Partitioner {
 }
 
 impl Partitioner {
-    pub fn new(properties: &ClientProperties) -> ToolResult<Self> {
+    pub fn new(properties: &ClientProperties, batch_bytes: usize) -> ToolResult<Self> {
         match properties.get("partitioner.class") {
             None | Some("") => Ok(Self {
                 ignores_keys: properties.flag("partitioner.ignore.keys").unwrap_or(false),
-                bytes_per_partition: properties.number("batch.size")?.unwrap_or_default(),
+                bytes_per_partition: batch_bytes,
                 bytes: 0,
                 cursor: rand::random::<u16>().into(),
             }),
             Some(ROUND_ROBIN) => {
                 Ok(Self { ignores_keys: true, bytes_per_partition: 0, bytes: 0, cursor: 0 })
             }
-            Some(class) => Err(crate::console::unknown_class(class, ROUND_ROBIN)),
+            Some(class) => Err(unknown_class(class, ROUND_ROBIN)),
         }
     }
 
-    /// Returns `None` if the key's hash should select the partition.
-    pub fn choose(&mut self, has_key: bool, bytes: usize, partitions: &[i32]) -> Option<i32> {
-        if has_key && !self.ignores_keys {
-            return None;
+    /// A key chooses among all `count` partitions. Other records go to the `available` ones, of
+    /// which there must be one.
+    pub fn choose(
+        &mut self,
+        key: Option<&str>,
+        bytes: usize,
+        count: usize,
+        available: &[usize],
+    ) -> usize {
+        if let Some(key) = key.filter(|_| !self.ignores_keys) {
+            return (murmur2(key.as_bytes()) & 0x7fff_ffff) as usize % count;
         }
-        let partition = partitions[self.cursor.checked_rem(partitions.len())?];
+        let partition = available[self.cursor % available.len()];
         self.bytes += bytes;
         if self.bytes >= self.bytes_per_partition {
             self.bytes = 0;
             self.cursor += 1;
         }
-        Some(partition)
+        partition
     }
+}
+
+/// MurmurHash2 with Kafka's seed.
+fn murmur2(data: &[u8]) -> u32 {
+    const FACTOR: u32 = 0x5bd1_e995;
+    let (words, tail) = data.as_chunks::<4>();
+    let mut hash = 0x9747_b28c ^ data.len() as u32;
+    for word in words {
+        let word = u32::from_le_bytes(*word).wrapping_mul(FACTOR);
+        hash = hash.wrapping_mul(FACTOR) ^ (word ^ (word >> 24)).wrapping_mul(FACTOR);
+    }
+    if !tail.is_empty() {
+        let word = tail.iter().rev().fold(0, |word, byte| (word << 8) | u32::from(*byte));
+        hash = (hash ^ word).wrapping_mul(FACTOR);
+    }
+    hash = (hash ^ (hash >> 13)).wrapping_mul(FACTOR);
+    hash ^ (hash >> 15)
 }
 
 #[cfg(test)]
@@ -53,8 +78,7 @@ mod tests {
     fn records_without_a_key_fill_a_batch_before_they_move_on() {
         let mut sticky =
             Partitioner { ignores_keys: false, bytes_per_partition: 20, bytes: 0, cursor: 0 };
-        let keys = [false, true, false, false, false, false];
-        let choices = keys.map(|has_key| sticky.choose(has_key, 10, &[3, 5]));
-        assert_eq!(choices, [Some(3), None, Some(3), Some(5), Some(5), Some(3)]);
+        let keys = [None, Some(""), None, None, None, None];
+        assert_eq!(keys.map(|key| sticky.choose(key, 10, 7, &[3, 5])), [3, 2, 3, 5, 5, 3]);
     }
 }

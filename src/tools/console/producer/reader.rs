@@ -2,7 +2,8 @@
 
 use std::io::{self, BufRead};
 
-use rdkafka::message::Header;
+use bytes::Bytes;
+use ottla_protocol::batch::RecordHeader;
 use regex::Regex;
 
 use crate::client::properties::ClientProperties;
@@ -55,7 +56,7 @@ impl<R: BufRead> LineReader<R> {
 }
 
 pub struct ParsedRecord<'a> {
-    pub headers: Vec<Header<'a, &'a str>>,
+    pub headers: Vec<RecordHeader>,
     pub key: Option<&'a str>,
     pub value: Option<&'a str>,
 }
@@ -140,18 +141,21 @@ impl LineParser {
         Ok(ParsedRecord { headers, key, value: self.nullable(rest) })
     }
 
-    fn headers<'a>(&self, text: &'a str) -> Result<Vec<Header<'a, &'a str>>, Exception> {
+    fn headers(&self, text: &str) -> Result<Vec<RecordHeader>, Exception> {
         let mut pairs: Vec<&str> = self.headers_separator.split(text).collect();
         // Java's `split` drops empty parts at the end, unless the whole text is empty.
         while !text.is_empty() && pairs.last() == Some(&"") {
             pairs.pop();
         }
-        let header = |pair: &'a str| match pair.split_once(&self.headers_key_separator) {
+        let copy = |text: &str| Bytes::copy_from_slice(text.as_bytes());
+        let header = |pair: &str| match pair.split_once(&self.headers_key_separator) {
             Some((key, _)) if self.nullable(key).is_none() => Err(kafka_exception(format!(
                 "Header keys should not be equal to the null marker '{key}' as they can't be null"
             ))),
-            Some((key, value)) => Ok(Header { key, value: self.nullable(value) }),
-            None if self.ignores_errors => Ok(Header { key: pair, value: None }),
+            Some((key, value)) => {
+                Ok(RecordHeader { key: copy(key), value: self.nullable(value).map(copy) })
+            }
+            None if self.ignores_errors => Ok(RecordHeader { key: copy(pair), value: None }),
             None => Err(kafka_exception(format!(
                 "No header key separator found in pair '{pair}' on line number {}",
                 self.line_number

@@ -1,0 +1,181 @@
+//! The assignors with which the leader of a classic group divides the partitions. Only the leader
+//! runs one, so it need not give the same result as that of another client.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_base::common::TopicPartition;
+
+use crate::client::ClientError;
+use crate::client::properties::ClientProperties;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Assignor {
+    Range,
+    RoundRobin,
+    CooperativeSticky,
+}
+
+#[derive(Default)]
+pub struct Subscription {
+    pub topics: BTreeSet<String>,
+    pub owned_partitions: BTreeSet<TopicPartition>,
+    pub generation: i32,
+}
+
+impl Subscription {
+    fn covers(&self, partition: &TopicPartition) -> bool {
+        self.topics.contains(&*partition.topic)
+    }
+}
+
+impl Assignor {
+    pub fn read_list(properties: &ClientProperties) -> Result<Vec<Self>, ClientError> {
+        const KEY: &str = "partition.assignment.strategy";
+        if properties.list(KEY).next().is_none() {
+            return Ok(vec![Self::Range, Self::RoundRobin]);
+        }
+        let parse = |class: &str| match class.strip_prefix("org.apache.kafka.clients.consumer.") {
+            Some("RangeAssignor") => Ok(Self::Range),
+            Some("RoundRobinAssignor") => Ok(Self::RoundRobin),
+            Some("CooperativeStickyAssignor") => Ok(Self::CooperativeSticky),
+            _ => Err(ClientError::invalid_value(
+                KEY,
+                class,
+                "the tools have Kafka's RangeAssignor, RoundRobinAssignor and CooperativeStickyAssignor",
+            )),
+        };
+        properties.list(KEY).map(parse).collect()
+    }
+
+    /// The name of the protocol in JoinGroup.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Range => "range",
+            Self::RoundRobin => "roundrobin",
+            Self::CooperativeSticky => "cooperative-sticky",
+        }
+    }
+
+    /// Returns the partitions of each member. Every topic in `partition_counts` has a subscriber.
+    pub fn assign(
+        self,
+        members: &[Subscription],
+        partition_counts: &BTreeMap<String, usize>,
+    ) -> Vec<BTreeSet<TopicPartition>> {
+        let mut shares = vec![BTreeSet::new(); members.len()];
+        let mut orphans = Vec::new();
+        let mut turn = 0;
+        for (topic, count) in partition_counts {
+            let subscribers =
+                Vec::from_iter((0..members.len()).filter(|it| members[*it].topics.contains(topic)));
+            let partitions = (0..*count).map(|index| TopicPartition::new(&**topic, index as i32));
+            // The first members get the partitions that do not divide evenly.
+            let (quota, rest) = (count / subscribers.len(), count % subscribers.len());
+            let mut ranges = (subscribers.iter().enumerate())
+                .flat_map(|(rank, it)| std::iter::repeat_n(it, quota + usize::from(rank < rest)));
+            for partition in partitions {
+                let member = match self {
+                    Self::Range => ranges.next(),
+                    Self::RoundRobin => {
+                        let next = subscribers.iter().find(|it| **it >= turn);
+                        next.or(subscribers.first()).inspect(|it| turn = **it + 1)
+                    }
+                    Self::CooperativeSticky => (subscribers.iter())
+                        .filter(|it| members[**it].owned_partitions.contains(&partition))
+                        .max_by_key(|it| members[**it].generation),
+                };
+                match member {
+                    Some(member) => _ = shares[*member].insert(partition),
+                    None => orphans.push(partition),
+                }
+            }
+        }
+        if self == Self::CooperativeSticky {
+            balance(members, orphans, &mut shares);
+            // A partition that changes hands waits for the next rebalance, after it was given up.
+            for (member, share) in members.iter().zip(&mut shares) {
+                let is_free = |it: &_| !members.iter().any(|m| m.owned_partitions.contains(it));
+                share.retain(|it| member.owned_partitions.contains(it) || is_free(it));
+            }
+        }
+        shares
+    }
+}
+
+/// Hands out the `orphans`, and then moves partitions from the largest shares while that evens them.
+fn balance(
+    members: &[Subscription],
+    orphans: Vec<TopicPartition>,
+    shares: &mut [BTreeSet<TopicPartition>],
+) {
+    let taker = |partition: &TopicPartition, shares: &[BTreeSet<TopicPartition>]| {
+        let subscribers = (0..members.len()).filter(|it| members[*it].covers(partition));
+        subscribers.min_by_key(|it| shares[*it].len()).unwrap_or_default()
+    };
+    for partition in orphans {
+        shares[taker(&partition, shares)].insert(partition);
+    }
+    loop {
+        let mut givers = Vec::from_iter(0..members.len());
+        givers.sort_by_key(|it| Reverse(shares[*it].len()));
+        let transfer = givers.into_iter().find_map(|giver| {
+            let evens = |it: &&_| shares[taker(it, shares)].len() + 1 < shares[giver].len();
+            Some((giver, shares[giver].iter().rfind(evens)?.clone()))
+        });
+        let Some((giver, partition)) = transfer else { return };
+        shares[giver].remove(&partition);
+        shares[taker(&partition, shares)].insert(partition);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A topic is a letter, and a partition a letter and a digit.
+    fn member(topics: &str, owned: &str) -> Subscription {
+        let partition = |it: &str| TopicPartition::new(&it[..1], it[1..].parse().unwrap());
+        Subscription {
+            topics: topics.chars().map(String::from).collect(),
+            owned_partitions: owned.split_whitespace().map(partition).collect(),
+            generation: 1,
+        }
+    }
+
+    /// The topics a and b have three partitions each.
+    fn assign(assignor: Assignor, members: &[Subscription]) -> Vec<String> {
+        let shares = assignor.assign(members, &[("a".into(), 3), ("b".into(), 3)].into());
+        shares.iter().map(|share| crate::java::join(share, " ").replace('-', "")).collect()
+    }
+
+    #[test]
+    fn range_divides_each_topic_and_round_robin_all_of_them() {
+        let members = [member("ab", ""), member("ab", "")];
+        assert_eq!(assign(Assignor::Range, &members), ["a0 a1 b0 b1", "a2 b2"]);
+        assert_eq!(assign(Assignor::RoundRobin, &members), ["a0 a2 b1", "a1 b0 b2"]);
+    }
+
+    #[test]
+    fn a_member_gets_only_the_topics_that_it_subscribes_to() {
+        for assignor in [Assignor::Range, Assignor::RoundRobin, Assignor::CooperativeSticky] {
+            let members = [member("b", ""), member("", ""), member("a", "")];
+            assert_eq!(assign(assignor, &members), ["b0 b1 b2", "", "a0 a1 a2"]);
+        }
+    }
+
+    #[test]
+    fn a_partition_is_given_up_before_a_cooperative_member_gets_it() {
+        let first = [member("ab", "a0 a1 a2 b0 b1 b2"), member("ab", "")];
+        assert_eq!(assign(Assignor::CooperativeSticky, &first), ["a0 a1 a2", ""]);
+        let second = [member("ab", "a0 a1 a2"), member("ab", "")];
+        assert_eq!(assign(Assignor::CooperativeSticky, &second), ["a0 a1 a2", "b0 b1 b2"]);
+    }
+
+    #[test]
+    fn the_claim_of_the_later_generation_wins() {
+        let members = [Subscription { generation: 2, ..member("ab", "b0") }, member("ab", "b0")];
+        let shares = assign(Assignor::CooperativeSticky, &members);
+        assert!(shares[0].contains("b0") && !shares[1].contains("b0"), "{shares:?}");
+    }
+}
