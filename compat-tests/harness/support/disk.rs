@@ -33,12 +33,16 @@ impl LoopDisk {
         Ok(disk)
     }
 
+    /// Takes a new loop device each time. A mount namespace that another suite has made meanwhile
+    /// keeps the old one alive, and `mount -o loop` would bring back its shut-down file system.
     pub fn mount(&mut self, options: &str) -> Result<(), String> {
-        let options = format!("loop,{options}");
-        capture_stdout(command(
-            "mount",
-            &["-o", &options, &path_string(&self.image), &path_string(&self.mount_point)],
-        ))?;
+        let image = path_string(&self.image);
+        let device = capture_stdout(command("losetup", &["--find", "--show", &image]))?;
+        let (device, mount_point) = (device.trim(), path_string(&self.mount_point));
+        let mounted = capture_stdout(command("mount", &["-o", options, device, &mount_point]));
+        // A device in use is released when it is unmounted.
+        let detached = capture_stdout(command("losetup", &["--detach", device]));
+        mounted.and(detached)?;
         self.mounted = true;
         Ok(())
     }
