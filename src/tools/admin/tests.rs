@@ -49,6 +49,8 @@ fn broker(script: impl FnOnce(i32) -> Vec<ScriptStep>) -> i32 {
                 ScriptStep::Disconnection => connection = None,
             }
         }
+        // The client would notice at once if the connection ended with the script.
+        let _ = connection.map(|mut socket| socket.read(&mut [0]));
     });
     port
 }
