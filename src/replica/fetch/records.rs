@@ -1,4 +1,4 @@
-//! Prepares the records that a fetch has located for sending (D7 in ARCHITECTURE.md).
+//! Prepares the records that a fetch has located for sending (decision D7).
 //!
 //! Records stay in their segment files and are sent from there, so a response holds little memory
 //! however large it is. Batches that have not been read since startup are verified first.
