@@ -1,4 +1,4 @@
-//! Helpers for running a simulation over a range of seeds.
+//! Helpers for running a simulation over a range of seeds, or a slow test over its cases.
 
 use std::ops::Range;
 use std::panic::{RefUnwindSafe, catch_unwind};
@@ -12,6 +12,13 @@ pub fn run_each<O>(
         let result = catch_unwind(|| run(seed));
         result.unwrap_or_else(|_| panic!("seed {seed} failed, see above"))
     })
+}
+
+/// The slowest tests try one of this many cases, so that a crate's tests take seconds. With
+/// `OTTLA_ALL_CASES` set, as in CI, they try all.
+pub fn stride() -> u32 {
+    // A prime, so that the sample falls in step with no pattern of the cases.
+    if std::env::var_os("OTTLA_ALL_CASES").is_some() { 1 } else { 11 }
 }
 
 /// The seed range for long runs, from `OTTLA_SIM_SEEDS=FIRST..END`.

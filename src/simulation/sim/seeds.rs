@@ -15,8 +15,8 @@ fn run_seeds(seeds: std::ops::Range<u64>, fault_mix: FaultMix) -> NodeSimResult 
 }
 
 #[test]
-fn seeds_0_to_249_satisfy_the_model() {
-    let total = run_seeds(0..250, FaultMix::Standard);
+fn the_first_seeds_satisfy_the_model() {
+    let total = run_seeds(0..(250 / seeds::stride()).into(), FaultMix::Standard);
     assert!(total.acknowledged_batches > 0 && total.committed_txns > 0, "{total:?}");
 }
 
@@ -35,7 +35,7 @@ fn regression_seeds_satisfy_the_model() {
 
 #[test]
 fn the_node_survives_descriptor_and_memory_shortages() {
-    let total = run_seeds(0..120, FaultMix::WithShortages);
+    let total = run_seeds(0..(120 / seeds::stride()).into(), FaultMix::WithShortages);
     assert!(total.acknowledged_batches > 0 && total.committed_txns > 0, "{total:?}");
 }
 

@@ -195,6 +195,7 @@ impl DirFixture {
 
 #[test]
 fn a_flipped_bit_is_never_served_and_never_stops_the_other_logs() {
+    let stride = ottla_base::env::seeds::stride();
     let mut flips = 0;
     let mut problems = Vec::new();
     for fixture in [build_fixture(true), build_fixture(false)] {
@@ -205,7 +206,7 @@ fn a_flipped_bit_is_never_served_and_never_stops_the_other_logs() {
             let lacks_checksum = name.ends_with(".txnindex") || name.contains("checkpoint");
             // Flip two bits per byte: a rotating one, and the sign bit.
             let bits = (0..bytes.len()).flat_map(|at| [(at, at * 5 % 8), (at, 7)]);
-            for (at, bit) in bits {
+            for (at, bit) in bits.step_by(stride as usize) {
                 let disk = fixture.with_flipped_bit(file, at, bit);
                 let mut result =
                     fixture.check(&disk, fixture.last_epoch, !is_data && !lacks_checksum);
@@ -224,7 +225,7 @@ fn a_flipped_bit_is_never_served_and_never_stops_the_other_logs() {
             }
         }
     }
-    assert!(flips > 8_000, "{flips} flips");
+    assert!(flips > 8_000 / stride, "{flips} flips");
     let first: Vec<_> = problems.iter().take(20).collect();
     assert!(problems.is_empty(), "{} of {flips}: {first:#?}", problems.len());
 }

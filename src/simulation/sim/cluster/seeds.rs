@@ -34,9 +34,10 @@ fn summarize(first_seed: u64, results: &[ClusterSimResult]) {
 #[test]
 fn as_many_seeds_as_time_allows_keep_the_invariants() {
     let clock = Clock::real();
-    let has_time = || clock.now().0 < TIME_BUDGET;
-    let mut results: Vec<_> = seeds::run_each(0..SEED_COUNT_MIN, run_seed).collect();
-    let more = seeds::run_each(SEED_COUNT_MIN..SEED_COUNT_MAX, run_seed);
+    let has_time = || clock.now().0 < TIME_BUDGET / seeds::stride();
+    let count_min = SEED_COUNT_MIN / u64::from(seeds::stride());
+    let mut results: Vec<_> = seeds::run_each(0..count_min, run_seed).collect();
+    let more = seeds::run_each(count_min..SEED_COUNT_MAX, run_seed);
     results.extend(more.take_while(|_| has_time()));
     summarize(0, &results);
     assert!(results.iter().any(|it| it.acknowledged_batches > 0 && it.committed_txns > 0));

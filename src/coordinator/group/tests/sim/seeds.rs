@@ -16,10 +16,9 @@ fn run_seeds(seeds: std::ops::Range<u64>) -> GroupSimStats {
     total
 }
 
-/// Few, to keep this crate's tests quick. CI runs 250 as [`simulation_of_many_groups`].
 #[test]
 fn invariants_hold_for_the_first_seeds() {
-    run_seeds(0..12);
+    run_seeds(0..(250 / seeds::stride()).into());
 }
 
 #[test]
