@@ -30,9 +30,11 @@ def manifest() -> Crate:
 
 
 def dependencies(edges: str) -> list[Crate]:
-    """What `cargo tree --edges` reaches from Ottla, with its default features on this machine."""
+    """The foreign crates that `cargo tree --edges` reaches from Ottla, with its default features."""
     tree = cargo("tree", "--package=ottla", f"--edges={edges}", "--prefix=none")
     names = {" ".join(line.split()[:2]) for line in tree.splitlines()[1:]}
     host = output_of("rustc", "--print=host-tuple").strip()
     known = crates(f"--filter-platform={host}")
-    return [crate for crate in known if f"{crate['name']} v{crate['version']}" in names]
+    own = {crate["name"] for crate in crates("--no-deps")}
+    foreign = [crate for crate in known if crate["name"] not in own]
+    return [crate for crate in foreign if f"{crate['name']} v{crate['version']}" in names]
