@@ -1,4 +1,4 @@
-//! What several of these tests need: librdkafka and the admin client, through `ottla tools`.
+//! What several of these tests need: clients, in the form of `ottla tools`.
 
 use std::fmt::Display;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! The library as another crate sees it, with librdkafka (through `ottla tools`) as the client.
+//! The library as another crate sees it, with `ottla tools` as the client.
 //! This file has a single test, because it counts the threads and descriptors of its process.
 #![expect(clippy::disallowed_methods, reason = "a user of the library has no `env` module")]
 

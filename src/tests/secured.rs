@@ -1,4 +1,4 @@
-//! The switches `--sasl` and `--tls auto`, with librdkafka and the admin client (through
+//! The switches `--sasl` and `--tls auto`, with the console and admin tools (through
 //! `ottla tools`) and the health check as clients.
 
 use std::os::unix::fs::PermissionsExt;
