@@ -23,7 +23,7 @@ fn invariants_hold_for_the_first_seeds() {
 
 #[test]
 fn the_same_seed_produces_the_same_run() {
-    for seed in 2_000..2_004 {
+    for seed in 2_000..2_000 + u64::from(10_u32.div_ceil(seeds::stride())) {
         assert_eq!(run_seed(seed), run_seed(seed), "seed {seed}");
     }
 }
