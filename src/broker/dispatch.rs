@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use super::request_metrics::{RequestMeasurement, RequestSample};
 use super::throttling::{Meter, is_request_of_nodes, mute_after, raise_throttle};
 use super::{Broker, Role};
 use ottla_base::env::Instant;
-use ottla_net::{CloseReason, IncomingRequest, Reply, RequestProgress, Service};
+use ottla_net::{Acceptor, CloseReason, IncomingRequest, Reply, RequestProgress, Service};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::header::{RequestHeader, write_response_header};
@@ -177,6 +177,15 @@ impl<S: Role> Dispatcher<S> {
 }
 
 impl Dispatcher {
+    /// Serves the connections of a listener. A future is compiled where it is boxed, and this one
+    /// belongs in a crate that is optimized for speed.
+    pub fn accept(
+        self: &Arc<Self>,
+        acceptor: Acceptor,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(ottla_net::serve(acceptor, self.clone()))
+    }
+
     /// Serves a Produce. Its handler encodes the response, which may be deferred or not sent.
     pub(super) async fn serve_produce(&self, incoming: IncomingRequest) -> RequestProgress {
         let start = self.start_measuring();

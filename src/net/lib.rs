@@ -64,7 +64,7 @@ pub use limits::{
     ClusterSize, ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings,
     FORWARDING_CLIENT_ID, is_node_client_id,
 };
-pub use listener::{ShutdownSignal, serve};
+pub use listener::{Acceptor, ShutdownSignal, serve};
 pub use memory::MemoryPool;
 pub use peers::{PeerError, PeerPool};
 pub use pending_logins::PendingLogins;

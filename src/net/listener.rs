@@ -62,19 +62,7 @@ impl ShutdownSignal {
 }
 
 /// Accepts connections until shutdown.
-pub async fn serve<S: Service>(
-    listener: Listener,
-    info: Arc<ListenerInfo>,
-    service: Arc<S>,
-    context: Arc<NetworkContext>,
-    quotas: Arc<ConnectionQuotas>,
-    rates: Arc<ConnectionRates>,
-) {
-    if context.security.is_some() {
-        create_login_series(&context.metrics, &info.name);
-    }
-    let held = Arc::new(Semaphore::new(HELD_CONNECTIONS_MAX));
-    let acceptor = Acceptor { listener, info, context, quotas, rates, held };
+pub async fn serve<S: Service>(acceptor: Acceptor, service: Arc<S>) {
     let Acceptor { info, context, .. } = &acceptor;
     let mut shutdown = std::pin::pin!(context.shutdown.triggered());
     loop {
@@ -105,7 +93,8 @@ pub async fn serve<S: Service>(
     }
 }
 
-struct Acceptor {
+/// A listening socket, with the limits on the connections that it admits.
+pub struct Acceptor {
     listener: Listener,
     info: Arc<ListenerInfo>,
     context: Arc<NetworkContext>,
@@ -124,6 +113,20 @@ struct Admission {
 }
 
 impl Acceptor {
+    pub fn new(
+        listener: Listener,
+        info: Arc<ListenerInfo>,
+        context: Arc<NetworkContext>,
+        quotas: Arc<ConnectionQuotas>,
+        rates: Arc<ConnectionRates>,
+    ) -> Self {
+        if context.security.is_some() {
+            create_login_series(&context.metrics, &info.name);
+        }
+        let held = Arc::new(Semaphore::new(HELD_CONNECTIONS_MAX));
+        Self { listener, info, context, quotas, rates, held }
+    }
+
     /// Returns the next connection, or `None` if a limit has rejected it.
     async fn accept(&self) -> io::Result<Option<Admission>> {
         let Self { info, context, quotas, .. } = self;

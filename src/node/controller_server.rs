@@ -74,7 +74,7 @@ impl PendingController {
         let dispatcher = Arc::new(dispatcher);
         let listeners = ListenerGroup::new(context, budget.controller_frame_pool(), authorizer);
         for listener in bound_listeners {
-            listeners.listen(listener, &dispatcher)?;
+            listeners.listen(listener, |it| ottla_net::serve(it, dispatcher.clone()))?;
         }
         let own = quorum_endpoint(context, &endpoints);
         if let Some(own) = own {

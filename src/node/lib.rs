@@ -76,6 +76,9 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 /// How long the HTTP server may take to finish its responses at shutdown.
 const HTTP_GRACE: Duration = Duration::from_millis(10);
 
+/// A future that is not boxed is compiled again, with all that it awaits, in each crate that awaits it.
+type NodeFuture<T> = std::pin::Pin<Box<dyn Future<Output = Result<T, NodeError>> + Send>>;
+
 /// A running node.
 pub struct Node {
     context: Arc<NodeContext>,
@@ -91,7 +94,11 @@ pub struct Node {
 impl Node {
     /// Starts a node. It serves clients by the time this returns, for which a node of several has
     /// to wait until the quorum has a leader. Dropping the future abandons the startup.
-    pub async fn start(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
+    pub fn start(options: NodeOptions, env: Env) -> NodeFuture<Self> {
+        Box::pin(Self::run_startup(options, env))
+    }
+
+    async fn run_startup(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
         let NodeOptions { config, topics, is_ephemeral, is_embedded, .. } = options;
         switches::write_files(&config, &env)?;
         let context = NodeContext::new(config, env, is_embedded)?;

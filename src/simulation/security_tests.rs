@@ -165,7 +165,7 @@ impl TestCluster {
     }
 
     async fn start_node(&self, id: i32, stage: Stage) -> Node {
-        let starting = Box::pin(Node::start(stage.options(id, "node", "secret"), self.env(id)));
+        let starting = Node::start(stage.options(id, "node", "secret"), self.env(id));
         let started = self.clock.timeout_at(self.clock.deadline_in(PATIENCE), starting).await;
         started.unwrap_or_else(|| panic!("node {id} does not come up")).unwrap()
     }

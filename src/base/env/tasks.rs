@@ -57,6 +57,9 @@ enum ProcessMode {
     Simulated(Arc<watch::Sender<bool>>, Random),
 }
 
+/// With the type of its work erased, the code of a task is compiled once for each type of result.
+type BoxedWork<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
+
 struct RunningTaskGuard(Arc<TaskCounts>);
 
 impl Drop for RunningTaskGuard {
@@ -150,7 +153,7 @@ impl Tasks {
         if let Some(owner) = &self.owner {
             return owner.spawn(SimThread::Pool, Box::pin(work));
         }
-        self.spawn_on(&self.data, work)
+        self.spawn_on(&self.data, Box::pin(work))
     }
 
     pub fn spawn_control<F>(&self, work: F) -> JoinHandle<F::Output>
@@ -161,7 +164,7 @@ impl Tasks {
         if let Some(owner) = &self.owner {
             return owner.spawn(SimThread::Control, Box::pin(work));
         }
-        self.spawn_on(&self.control, work)
+        self.spawn_on(&self.control, Box::pin(work))
     }
 
     /// Spawns a control task without which the node would look alive but be of no use. If it
@@ -181,14 +184,9 @@ impl Tasks {
         }))
     }
 
-    fn spawn_on<F>(&self, runtime: &Handle, work: F) -> JoinHandle<F::Output>
-    where
-        F: Future<Output: Send + 'static> + Send + 'static,
-    {
+    fn spawn_on<T: Send + 'static>(&self, runtime: &Handle, work: BoxedWork<T>) -> JoinHandle<T> {
         self.counts.running.fetch_add(1, Ordering::Relaxed);
         let guard = RunningTaskGuard(self.counts.clone());
-        // Unboxed, the task would store the future twice: as a capture and in the await state.
-        let work = Box::pin(work);
         runtime.spawn(async move {
             let _guard = guard;
             work.await
@@ -199,6 +197,13 @@ impl Tasks {
     pub fn spawn_blocking<R: Send + 'static>(
         &self,
         work: impl FnOnce() -> R + Send + 'static,
+    ) -> JoinHandle<R> {
+        self.spawn_boxed_blocking(Box::new(work))
+    }
+
+    fn spawn_boxed_blocking<R: Send + 'static>(
+        &self,
+        work: Box<dyn FnOnce() -> R + Send>,
     ) -> JoinHandle<R> {
         match &self.process {
             ProcessMode::Real => {
@@ -273,7 +278,7 @@ where
     if let Some((process, thread)) = SimProcess::current() {
         return process.spawn(thread, Box::pin(work));
     }
-    tokio::spawn(work)
+    tokio::spawn(Box::pin(work) as BoxedWork<F::Output>)
 }
 
 /// Maps `items` on up to `threads` threads, including the calling one, and returns the results in

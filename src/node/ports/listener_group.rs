@@ -11,7 +11,7 @@ use crate::{NodeContext, settings};
 use ottla_base::common::lock;
 use ottla_base::env::Instant;
 use ottla_config::EndPoint;
-use ottla_net::{self as net, MemoryPool, Service, ShutdownSignal, WarningRateLimits};
+use ottla_net::{self as net, MemoryPool, ShutdownSignal, WarningRateLimits};
 use ottla_security::Authorizer;
 
 /// Listeners that share their memory pools and close together.
@@ -50,11 +50,11 @@ impl ListenerGroup {
         }
     }
 
-    /// Starts accepting connections, whose requests go to `service`.
-    pub fn listen<S: Service>(
+    /// Starts accepting connections, which `serve` takes on.
+    pub fn listen<F: Future<Output = ()> + Send + 'static>(
         &self,
         bound_listener: BoundListener,
-        service: &Arc<S>,
+        serve: impl Fn(net::Acceptor) -> F,
     ) -> Result<(), NodeError> {
         let NodeContext { env, metrics, budget, connection_limits, live_config, .. } =
             &*self.context;
@@ -81,7 +81,7 @@ impl ListenerGroup {
             let (limits, rates) =
                 (connection_limits.clone(), self.context.connection_rates.clone());
             let serving =
-                net::serve(socket, info.clone(), service.clone(), network.clone(), limits, rates);
+                serve(net::Acceptor::new(socket, info.clone(), network.clone(), limits, rates));
             // The runtime that accepts a connection also watches its socket.
             match info.is_controller {
                 true => env.tasks.spawn_control(serving),

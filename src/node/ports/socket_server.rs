@@ -46,7 +46,7 @@ impl SocketServer {
         }
         for listener in bound_listeners {
             if self.should_stay_open(&listener.endpoint, &config) {
-                self.listeners.listen(listener, &self.dispatcher)?;
+                self.listeners.listen(listener, |it| self.dispatcher.accept(it))?;
             }
         }
         Ok(())
@@ -133,7 +133,9 @@ impl SocketServer {
         for listener in added {
             let endpoint = listener.endpoint.clone();
             let fetched = listener.fetch_keys().await;
-            match fetched.and_then(|()| self.listeners.listen(listener, &self.dispatcher)) {
+            match fetched
+                .and_then(|()| self.listeners.listen(listener, |it| self.dispatcher.accept(it)))
+            {
                 Ok(()) => tracing::info!(listener = %endpoint, "listener opened"),
                 Err(error) => tracing::error!(listener = %endpoint, %error, "listener not opened"),
             }

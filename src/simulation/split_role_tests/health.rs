@@ -31,7 +31,7 @@ async fn no_node_allows_a_restart_while_one_of_three_voters_is_cut_off() {
         ];
         let mut options = node_options(&settings, "unused");
         options.topics.clear();
-        Box::pin(Node::start(options, host_env(&network, &clock, id))).await.unwrap()
+        Node::start(options, host_env(&network, &clock, id)).await.unwrap()
     };
     let (first, second, third) = tokio::join!(start(1), start(2), start(3));
     let nodes = [first, second, third, start(4).await];

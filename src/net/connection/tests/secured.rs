@@ -121,14 +121,14 @@ impl TestListener {
         let service = Arc::<RecordingService>::default();
         let rates =
             Arc::new(ConnectionRates::new(Windows { count: 11, size: Duration::from_secs(1) }));
-        context.env.tasks.spawn_data(crate::serve(
+        let acceptor = crate::Acceptor::new(
             socket,
             Arc::new(info),
-            service.clone(),
             context.clone(),
             new_quotas(limits),
             rates.clone(),
-        ));
+        );
+        context.env.tasks.spawn_data(crate::serve(acceptor, service.clone()));
         Self { context, service, rates }
     }
 
