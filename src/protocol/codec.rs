@@ -108,6 +108,7 @@ impl TaggedFieldWriter {
         Self::default()
     }
 
+    #[inline]
     pub fn write<T: WireValue + PartialEq>(
         &mut self,
         value: &T,
@@ -115,7 +116,16 @@ impl TaggedFieldWriter {
         format: WireFormat,
         field: &'static Field,
     ) -> Result<(), EncodeError> {
-        let Some(tag) = field.tag.filter(|_| *value != default) else { return Ok(()) };
+        if *value == default { Ok(()) } else { self.insert(value, format, field) }
+    }
+
+    fn insert<T: WireValue>(
+        &mut self,
+        value: &T,
+        format: WireFormat,
+        field: &'static Field,
+    ) -> Result<(), EncodeError> {
+        let Some(tag) = field.tag else { return Ok(()) };
         let mut body = BytesMut::new();
         write_field(value, &mut body, format, field)?;
         let index = self.fields.partition_point(|(other_tag, _)| *other_tag < tag);
@@ -185,12 +195,22 @@ pub(crate) fn encode_message<T: WireValue + HasMessageSchema, O: WireOutput>(
 
 /// Calls `read` with the tag and bytes of each tagged field of a struct. The callback should ignore
 /// unknown tags.
-#[inline]
+#[inline(always)]
 pub(crate) fn read_tagged_fields(
     bytes: &mut Bytes,
     mut read: impl FnMut(u32, &mut Bytes) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
-    let count = read_varint(bytes)?;
+    match read_varint(bytes)? {
+        0 => Ok(()),
+        count => read_each_tagged_field(bytes, count, &mut read),
+    }
+}
+
+fn read_each_tagged_field(
+    bytes: &mut Bytes,
+    count: u32,
+    read: &mut dyn FnMut(u32, &mut Bytes) -> Result<(), DecodeError>,
+) -> Result<(), DecodeError> {
     if count > TAGGED_FIELDS_MAX {
         return Err(FieldError::TooManyTags.into());
     }
@@ -203,6 +223,7 @@ pub(crate) fn read_tagged_fields(
     Ok(())
 }
 
+#[inline]
 pub(crate) fn read_varint(bytes: &mut Bytes) -> Result<u32, FieldError> {
     let mut rest = &bytes[..];
     let value = varint::read_u32(&mut rest)?;
@@ -220,6 +241,7 @@ impl From<VarintError> for FieldError {
     }
 }
 
+#[inline]
 fn take_bytes(bytes: &mut Bytes, size: usize) -> Result<Bytes, FieldError> {
     if size > bytes.len() {
         return Err(FieldError::InvalidLength);
@@ -275,6 +297,7 @@ impl WireValue for Uuid {
 
 /// Reads an `int32` length, or in flexible versions a varint of the length plus one. Any negative
 /// length means null and yields `None`.
+#[inline]
 pub(super) fn read_length(
     bytes: &mut Bytes,
     format: WireFormat,
@@ -285,6 +308,7 @@ pub(super) fn read_length(
     Ok(usize::try_from(i32::read(bytes, format)?).ok())
 }
 
+#[inline]
 fn write_length<O: WireOutput>(
     length: Option<usize>,
     out: &mut O,
@@ -384,9 +408,11 @@ fn read_string(bytes: &mut Bytes, format: WireFormat) -> Result<Option<StrBytes>
     if length == 0 {
         return Ok(Some(StrBytes::default()));
     }
-    let text = take_bytes(bytes, length)?;
-    let replaced = |_| StrBytes::from_string(decode_lossy(&text).into_owned());
-    Ok(Some(StrBytes::from_utf8(text.clone()).unwrap_or_else(replaced)))
+    let raw = bytes.get(..length).ok_or(FieldError::InvalidLength)?;
+    let replaced = |_| StrBytes::from_string(decode_lossy(raw).into_owned());
+    let text = StrBytes::from_utf8(bytes.slice(..length)).unwrap_or_else(replaced);
+    bytes.advance(length);
+    Ok(Some(text))
 }
 
 fn write_string<O: WireOutput>(

@@ -215,6 +215,7 @@ impl<'a> BodyWalker<'a> {
     }
 
     /// Checks a value that is neither a struct nor an array. Returns `false` if it is null.
+    #[inline(always)]
     fn check_scalar(
         &mut self,
         kind: &'static FieldType,
@@ -231,7 +232,9 @@ impl<'a> BodyWalker<'a> {
         let Some(length) = length.map_err(malformed)? else { return Ok(false) };
         let value = self.rest;
         self.skip(length).map_err(malformed)?;
-        if is_string && std::str::from_utf8(&value[..length]).is_err() {
+        // The test for ASCII is much the cheaper one for short text.
+        let text = &value[..length];
+        if is_string && !text.is_ascii() && std::str::from_utf8(text).is_err() {
             if let Some(positions) = &mut self.invalid_utf8 {
                 positions.push(value.len());
             }

@@ -70,6 +70,7 @@ impl RequestHeader {
 
 /// Appends a response header to `out`. The ApiVersions header never has tagged fields, because the
 /// client does not yet know which versions the broker supports.
+#[inline]
 pub fn write_response_header(key: ApiKey, version: i16, correlation_id: i32, out: &mut BytesMut) {
     out.put_i32(correlation_id);
     let flexible = key.spec().is_some_and(|spec| spec.is_flexible(version));

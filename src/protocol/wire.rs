@@ -228,6 +228,8 @@ impl ResponseChunk {
 /// copied.
 #[derive(Debug)]
 pub struct ResponseChunks {
+    /// The bytes before the first chunk. They stay mutable, because the frame's size comes last.
+    head: BytesMut,
     chunks: Vec<ResponseChunk>,
     buffer: BytesMut,
 }
@@ -239,40 +241,48 @@ impl Default for ResponseChunks {
 }
 
 impl ResponseChunks {
+    #[inline]
     pub fn new() -> Self {
-        Self { chunks: Vec::new(), buffer: BytesMut::with_capacity(INITIAL_CAPACITY_BYTES) }
+        let buffer = BytesMut::with_capacity(INITIAL_CAPACITY_BYTES);
+        Self { head: BytesMut::new(), chunks: Vec::new(), buffer }
     }
 
     /// The total size of the response so far.
     pub fn size_bytes(&self) -> usize {
-        self.chunks.iter().map(ResponseChunk::size_bytes).sum::<usize>() + self.buffer.len()
+        self.chunks.iter().map(ResponseChunk::size_bytes).sum::<usize>()
+            + self.head.len()
+            + self.buffer.len()
     }
 
-    /// Returns the chunks in order. None of them is empty.
-    pub fn finish(mut self) -> Vec<ResponseChunk> {
-        self.flush_buffer();
-        self.chunks
+    /// Returns all chunks in order. None of them is empty.
+    pub fn finish(self) -> Vec<ResponseChunk> {
+        let (head, mut chunks) = self.into_head_and_rest();
+        if !head.is_empty() {
+            chunks.insert(0, ResponseChunk::Bytes(head.freeze()));
+        }
+        chunks
     }
 
-    /// Returns the first chunk as a mutable buffer, and the remaining chunks. Most responses have
-    /// only one chunk, in which case this does not allocate.
-    pub fn into_head_and_rest(self) -> (BytesMut, Vec<ResponseChunk>) {
+    /// Returns the leading bytes as a mutable buffer, and the chunks after them, of which none is
+    /// empty. Most responses have no chunks, in which case this does not allocate.
+    #[inline]
+    pub fn into_head_and_rest(mut self) -> (BytesMut, Vec<ResponseChunk>) {
         if self.chunks.is_empty() {
             return (self.buffer, self.chunks);
         }
-        let mut rest = self.finish();
-        let Some(ResponseChunk::Bytes(head)) = rest.first_mut() else {
-            return (BytesMut::new(), rest);
-        };
-        let head = BytesMut::from(std::mem::take(head));
-        rest.remove(0);
-        (head, rest)
+        if !self.buffer.is_empty() {
+            self.chunks.push(ResponseChunk::Bytes(self.buffer.freeze()));
+        }
+        (self.head, self.chunks)
     }
 
-    fn flush_buffer(&mut self) {
-        if !self.buffer.is_empty() {
+    fn push(&mut self, chunk: ResponseChunk) {
+        if self.chunks.is_empty() {
+            self.head = self.buffer.split();
+        } else if !self.buffer.is_empty() {
             self.chunks.push(ResponseChunk::Bytes(self.buffer.split().freeze()));
         }
+        self.chunks.push(chunk);
     }
 }
 
@@ -285,14 +295,12 @@ impl WireOutput for ResponseChunks {
         if bytes.len() < SHARED_BYTES_MIN {
             self.buffer.extend_from_slice(bytes);
         } else {
-            self.flush_buffer();
-            self.chunks.push(ResponseChunk::Bytes(bytes.clone()));
+            self.push(ResponseChunk::Bytes(bytes.clone()));
         }
     }
 
     fn put_file(&mut self, slice: &FileSlice) -> Result<(), EncodeError> {
-        self.flush_buffer();
-        self.chunks.push(ResponseChunk::File(slice.clone()));
+        self.push(ResponseChunk::File(slice.clone()));
         Ok(())
     }
 }

@@ -62,6 +62,7 @@ impl Clock {
         }
     }
 
+    #[inline]
     pub fn now(&self) -> Instant {
         Instant(self.base.elapsed())
     }

@@ -203,9 +203,14 @@ pub fn check_with_budget(
     }
     let work_bytes = budget.work_bytes;
     let mut validator = RecordValidator::new(rules, &header, compression, budget.listed_errors);
-    walk_records(batch, &header, rules.max_record_bytes, &mut budget.work_bytes, |record| {
-        validator.visit(record)
-    })?;
+    walk_records(
+        batch,
+        &header,
+        rules.max_record_bytes,
+        &mut budget.work_bytes,
+        #[inline(always)]
+        |record| validator.visit(record),
+    )?;
     if validator.errors.count > 0 {
         budget.listed_errors = budget.listed_errors.saturating_sub(validator.errors.listed.len());
         return Err(BatchError::InvalidRecords(validator.errors));
@@ -286,7 +291,7 @@ impl<'a> RecordValidator<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn visit(&mut self, record: RecordInfo) {
         self.has_consecutive_offsets &= record.offset_delta == record.index;
         let lacks_key = self.rules.is_compacted && record.key_size < 0;

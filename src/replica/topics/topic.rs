@@ -87,6 +87,7 @@ impl Topic {
     /// # Errors
     /// [`RetriableReplicaError::UnknownPartition`] if the partition does not exist, and
     /// [`RetriableReplicaError::NotLeader`] if this broker has no replica of it.
+    #[inline]
     pub fn partition(&self, index: i32) -> Result<Arc<Partition>, ReplicaError> {
         let slots = self.slots.load();
         match usize::try_from(index).ok().and_then(|index| slots.get(index)) {
