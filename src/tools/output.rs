@@ -2,8 +2,14 @@
 
 use std::fmt::{Arguments, Display};
 use std::io::{self, BufWriter, Write};
+use std::os::fd::AsFd;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::{ToolError, ToolResult};
+
+/// A writable pipe has a free page. This is half of it, which leaves room to finish a line.
+const PIPE_ROOM_BYTES: usize = 2048;
 
 /// Buffered standard output, for `writeln!(out, …)?`. The dispatcher flushes it at the end.
 ///
@@ -12,6 +18,7 @@ use super::{ToolError, ToolResult};
 pub struct Output {
     stdout: BufWriter<io::Stdout>,
     exits_on_broken_pipe: bool,
+    unflushed_bytes: usize,
 }
 
 impl Output {
@@ -19,6 +26,7 @@ impl Output {
         Self {
             stdout: BufWriter::with_capacity(64 << 10, io::stdout()),
             exits_on_broken_pipe: false,
+            unflushed_bytes: 0,
         }
     }
 
@@ -28,15 +36,21 @@ impl Output {
     }
 
     pub fn write_fmt(&mut self, text: Arguments<'_>) -> ToolResult {
-        self.stdout.write_fmt(text).or_else(|error| self.handle_write_error(&error))
+        self.write_all(text.to_string().as_bytes())
     }
 
     pub fn write_all(&mut self, bytes: &[u8]) -> ToolResult {
+        self.unflushed_bytes += bytes.len();
         self.stdout.write_all(bytes).or_else(|error| self.handle_write_error(&error))
     }
 
     pub fn flush(&mut self) -> ToolResult {
+        self.unflushed_bytes = 0;
         self.stdout.flush().or_else(|error| self.handle_write_error(&error))
+    }
+
+    pub fn unflushed_bytes(&self) -> usize {
+        self.unflushed_bytes
     }
 
     fn handle_write_error(&self, error: &io::Error) -> ToolResult {
@@ -55,6 +69,14 @@ impl Output {
     }
 }
 
+/// How much can be written to `sink` now without waiting for its reader.
+pub fn room_bytes(sink: &impl AsFd) -> usize {
+    match poll(&mut [PollFd::new(sink, PollFlags::OUT)], Some(&Timespec::default())) {
+        Ok(1..) => PIPE_ROOM_BYTES,
+        _ => 0,
+    }
+}
+
 /// Prints a line to stderr. Unlike `eprintln!`, it does not panic on a broken pipe.
 pub fn warn(line: impl Display) {
     let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
@@ -63,4 +85,20 @@ pub fn warn(line: impl Display) {
 /// Writes a line to stderr in the log format of Kafka's tools.
 pub fn log(level: &str, message: impl Display) {
     warn(format!("[{}] {level} {message}", jiff::ZonedDateTime::now().strftime("%F %T,%3f")));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pipe_takes_what_it_has_room_for_until_it_is_full() {
+        let (_reader, mut writer) = io::pipe().unwrap();
+        rustix::io::ioctl_fionbio(&writer, true).unwrap();
+        assert!(room_bytes(&writer) > 0);
+        while let bytes @ 1.. = room_bytes(&writer) {
+            writer.write_all(&vec![0; bytes]).unwrap();
+        }
+        assert_eq!(writer.write(&vec![0; 1 << 16]).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+    }
 }

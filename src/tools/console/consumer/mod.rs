@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use super::shutdown::ShutdownSignal;
 use super::{IDLE_TICK, spawn, timeout_exception};
 use crate::admin::Position;
-use crate::output::log;
+use crate::output::{log, room_bytes};
 use crate::{Exception, Output, ToolError, ToolResult};
 use assignment::{Assignment, Printing};
 use delivery::{ConsumerRecord, Delivery};
@@ -155,7 +155,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// Prints `max.poll.records` at a time, for as long as the partition is owned.
+    /// Prints a few records at a time, for as long as the partition is owned.
     fn print_delivery(&mut self, delivery: &Delivery, out: &mut Output) -> Result<(), PrintError> {
         let Delivery { partition, claim_id, .. } = delivery;
         let mut records = delivery.records().peekable();
@@ -188,6 +188,8 @@ impl Printer<'_> {
         }
     }
 
+    /// Stops where the output might block. A slow reader thus gets one record at a time, and each
+    /// is committed, also if the member leaves its group or a signal ends the tool.
     fn print_records(
         &mut self,
         records: impl Iterator<Item = Result<ConsumerRecord, Exception>>,
@@ -195,6 +197,7 @@ impl Printer<'_> {
         out: &mut Output,
     ) -> Result<(), PrintError> {
         let rest = usize::try_from(self.options.max_messages - self.count).unwrap_or(usize::MAX);
+        let room_bytes = room_bytes(&std::io::stdout());
         for record in records.take(rest.min(self.consumer.settings.poll_records_max)) {
             self.shutdown.check()?;
             let record = record.map_err(PrintError::Consumer)?;
@@ -213,6 +216,9 @@ impl Printer<'_> {
                 }
                 Some(error) => return Err(PrintError::Tool(error.into())),
                 None => {}
+            }
+            if out.unflushed_bytes() >= room_bytes {
+                break;
             }
         }
         Ok(())
