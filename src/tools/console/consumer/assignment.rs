@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use ottla_base::common::{NO_OFFSET, TopicPartition, lock};
 use uuid::Uuid;
 
-use crate::admin::Position;
+use crate::admin::{EARLIEST, Position};
 
 #[derive(Default)]
 pub struct Assignment {
@@ -26,6 +26,8 @@ pub struct AssignmentState {
     pub claims: BTreeMap<TopicPartition, Claim>,
     claim_count: u64,
     pub printing: Option<Printing>,
+    /// Whether a topic was created anew, perhaps with other partitions, since the member looked.
+    pub has_new_topic: bool,
     /// Whether there may be offsets to commit or a group to leave.
     pub needs_closing: bool,
     pub is_closing: bool,
@@ -72,6 +74,22 @@ impl Claim {
             Start::Position(position) => position,
             Start::Lookup(_) => NO_OFFSET.into(),
         }
+    }
+
+    /// Returns whether the topic was created anew. All its records are then younger than the claim,
+    /// so it is read from its start. The id is nil while the topic does not exist.
+    pub fn set_topic_id(&mut self, id: Uuid) -> bool {
+        if id.is_nil() || id == self.topic_id {
+            return false;
+        }
+        let is_new = !std::mem::replace(&mut self.topic_id, id).is_nil();
+        if is_new {
+            (self.next_fetch, self.printed) = (Start::Lookup(EARLIEST), Some(0.into()));
+        } else if let Start::Position(position) = &mut self.next_fetch {
+            // A commit does not tell which topic of this name its epoch belongs to.
+            position.leader_epoch = -1;
+        }
+        is_new
     }
 }
 
@@ -120,5 +138,24 @@ impl AssignmentState {
 
     pub fn claim(&mut self, partition: &TopicPartition, id: u64) -> Option<&mut Claim> {
         self.claims.get_mut(partition).filter(|claim| claim.id == id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_topic_that_was_created_anew_is_read_from_its_start() {
+        let (mut state, partition) = (AssignmentState::default(), TopicPartition::new("t", 0));
+        state.add(partition.clone(), Start::Position(3.into()));
+        let claim = state.claim(&partition, 1).unwrap();
+        claim.printed = Some(3.into());
+        for id in [Uuid::from_u128(7), Uuid::nil(), Uuid::from_u128(7)] {
+            assert!(!claim.set_topic_id(id));
+            assert_eq!((claim.position(), claim.printed), (3.into(), Some(3.into())));
+        }
+        assert!(claim.set_topic_id(Uuid::from_u128(8)));
+        assert_eq!((claim.next_fetch, claim.printed), (Start::Lookup(EARLIEST), Some(0.into())));
     }
 }

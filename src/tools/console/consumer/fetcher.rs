@@ -100,7 +100,11 @@ fn route(consumer: &Consumer, client: &mut Client, claims: &Claims) -> Result<()
         let mut result = Ok(());
         for (partition, old) in claims {
             let Some(claim) = state.claim(partition, old.id) else { continue };
-            match route_claim(claim, partition, &topics, expiry) {
+            let topic = topics.get(&*partition.topic);
+            let is_new = topic.is_some_and(|topic| claim.set_topic_id(topic.topic_id));
+            let outcome = route_claim(claim, partition, &topics, expiry);
+            state.has_new_topic |= is_new;
+            match outcome {
                 Err(AttemptError::Fatal(cause)) => match AttemptError::by_code(cause) {
                     error @ AttemptError::Fatal(_) => return Err(error),
                     error => result = Err(error),
@@ -118,13 +122,8 @@ fn route_claim(
     topics: &Topics,
     expiry: Instant,
 ) -> Result<(), AttemptError> {
-    let Start::Position(position) = &mut claim.next_fetch else { return Ok(()) };
+    let Start::Position(position) = claim.next_fetch else { return Ok(()) };
     let metadata = partition_of(topics, partition)?;
-    // The epochs of a topic that was created anew start again.
-    let topic_id = topics[&*partition.topic].topic_id;
-    if std::mem::replace(&mut claim.topic_id, topic_id) != topic_id {
-        position.leader_epoch = -1;
-    }
     // A deposed leader would take the position for out of range.
     if (0..position.leader_epoch).contains(&metadata.leader_epoch) {
         return Err(Exception::from_code(ErrorCode::FencedLeaderEpoch, None).into());

@@ -96,6 +96,9 @@ impl<'a> Member<'a> {
 
     fn step(&mut self) -> Result<(), AttemptError> {
         let Consumer { assignment, settings, source, .. } = self.consumer;
+        if std::mem::take(&mut assignment.lock().has_new_topic) {
+            self.next_metadata = Instant::now();
+        }
         if Instant::now() >= self.next_metadata {
             self.refresh_subscription()?;
         }
