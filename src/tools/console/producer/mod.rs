@@ -131,7 +131,7 @@ impl Producer<'_> {
         let partition = self.partitioner.choose(
             record.key,
             field_bytes,
-            sender.queues.len(),
+            sender.partition_count,
             &sender.available_partitions,
         );
         let has_room = |it: &Sender| it.buffered_bytes + bytes <= it.settings.buffer_bytes_max;

@@ -28,6 +28,8 @@ pub struct Sender {
     pub topic: String,
     /// By partition; empty until the topic's metadata arrives.
     pub queues: Vec<PartitionQueue>,
+    /// A topic that was created anew may have fewer partitions than there are queues.
+    pub partition_count: usize,
     /// The partitions that had a leader in the last metadata, or all if none had.
     pub available_partitions: Vec<usize>,
     pub buffered_bytes: usize,
@@ -55,6 +57,7 @@ impl Sender {
             settings,
             topic,
             queues: Vec::new(),
+            partition_count: 0,
             available_partitions: Vec::new(),
             buffered_bytes: 0,
             rejections: Vec::new(),
@@ -124,22 +127,32 @@ impl Sender {
         if self.settings.is_idempotent && (self.producer.is_none() || is_exhausted) {
             self.producer = Some(self.init_producer()?);
         }
-        self.queues.resize_with(self.queues.len().max(partitions.len()), PartitionQueue::default);
+        self.next_metadata = Instant::now() + self.client.metadata_max_age;
+        self.set_leaders(&Vec::from_iter(partitions.iter().map(|it| it.leader_id.0)))
+    }
+
+    /// Fails, so that the metadata is asked for again, while a partition lacks a leader or a batch
+    /// lacks its partition.
+    fn set_leaders(&mut self, leaders: &[i32]) -> Result<(), AttemptError> {
+        let count = leaders.len();
+        self.partition_count = count;
+        self.queues.resize_with(self.queues.len().max(count), PartitionQueue::default);
         for (index, queue) in self.queues.iter_mut().enumerate() {
-            queue.leader = partitions.get(index).map(|it| it.leader_id.0).filter(|id| *id >= 0);
+            queue.leader = leaders.get(index).copied().filter(|id| *id >= 0);
             queue.producer = queue.producer.or(self.producer);
         }
-        let has_leader = |index: &usize| self.queues[*index].leader.is_some();
-        self.available_partitions = (0..partitions.len()).filter(has_leader).collect();
-        self.next_metadata = Instant::now() + self.client.metadata_max_age;
-        if self.available_partitions.len() < partitions.len() {
-            if self.available_partitions.is_empty() {
-                self.available_partitions.extend(0..partitions.len());
-            }
-            let cause = Exception::from_code(ErrorCode::LeaderNotAvailable, None);
-            return Err(AttemptError::Retriable(cause));
+        self.available_partitions = (0..count).filter(|index| leaders[*index] >= 0).collect();
+        let code = if self.available_partitions.len() < count {
+            ErrorCode::LeaderNotAvailable
+        } else if self.queues[count..].iter().any(|queue| queue.size_bytes > 0) {
+            ErrorCode::UnknownTopicOrPartition
+        } else {
+            return Ok(());
+        };
+        if self.available_partitions.is_empty() {
+            self.available_partitions.extend(0..count);
         }
-        Ok(())
+        Err(AttemptError::Retriable(Exception::from_code(code, None)))
     }
 
     fn init_producer(&mut self) -> Result<BatchProducer, AttemptError> {
@@ -188,7 +201,8 @@ impl Sender {
             }
             self.rejections.extend(rejections);
         }
-        if count > 0 && outcome.is_ok() && self.queues.iter().all(|it| it.leader.is_some()) {
+        let has_leaders = self.queues[..self.partition_count].iter().all(|it| it.leader.is_some());
+        if count > 0 && outcome.is_ok() && has_leaders {
             self.client.failures = 0;
         }
         outcome.map(|()| count)
@@ -260,4 +274,25 @@ fn partition_result(response: &ProduceResponse, partition: i32) -> Result<(), Ex
     let rows = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     let row = single_result(rows.filter(|row| row.index == partition))?;
     Exception::check(row.error_code, row.error_message.as_deref())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::properties::ClientProperties;
+
+    #[test]
+    fn a_topic_may_come_back_with_fewer_partitions() {
+        let properties = ClientProperties::default();
+        let client = Client::new("127.0.0.1:0", &properties, Duration::ZERO).unwrap();
+        let settings = ProducerSettings::new(&properties).unwrap();
+        let mut sender = Sender::new(client, settings, "t".to_owned());
+        assert!(sender.set_leaders(&[1, 1, 1]).is_ok());
+        sender.append(1, &ParsedRecord { headers: Vec::new(), key: None, value: Some("v") }, 3);
+
+        assert!(sender.set_leaders(&[1]).is_err(), "a batch waits for its partition");
+        assert_eq!((sender.partition_count, &sender.available_partitions[..]), (1, &[0][..]));
+        assert!(sender.set_leaders(&[1, 2]).is_ok());
+        assert_eq!(sender.queues[1].leader, Some(2));
+    }
 }
