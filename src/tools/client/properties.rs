@@ -87,6 +87,18 @@ impl ClientProperties {
         })
     }
 
+    /// Unlike [`Self::flag`], it lets no misspelling turn a safeguard off.
+    pub fn boolean(&self, key: &str, default: bool) -> Result<bool, ClientError> {
+        match self.get(key).map(str::to_ascii_lowercase).as_deref() {
+            None => Ok(default),
+            Some("true" | "1") => Ok(true),
+            Some("false" | "0") => Ok(false),
+            Some(text) => {
+                Err(ClientError::invalid_value(key, text, "Expected either true or false"))
+            }
+        }
+    }
+
     /// Parses like Java's `Boolean.parseBoolean`: anything other than `true` is false.
     pub fn flag(&self, key: &str) -> Option<bool> {
         let text = self.get(key)?;

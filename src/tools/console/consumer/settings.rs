@@ -42,7 +42,7 @@ pub enum GroupProtocol {
 impl ConsumerSettings {
     pub fn new(properties: &ClientProperties) -> Result<Self, ClientError> {
         let text = |key| properties.non_empty(key).map(str::to_owned);
-        let flag = |key| properties.flag(key).unwrap_or(true);
+        let flag = |key| properties.boolean(key, true);
         let session_timeout_ms = properties.int("session.timeout.ms", 45_000)?;
         let commit_interval = properties.millis("auto.commit.interval.ms", 5000)?;
         let level =
@@ -62,12 +62,12 @@ impl ConsumerSettings {
                 .int("max.poll.interval.ms", 300_000)?
                 .max(session_timeout_ms),
             poll_records_max: properties.at_least("max.poll.records", 1, 500)? as usize,
-            commit_interval: flag("enable.auto.commit").then_some(commit_interval),
+            commit_interval: flag("enable.auto.commit")?.then_some(commit_interval),
             reset_timestamp: reset_timestamp(properties)?,
-            creates_topics: flag("allow.auto.create.topics"),
-            excludes_internal_topics: flag("exclude.internal.topics"),
+            creates_topics: flag("allow.auto.create.topics")?,
+            excludes_internal_topics: properties.flag("exclude.internal.topics").unwrap_or(true),
             isolation_level: (level == "read_committed").into(),
-            checks_crcs: flag("check.crcs"),
+            checks_crcs: flag("check.crcs")?,
             request_timeout: properties.millis("request.timeout.ms", 30_000)?,
             // A partition that is assigned during a fetch waits for its end.
             fetch_wait_ms_max: properties.int("fetch.max.wait.ms", 100)?,
@@ -100,4 +100,19 @@ fn start_time(reset: &str) -> Option<i64> {
     let age = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
     let age = i64::try_from(age.as_millis()).ok().filter(|age| *age >= 0)?;
     Some((Timestamp::now().as_millisecond() - age).max(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelt_switch_is_refused() {
+        for key in ["enable.auto.commit", "allow.auto.create.topics", "check.crcs"] {
+            let mut properties = ClientProperties::default();
+            properties.set(key, "ture");
+            let error = ConsumerSettings::new(&properties).err().unwrap();
+            assert!(error.to_string().contains(key), "{error}");
+        }
+    }
 }

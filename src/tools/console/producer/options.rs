@@ -193,10 +193,20 @@ impl ProducerSettings {
         let in_flight_max = count("max.in.flight.requests.per.connection", 5)?.max(1);
         // Java disables idempotence on conflicting settings, unless it is explicitly enabled.
         let allows_idempotence = acks == -1 && retries > 0;
-        let is_idempotent = properties.flag("enable.idempotence").unwrap_or(allows_idempotence);
+        let is_idempotent = properties.boolean("enable.idempotence", allows_idempotence)?;
         if is_idempotent && !(allows_idempotence && in_flight_max <= 5) {
             let text = "The idempotent producer needs acks=all, retries above 0, and \
                         max.in.flight.requests.per.connection of at most 5.";
+            return Err(ClientError::Config(text.to_owned()));
+        }
+        let linger = properties.millis("linger.ms", 5)?;
+        let delivery_timeout = match properties.millis("delivery.timeout.ms", 120_000)? {
+            Duration::ZERO => Duration::MAX,
+            timeout => timeout,
+        };
+        if delivery_timeout <= linger {
+            let text =
+                "delivery.timeout.ms must be larger than linger.ms, or records expire unsent.";
             return Err(ClientError::Config(text.to_owned()));
         }
         let request_bytes_max = count("max.request.size", 1 << 20)?;
@@ -206,12 +216,9 @@ impl ProducerSettings {
             retries,
             in_flight_max,
             codec: codec(properties)?,
-            linger: properties.millis("linger.ms", 5)?,
+            linger,
             max_block: properties.millis("max.block.ms", 60_000)?,
-            delivery_timeout: match properties.millis("delivery.timeout.ms", 120_000)? {
-                Duration::ZERO => Duration::MAX,
-                timeout => timeout,
-            },
+            delivery_timeout,
             request_timeout_ms: properties.int("request.timeout.ms", 1500)?,
             batch_bytes_max: count("batch.size", 16384)?.min(request_bytes_max),
             request_bytes_max,
@@ -231,4 +238,19 @@ fn codec(properties: &ClientProperties) -> Result<Codec, ClientError> {
     let codec = Codec::with_default_level(Compression::ALL[id]);
     let level = properties.number(&format!("compression.{name}.level"))?;
     Ok(Codec { level: level.unwrap_or(codec.level), ..codec })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_that_would_lose_or_repeat_records_by_mistake_are_refused() {
+        for [key, value] in [["linger.ms", "120000"], ["enable.idempotence", "yes"]] {
+            let mut properties = ClientProperties::default();
+            properties.set(key, value);
+            let error = ProducerSettings::new(&properties).err().unwrap();
+            assert!(error.to_string().contains(key), "{error}");
+        }
+    }
 }
