@@ -292,7 +292,7 @@ impl NodeConnection {
         let is_handshake = self.connector.has_tls() && self.versions.api_keys.is_empty();
         AttemptError::Network(match error.kind() {
             ErrorKind::InvalidData if is_handshake => {
-                return ClientError::Tls(error.to_string()).into();
+                return ClientError::from_handshake(error).into();
             }
             ErrorKind::WouldBlock | ErrorKind::TimedOut => {
                 format!("{address} did not answer in time")

@@ -12,6 +12,8 @@ mod sasl;
 mod tls;
 pub mod transport;
 
+use rustls::CertificateError;
+
 /// A failure to configure a client or to log in. No retry would mend it.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
@@ -44,7 +46,31 @@ impl ClientError {
         }
     }
 
+    /// rustls would print the reason for refusing a certificate inside the names of its types.
+    pub fn from_handshake(error: &std::io::Error) -> Self {
+        Self::Tls(match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(CertificateError::Other(it))) => it.to_string(),
+            _ => error.to_string(),
+        })
+    }
+
     pub fn invalid_value(key: &str, value: &str, reason: &str) -> Self {
         Self::Config(format!("Invalid value {value} for configuration {key}: {reason}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Error;
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn a_refused_certificate_is_reported_in_plain_words() {
+        let reason = rustls::OtherError(Arc::new(Error::other("it has expired")));
+        let error = Error::other(rustls::Error::from(CertificateError::Other(reason)));
+        let text = ClientError::from_handshake(&error).to_string();
+        assert_eq!(text, "SSL handshake failed: it has expired");
     }
 }
