@@ -35,7 +35,7 @@ const PATIENCE_TICK: Duration = Duration::from_millis(25);
 pub struct NodeConnection {
     connector: Arc<Connector>,
     transport: Transport,
-    pub(super) address: String,
+    pub address: String,
     correlation_id: i32,
     in_flight: VecDeque<InFlightRequest>,
     last_use: Instant,

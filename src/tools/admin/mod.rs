@@ -316,8 +316,14 @@ impl Admin {
         };
         if let Err(AttemptError::Network(cause)) = &result {
             self.outages.insert(address.to_owned(), cause.clone());
+            self.ask_last(address);
         }
         result
+    }
+
+    /// A node that hangs would cost another timeout if the next attempt asked it for the cluster.
+    pub fn ask_last(&mut self, address: &str) {
+        self.bootstrap.sort_by_key(|other| other == address);
     }
 
     /// Lends a connection to a caller that talks to several nodes at once.
@@ -326,7 +332,7 @@ impl Admin {
         target: RequestTarget<'_>,
     ) -> Result<NodeConnection, AttemptError> {
         let address = self.address_of(target)?;
-        self.connect(&address)
+        self.connect(&address).inspect_err(|_| self.ask_last(&address))
     }
 
     /// Keeps a connection that has no request in flight.

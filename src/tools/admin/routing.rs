@@ -130,7 +130,7 @@ impl Admin {
                 Err(AttemptError::Network(cause)) => causes.push(cause),
                 Err(failure) => return Err(failure),
             }
-            self.bootstrap.rotate_left(1);
+            self.ask_last(&address);
         }
         Err(AttemptError::Network(causes.join("; ")))
     }

@@ -118,6 +118,15 @@ fn without_reconnecting_each_address_is_tried_once() {
 }
 
 #[test]
+fn a_broker_that_fails_a_request_is_asked_last() {
+    let failing = broker(|port| vec![versions(), metadata(port), ScriptStep::Disconnection]);
+    let other = broker(|_| Vec::new());
+    let mut admin = admin(&[failing, other]);
+    assert!(admin.query_topics(None, false).is_err());
+    assert_eq!(admin.bootstrap, [other, failing].map(|port| address(HOST, port)));
+}
+
+#[test]
 fn versions_are_negotiated_with_an_older_broker_and_a_missing_api_is_reported() {
     let rejection = ScriptStep::Bytes(&[0, 0, 0, 10, 0, 0, 0, 1, 0, 35, 0, 0, 0, 0]);
     let mut admin = admin(&[broker(|port| vec![rejection, versions(), metadata(port)])]);

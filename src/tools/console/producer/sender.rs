@@ -266,6 +266,9 @@ impl Sender {
             }
         }
         flight.connection.expect_no_response();
+        if outcome.is_err() {
+            self.client.admin.ask_last(&flight.connection.address);
+        }
         outcome.map(|()| self.client.admin.return_connection(flight.connection))
     }
 }
