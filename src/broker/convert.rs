@@ -1,4 +1,4 @@
-//! Conversions between wire types and the types of the lower modules.
+//! Conversions between wire types and the types of the lower crates.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Maps the typed errors of the lower modules to Kafka's error codes. Matches on those errors have
+//! Maps the typed errors of the lower crates to Kafka's error codes. Matches on those errors have
 //! no `_` arm, so a new variant does not compile until it has a code here.
 
 use super::controller_apis::ControllerCallError;

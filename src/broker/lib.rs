@@ -1,8 +1,9 @@
-//! The Kafka API layer: turns a validated request into a response.
+//! The Kafka API layer: turns a validated request into a response. `cluster/` is the other
+//! direction: this node's requests to other nodes, such as heartbeats and a follower's fetches.
 //!
 //! `dispatch.rs` decodes a request, authorizes it (`authorization/`), runs the handler for its
 //! API key (`handlers/`, one file per key) and encodes the response into chunks that are sent with
-//! one vectored write. A handler converts the request, calls one lower module and builds the
+//! one vectored write. A handler converts the request, calls one lower crate and builds the
 //! response.
 //!
 //! A node serves in two roles (`role.rs`). Broker listeners lead to a [`Broker`]. Controller
@@ -13,7 +14,7 @@
 //! Handlers share these files:
 //!
 //! - `voters.rs`: the quorum's members and leader on the wire.
-//! - `error_mapping.rs`: the errors of lower modules as Kafka's error codes.
+//! - `error_mapping.rs`: the errors of lower crates as Kafka's error codes.
 //! - `convert.rs`, `duplicates.rs`: conversion of wire types; items that a request repeats.
 //! - `leader_hints.rs`: the current leaders in Produce and Fetch responses (KIP-951).
 //! - `auto_create.rs`: automatic topic creation. `internal_topics.rs`: the replicas of the
@@ -28,7 +29,7 @@
 //!
 //! The only state here is that of work in progress, such as queued markers, topics being created or
 //! grown and reserved memory, and the request counters. None of it outlives the process. Other
-//! state, and rules that a lower module can enforce itself, do not belong here.
+//! state, and rules that a lower crate can enforce itself, do not belong here.
 
 mod authorization;
 mod auto_create;

@@ -1,8 +1,8 @@
 //! Exposes log levels as configs of the BROKER_LOGGER resource (KIP-412). Changes last until the
 //! process exits, so the controller is not involved.
 //!
-//! `kafka-configs` rejects colons in names, so the module `ottla::net` is listed as the logger
-//! `ottla.net`. Both spellings are accepted.
+//! `kafka-configs` rejects colons in names, so the logger `ottla::net` is listed as `ottla.net`.
+//! Both spellings are accepted.
 
 use ottla_base::common::BrokerId;
 use ottla_base::telemetry::loggers::{Level, Loggers, ROOT};

@@ -123,7 +123,7 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Inv
         Ok(Arguments { command: Some(Subcommand::Healthcheck { bootstrap }), .. }) => {
             Ok(Invocation::Healthcheck { bootstrap })
         }
-        // If the tools are built in, `tools::dispatch` has already handled their command lines.
+        // If the tools are built in, `ottla_tools::dispatch` has handled their command lines.
         Ok(Arguments { command: Some(Subcommand::Tools { .. }), .. }) => {
             Err(Failure::usage(match cfg!(feature = "tools") {
                 true => "`tools` must be the first argument",

@@ -1,5 +1,8 @@
 //! Turns the command line, the environment and the files that they name into a [`Command`].
 //!
+//! `arguments.rs` declares the arguments, and `server_start.rs` translates those of Kafka's script.
+//! `healthcheck.rs` is `ottla healthcheck`, and `image.rs` has what differs in the container image.
+//!
 //! Defaults and bounds of settings belong to `config`, and running the command to `program.rs`.
 
 mod arguments;

@@ -18,14 +18,14 @@
 //! - A change to how settings are parsed must never move a node away from its data; see
 //!   `startup/legacy.rs`.
 //! - The value of a password is never shown, nor that of an unknown key, which may be one.
-//! - Every honoured key has a reader outside this module, and every dynamic one has a subscriber.
+//! - Every honoured key has a reader outside this crate, and every dynamic one has a subscriber.
 //!   Tests enforce both.
 //!
 //! To add a key, add its row, its reader and, if it is dynamic, its subscriber. To honour one of
 //! Kafka's keys, move its row from `keys/known/` to `keys/broker/`. Then run the tests with
 //! `UPDATE_DOCS=1` to regenerate the reference.
 //!
-//! This module does not act on values, and does no I/O except reading the files that startup
+//! This crate does not act on values, and does no I/O except reading the files that startup
 //! settings refer to.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Implements [`ConfigRules`] with the key tables of the `config` module.
+//! Implements [`ConfigRules`] with the key tables of the `config` crate.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};

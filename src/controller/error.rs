@@ -189,7 +189,7 @@ pub enum ReplicaAssignmentError {
 /// An invalid config change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidConfigError {
-    /// A topic or group config failed validation in the `config` module. The message is Kafka's.
+    /// A topic or group config failed validation in the `config` crate. The message is Kafka's.
     #[error("{0}")]
     Value(String),
     #[error("Null value not supported for topic configs: {0}")]
@@ -273,7 +273,7 @@ pub enum InvalidRequestError {
     LoggerOperation(&'static str),
     #[error("Removing the log level of the root logger is not allowed")]
     RootLogger,
-    /// A broker config failed validation in the `config` module. The message is Kafka's.
+    /// A broker config failed validation in the `config` crate. The message is Kafka's.
     #[error("{0}")]
     BrokerConfig(String),
     #[error("Controller cannot unregister itself while it is active.")]

@@ -16,7 +16,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(5);
 /// Failed logins are what an operator searches the log for, so more of them are let through.
 const LOGIN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The rate limits of this module's warnings.
+/// The rate limits of this crate's warnings.
 pub struct WarningRateLimits {
     pub frames: RateLimit,
     pub accepts: RateLimit,

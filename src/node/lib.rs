@@ -1,4 +1,4 @@
-//! Wires the modules into one node, and starts and stops them in order. Protocol and storage logic
+//! Wires the crates into one node, and starts and stops them in order. Protocol and storage logic
 //! do not belong here.
 //!
 //! A node has a controller side (`controller_server.rs`), a broker side (`broker_server.rs`) or both.
@@ -16,9 +16,11 @@
 //! `meta.properties` and the quorum's first log file, each with its directory. A startup after a
 //! clean shutdown costs one, for the registration.
 //!
-//! `settings.rs`, `memory.rs` and `descriptors.rs` derive each module's limits, `reconfigure.rs`
+//! `settings.rs`, `memory.rs` and `descriptors.rs` derive each crate's limits, `reconfigure.rs`
 //! applies dynamic settings, `client_quotas.rs` follows the quotas, `gauges/` reads node-wide
-//! metrics, and `http/` serves them. `host/` gives a node threads of its own.
+//! metrics, and `http/` serves them. `coordinators.rs` builds the coordinators, `topics.rs` creates
+//! the topics of `--topic`, and `dir_reports.rs` tells the controller about the log directories.
+//! `host/` gives a node threads of its own, and runs the local cluster of `--brokers`.
 
 mod broker_server;
 mod client_quotas;

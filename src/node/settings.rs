@@ -1,4 +1,4 @@
-//! Translates the broker's configuration into the settings types of the lower modules.
+//! Translates the broker's configuration into the settings types of the lower crates.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

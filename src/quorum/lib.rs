@@ -49,7 +49,7 @@
 //! - A sole voter that neither has nor awaits other members has no timers and sends nothing.
 //! - A failed write or fsync terminates the process. A full disk or a resource shortage only stalls
 //!   the writer, and makes a leader resign.
-//! - No other module refers to openraft.
+//! - No other crate refers to openraft.
 //!
 //! The meaning of the records does not belong here; see `metadata` and `controller`.
 

@@ -1,4 +1,4 @@
-//! The errors of this module, grouped by whether the client, a retry or the operator can fix them.
+//! The errors of this crate, grouped by whether the client, a retry or the operator can fix them.
 
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::batch::BatchError;

@@ -1,4 +1,4 @@
-//! The limits of this module that depend on the node's memory ceiling.
+//! The limits of this crate that depend on the node's memory ceiling.
 
 /// Memory limits for serving Produce and Fetch. The defaults apply to a node without a ceiling.
 #[derive(Debug, Clone, Copy)]

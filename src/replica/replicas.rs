@@ -1,4 +1,4 @@
-//! Builds the components of this module at startup and connects them.
+//! Builds the components of this crate at startup and connects them.
 
 use std::sync::Arc;
 

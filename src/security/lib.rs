@@ -1,10 +1,11 @@
-//! Authentication and authorization of clients and nodes.
+//! Authentication and authorization of clients and nodes, and the clients' quotas.
 //!
 //! - `tls/`: key stores, rustls configurations, and the principal of a certificate.
 //! - `sasl/`: JAAS, and both sides of each mechanism, as exchanges of bytes.
 //! - `session.rs`: who a connection's requests come from.
 //! - `authorizer.rs`: the [`Authorizer`] trait with its resources and operations.
 //! - `acl/`: ACLs, their filters, and the authorizer that decides by them.
+//! - `quota/`: which quota applies to a client, its usage, and the throttle time.
 //!
 //! The order of a connection's requests (`net`), Kafka's error codes and the storage of rules
 //! (`metadata`) do not belong here. Neither do the permissions that each API requires, which are in

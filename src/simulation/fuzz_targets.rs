@@ -1,7 +1,8 @@
 //! The table of fuzz targets, which cover every decoder of bytes from a peer or from disk. A target
 //! accepts arbitrary input; it must not panic, and whatever it encodes must decode unchanged.
 //!
-//! The targets are defined in their own modules, and the fuzzing engine is in `compat-tests/protocol/fuzz`.
+//! The targets are defined in their own modules, and the fuzzing engine is in
+//! `compat-tests/protocol/fuzz`.
 
 /// The name and entry point of a target.
 pub type FuzzTarget = (&'static str, fn(&[u8]));

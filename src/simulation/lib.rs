@@ -4,7 +4,7 @@
 //! - `sim/`: random runs of one node and of clusters, on the simulated `env`.
 //! - `*_tests`: scenarios on whole nodes, started by `testing.rs` and asked through `test_client.rs`.
 //! - `fuzz_targets.rs`: the table of fuzz targets, which the fuzzer includes too.
-//! - `tidy/`: sizes, imports and exports.
+//! - `tidy/`: sizes, imports, exports, file names in comments, and that each setting has a reader.
 #![cfg(test)]
 
 mod api_tests;

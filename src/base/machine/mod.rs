@@ -18,8 +18,7 @@
 //! - `journal.rs`: the [`Journal`] trait with its records and errors.
 //! - `runtime.rs`: the runtime's API. `inner.rs`: the state behind its lock, and steps 2 to 4.
 //! - `driver.rs`: the runtime's background task.
-//! - `testing.rs`: test doubles for other modules. `tests.rs`: the runtime's and journals'
-//!   contracts.
+//! - `testing/`: test doubles, and the contract of every journal. `tests.rs`: the runtime's.
 //!
 //! # Invariants
 //! - Replicated state changes only in [`Machine::replay`], in journal order.

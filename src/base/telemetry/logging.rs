@@ -86,7 +86,7 @@ fn parse_filter(filter: &str) -> Result<Targets, LogFilterError> {
         filter: filter.to_owned(),
         reason: format!("{error}"),
     })?;
-    // Silence openraft by default: the `quorum` module reports problems in terms that suit
+    // Silence openraft by default: the `quorum` crate reports problems in terms that suit
     // operators.
     let has_openraft = targets.iter().any(|(target, _)| target == "openraft");
     Ok(if has_openraft { targets } else { targets.with_target("openraft", LevelFilter::OFF) })

@@ -13,7 +13,7 @@
 //! the tests with `UPDATE_DOCS=1`.
 //!
 //! Each module takes its own measurements and defines its own events. This one reads no clock
-//! (times are arguments) and knows no HTTP (`http` serves [`Metrics::render`]).
+//! (times are arguments) and knows no HTTP (`node/http/` serves [`Metrics::render`]).
 
 mod distribution;
 pub mod loggers;

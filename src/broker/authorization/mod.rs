@@ -8,7 +8,7 @@
 //!
 //! The rules are grouped by subject: `records.rs`, `topics.rs`, `groups.rs`, `offsets.rs`,
 //! `transactions.rs`, `configs.rs`, `cluster.rs`, `nodes.rs` and `rights.rs`. Their tests need a
-//! whole node and are in `node/authorization_tests/`.
+//! whole node and are in `simulation/authorization_tests/`.
 //!
 //! Invariants, given an authorizer:
 //!

@@ -18,7 +18,7 @@
 //! - A broker's metadata subscribers run on the blocking pool, never on the quorum's thread.
 //!
 //! The controller's rules and the serving of these requests do not belong here; see `controller`
-//! and `broker`.
+//! and `broker/handlers/`.
 
 mod broker_peers;
 mod broker_watch;

@@ -183,7 +183,7 @@ impl<'a> RepeatLimitedItem<'a> {
     }
 }
 
-/// Serves one API key in the role `S`: converts the request, calls one lower module and builds the
+/// Serves one API key in the role `S`: converts the request, calls one lower crate and builds the
 /// response.
 pub trait Handler<S = Broker> {
     const KEY: ApiKey = <Self::Request as WireRequest>::KEY;

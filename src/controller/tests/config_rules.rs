@@ -1,4 +1,4 @@
-//! The controller with the real rules of the `config` module.
+//! The controller with the real rules of the `config` crate.
 
 use super::*;
 use ottla_config::BrokerConfig;

@@ -1,5 +1,8 @@
 //! One client connection. Requests start in order and responses are written in order. Every
 //! completely received request is processed, even if the peer has disconnected since.
+//!
+//! This file starts the requests, and `polling.rs` waits for the socket and for acknowledgements.
+//! On a secured listener `login.rs` comes first. `runtime.rs` chooses the runtime.
 
 mod login;
 mod polling;

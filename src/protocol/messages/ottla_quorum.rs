@@ -1,5 +1,5 @@
 //! OttlaQuorum, the private API in which controllers exchange the messages of their quorum. Only
-//! the `quorum` module understands their content, and negotiates its version.
+//! the `quorum` crate understands their content, and negotiates its version.
 
 use crate::dsl::messages;
 

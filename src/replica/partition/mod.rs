@@ -1,7 +1,7 @@
 //! [`Partition`]: one replica on this broker, with its log, leadership and high watermark.
 //!
-//! The mutable state is in `state.rs` and `role.rs`, behind one lock that only this module can take. This file
-//! handles leadership changes and shutdown, and each other file adds one group of operations:
+//! The mutable state is in `state.rs` and `role.rs`, behind a lock that only this module takes.
+//! This file handles leadership changes and shutdown. Each other file adds one group of operations:
 //! - `append.rs`: the append path, and the acknowledgements that follow an append.
 //! - `read.rs`: planning a fetch.
 //! - `follow.rs`: what a follower does with its leader's responses.

@@ -14,7 +14,7 @@
 //! swap. A batch with a wrong CRC is never compacted; it fails the pass.
 //!
 //! Scheduling and locking belong to `replica::cleaner`. A swap that a crash interrupted is
-//! completed or rolled back by `storage::startup_cleanup`.
+//! completed or rolled back by `startup/startup_cleanup.rs`.
 
 mod filter;
 mod offset_map;

@@ -1,4 +1,4 @@
-//! Read-only memory mapping of sealed indexes. This is the only `unsafe` code in the module.
+//! Read-only memory mapping of sealed indexes. This is the only `unsafe` code in the crate.
 #![expect(unsafe_code, reason = "mapping a file is unsafe")]
 
 use std::io;
