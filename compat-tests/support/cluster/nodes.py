@@ -119,7 +119,10 @@ class Node:
         assert self.is_running(), f"{self} exited during startup: {self.output()[-600:]}"
 
     def pause(self) -> None:
+        """Returns once all threads have stopped. Until one of them takes the signal, the others go on answering."""
         self.process.send_signal(signal.SIGSTOP)
+        if self.process.returncode is None:
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def resume(self) -> None:
         self.process.send_signal(signal.SIGCONT)
