@@ -5,20 +5,21 @@ use ottla_base::env::seeds;
 
 fn run_seeds(seeds: std::ops::Range<u64>) -> GroupSimStats {
     let mut total = GroupSimStats::default();
-    for stats in seeds::run_each(seeds.clone(), run_seed) {
+    for stats in seeds::run_each(seeds, run_seed) {
         total.assignments += stats.assignments;
         total.commits += stats.commits;
         total.failovers += stats.failovers;
     }
-    // Guard against a simulation that passes because it does nothing.
-    let counts = [total.assignments, total.commits, total.failovers];
-    assert!(counts.iter().all(|count| *count >= seeds.end - seeds.start), "{total:?}");
     total
 }
 
 #[test]
 fn invariants_hold_for_the_first_seeds() {
-    run_seeds(0..(250 / seeds::stride()).into());
+    let seed_count = u64::from(250 / seeds::stride());
+    let total = run_seeds(0..seed_count);
+    // Guard against a simulation that passes because it does nothing.
+    let counts = [total.assignments, total.commits, total.failovers];
+    assert!(counts.iter().all(|count| *count >= seed_count), "{total:?}");
 }
 
 #[test]
