@@ -13,7 +13,7 @@ use crate::error_mapping;
 use crate::fetch_memory::FetchPermit;
 use crate::leader_hints::LeaderHints;
 use crate::{Broker, FetchMemoryLimit};
-use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
+use ottla_base::common::{BrokerId, LeaderEpoch, TopicId, millis};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchTopic, FetchableTopicResponse, LeaderIdAndEpoch,
@@ -223,7 +223,7 @@ fn partition_count(request: &FetchRequest) -> usize {
 }
 
 fn max_wait(request: &FetchRequest) -> Duration {
-    Duration::from_millis(request.max_wait_ms.max(0) as u64)
+    millis(request.max_wait_ms)
 }
 
 fn fetch_params(

@@ -18,7 +18,7 @@ use crate::throttling::mute_after;
 use crate::transactions::enrollment::{
     EnrollmentTarget, PartitionEnrollment, TransactionalWriter, enroll_partitions,
 };
-use ottla_base::common::{NO_OFFSET, TopicId, VerificationGuard};
+use ottla_base::common::{NO_OFFSET, TopicId, VerificationGuard, millis};
 use ottla_coordinator::txn::ProducerIdAndEpoch;
 use ottla_net::{CloseReason, Reply, RequestProgress};
 use ottla_protocol::StrBytes;
@@ -206,7 +206,7 @@ fn to_params(
     }
     ProduceParams {
         acks: request.acks,
-        timeout: Duration::from_millis(request.timeout_ms.max(0) as u64),
+        timeout: millis(request.timeout_ms),
         version,
         internal_topics_allowed: call.header.client_id.as_deref() == Some(ADMIN_CLIENT_ID),
         partitions,

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -19,6 +18,7 @@ use super::identity::Identity;
 use super::names::{is_for_server, parse_certificate};
 use super::provider::SIGNATURE_ALGORITHMS;
 use super::trust::{ChainError, PeerRole, TrustStore, has_signed};
+use ottla_base::common::millis;
 use ottla_base::env::Clock;
 
 /// Java's clients refuse a handshake message of twice this size.
@@ -164,7 +164,7 @@ pub struct WallClock(pub Clock);
 
 impl WallClock {
     pub fn now(clock: &Clock) -> UnixTime {
-        UnixTime::since_unix_epoch(Duration::from_millis(clock.wall_ms().max(0).unsigned_abs()))
+        UnixTime::since_unix_epoch(millis(clock.wall_ms()))
     }
 }
 

@@ -14,6 +14,7 @@ use super::error::TlsError;
 use super::identity::Identity;
 use super::names::server_name;
 use super::stores::KeyStore;
+use ottla_base::common::millis;
 use ottla_base::env::Files;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -120,7 +121,7 @@ fn usable_key(key: &[u8], certificate: &[u8], now_ms: i64) -> Option<KeyPair> {
 
 /// The validity begins a day early, for clients whose clock is behind.
 pub(super) fn new_params(common_name: &str, days: u32, now_ms: i64) -> CertificateParams {
-    let since_epoch = Duration::from_millis(now_ms.max(0).unsigned_abs());
+    let since_epoch = millis(now_ms);
     let now = rcgen::date_time_ymd(1970, 1, 1) + since_epoch;
     let mut params = CertificateParams::default();
     (params.not_before, params.not_after) = (now - DAY, now + DAY * days);

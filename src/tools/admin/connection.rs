@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request};
+use ottla_base::common::millis;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::peer::{self, PeerRequest};
@@ -121,8 +122,7 @@ impl NodeConnection {
                 ClientStep::Send(next) => message = next,
                 ClientStep::Done => {
                     // Java's client renews a session after about as much of its lifetime.
-                    let lifetime =
-                        Duration::from_millis(response.session_lifetime_ms.max(0) as u64);
+                    let lifetime = millis(response.session_lifetime_ms);
                     self.login_renewal = (!lifetime.is_zero()).then(|| start + lifetime / 20 * 17);
                     return Ok(());
                 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{TopicPartition, millis};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use ottla_protocol::wire::ResponseRecords;
@@ -139,7 +139,7 @@ fn run_fetcher(consumer: &Consumer, mut client: Client, broker: i32) -> Result<(
         let is_mine = |claim: &Claim| claim.route.is_some_and(|route| route.broker == broker);
         let claims = consumer.assignment.await_claims(is_mine);
         let request = fetch_request(consumer, &claims, round);
-        let wait = Duration::from_millis(request.max_wait_ms as u64);
+        let wait = millis(request.max_wait_ms);
         let response = client.admin.on_node(RequestTarget::Node(broker), |connection| {
             connection.set_timeout(consumer.settings.request_timeout.saturating_add(wait))?;
             // The later versions name topics by their id.
@@ -159,7 +159,7 @@ fn run_fetcher(consumer: &Consumer, mut client: Client, broker: i32) -> Result<(
                     );
                 }
                 // The broker reads no further request for this long (KIP-219).
-                sleep(Duration::from_millis(response.throttle_time_ms.max(0) as u64));
+                sleep(millis(response.throttle_time_ms));
             }
             Err(error) => sleep(client.recover(error)?),
         }

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
     LeaveGroupRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::Request;
-use ottla_base::common::{TopicPartition, format_uuid};
+use ottla_base::common::{TopicPartition, format_uuid, millis};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::records::consumer_protocol::{
     self, ConsumerProtocolAssignment, ConsumerProtocolSubscription,
@@ -215,7 +215,7 @@ impl Member<'_> {
         if target != owned || self.target.is_some() {
             self.target = Some(target);
         }
-        let interval = Duration::from_millis(response.heartbeat_interval_ms.max(0) as u64);
+        let interval = millis(response.heartbeat_interval_ms);
         self.next_heartbeat = Instant::now() + interval;
         Ok(())
     }

@@ -8,6 +8,7 @@ use super::assignor::Assignor;
 use crate::admin::{EARLIEST, LATEST, RESPONSE_BYTES_MAX};
 use crate::client::ClientError;
 use crate::client::properties::ClientProperties;
+use ottla_base::common::millis;
 
 pub struct ConsumerSettings {
     pub group_id: String,
@@ -78,7 +79,7 @@ impl ConsumerSettings {
     }
 
     pub fn poll_interval_max(&self) -> Duration {
-        Duration::from_millis(self.poll_interval_ms_max as u64)
+        millis(self.poll_interval_ms_max)
     }
 }
 

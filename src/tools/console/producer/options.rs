@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_base::common::millis;
 use ottla_protocol::batch::{Codec, Compression};
 
 use super::partitioner::Partitioner;
@@ -100,7 +101,7 @@ impl ProducerOptions {
         add_pairs(&mut properties, &options.values(pairs));
         add_shorthands(&options, &mut properties, out)?;
         let settings = ProducerSettings::new(&properties)?;
-        let timeout = Duration::from_millis(settings.request_timeout_ms as u64) + RESPONSE_MARGIN;
+        let timeout = millis(settings.request_timeout_ms) + RESPONSE_MARGIN;
         let sender = Sender::new(Client::new(bootstrap, &properties, timeout)?, settings, topic);
         let partitioner = Partitioner::new(&properties, sender.settings.batch_bytes_max)?;
         Ok(Self { is_sync: options.has("sync"), parser, partitioner, sender })

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::InitProducerIdRequest;
-use ottla_base::common::{ProducerEpoch, ProducerId};
+use ottla_base::common::{ProducerEpoch, ProducerId, millis};
 use ottla_protocol::batch::BatchProducer;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::produce::{
@@ -253,8 +253,8 @@ impl Sender {
                 outcome = flight.connection.read::<ProduceRequest>().map(|it| response = Some(it));
             }
             // The leader reads no further request for this long (KIP-219).
-            let throttle_ms = response.as_ref().map_or(0, |it| it.throttle_time_ms.max(0));
-            std::thread::sleep(Duration::from_millis(throttle_ms as u64));
+            let throttle_ms = response.as_ref().map_or(0, |it| it.throttle_time_ms);
+            std::thread::sleep(millis(throttle_ms));
             for data in &request.topic_data[0].partition_data {
                 let result = match (&outcome, &response) {
                     (Err(AttemptError::Fatal(cause)), _) => Err(cause.clone()),
