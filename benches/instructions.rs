@@ -93,7 +93,7 @@ fn run_case(args: &[String]) -> Result<ExitCode, String> {
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
     runtime.block_on(async {
         let node = start_node(&dir.path().display().to_string()).await?;
-        let dispatch = node.dispatch();
+        let dispatch = Dispatcher::new(node.broker().clone(), None);
         let full = produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::NONE));
         let compressed =
             |codec| produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::with_default_level(codec)));

@@ -191,11 +191,8 @@ impl Node {
         topics::create(&server.broker, topics).await
     }
 
-    /// Lets benchmarks send requests without a socket.
-    pub fn dispatch(&self) -> ottla_broker::Dispatcher {
-        ottla_broker::Dispatcher::new(self.broker().clone(), None)
-    }
-
+    /// Lets tests and benchmarks send requests without a socket.
+    ///
     /// # Panics
     /// The node is no broker.
     pub fn broker(&self) -> &Arc<ottla_broker::Broker> {
