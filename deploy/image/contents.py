@@ -5,6 +5,7 @@ from pathlib import Path
 
 from archive import Tree
 from debian import Packages, output_of
+from placeholders import placeholder_for, protocol_of
 
 ROOTFS = Path(__file__).resolve().parent / "rootfs"
 APPUSER = 1000
@@ -86,9 +87,12 @@ def add_libraries(tree: Tree, packages: Packages, program: Path) -> None:
     """Adds the loader and the libraries that `program` needs, and those that they need."""
     headers = output_of("readelf", "--dynamic", "--program-headers", program)
     for name in re.findall(r"\(NEEDED\).*\[(.+)\]", headers):
-        library = packages.find(f"lib/*-linux-*/{name}")[0]
+        is_replaced = protocol_of(name) is not None
+        library = packages.find(f"lib/*-linux-*/{name}", is_shipped=not is_replaced)[0]
         path = f"usr/lib/{library.parent.name}/{name}"
-        if path not in tree.entries:
+        if is_replaced:
+            tree.add_file(path, placeholder_for(library), 0o755)
+        elif path not in tree.entries:
             tree.add_file(path, library.read_bytes(), 0o755)
             add_libraries(tree, packages, library)
     for loader in re.findall(r"interpreter: (.+)\]", headers):

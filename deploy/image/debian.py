@@ -19,9 +19,9 @@ def output_of(*command: str | Path, cwd: Path | None = None) -> str:
 
 
 def require_commands() -> None:
-    for command in ("apt-get", "dpkg-deb", "readelf", "strip"):
+    for command in ("apt-get", "cc", "dpkg-deb", "nm", "readelf", "strip"):
         if not shutil.which(command):
-            sys.exit(f"error: no `{command}`: the image is built on Debian or Ubuntu, with binutils")
+            sys.exit(f"error: no `{command}`: the image is built on Debian or Ubuntu, with binutils and gcc")
 
 
 @dataclass(frozen=True, order=True)
@@ -39,12 +39,13 @@ class Packages:
         self.packages = [unpack(deb, scratch / deb.stem) for deb in download(names, scratch)]
         self.used: set[Package] = set()
 
-    def find(self, pattern: str) -> list[Path]:
+    def find(self, pattern: str, is_shipped: bool = True) -> list[Path]:
         """The files that match below `/` or `/usr`, in the first package that has any."""
         for package in self.packages:
             files = [*package.root.glob(pattern), *package.root.glob(f"usr/{pattern}")]
             if files:
-                self.used.add(package)
+                if is_shipped:
+                    self.used.add(package)
                 return sorted(files)
         sys.exit(f"error: none of the image's packages has `{pattern}`")
 

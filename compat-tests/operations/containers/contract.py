@@ -103,6 +103,8 @@ def scripts_find_their_commands_and_folders() -> None:
         echo 1 | grep --quiet -P '^[0-9]++$'
         cat /opt/bitnami/kafka/config/producer.properties /opt/kafka/config/consumer.properties
         curl -f localhost:9664/health
+        curl --version
+        {{ curl ldap://localhost/ || true; }} 2>&1 | grep 'has no LDAP'
         wget -O- localhost:9664/health
         grep -q 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt""")
 
