@@ -2,7 +2,7 @@
 //! broker. A shard serves requests while this broker leads the partition.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 
@@ -51,7 +51,7 @@ impl<M: Machine> Shards<M> {
         delta: &MetadataDelta,
         start: impl Fn(Arc<dyn Journal>) -> Runtime<M>,
     ) {
-        let _guard = self.lock();
+        let _guard = lock(&self.update_lock);
         let mut shards = ShardMap::clone(&self.by_partition.load());
         let mut is_changed = false;
         if delta.deleted_topics().any(|topic| *topic.name == *self.topic) {
@@ -82,13 +82,9 @@ impl<M: Machine> Shards<M> {
 
     /// Stops and removes all shards.
     pub fn stop(&self) {
-        let _guard = self.lock();
+        let _guard = lock(&self.update_lock);
         for shard in self.by_partition.swap(Arc::default()).values() {
             shard.stop();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ()> {
-        lock(&self.update_lock)
     }
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::image::{
-    BrokerRegistration, ConfigResource, ConfigResourceType, ControllerRegistration, Endpoint,
-    FeatureRange, Image, PartitionRegistration, ProducerIdsImage, TopicImage,
+    BrokerRegistration, ConfigResource, ConfigResourceType, ControllerRegistration, FeatureRange,
+    Image, PartitionRegistration, TopicImage,
 };
 use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
 use ottla_base::machine::Position;
@@ -78,11 +78,7 @@ impl Image {
                 };
             }
             MetadataRecord::ProducerIds(record) => {
-                self.producer_ids = Some(ProducerIdsImage {
-                    broker: BrokerId(record.broker_id),
-                    broker_epoch: record.broker_epoch,
-                    next_producer_id: record.next_producer_id,
-                });
+                self.producer_ids = Some(record.clone());
             }
             MetadataRecord::NoOp(_) => {}
             MetadataRecord::ClearElr(record) => self.clear_elr(&record.topic_name),
@@ -105,7 +101,7 @@ impl Image {
             id,
             epoch: record.broker_epoch,
             incarnation_id: record.incarnation_id,
-            endpoints: record.end_points.iter().map(to_endpoint).collect(),
+            endpoints: record.end_points.clone(),
             features: record.features.iter().map(to_feature_range).collect(),
             rack: record.rack.clone(),
             is_fenced: record.fenced,
@@ -121,7 +117,7 @@ impl Image {
         let controller = ControllerRegistration {
             id,
             incarnation_id: record.incarnation_id,
-            endpoints: record.end_points.iter().map(to_endpoint).collect(),
+            endpoints: record.end_points.clone(),
             features: record.features.iter().map(to_feature_range).collect(),
         };
         self.controllers.insert(id, Arc::new(controller));
@@ -234,11 +230,6 @@ impl Image {
             ),
         }
     }
-}
-
-fn to_endpoint(endpoint: &records::NodeEndpoint) -> Endpoint {
-    let records::NodeEndpoint { name, host, port, security_protocol } = endpoint.clone();
-    Endpoint { name, host, port, security_protocol }
 }
 
 fn to_feature_range(feature: &records::NodeFeature) -> FeatureRange {

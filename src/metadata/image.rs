@@ -7,7 +7,8 @@ use imbl::OrdMap;
 use uuid::Uuid;
 
 use super::security::SecurityImage;
-use ottla_base::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName, format_address};
+use ottla_base::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName};
+use ottla_protocol::records::metadata::ProducerIdsRecord;
 
 /// A resource's config overrides by key. Defaults are never stored here.
 pub type Configs = ottla_config::ConfigMap;
@@ -22,16 +23,8 @@ pub struct Image {
     pub(super) topics: TopicsImage,
     pub(super) configs: OrdMap<ConfigResource, Arc<Configs>>,
     pub(super) features: OrdMap<Arc<str>, i16>,
-    pub(super) producer_ids: Option<ProducerIdsImage>,
+    pub(super) producer_ids: Option<ProducerIdsRecord>,
     pub(super) security: SecurityImage,
-}
-
-/// The most recent allocation of a producer id block.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ProducerIdsImage {
-    pub broker: BrokerId,
-    pub broker_epoch: i64,
-    pub next_producer_id: i64,
 }
 
 /// Topics by id and by name.
@@ -85,22 +78,7 @@ pub struct ControllerRegistration {
 }
 
 /// The advertised address of one of a node's listeners.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Endpoint {
-    /// The listener's name.
-    pub name: Arc<str>,
-    pub host: Arc<str>,
-    pub port: u16,
-    /// Kafka's id of the security protocol: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
-    pub security_protocol: i16,
-}
-
-impl Endpoint {
-    /// The `host:port` to connect to.
-    pub fn address(&self) -> String {
-        format_address(&self.host, self.port)
-    }
-}
+pub type Endpoint = ottla_protocol::records::metadata::NodeEndpoint;
 
 /// The inclusive range of levels that a node supports for a feature.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -283,7 +261,7 @@ impl Image {
 
     /// The first producer id that has not been allocated.
     pub fn next_producer_id(&self) -> i64 {
-        self.producer_ids.map_or(0, |block| block.next_producer_id)
+        self.producer_ids.as_ref().map_or(0, |block| block.next_producer_id)
     }
 }
 

@@ -36,6 +36,7 @@ pub struct PublishError {
 }
 
 /// Holds this broker's current image and notifies subscribers when it changes.
+#[derive(Default)]
 pub struct Publisher {
     image: ArcSwap<Image>,
     applied_offset: watch::Sender<Offset>,
@@ -43,21 +44,10 @@ pub struct Publisher {
     subscribers: Mutex<Vec<Box<dyn MetadataSubscriber>>>,
 }
 
-impl Default for Publisher {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
 impl Publisher {
     /// Creates a publisher with an empty image at offset 0 and no subscribers.
     pub fn new() -> Self {
-        Self {
-            image: ArcSwap::default(),
-            applied_offset: watch::Sender::new(0),
-            failure: watch::Sender::default(),
-            subscribers: Mutex::default(),
-        }
+        Self::default()
     }
 
     /// Adds `subscriber` after the existing ones. If anything has been published, it immediately

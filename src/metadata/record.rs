@@ -2,8 +2,8 @@
 
 use super::apply::NO_LEADER;
 use super::image::{
-    BrokerRegistration, ControllerRegistration, Endpoint, FeatureRange, Image,
-    PartitionRegistration, TopicImage,
+    BrokerRegistration, ControllerRegistration, FeatureRange, Image, PartitionRegistration,
+    TopicImage,
 };
 use ottla_base::common::BrokerId;
 use ottla_protocol::records::metadata as records;
@@ -39,13 +39,7 @@ impl Image {
                 })
             })
         });
-        let producer_ids = self.producer_ids.map(|block| {
-            MetadataRecord::ProducerIds(records::ProducerIdsRecord {
-                broker_id: block.broker.0,
-                broker_epoch: block.broker_epoch,
-                next_producer_id: block.next_producer_id,
-            })
-        });
+        let producer_ids = self.producer_ids.clone().map(MetadataRecord::ProducerIds);
         let records = first.chain(others).chain(nodes).chain(topics).chain(configs);
         records.chain(producer_ids).chain(self.security_records())
     }
@@ -59,7 +53,7 @@ impl BrokerRegistration {
             is_migrating_zk_broker: false,
             incarnation_id: self.incarnation_id,
             broker_epoch: self.epoch,
-            end_points: self.endpoints.iter().map(to_node_endpoint).collect(),
+            end_points: self.endpoints.clone(),
             features: self.features.iter().map(to_node_feature).collect(),
             rack: self.rack.clone(),
             fenced: self.is_fenced,
@@ -76,7 +70,7 @@ impl ControllerRegistration {
             controller_id: self.id.0,
             incarnation_id: self.incarnation_id,
             zk_migration_ready: false,
-            end_points: self.endpoints.iter().map(to_node_endpoint).collect(),
+            end_points: self.endpoints.clone(),
             features: self.features.iter().map(to_node_feature).collect(),
         }
     }
@@ -113,11 +107,6 @@ impl PartitionRegistration {
             last_known_elr: non_empty(&self.last_known_elr),
         }
     }
-}
-
-fn to_node_endpoint(endpoint: &Endpoint) -> records::NodeEndpoint {
-    let Endpoint { name, host, port, security_protocol } = endpoint.clone();
-    records::NodeEndpoint { name, host, port, security_protocol }
 }
 
 fn to_node_feature(range: &FeatureRange) -> records::NodeFeature {

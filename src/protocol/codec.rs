@@ -12,7 +12,9 @@ use uuid::Uuid;
 use super::StrBytes;
 use super::schema::{Field, HasMessageSchema};
 use super::text::decode_lossy;
-use super::wire::{DecodeError, EncodeError, FieldError, ResponseRecords, SecretBytes, WireOutput};
+use super::wire::{
+    DecodeError, EncodeError, FieldError, MessageCodec, ResponseRecords, SecretBytes, WireOutput,
+};
 use ottla_base::common::varint::{self, VarintError};
 
 /// The array length limit, as in Kafka 4.4.
@@ -104,10 +106,6 @@ pub(crate) struct TaggedFieldWriter {
 }
 
 impl TaggedFieldWriter {
-    pub fn new() -> Self {
-        Self::default()
-    }
-
     #[inline]
     pub fn write<T: WireValue + PartialEq>(
         &mut self,
@@ -168,29 +166,23 @@ pub(crate) fn write_nullable_struct<T: WireValue, O: WireOutput>(
     value.write(out, format)
 }
 
-/// Decodes a top-level message after checking that `version` exists.
-pub(crate) fn decode_message<T: WireValue + HasMessageSchema>(
-    bytes: &mut Bytes,
-    version: i16,
-) -> Result<T, DecodeError> {
-    let message = &T::MESSAGE;
-    if !message.versions.contains(version) {
-        return Err(DecodeError::Version { message: message.schema.name, version });
+/// The codec of every top-level message and stored record.
+impl<T: WireValue + HasMessageSchema> MessageCodec for T {
+    fn decode(bytes: &mut Bytes, version: i16) -> Result<Self, DecodeError> {
+        let message = &T::MESSAGE;
+        if !message.versions.contains(version) {
+            return Err(DecodeError::Version { message: message.schema.name, version });
+        }
+        T::read(bytes, WireFormat { version, flexible: message.flexible.contains(version) })
     }
-    T::read(bytes, WireFormat { version, flexible: message.flexible.contains(version) })
-}
 
-/// Encodes a top-level message after checking that `version` exists.
-pub(crate) fn encode_message<T: WireValue + HasMessageSchema, O: WireOutput>(
-    value: &T,
-    out: &mut O,
-    version: i16,
-) -> Result<(), EncodeError> {
-    let message = &T::MESSAGE;
-    if !message.versions.contains(version) {
-        return Err(EncodeError::Version { message: message.schema.name, version });
+    fn encode<O: WireOutput>(&self, out: &mut O, version: i16) -> Result<(), EncodeError> {
+        let message = &T::MESSAGE;
+        if !message.versions.contains(version) {
+            return Err(EncodeError::Version { message: message.schema.name, version });
+        }
+        self.write(out, WireFormat { version, flexible: message.flexible.contains(version) })
     }
-    value.write(out, WireFormat { version, flexible: message.flexible.contains(version) })
 }
 
 /// Calls `read` with the tag and bytes of each tagged field of a struct. The callback should ignore

@@ -30,10 +30,7 @@ macro_rules! messages {
     )+) => {$(
         $crate::dsl::define_struct! { $(#[$doc])* $name { $($fields)* } }
         $crate::dsl::describe! { own $name { $($fields)* } }
-        $(
-            $crate::dsl::describe! { message $name $versions $flexible }
-            $crate::dsl::impl_message_codec! { $name }
-        )?
+        $($crate::dsl::describe! { message $name $versions $flexible })?
     )+};
 }
 
@@ -126,7 +123,7 @@ macro_rules! define_struct {
                 format: $crate::codec::WireFormat,
             ) -> Result<(), $crate::wire::EncodeError> {
                 use $crate::codec;
-                let mut _tagged = codec::TaggedFieldWriter::new();
+                let mut _tagged = codec::TaggedFieldWriter::default();
                 $({
                     const FIELD: &$crate::schema::Field = &$crate::dsl::field!(
                         $field: $kind, $versions $(, null $null)? $(, tag $tag)?
@@ -159,28 +156,6 @@ macro_rules! define_struct {
                 format: $crate::codec::WireFormat,
             ) -> Result<(), $crate::wire::EncodeError> {
                 $crate::codec::write_nullable_struct(value, out, format)
-            }
-        }
-    };
-}
-
-/// Implements `MessageCodec` for a top-level message.
-macro_rules! impl_message_codec {
-    ($name:ident) => {
-        impl $crate::wire::MessageCodec for $name {
-            fn decode(
-                bytes: &mut bytes::Bytes,
-                version: i16,
-            ) -> Result<Self, $crate::wire::DecodeError> {
-                $crate::codec::decode_message(bytes, version)
-            }
-
-            fn encode<O: $crate::wire::WireOutput>(
-                &self,
-                out: &mut O,
-                version: i16,
-            ) -> Result<(), $crate::wire::EncodeError> {
-                $crate::codec::encode_message(self, out, version)
             }
         }
     };
@@ -360,6 +335,6 @@ macro_rules! or {
 }
 
 pub(crate) use {
-    default_value, define_struct, describe, field, impl_message_codec, kind, messages, or,
-    rust_type, schemas, throttle_field,
+    default_value, define_struct, describe, field, kind, messages, or, rust_type, schemas,
+    throttle_field,
 };

@@ -14,7 +14,7 @@ use super::consumer::{
 };
 use super::decider::{DeletionProgress, GroupResponse};
 use super::delete::DeleteGroup;
-use super::describe::{DescribeClassicGroup, ListShardGroups};
+use super::describe::DescribeClassicGroup;
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::machine::{GroupEffect, GroupInputs};
 use super::metrics::GroupCounts;
@@ -270,11 +270,9 @@ impl GroupCoordinator {
         &self,
         params: &ListGroupsParams,
     ) -> Result<Vec<GroupListing>, GroupError> {
-        let request = ListShardGroups::from(params);
-        let pending: Vec<_> = {
-            let shards = self.inner.shards.all();
-            shards.values().map(|shard| shard.submit(request.clone())).collect()
-        };
+        let shards = self.inner.shards.all();
+        let pending: Vec<_> = shards.values().map(|shard| shard.submit(params.clone())).collect();
+        drop(shards);
         let mut listed = Vec::new();
         for response in pending {
             match response.await {

@@ -10,9 +10,9 @@ use super::error::GroupError;
 use super::machine::{GroupContext, GroupSoftState};
 use super::record::GroupRecord;
 use super::state::GroupMachine;
-use super::timers::GroupTimers;
+use super::timers::{GroupTimer, GroupTimers};
 use super::types::GroupId;
-use ottla_base::common::Offset;
+use ottla_base::common::{Offset, millis};
 use ottla_base::machine::{Decision, JournalBatch, RequestHandler, Ticket};
 use ottla_config::GroupKeys;
 use ottla_metadata::Image;
@@ -83,6 +83,11 @@ impl<'a> GroupDecider<'a> {
             decision: Decision::default(),
             batch_bytes: JournalBatch::HEADER_BYTES,
         }
+    }
+
+    /// Starts or restarts `timer`.
+    pub fn arm_timer(&mut self, timer: GroupTimer, timeout_ms: i32) {
+        self.timers.arm(timer, self.cx.now + millis(timeout_ms));
     }
 
     /// The value of `group.max.size`.

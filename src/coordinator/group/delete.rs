@@ -22,41 +22,34 @@ impl GroupRequest for DeleteGroup {
     type Response = Result<DeletionProgress, GroupError>;
 
     fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
-        decider.delete_group(groups, &self.group_id)
-    }
-}
-
-impl GroupDecider<'_> {
-    fn delete_group(
-        &mut self,
-        groups: &mut ClassicGroups,
-        group_id: &GroupId,
-    ) -> Result<DeletionProgress, GroupError> {
-        if !self.state.has_group(group_id) {
+        let group_id = &self.group_id;
+        if !decider.state.has_group(group_id) {
             return Err(group_not_found(group_id));
         }
-        let consumer = self.state.consumer_group(group_id).cloned();
+        let consumer = decider.state.consumer_group(group_id).cloned();
         if consumer.as_ref().is_some_and(|group| !group.members.is_empty()) {
             return Err(GroupClientError::GroupNotEmpty.into());
         }
         if groups.get(group_id).is_some_and(|group| group.state != ClassicGroupState::Empty) {
             return Err(GroupClientError::GroupNotEmpty.into());
         }
-        let committed = self.state.group_offsets(group_id).map(|(key, _)| key);
+        let committed = decider.state.group_offsets(group_id).map(|(key, _)| key);
         let keys: BTreeSet<&OffsetKey> =
-            committed.chain(self.state.pending_offset_keys(group_id)).collect();
+            committed.chain(decider.state.pending_offset_keys(group_id)).collect();
         let tombstones = keys.into_iter().map(|key| GroupRecord::offset_tombstone(key.clone()));
-        let group = match self.state.unsupported_group(group_id) {
+        let group = match decider.state.unsupported_group(group_id) {
             Some(unsupported) => unsupported.tombstones(group_id).collect(),
             None => group_tombstones(group_id, consumer.as_deref()),
         };
-        let progress = self.add_records_that_fit(tombstones.chain(group))?;
+        let progress = decider.add_records_that_fit(tombstones.chain(group))?;
         if progress == DeletionProgress::Done {
-            self.drop_soft_state(groups, group_id);
+            decider.drop_soft_state(groups, group_id);
         }
         Ok(progress)
     }
+}
 
+impl GroupDecider<'_> {
     /// Drops the soft state of a deleted group of any type.
     pub fn drop_soft_state(&mut self, groups: &mut ClassicGroups, group_id: &GroupId) {
         self.topic_watches.remove(group_id);

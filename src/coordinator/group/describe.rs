@@ -9,25 +9,7 @@ use super::types::{
     ClassicMemberDescription, GroupId, GroupListing, ListGroupsParams,
 };
 
-/// Lists the matching groups of a shard, ordered by id. It holds [`ListGroupsParams`] normalized
-/// for comparison.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ListShardGroups {
-    /// Lower-case state names; an empty list matches every state.
-    states: Vec<String>,
-    /// Lower-case group types; an empty list matches every type.
-    types: Vec<String>,
-}
-
-impl From<&ListGroupsParams> for ListShardGroups {
-    fn from(params: &ListGroupsParams) -> Self {
-        let states = params.states.iter().map(|state| state.trim().to_lowercase()).collect();
-        let types = params.types.iter().map(|name| name.to_lowercase()).collect();
-        Self { states, types }
-    }
-}
-
-impl ListShardGroups {
+impl ListGroupsParams {
     fn matches(&self, group: &GroupListing) -> bool {
         let allows = |names: &[String], name: &str| {
             names.is_empty() || names.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
@@ -36,10 +18,13 @@ impl ListShardGroups {
     }
 }
 
-impl GroupRequest for ListShardGroups {
+/// Lists the matching groups of a shard, ordered by id.
+impl GroupRequest for ListGroupsParams {
     type Response = Vec<GroupListing>;
 
     fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
+        let states = self.states.iter().map(|state| state.trim().to_owned()).collect();
+        let filter = Self { states, ..self };
         let listings = decider.state.groups_from(GroupId::default()).map(|(id, stored)| {
             let (protocol_type, state, group_type) = match (groups.get(id), stored) {
                 (_, StoredGroup::Consumer(group)) => {
@@ -59,7 +44,7 @@ impl GroupRequest for ListShardGroups {
             let protocol_type = protocol_type.unwrap_or_default();
             GroupListing { group_id, protocol_type, state, group_type }
         });
-        listings.filter(|group| self.matches(group)).collect()
+        listings.filter(|group| filter.matches(group)).collect()
     }
 }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::consumer::ConsumerChange;
-use super::state::{CommittedOffset, GroupMetadata, MemberMetadata, OffsetKey};
-use super::types::{GroupId, MemberId};
+use super::state::{CommittedOffset, GroupMetadata, OffsetKey};
+use super::types::GroupId;
 use crate::expect_encoded;
 use ottla_base::common::{NO_TIMESTAMP, TopicId};
 use ottla_base::machine::{JournalRecord, Record};
@@ -156,56 +156,30 @@ impl From<stored::OffsetCommitValue> for CommittedOffset {
 
 impl From<&GroupMetadata> for stored::GroupMetadataValue {
     fn from(metadata: &GroupMetadata) -> Self {
-        let member = |member: &MemberMetadata| stored::MemberMetadata {
-            member_id: member.member_id.clone(),
-            group_instance_id: member.group_instance_id.clone(),
-            client_id: member.client_id.clone(),
-            client_host: member.client_host.clone(),
-            rebalance_timeout: member.rebalance_timeout_ms,
-            session_timeout: member.session_timeout_ms,
-            subscription: member.subscription.clone(),
-            assignment: member.assignment.clone(),
-        };
         Self {
             protocol_type: metadata.protocol_type.clone().unwrap_or_default(),
             generation: metadata.generation_id,
             protocol: metadata.protocol_name.clone(),
             leader: metadata.leader.clone(),
             current_state_timestamp: metadata.state_timestamp_ms.unwrap_or(NO_TIMESTAMP),
-            members: metadata.members.iter().map(member).collect(),
+            members: metadata.members.clone(),
         }
     }
 }
 
 impl From<stored::GroupMetadataValue> for GroupMetadata {
-    fn from(value: stored::GroupMetadataValue) -> Self {
+    fn from(mut value: stored::GroupMetadataValue) -> Self {
+        // Record version 0 has no rebalance timeout; the session timeout serves as both.
+        for member in value.members.iter_mut().filter(|member| member.rebalance_timeout == -1) {
+            member.rebalance_timeout = member.session_timeout;
+        }
         Self {
             protocol_type: Some(value.protocol_type).filter(|text| !text.is_empty()),
             generation_id: value.generation,
             protocol_name: value.protocol,
             leader: value.leader,
             state_timestamp_ms: optional_timestamp(value.current_state_timestamp),
-            members: value.members.into_iter().map(Into::into).collect(),
-        }
-    }
-}
-
-impl From<stored::MemberMetadata> for MemberMetadata {
-    fn from(member: stored::MemberMetadata) -> Self {
-        // Record version 0 has no rebalance timeout; the session timeout serves as both.
-        let rebalance_timeout_ms = match member.rebalance_timeout {
-            -1 => member.session_timeout,
-            timeout => timeout,
-        };
-        Self {
-            member_id: MemberId::clone(&member.member_id),
-            group_instance_id: member.group_instance_id,
-            client_id: member.client_id,
-            client_host: member.client_host,
-            rebalance_timeout_ms,
-            session_timeout_ms: member.session_timeout,
-            subscription: member.subscription,
-            assignment: member.assignment,
+            members: value.members,
         }
     }
 }

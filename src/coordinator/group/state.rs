@@ -2,20 +2,18 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 
 use super::consumer::{ConsumerChange, ConsumerGroup};
 use super::error::RetriableGroupError;
 use super::record::GroupRecord;
 use super::types::{
-    ClassicGroupState, FetchedOffset, FetchedTopicOffsets, GroupId, InstanceId, MemberId,
-    OffsetFetchTopic,
+    ClassicGroupState, FetchedOffset, FetchedTopicOffsets, GroupId, MemberId, OffsetFetchTopic,
 };
 use super::unsupported::UnsupportedGroup;
 use ottla_base::common::{NO_OFFSET, Offset, ProducerId, TopicId, TopicName};
 use ottla_base::machine::{EntryKind, Position, ReplayEntry};
-use ottla_protocol::records::group::UnsupportedGroupRecord;
+use ottla_protocol::records::group::{MemberMetadata, UnsupportedGroupRecord};
 
 /// The durable state of one shard: committed offsets, consumer groups, and the last completed
 /// generation of each classic group. A classic rebalance in progress is soft state, as in Kafka.
@@ -48,20 +46,6 @@ pub struct GroupMetadata {
     /// When the group entered the state in which this record was written, if known.
     pub state_timestamp_ms: Option<i64>,
     pub members: Vec<MemberMetadata>,
-}
-
-/// A member as stored in [`GroupMetadata`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberMetadata {
-    pub member_id: MemberId,
-    pub group_instance_id: Option<InstanceId>,
-    pub client_id: Arc<str>,
-    pub client_host: Arc<str>,
-    pub rebalance_timeout_ms: i32,
-    pub session_timeout_ms: i32,
-    /// The member's metadata for the selected protocol.
-    pub subscription: Bytes,
-    pub assignment: Bytes,
 }
 
 /// Identifies a committed offset.
@@ -296,23 +280,17 @@ impl GroupMachine {
                 Vec::new()
             };
         };
-        let fetch = |topic: &OffsetFetchTopic| FetchedTopicOffsets {
-            id: topic.id,
-            name: topic.name.clone(),
-            partitions: topic
-                .partitions
-                .iter()
-                .map(|partition| {
-                    let key = OffsetKey::new(group_id.clone(), topic.name.clone(), *partition);
-                    if require_stable && exists && self.is_pending(&key) {
-                        return FetchedOffset::unstable(*partition);
-                    }
-                    let committed = self
-                        .committed_offset(&key)
-                        .filter(|c| exists && c.matches_topic_id(topic.id));
-                    FetchedOffset::new(*partition, committed)
-                })
-                .collect(),
+        let fetch = |topic: &OffsetFetchTopic| {
+            let name = topic.name.clone();
+            let partitions = topic.partitions.iter().map(|&partition| {
+                let key = OffsetKey::new(group_id.clone(), name.clone(), partition);
+                if require_stable && exists && self.is_pending(&key) {
+                    return FetchedOffset::unstable(partition);
+                }
+                let committed = self.committed_offset(&key).filter(|_| exists);
+                FetchedOffset::new(partition, committed.filter(|it| it.matches_topic_id(topic.id)))
+            });
+            FetchedTopicOffsets { id: topic.id, partitions: partitions.collect(), name }
         };
         topics.iter().map(fetch).collect()
     }

@@ -1,7 +1,6 @@
 //! The timers of a shard. They are soft state: each new leader arms its own.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use super::types::{GroupId, MemberId};
 use ottla_base::env::Instant;
@@ -41,13 +40,9 @@ pub struct GroupTimers {
 
 impl GroupTimers {
     pub fn arm(&mut self, timer: GroupTimer, deadline: Instant) {
-        if let Some(previous) = self.deadlines.insert(timer.clone(), deadline) {
-            let old = (previous, timer);
-            self.by_deadline.remove(&old);
-            self.by_deadline.insert((deadline, old.1));
-        } else {
-            self.by_deadline.insert((deadline, timer));
-        }
+        self.cancel(&timer);
+        self.deadlines.insert(timer.clone(), deadline);
+        self.by_deadline.insert((deadline, timer));
     }
 
     pub fn cancel(&mut self, timer: &GroupTimer) {
@@ -82,13 +77,10 @@ impl GroupTimers {
     }
 }
 
-/// Converts a client's timeout. A negative one expires immediately, as in Kafka.
-pub fn timeout_from_ms(timeout_ms: i32) -> Duration {
-    Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn at(ms: u64) -> Instant {

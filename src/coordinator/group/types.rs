@@ -17,11 +17,7 @@ pub type MemberId = Arc<str>;
 pub type InstanceId = Arc<str>;
 
 /// An assignment protocol that a member supports, with the metadata that it sends to the leader.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JoinProtocol {
-    pub name: Arc<str>,
-    pub metadata: Bytes,
-}
+pub type JoinProtocol = ottla_protocol::records::consumer_group::ClassicProtocol;
 
 /// The parameters of JoinGroup (key 11).
 #[derive(Debug, Clone)]

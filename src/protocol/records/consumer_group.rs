@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::RecordSchemas;
-use super::group::{encode_with_prefix, split_prefix};
+use super::group::{decode_value, encode_record, split_prefix};
 use crate::codec::{self, WireFormat, WireValue};
 use crate::dsl::{describe, messages};
 #[cfg(any(test, feature = "testing"))]
@@ -27,13 +27,7 @@ macro_rules! consumer_group_records {
             /// [`EncodeError`] if a field is too long.
             pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
                 match self {
-                    $(Self::$name(key, value) => {
-                        let key = encode_with_prefix($kind, |out| key.encode(out, 0))?;
-                        let value = value.as_ref();
-                        let value =
-                            value.map(|value| encode_with_prefix(0, |out| value.encode(out, 0)));
-                        Ok((key, value.transpose()?))
-                    })*
+                    $(Self::$name(key, value) => encode_record($kind, key, value, 0),)*
                 }
             }
 
@@ -49,13 +43,7 @@ macro_rules! consumer_group_records {
             ) -> Result<Option<Self>, DecodeError> {
                 let value = value.map(split_prefix).transpose()?;
                 match kind {
-                    $($kind => {
-                        let key = $key::decode(key, 0)?;
-                        let value = value.map(|(mut bytes, version)| {
-                            $value::decode(&mut bytes, version)
-                        });
-                        Ok(Some(Self::$name(key, value.transpose()?)))
-                    })*
+                    $($kind => Ok(Some(Self::$name($key::decode(key, 0)?, decode_value(value)?))),)*
                     _ => Ok(None),
                 }
             }
@@ -98,9 +86,10 @@ consumer_group_records! {
 }
 
 /// The additional metadata of a member that uses the classic protocol.
-#[derive(Debug, Clone, PartialEq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClassicMemberMetadata {
     pub session_timeout_ms: i32,
+    /// In order of preference.
     pub supported_protocols: Vec<ClassicProtocol>,
 }
 
@@ -124,7 +113,7 @@ impl WireValue for ClassicMemberMetadata {
     fn write<O: WireOutput>(&self, out: &mut O, format: WireFormat) -> Result<(), EncodeError> {
         self.session_timeout_ms.write(out, format)?;
         self.supported_protocols.write(out, format)?;
-        codec::TaggedFieldWriter::new().finish(out);
+        codec::TaggedFieldWriter::default().finish(out);
         Ok(())
     }
 
@@ -201,6 +190,7 @@ messages! {
     }
 
     /// A protocol of a classic member.
+    #[derive(Eq)]
     struct ClassicProtocol {
         name: text, "0+";
         metadata: bytes, "0+";

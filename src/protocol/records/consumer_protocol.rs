@@ -26,7 +26,7 @@ impl ConsumerProtocolSubscription {
     /// # Errors
     /// [`EncodeError`] if a topic name is too long.
     pub fn to_bytes(&self) -> Result<Bytes, EncodeError> {
-        encode_with_prefix(LATEST_VERSION, |out| self.encode(out, LATEST_VERSION))
+        encode_with_prefix(LATEST_VERSION, self, LATEST_VERSION)
     }
 }
 
@@ -46,7 +46,7 @@ impl ConsumerProtocolAssignment {
     /// [`EncodeError`] if a topic name is too long.
     pub fn to_bytes(&self, version: i16) -> Result<Bytes, EncodeError> {
         let version = version.clamp(0, LATEST_VERSION);
-        encode_with_prefix(version, |out| self.encode(out, version))
+        encode_with_prefix(version, self, version)
     }
 }
 

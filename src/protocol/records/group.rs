@@ -86,18 +86,16 @@ impl GroupRecord {
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         match self {
             Self::OffsetCommit(key, value) => {
-                let key = encode_with_prefix(OFFSET_COMMIT, |out| key.encode(out, 0))?;
-                let value = value.as_ref().map(encode_offset).transpose()?;
-                Ok((key, value))
+                let has_expiry = value.as_ref().is_some_and(|it| it.expire_timestamp != -1);
+                let version = if has_expiry {
+                    OFFSET_COMMIT_VERSION_WITH_EXPIRY
+                } else {
+                    OFFSET_COMMIT_VERSION
+                };
+                encode_record(OFFSET_COMMIT, key, value, version)
             }
             Self::GroupMetadata(key, value) => {
-                let key = encode_with_prefix(GROUP_METADATA, |out| key.encode(out, 0))?;
-                let version = GROUP_METADATA_VERSION;
-                let value = value
-                    .as_ref()
-                    .map(|value| encode_with_prefix(version, |out| value.encode(out, version)))
-                    .transpose()?;
-                Ok((key, value))
+                encode_record(GROUP_METADATA, key, value, GROUP_METADATA_VERSION)
             }
             Self::Consumer(record) => record.encode(),
             Self::Unsupported(record) => Ok((record.key.clone(), record.value.clone())),
@@ -123,47 +121,46 @@ impl GroupRecord {
         match kind {
             LEGACY_OFFSET_COMMIT => {
                 let key = LegacyOffsetCommitKey::decode(&mut key, 0)?;
-                let value = value
-                    .map(|(mut bytes, version)| {
-                        LegacyOffsetCommitValue::decode(&mut bytes, version)
-                    })
-                    .transpose()?;
+                let value: Option<LegacyOffsetCommitValue> = decode_value(value)?;
                 Ok(Self::OffsetCommit(key.into(), value.map(Into::into)))
             }
             OFFSET_COMMIT => {
-                let key = OffsetCommitKey::decode(&mut key, 0)?;
-                let value = value
-                    .map(|(mut bytes, version)| OffsetCommitValue::decode(&mut bytes, version))
-                    .transpose()?;
-                Ok(Self::OffsetCommit(key, value))
+                Ok(Self::OffsetCommit(OffsetCommitKey::decode(&mut key, 0)?, decode_value(value)?))
             }
-            GROUP_METADATA => {
-                let key = GroupMetadataKey::decode(&mut key, 0)?;
-                let value = value
-                    .map(|(mut bytes, version)| GroupMetadataValue::decode(&mut bytes, version))
-                    .transpose()?;
-                Ok(Self::GroupMetadata(key, value))
-            }
+            GROUP_METADATA => Ok(Self::GroupMetadata(
+                GroupMetadataKey::decode(&mut key, 0)?,
+                decode_value(value)?,
+            )),
             kind => Ok(Self::Unknown { kind }),
         }
     }
 }
 
-fn encode_offset(value: &OffsetCommitValue) -> Result<Bytes, EncodeError> {
-    let version = match value.expire_timestamp {
-        -1 => OFFSET_COMMIT_VERSION,
-        _ => OFFSET_COMMIT_VERSION_WITH_EXPIRY,
-    };
-    encode_with_prefix(version, |out| value.encode(out, version))
+/// Encodes a key behind its record type, and a value behind its version.
+pub(super) fn encode_record(
+    kind: i16,
+    key: &impl MessageCodec,
+    value: &Option<impl MessageCodec>,
+    version: i16,
+) -> Result<(Bytes, Option<Bytes>), EncodeError> {
+    let value = value.as_ref().map(|value| encode_with_prefix(version, value, version));
+    Ok((encode_with_prefix(kind, key, 0)?, value.transpose()?))
+}
+
+pub(super) fn decode_value<T: MessageCodec>(
+    value: Option<(Bytes, i16)>,
+) -> Result<Option<T>, DecodeError> {
+    value.map(|(mut bytes, version)| T::decode(&mut bytes, version)).transpose()
 }
 
 pub(super) fn encode_with_prefix(
     prefix: i16,
-    encode: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
+    message: &impl MessageCodec,
+    version: i16,
 ) -> Result<Bytes, EncodeError> {
     let mut out = BytesMut::with_capacity(64);
-    prefix.write(&mut out, WireFormat { version: 0, flexible: false })?;
-    encode(&mut out)?;
+    out.extend_from_slice(&prefix.to_be_bytes());
+    message.encode(&mut out, version)?;
     Ok(out.freeze())
 }
 
@@ -248,7 +245,8 @@ messages! {
         members: [MemberMetadata], "0+";
     }
 
-    /// A member of a classic group.
+    /// A member of a classic group. `subscription` is its metadata for the selected protocol.
+    #[derive(Eq)]
     struct MemberMetadata {
         member_id: text, "0+";
         group_instance_id: text, "3+", null "3+" = None;

@@ -158,6 +158,9 @@ messages! {
         cordoned_log_dirs: [uuid], "4+", null "4+", tag 1 = None;
     }
 
+    /// `name` is the listener's. `security_protocol` is Kafka's id: 0 PLAINTEXT, 1 SSL,
+    /// 2 SASL_PLAINTEXT, 3 SASL_SSL.
+    #[derive(Eq)]
     struct NodeEndpoint {
         name: text, "0+";
         host: text, "0+";
@@ -247,6 +250,7 @@ messages! {
     }
 
     /// A block of producer ids was allocated. `next_producer_id` is the first unallocated id.
+    #[derive(Eq)]
     struct ProducerIdsRecord "0" flexible "0+" {
         broker_id: int32, "0+";
         broker_epoch: int64, "0+" = -1;
@@ -361,6 +365,13 @@ messages! {
     /// A controller was permanently removed from the cluster.
     struct UnregisterControllerRecord "0" flexible "0+" {
         controller_id: int32, "0+";
+    }
+}
+
+impl NodeEndpoint {
+    /// The `host:port` to connect to.
+    pub fn address(&self) -> String {
+        ottla_base::common::format_address(&self.host, self.port)
     }
 }
 

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::RecordSchemas;
-use super::group::{encode_with_prefix, split_prefix};
+use super::group::{decode_value, encode_record, split_prefix};
 use crate::dsl::messages;
 #[cfg(any(test, feature = "testing"))]
 use crate::schema::{HasMessageSchema, MessageSchema};
@@ -32,13 +32,7 @@ impl TransactionRecord {
     /// [`EncodeError`] if a field is too long or the record is [`TransactionRecord::Unknown`].
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         match self {
-            Self::Transaction(key, value) => {
-                let key = encode_with_prefix(TRANSACTION, |out| key.encode(out, 0))?;
-                let encode = |value: &TransactionLogValue| {
-                    encode_with_prefix(VALUE_VERSION, |out| value.encode(out, VALUE_VERSION))
-                };
-                Ok((key, value.as_ref().map(encode).transpose()?))
-            }
+            Self::Transaction(key, value) => encode_record(TRANSACTION, key, value, VALUE_VERSION),
             Self::Unknown { kind } => {
                 Err(EncodeError::Version { message: "TransactionRecord", version: *kind })
             }
@@ -55,9 +49,7 @@ impl TransactionRecord {
             return Ok(Self::Unknown { kind });
         }
         let key = TransactionLogKey::decode(&mut key, 0)?;
-        let value = value.map(split_prefix).transpose()?;
-        let read = |(mut bytes, version)| TransactionLogValue::decode(&mut bytes, version);
-        Ok(Self::Transaction(key, value.map(read).transpose()?))
+        Ok(Self::Transaction(key, decode_value(value.map(split_prefix).transpose()?)?))
     }
 }
 

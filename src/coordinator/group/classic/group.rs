@@ -11,12 +11,13 @@ use super::join::JoinTicket;
 use super::subscription::{CONSUMER_PROTOCOL_TYPE, parse_topics};
 use super::sync::SyncTicket;
 use crate::group::error::GroupClientError;
-use crate::group::state::{GroupMetadata, MemberMetadata};
+use crate::group::state::GroupMetadata;
 use crate::group::types::{
     ClassicGroupState, GroupId, InstanceId, JoinParams, JoinProtocol, JoinedMember, MemberId,
 };
 use crate::hash::java_bucket;
 use ottla_base::common::TopicName;
+use ottla_protocol::records::group::MemberMetadata;
 
 /// The classic groups of a shard that are loaded into memory.
 pub type ClassicGroups = BTreeMap<GroupId, Box<ClassicGroup>>;
@@ -123,8 +124,8 @@ impl ClassicGroup {
             group_instance_id: member.group_instance_id.clone(),
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
-            rebalance_timeout_ms: member.rebalance_timeout_ms,
-            session_timeout_ms: member.session_timeout_ms,
+            rebalance_timeout: member.rebalance_timeout_ms,
+            session_timeout: member.session_timeout_ms,
             subscription: member.metadata(protocol),
             assignment: member.assignment.clone(),
         });
@@ -262,11 +263,7 @@ impl ClassicGroup {
                 return Err(GroupClientError::FencedInstance);
             }
         }
-        if self.members.contains_key(member_id) {
-            Ok(())
-        } else {
-            Err(GroupClientError::UnknownMember)
-        }
+        self.members.get(member_id).map(drop).ok_or(GroupClientError::UnknownMember)
     }
 
     pub fn validate_generation(&self, sent: i32) -> Result<(), GroupClientError> {
@@ -281,19 +278,16 @@ impl ClassicGroup {
     /// Keeps the leader if it has rejoined, otherwise elects a member that has. Returns `false` if
     /// no member has rejoined.
     pub fn elect_leader(&mut self) -> bool {
-        let has_joined = |member: &ClassicMember| member.awaiting_join.is_some();
-        let leader = self.leader.as_ref().and_then(|id| self.members.get(id));
-        match leader {
-            None => false,
-            Some(leader) if has_joined(leader) => true,
-            Some(_) => {
-                let successor = self.members.values().find(|member| has_joined(member));
-                let id = successor.map(|member| member.id.clone());
-                let is_elected = id.is_some();
-                self.leader = id.or(self.leader.take());
-                is_elected
-            }
-        }
+        let has_joined = |member: &&ClassicMember| member.awaiting_join.is_some();
+        let Some(leader) = self.leader.as_ref().and_then(|id| self.members.get(id)) else {
+            return false;
+        };
+        let Some(elected) = [leader].into_iter().chain(self.members.values()).find(has_joined)
+        else {
+            return false;
+        };
+        self.leader = Some(elected.id.clone());
+        true
     }
 
     /// Selects the protocol by vote: each member votes for its first protocol that all members
@@ -378,8 +372,8 @@ impl ClassicMember {
             group_instance_id: stored.group_instance_id.clone(),
             client_id: stored.client_id.clone(),
             client_host: stored.client_host.clone(),
-            rebalance_timeout_ms: stored.rebalance_timeout_ms,
-            session_timeout_ms: stored.session_timeout_ms,
+            rebalance_timeout_ms: stored.rebalance_timeout,
+            session_timeout_ms: stored.session_timeout,
             protocols: vec![JoinProtocol { name: protocol, metadata: stored.subscription.clone() }],
             assignment: stored.assignment.clone(),
             awaiting_join: None,

@@ -5,8 +5,8 @@
 use super::group::{ClassicGroup, ClassicGroups};
 use crate::group::decider::{GroupDecider, GroupRequest};
 use crate::group::error::{GroupClientError, GroupError, RetriableGroupError};
-use crate::group::timers::{GroupTimer, timeout_from_ms};
-use crate::group::types::{ClassicGroupState, HeartbeatParams, MemberId};
+use crate::group::timers::GroupTimer;
+use crate::group::types::{ClassicGroupState, GroupId, HeartbeatParams, MemberId};
 
 impl GroupRequest for HeartbeatParams {
     type Response = Result<(), GroupError>;
@@ -18,44 +18,26 @@ impl GroupRequest for HeartbeatParams {
         }
         // A group without soft state has no members.
         let group = groups.get(&self.group_id).ok_or(GroupClientError::UnknownMember)?;
-        decider.heartbeat_in_classic_group(group, &self)
+        group.validate_member(&self.member_id, self.group_instance_id.as_ref())?;
+        group.validate_generation(self.generation_id)?;
+        decider.renew_session(group, &self.member_id);
+        if group.state == ClassicGroupState::PreparingRebalance {
+            return Err(RetriableGroupError::RebalanceInProgress.into());
+        }
+        Ok(())
     }
 }
 
 impl GroupDecider<'_> {
-    fn heartbeat_in_classic_group(
-        &mut self,
-        group: &ClassicGroup,
-        params: &HeartbeatParams,
-    ) -> Result<(), GroupError> {
-        group.validate_member(&params.member_id, params.group_instance_id.as_ref())?;
-        group.validate_generation(params.generation_id)?;
-        self.renew_session(group, &params.member_id);
-        match group.state {
-            ClassicGroupState::PreparingRebalance => {
-                Err(RetriableGroupError::RebalanceInProgress.into())
-            }
-            ClassicGroupState::Empty
-            | ClassicGroupState::CompletingRebalance
-            | ClassicGroupState::Stable => Ok(()),
-        }
-    }
-
     /// Restarts the member's session timeout.
     pub fn renew_session(&mut self, group: &ClassicGroup, member_id: &MemberId) {
         if let Some(member) = group.members.get(member_id) {
-            self.arm_session_timer(group, member_id, member.session_timeout_ms);
+            self.arm_session_timer(&group.id, member_id, member.session_timeout_ms);
         }
     }
 
-    pub fn arm_session_timer(
-        &mut self,
-        group: &ClassicGroup,
-        member_id: &MemberId,
-        timeout_ms: i32,
-    ) {
-        let timer = GroupTimer::Session(group.id.clone(), member_id.clone());
-        self.timers.arm(timer, self.cx.now + timeout_from_ms(timeout_ms));
+    pub fn arm_session_timer(&mut self, group_id: &GroupId, member_id: &MemberId, timeout_ms: i32) {
+        self.arm_member_timer(GroupTimer::Session, group_id, member_id, timeout_ms);
     }
 
     pub fn renew_all_sessions(&mut self, group: &ClassicGroup) {

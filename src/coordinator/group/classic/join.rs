@@ -143,7 +143,7 @@ impl GroupDecider<'_> {
             }
         } else if params.requires_member_id {
             group.pending_join.insert(member_id.clone());
-            self.arm_session_timer(group, &member_id, params.session_timeout_ms);
+            self.arm_session_timer(&group.id, &member_id, params.session_timeout_ms);
             return Err(JoinGroupError::new(member_id, RetriableGroupError::MemberIdRequired));
         }
         self.add_member(group, params, member_id, ticket);
@@ -176,7 +176,7 @@ impl GroupDecider<'_> {
             awaiting_sync: None,
             is_new: true,
         });
-        self.arm_session_timer(group, &member_id, NEW_MEMBER_TIMEOUT_MS);
+        self.arm_session_timer(&group.id, &member_id, NEW_MEMBER_TIMEOUT_MS);
         let cause =
             RebalanceReason::Join.caused_by(&member_id).with_client_reason(params.reason.as_ref());
         self.prepare_or_complete_rebalance(group, cause);

@@ -7,7 +7,7 @@ use crate::group::error::{GroupClientError, GroupError, RetriableGroupError};
 use crate::group::events::{RebalanceCause, RebalanceReason, RebalanceStart};
 use crate::group::machine::GroupEffect;
 use crate::group::record::GroupRecord;
-use crate::group::timers::{GroupTimer, timeout_from_ms};
+use crate::group::timers::GroupTimer;
 use crate::group::types::{
     CLASSIC_TYPE, ClassicGroupState, JoinGroupError, JoinResult, MemberId, SyncResult,
 };
@@ -114,8 +114,7 @@ impl GroupDecider<'_> {
             self.renew_session(group, &member_id);
             group.pending_sync.insert(member_id);
         }
-        let timeout = timeout_from_ms(group.rebalance_timeout_ms());
-        self.timers.arm(GroupTimer::Sync(group.id.clone()), self.cx.now + timeout);
+        self.arm_timer(GroupTimer::Sync(group.id.clone()), group.rebalance_timeout_ms());
     }
 
     /// The JoinGroup response for the current generation. Only the leader gets the member list.
@@ -239,7 +238,6 @@ impl GroupDecider<'_> {
     }
 
     fn arm_join_timer(&mut self, group: &ClassicGroup, timeout_ms: i32) {
-        self.timers
-            .arm(GroupTimer::Join(group.id.clone()), self.cx.now + timeout_from_ms(timeout_ms));
+        self.arm_timer(GroupTimer::Join(group.id.clone()), timeout_ms);
     }
 }

@@ -1,6 +1,8 @@
 //! Extracts the subscribed topics from a classic member's metadata. A classic group treats the rest
 //! of the metadata, and the whole assignment, as opaque bytes.
 
+use bytes::Buf;
+
 use ottla_base::common::TopicName;
 use ottla_protocol::text::decode_lossy;
 
@@ -9,25 +11,16 @@ pub const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// Parses the topics of a `ConsumerProtocolSubscription`, or returns `None` if it is malformed.
 /// Every version starts with an int16 version, the topics and nullable user data.
-pub fn parse_topics(mut metadata: &[u8]) -> Option<Vec<TopicName>> {
-    let bytes = &mut metadata;
-    let _version = take_bytes::<2>(bytes)?;
-    let count = i32::from_be_bytes(take_bytes(bytes)?);
+pub fn parse_topics(mut bytes: &[u8]) -> Option<Vec<TopicName>> {
+    bytes.try_get_i16().ok()?; // the version
+    let count = bytes.try_get_i32().ok()?;
     let mut topics = Vec::new();
     for _ in 0..usize::try_from(count).ok()? {
-        let size = usize::try_from(i16::from_be_bytes(take_bytes(bytes)?)).ok()?;
-        let (name, rest) = bytes.split_at_checked(size)?;
-        topics.push(TopicName::from(decode_lossy(name)));
-        *bytes = rest;
+        let size = usize::try_from(bytes.try_get_i16().ok()?).ok()?;
+        topics.push(TopicName::from(decode_lossy(bytes.split_off(..size)?)));
     }
-    let user_data_size = i32::from_be_bytes(take_bytes(bytes)?);
+    let user_data_size = bytes.try_get_i32().ok()?;
     (user_data_size < 0 || bytes.len() >= user_data_size as usize).then_some(topics)
-}
-
-fn take_bytes<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
-    let (first, rest) = bytes.split_first_chunk::<N>()?;
-    *bytes = rest;
-    Some(*first)
 }
 
 #[cfg(test)]

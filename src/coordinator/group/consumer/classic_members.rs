@@ -107,7 +107,7 @@ impl GroupDecider<'_> {
         self.write_draft(groups, &mut draft)?;
         let id = &draft.id;
         self.timers.cancel(&GroupTimer::ClassicJoin(id.clone(), member_id.clone()));
-        self.arm_member_timer(GroupTimer::Session, id, member_id, session_timeout_ms);
+        self.arm_session_timer(id, member_id, session_timeout_ms);
         self.arm_member_timer(GroupTimer::ClassicSync, id, member_id, rebalance_timeout_ms);
         Ok(join_result(member_id, member_generation(&draft.group, member_id), &protocol.name))
     }
@@ -123,7 +123,8 @@ impl GroupDecider<'_> {
         let instance = params.group_instance_id.as_ref();
         let (member, classic) =
             validate_classic_member(group, group_id, member_id, instance, params.generation_id)?;
-        let protocol = classic.protocols.first().ok_or(GroupClientError::InconsistentProtocol)?;
+        let protocol =
+            classic.supported_protocols.first().ok_or(GroupClientError::InconsistentProtocol)?;
         let type_matches =
             params.protocol_type.as_deref().is_none_or(|sent| sent == CONSUMER_PROTOCOL_TYPE);
         if !type_matches || params.protocol_name.as_ref().is_some_and(|sent| *sent != protocol.name)
@@ -136,7 +137,7 @@ impl GroupDecider<'_> {
             return Err(RetriableGroupError::RebalanceInProgress.into());
         }
         self.timers.cancel(&GroupTimer::ClassicSync(group_id.clone(), member_id.clone()));
-        self.arm_member_timer(GroupTimer::Session, group_id, member_id, classic.session_timeout_ms);
+        self.arm_session_timer(group_id, member_id, classic.session_timeout_ms);
         let assigned = without_epochs(&member.current.assigned);
         Ok(SyncResult {
             assignment: encode_assignment(&assigned, &protocol.metadata, &self.image)?,
@@ -157,7 +158,7 @@ impl GroupDecider<'_> {
         let instance = params.group_instance_id.as_ref();
         let (member, classic) =
             validate_classic_member(group, group_id, member_id, instance, params.generation_id)?;
-        self.arm_member_timer(GroupTimer::Session, group_id, member_id, classic.session_timeout_ms);
+        self.arm_session_timer(group_id, member_id, classic.session_timeout_ms);
         let can_advance = match member.current.state {
             MemberState::Unrevoked => true,
             MemberState::Unreleased => !has_unreleased_partitions(group, member_id, member),
@@ -172,13 +173,9 @@ impl GroupDecider<'_> {
 
     /// Gives the member its rebalance timeout to rejoin, counted from the first notification.
     fn arm_rejoin_timer(&mut self, group: &GroupId, id: &MemberId, member: &ConsumerMember) {
-        if !self.timers.is_armed(&GroupTimer::ClassicJoin(group.clone(), id.clone())) {
-            self.arm_member_timer(
-                GroupTimer::ClassicJoin,
-                group,
-                id,
-                member.subscription.rebalance_timeout_ms,
-            );
+        let timer = GroupTimer::ClassicJoin(group.clone(), id.clone());
+        if !self.timers.is_armed(&timer) {
+            self.arm_timer(timer, member.subscription.rebalance_timeout_ms);
         }
     }
 
@@ -193,18 +190,12 @@ impl GroupDecider<'_> {
         let mut cause = None;
         let mut results = Vec::with_capacity(params.members.len());
         for member in params.members {
-            let result = match resolve_leaving_member(group, &member, &params.group_id) {
-                Ok(id) => {
-                    cause.get_or_insert_with(|| {
-                        RebalanceReason::Leave
-                            .caused_by(&id)
-                            .with_client_reason(member.reason.as_ref())
-                    });
-                    member_ids.insert(id);
-                    Ok(())
-                }
-                Err(error) => Err(error),
-            };
+            let result = resolve_leaving_member(group, &member, &params.group_id).map(|id| {
+                cause.get_or_insert_with(|| {
+                    RebalanceReason::Leave.caused_by(&id).with_client_reason(member.reason.as_ref())
+                });
+                member_ids.insert(id);
+            });
             results.push(MemberLeaveResult { member, result });
         }
         if let Some(cause) = cause
@@ -267,8 +258,9 @@ fn join_result(
 fn supports_protocols(group: &ConsumerGroup, params: &JoinParams) -> bool {
     let classic =
         || group.members.values().filter_map(|member| member.subscription.classic.as_ref());
-    let all_support =
-        |name| classic().all(|settings| settings.protocols.iter().any(|p| p.name == name));
+    let all_support = |name| {
+        classic().all(|settings| settings.supported_protocols.iter().any(|p| p.name == name))
+    };
     *params.protocol_type == *CONSUMER_PROTOCOL_TYPE
         && params.protocols.iter().any(|protocol| all_support(protocol.name.clone()))
 }
@@ -315,7 +307,7 @@ fn merge_subscription(
         assignor: previous.assignor.clone(),
         classic: Some(ClassicMemberSettings {
             session_timeout_ms: params.session_timeout_ms,
-            protocols: params.protocols,
+            supported_protocols: params.protocols,
         }),
     }
 }

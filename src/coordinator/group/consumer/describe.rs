@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::heartbeat::find_consumer_group;
 use super::record::without_epochs;
-use super::state::{Assignment, ConsumerGroup, ConsumerMember};
+use super::state::{Assignment, ConsumerMember};
 use crate::group::classic::ClassicGroups;
 use crate::group::decider::{GroupDecider, GroupRequest};
 use crate::group::error::GroupError;
@@ -52,12 +52,6 @@ impl GroupRequest for DescribeConsumerGroup {
 
     fn handle(self, decider: &mut GroupDecider<'_>, _: &mut ClassicGroups) -> Self::Response {
         let group = find_consumer_group(decider.state, &self.group_id)?;
-        Ok(decider.describe_consumer_group(group))
-    }
-}
-
-impl GroupDecider<'_> {
-    fn describe_consumer_group(&self, group: &ConsumerGroup) -> ConsumerGroupDescription {
         let members = group.members.iter().map(|(id, member)| {
             let mut assigned = without_epochs(&member.current.assigned);
             for (topic, partitions) in without_epochs(&member.current.revoking) {
@@ -66,17 +60,17 @@ impl GroupDecider<'_> {
             ConsumerMemberDescription {
                 id: id.clone(),
                 member: member.clone(),
-                assigned: with_topic_names(&assigned, &self.image),
-                target: with_topic_names(&group.target_assignment(id), &self.image),
+                assigned: with_topic_names(&assigned, &decider.image),
+                target: with_topic_names(&group.target_assignment(id), &decider.image),
             }
         });
-        ConsumerGroupDescription {
+        Ok(ConsumerGroupDescription {
             state: group.state(),
             epoch: group.epoch.epoch,
             target_epoch: group.target_epoch.epoch,
-            assignor: self.assignor_name(group),
+            assignor: decider.assignor_name(group),
             members: members.collect(),
-        }
+        })
     }
 }
 

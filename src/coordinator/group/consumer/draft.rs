@@ -9,7 +9,6 @@ use crate::group::error::GroupError;
 use crate::group::events::{RebalanceCause, RebalanceReason, RebalanceStart};
 use crate::group::machine::GroupEffect;
 use crate::group::record::GroupRecord;
-use crate::group::timers::GroupTimer;
 use crate::group::types::{CONSUMER_TYPE, GroupId, MemberId};
 use ottla_base::common::Offset;
 
@@ -97,12 +96,7 @@ impl GroupDecider<'_> {
             self.unload_classic_group(groups, &draft.id);
             for (id, member) in &draft.group.members {
                 let Some(classic) = &member.subscription.classic else { continue };
-                self.arm_member_timer(
-                    GroupTimer::Session,
-                    &draft.id,
-                    id,
-                    classic.session_timeout_ms,
-                );
+                self.arm_session_timer(&draft.id, id, classic.session_timeout_ms);
             }
         }
         if let Some(checked_offset) = draft.checked_image_offset {

@@ -15,7 +15,7 @@ use crate::group::classic::ClassicGroups;
 use crate::group::decider::GroupDecider;
 use crate::group::error::GroupError;
 use crate::group::events::{RebalanceCause, RebalanceReason};
-use crate::group::timers::{GroupTimer, timeout_from_ms};
+use crate::group::timers::GroupTimer;
 use crate::group::types::{GroupId, InstanceId, MemberId};
 
 impl GroupDecider<'_> {
@@ -92,10 +92,7 @@ impl GroupDecider<'_> {
         member_id: &MemberId,
         timeout_ms: i32,
     ) {
-        self.timers.arm(
-            timer(group_id.clone(), member_id.clone()),
-            self.cx.now + timeout_from_ms(timeout_ms),
-        );
+        self.arm_timer(timer(group_id.clone(), member_id.clone()), timeout_ms);
     }
 
     pub fn cancel_member_timers(&mut self, group_id: &GroupId, member_id: &MemberId) {
@@ -135,8 +132,7 @@ impl GroupDecider<'_> {
         );
         if result.is_err() {
             // The member could not be removed. Retry after another session timeout.
-            let session_timeout_ms = self.group_settings(id).session_timeout_ms;
-            self.timers.arm(timer.clone(), self.cx.now + timeout_from_ms(session_timeout_ms));
+            self.arm_timer(timer.clone(), self.group_settings(id).session_timeout_ms);
         }
     }
 
@@ -144,7 +140,7 @@ impl GroupDecider<'_> {
     pub fn arm_consumer_group_timers(&mut self, id: &GroupId, group: &ConsumerGroup) {
         let session_timeout_ms = self.group_settings(id).session_timeout_ms;
         for (member_id, member) in &group.members {
-            self.arm_member_timer(GroupTimer::Session, id, member_id, session_timeout_ms);
+            self.arm_session_timer(id, member_id, session_timeout_ms);
             self.update_revocation_timer(id, member_id, &CurrentAssignment::default(), member);
         }
     }

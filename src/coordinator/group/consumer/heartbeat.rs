@@ -17,7 +17,6 @@ use crate::group::classic::ClassicGroups;
 use crate::group::decider::{GroupDecider, GroupRequest};
 use crate::group::error::GroupError;
 use crate::group::state::GroupMachine;
-use crate::group::timers::GroupTimer;
 use crate::group::types::{ClassicGroupState, GroupId, InstanceId, MemberId};
 use ottla_base::common::format_uuid;
 use ottla_base::env::Random;
@@ -37,16 +36,10 @@ pub struct SubscriptionUpdate {
 impl GroupRequest for ConsumerHeartbeatParams {
     type Response = Result<ConsumerHeartbeatResult, GroupError>;
 
-    fn handle(
-        self,
-        decider: &mut GroupDecider<'_>,
-        classic_groups: &mut ClassicGroups,
-    ) -> Self::Response {
+    fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
         match self.member_epoch {
-            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => {
-                decider.handle_leave_heartbeat(classic_groups, &self)
-            }
-            _ => decider.handle_heartbeat(classic_groups, &self),
+            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => decider.handle_leave_heartbeat(groups, &self),
+            _ => decider.handle_heartbeat(groups, &self),
         }
     }
 }
@@ -85,12 +78,7 @@ impl GroupDecider<'_> {
         self.write_draft(classic_groups, &mut draft)?;
 
         let settings = self.group_settings(&draft.id);
-        self.arm_member_timer(
-            GroupTimer::Session,
-            &draft.id,
-            &member_id,
-            settings.session_timeout_ms,
-        );
+        self.arm_session_timer(&draft.id, &member_id, settings.session_timeout_ms);
         let member = draft.group.members.get(&member_id).cloned().unwrap_or_default();
         self.update_revocation_timer(&draft.id, &member_id, &previous.current, &member);
 

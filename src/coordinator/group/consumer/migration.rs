@@ -121,7 +121,7 @@ impl GroupDecider<'_> {
             assignor: None,
             classic: Some(ClassicMemberSettings {
                 session_timeout_ms: member.session_timeout_ms,
-                protocols: member.protocols.clone(),
+                supported_protocols: member.protocols.clone(),
             }),
         };
         Ok((subscription, assigned))
@@ -134,17 +134,10 @@ impl GroupDecider<'_> {
         group: &ConsumerGroup,
         leaving: &BTreeSet<MemberId>,
     ) -> bool {
-        let remaining = group.members.iter().filter(|(id, _)| !leaving.contains(*id));
-        let mut count = 0;
-        for (_, member) in remaining {
-            if member.subscription.classic.is_none() {
-                return false;
-            }
-            count += 1;
-        }
-        count > 0
-            && self.is_migration_allowed(MigrationPolicy::Downgrade)
-            && count <= self.classic_size_max()
+        let remaining = || group.members.iter().filter(|(id, _)| !leaving.contains(*id));
+        self.is_migration_allowed(MigrationPolicy::Downgrade)
+            && remaining().all(|(_, member)| member.subscription.classic.is_some())
+            && (1..=self.classic_size_max()).contains(&remaining().count())
     }
 
     /// Whether the group can be downgraded once a classic member replaces the static `member`.
@@ -233,7 +226,7 @@ fn to_classic_member(id: &MemberId, member: &ConsumerMember) -> ClassicMember {
     let subscription = &member.subscription;
     let classic = subscription.classic.clone();
     let (session_timeout_ms, protocols) =
-        classic.map_or((0, Vec::new()), |classic| (classic.session_timeout_ms, classic.protocols));
+        classic.map_or((0, Vec::new()), |it| (it.session_timeout_ms, it.supported_protocols));
     ClassicMember {
         id: id.clone(),
         group_instance_id: subscription.instance_id.clone(),

@@ -83,7 +83,8 @@ impl Reconciler<'_> {
             true => (MemberState::Unrevoked, revoking),
             false => (member.state, member.revoking.clone()),
         };
-        CurrentAssignment { state, assigned, revoking, ..empty_at_epoch(member, member.epoch) }
+        let (epoch, previous_epoch) = (member.epoch, member.epoch);
+        CurrentAssignment { epoch, previous_epoch, state, assigned, revoking }
     }
 
     /// The member stays at `epoch` while it owns partitions outside its target. After that it
@@ -100,13 +101,10 @@ impl Reconciler<'_> {
             assigned.extend((!retained.is_empty()).then_some((*topic, retained)));
             revoking.extend((!revoked.is_empty()).then_some((*topic, revoked)));
         }
+        let previous_epoch = member.epoch;
         if !revoking.is_empty() && self.still_owns(&revoking) {
-            return CurrentAssignment {
-                state: MemberState::Unrevoked,
-                assigned,
-                revoking,
-                ..empty_at_epoch(member, epoch)
-            };
+            let state = MemberState::Unrevoked;
+            return CurrentAssignment { epoch, previous_epoch, state, assigned, revoking };
         }
 
         let mut has_unreleased = false;
@@ -127,24 +125,7 @@ impl Reconciler<'_> {
             }
         }
         let state = if has_unreleased { MemberState::Unreleased } else { MemberState::Stable };
-        CurrentAssignment {
-            state,
-            assigned,
-            revoking: OwnedPartitions::new(),
-            ..empty_at_epoch(member, self.target_epoch)
-        }
-    }
-}
-
-/// Returns `member` moved to `epoch`, without any partitions.
-fn empty_at_epoch(member: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
-    let assigned = OwnedPartitions::new();
-    let revoking = OwnedPartitions::new();
-    CurrentAssignment {
-        epoch,
-        previous_epoch: member.epoch,
-        state: member.state,
-        assigned,
-        revoking,
+        let revoking = OwnedPartitions::new();
+        CurrentAssignment { epoch: self.target_epoch, previous_epoch, state, assigned, revoking }
     }
 }

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::state::{
-    Assignment, ClassicMemberSettings, CurrentAssignment, GroupEpoch, MemberState,
-    MemberSubscription, OwnedPartitions, ResolvedRegex, TargetEpoch,
+    Assignment, CurrentAssignment, GroupEpoch, MemberState, MemberSubscription, OwnedPartitions,
+    ResolvedRegex, TargetEpoch,
 };
-use crate::group::types::{GroupId, JoinProtocol, MemberId};
+use crate::group::types::{GroupId, MemberId};
 use ottla_base::common::TopicId;
 use ottla_protocol::records::consumer_group::{self as stored, ConsumerGroupRecord};
 
@@ -50,8 +50,10 @@ impl ConsumerChange {
             Self::Member(id, subscription) => {
                 let subscription = subscription.as_ref().map_or(0, |subscription| {
                     let topics = subscription.topics.iter().map(|topic| LENGTH_BYTES + topic.len());
-                    let classic =
-                        subscription.classic.iter().flat_map(|classic| &classic.protocols);
+                    let classic = subscription
+                        .classic
+                        .iter()
+                        .flat_map(|classic| &classic.supported_protocols);
                     let protocols =
                         classic.map(|p| 2 * LENGTH_BYTES + p.name.len() + p.metadata.len());
                     let names =
@@ -188,16 +190,6 @@ impl ConsumerChange {
 
 impl From<&MemberSubscription> for stored::ConsumerGroupMemberMetadataValue {
     fn from(subscription: &MemberSubscription) -> Self {
-        let classic = subscription.classic.as_ref().map(|classic| {
-            let protocol = |p: &JoinProtocol| stored::ClassicProtocol {
-                name: p.name.clone(),
-                metadata: p.metadata.clone(),
-            };
-            stored::ClassicMemberMetadata {
-                session_timeout_ms: classic.session_timeout_ms,
-                supported_protocols: classic.protocols.iter().map(protocol).collect(),
-            }
-        });
         Self {
             instance_id: subscription.instance_id.clone(),
             rack_id: subscription.rack_id.clone(),
@@ -207,19 +199,13 @@ impl From<&MemberSubscription> for stored::ConsumerGroupMemberMetadataValue {
             subscribed_topic_regex: Some(subscription.regex.clone()),
             rebalance_timeout_ms: subscription.rebalance_timeout_ms,
             server_assignor: subscription.assignor.clone(),
-            classic_member_metadata: classic,
+            classic_member_metadata: subscription.classic.clone(),
         }
     }
 }
 
 impl From<stored::ConsumerGroupMemberMetadataValue> for MemberSubscription {
     fn from(value: stored::ConsumerGroupMemberMetadataValue) -> Self {
-        let classic = value.classic_member_metadata.map(|classic| {
-            let protocols = classic.supported_protocols.into_iter();
-            let protocols = protocols.map(|p| JoinProtocol { name: p.name, metadata: p.metadata });
-            let session_timeout_ms = classic.session_timeout_ms;
-            ClassicMemberSettings { session_timeout_ms, protocols: protocols.collect() }
-        });
         Self {
             instance_id: value.instance_id,
             rack_id: value.rack_id,
@@ -229,7 +215,7 @@ impl From<stored::ConsumerGroupMemberMetadataValue> for MemberSubscription {
             regex: value.subscribed_topic_regex.unwrap_or_default(),
             rebalance_timeout_ms: value.rebalance_timeout_ms,
             assignor: value.server_assignor,
-            classic,
+            classic: value.classic_member_metadata,
         }
     }
 }

@@ -32,7 +32,25 @@ impl GroupRequest for StoreResolvedRegexes {
     type Response = ();
 
     fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
-        decider.store_resolved_regexes(groups, &self.group_id, self.resolved);
+        let id = &self.group_id;
+        if let Some(watch) = decider.topic_watches.get_mut(id) {
+            watch.is_resolving = false;
+        }
+        let Some(group) = decider.state.consumer_group(id) else { return };
+        let mut draft = GroupDraft::new(id, group);
+        let mut topics_changed = false;
+        let used = self.resolved.into_iter().filter(|(it, _)| group.regex_subscriber_count(it) > 0);
+        for (regex, resolved) in used {
+            topics_changed |= match group.regexes.get(&regex) {
+                Some(previous) => previous.topics != resolved.topics,
+                None => !resolved.topics.is_empty(),
+            };
+            draft.push(ConsumerChange::Regex(regex, Some(resolved)));
+        }
+        let cause = topics_changed.then(|| RebalanceReason::Topics.into());
+        decider.update_group_epoch(&mut draft, cause);
+        // If the records do not fit in a batch, the next refresh tries again.
+        let _ = decider.write_draft(groups, &mut draft);
     }
 }
 
@@ -90,33 +108,6 @@ impl GroupDecider<'_> {
             self.decision.effects.push(GroupEffect::ResolveRegexes { group_id, regexes, client });
         }
         Ok(is_resolved)
-    }
-
-    /// Stores the result of a background resolution, and bumps the epoch if the topics changed.
-    fn store_resolved_regexes(
-        &mut self,
-        groups: &mut ClassicGroups,
-        id: &GroupId,
-        resolved: Vec<(Arc<str>, Arc<ResolvedRegex>)>,
-    ) {
-        if let Some(watch) = self.topic_watches.get_mut(id) {
-            watch.is_resolving = false;
-        }
-        let Some(group) = self.state.consumer_group(id) else { return };
-        let mut draft = GroupDraft::new(id, group);
-        let mut topics_changed = false;
-        for (regex, resolved) in
-            resolved.into_iter().filter(|(r, _)| group.regex_subscriber_count(r) > 0)
-        {
-            topics_changed |= match group.regexes.get(&regex) {
-                Some(previous) => previous.topics != resolved.topics,
-                None => !resolved.topics.is_empty(),
-            };
-            draft.push(ConsumerChange::Regex(regex, Some(resolved)));
-        }
-        self.update_group_epoch(&mut draft, topics_changed.then(|| RebalanceReason::Topics.into()));
-        // If the records do not fit in a batch, the next refresh tries again.
-        let _ = self.write_draft(groups, &mut draft);
     }
 }
 

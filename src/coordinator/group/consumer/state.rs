@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use super::record::ConsumerChange;
-use crate::group::types::{InstanceId, JoinProtocol, MemberId};
+use crate::group::types::{InstanceId, MemberId};
 use ottla_base::common::{TopicId, TopicName};
 
 /// A set of partitions, grouped by topic.
@@ -30,12 +30,7 @@ pub struct MemberSubscription {
 }
 
 /// The additional JoinGroup fields of a member that uses the classic protocol.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClassicMemberSettings {
-    pub session_timeout_ms: i32,
-    /// The supported protocols, in order of preference.
-    pub protocols: Vec<JoinProtocol>,
-}
+pub type ClassicMemberSettings = ottla_protocol::records::consumer_group::ClassicMemberMetadata;
 
 /// A member's reconciliation state. The discriminants are the values in Kafka's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -22,7 +22,7 @@ use super::classic::{JoinTicket, SyncTicket};
 use super::consumer::*;
 use super::decider::DeletionProgress;
 use super::delete::DeleteGroup;
-use super::describe::{DescribeClassicGroup, ListShardGroups};
+use super::describe::DescribeClassicGroup;
 use super::error::*;
 use super::events::{RebalanceReason, RebalanceStart};
 use super::machine::{GroupEffect, GroupInputs, GroupSoftState};

@@ -235,7 +235,7 @@ fn groups_are_listed_by_state_and_type() {
     for (states, types, expected) in table {
         let to_owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
         let params = ListGroupsParams { states: to_owned(states), types: to_owned(types) };
-        let listed = fixture.call(ListShardGroups::from(&params));
+        let listed = fixture.call(params);
         let actual: Vec<String> = listed
             .iter()
             .map(|g| format!("{} {} {}", g.group_id, g.protocol_type, g.state))

@@ -83,7 +83,7 @@ fn join_v0_uses_its_session_timeout_for_the_rebalance_too() {
     let ticket = fixture.join(v0(&second.member_id));
     let alone = fixture.expect_joined(ticket);
     assert_eq!((alone.generation_id, alone.members.len()), (3, 1));
-    assert_eq!(fixture.last_group_record().members[0].rebalance_timeout_ms, 6_000);
+    assert_eq!(fixture.last_group_record().members[0].rebalance_timeout, 6_000);
 }
 
 /// Probe C040: assignments are opaque bytes, and a missing one is empty rather than null.

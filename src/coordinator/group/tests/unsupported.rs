@@ -37,7 +37,7 @@ fn fixture_with_group(key_types: &KeyTypes) -> GroupFixture {
 fn unsupported_group_is_listed_and_keeps_its_offsets() {
     for (key_types, name) in [(SHARE, "share"), (STREAMS, "streams")] {
         let mut fixture = fixture_with_group(&key_types);
-        let listed = fixture.call(ListShardGroups::default());
+        let listed = fixture.call(ListGroupsParams::default());
         assert_eq!((listed.len(), listed[0].group_type), (1, name));
         assert!(
             fixture.describe("g").unwrap_err().to_string().ends_with("is not a classic group.")
