@@ -2,7 +2,7 @@
 //! (`auto.create.topics.enable`), the coordinators' internal topics, and the initial ones.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -66,22 +66,18 @@ impl AutoCreations {
     }
 
     fn try_claim(&self, names: &[Arc<str>]) -> bool {
-        let mut claimed = self.names();
+        let mut claimed = lock(&self.names);
         let is_free = !names.iter().any(|name| claimed.contains(name));
         if is_free {
             claimed.extend(names.iter().cloned());
         }
         is_free
     }
-
-    fn names(&self) -> MutexGuard<'_, BTreeSet<Arc<str>>> {
-        lock(&self.names)
-    }
 }
 
 impl Drop for CreationClaim<'_> {
     fn drop(&mut self) {
-        let mut claimed = self.creations.names();
+        let mut claimed = lock(&self.creations.names);
         self.names.iter().for_each(|name| _ = claimed.remove(name));
         drop(claimed);
         self.creations.ended.notify_waiters();
@@ -118,7 +114,7 @@ impl Broker {
                 call.header.version = THROTTLED_CREATE_TOPICS_VERSION;
             }
         }
-        forward_until::<create_topics::Api>(self, &call, deadline).await.topics
+        forward_until(self, &call, deadline).await.topics
     }
 }
 
@@ -257,6 +253,6 @@ mod tests {
         drop(creations.claim(vec!["c".into()]).await);
         drop(first);
         drop(second.await);
-        assert!(creations.names().is_empty());
+        assert!(lock(&creations.names).is_empty());
     }
 }

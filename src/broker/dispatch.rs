@@ -13,8 +13,7 @@ use super::authorization::{
     AccessContext, AccessDecision, Authorize, authorize_fetch, authorize_fetch_session,
 };
 use super::handlers::{
-    self, AnyCall, Call, Handler, RepeatLimitedItem, ResponseOf, Serving, api_versions, fetch,
-    produce,
+    self, AnyCall, Call, Handler, RepeatLimitedItem, Serving, api_versions, fetch, produce,
 };
 use super::request_metrics::{RequestMeasurement, RequestSample};
 use super::throttling::{Meter, is_request_of_nodes, mute_after, raise_throttle};
@@ -82,17 +81,17 @@ impl<S: Role> Dispatcher<S> {
     }
 
     /// Serves an API that has a [`Handler`].
-    pub(super) async fn serve<H: Handler<S>>(&self, incoming: IncomingRequest) -> RequestProgress {
+    pub(super) async fn serve<R: Handler<S>>(&self, incoming: IncomingRequest) -> RequestProgress {
         let start = self.start_measuring();
-        let mut call = match decode_request::<H::Request>(incoming) {
+        let mut call = match decode_request::<R>(incoming) {
             Ok(call) => call,
             Err(reply) => return RequestProgress::Done(reply),
         };
-        if let Some(item) = find_excessive_repeat(H::repeat_limited_items(&call.request)) {
+        if let Some(item) = find_excessive_repeat(R::repeat_limited_items(&call.request)) {
             return refuse_repeat(&call.header, item);
         }
         let mut meter = self.meter(&call, start);
-        let mut response = meter.excluding_waits(pin!(self.respond::<H>(&mut call))).await;
+        let mut response = meter.excluding_waits(pin!(self.respond(&mut call))).await;
         let throttle = meter.charge_time();
         RequestProgress::Done(self.throttled_reply(&call.header, &mut response, throttle))
     }
@@ -110,18 +109,15 @@ impl<S: Role> Dispatcher<S> {
     }
 
     /// Authorizes a decoded request and runs its handler.
-    pub(super) async fn respond<H: Handler<S>>(
-        &self,
-        call: &mut Call<H::Request>,
-    ) -> ResponseOf<H::Request> {
-        if let Some(refusal) = H::TOKEN_REFUSAL
+    pub(super) async fn respond<R: Handler<S>>(&self, call: &mut Call<R>) -> R::Response {
+        if let Some(refusal) = R::TOKEN_REFUSAL
             && !call.session.allows_token_requests()
         {
             return refusal(call, ErrorCode::DelegationTokenRequestNotAllowed);
         }
         match self.authorize(call, Authorize::authorize) {
             AccessDecision::Proceed(amendment) => {
-                let mut response = H::handle(&self.role, call).await;
+                let mut response = R::handle(&self.role, call).await;
                 amendment.apply(&mut response);
                 response
             }

@@ -129,23 +129,23 @@ impl Dispatcher<ControllerApis> {
     }
 
     /// Serves the request inside an envelope.
-    pub(super) async fn serve_forwarded<H: ForwardedHandler>(
+    pub(super) async fn serve_forwarded<R: ForwardedHandler>(
         &self,
         incoming: IncomingRequest,
     ) -> EnvelopeResponse {
-        let Ok(mut call) = decode_request::<H::Request>(incoming) else {
+        let Ok(mut call) = decode_request::<R>(incoming) else {
             return error_response(ErrorCode::UnsupportedVersion);
         };
         let response = match call.session.is_internal() {
-            true => H::handle(&self.role, &call).await,
-            false => self.respond::<H>(&mut call).await,
+            true => R::handle(&self.role, &call).await,
+            false => self.respond(&mut call).await,
         };
         let version = call.header.version;
         if is_from_inactive_controller(&response, version) {
             return error_response(ErrorCode::NotController);
         }
         let encode_body = |out: &mut BytesMut| WireResponse::encode(&response, out, version);
-        wrap_response(&call.header, &encode_body, H::metadata_offset(&self.role))
+        wrap_response(&call.header, &encode_body, R::metadata_offset(&self.role))
     }
 }
 

@@ -94,18 +94,12 @@ pub fn group_code(error: &GroupError) -> ErrorCode {
 
 pub fn txn_code(error: &TxnCoordinatorError) -> ErrorCode {
     match error {
-        TxnCoordinatorError::Retriable(RetriableTxnError::Loading) => {
-            ErrorCode::CoordinatorLoadInProgress
-        }
-        TxnCoordinatorError::Retriable(RetriableTxnError::NotCoordinator) => {
-            ErrorCode::NotCoordinator
-        }
-        TxnCoordinatorError::Retriable(RetriableTxnError::NotAvailable) => {
-            ErrorCode::CoordinatorNotAvailable
-        }
-        TxnCoordinatorError::Retriable(RetriableTxnError::Unreachable) => {
-            ErrorCode::NetworkException
-        }
+        TxnCoordinatorError::Retriable(error) => match error {
+            RetriableTxnError::Loading => ErrorCode::CoordinatorLoadInProgress,
+            RetriableTxnError::NotCoordinator => ErrorCode::NotCoordinator,
+            RetriableTxnError::NotAvailable => ErrorCode::CoordinatorNotAvailable,
+            RetriableTxnError::Unreachable => ErrorCode::NetworkException,
+        },
         TxnCoordinatorError::Txn(error) => match error {
             TxnError::InvalidRequest => ErrorCode::InvalidRequest,
             TxnError::InvalidTransactionTimeout => ErrorCode::InvalidTransactionTimeout,
@@ -503,18 +497,14 @@ pub fn produce_error(
     partition: &dyn std::fmt::Display,
 ) -> PartitionProduceError {
     let code = replica_code(error);
-    let (message, records) = match error {
-        ReplicaError::Client(ReplicaClientError::Batch(error)) => {
-            let records = match error {
-                BatchError::InvalidRecords(errors) => {
-                    let named = errors.listed.iter();
-                    named.map(|error| (error.batch_index, Some(error.message(partition)))).collect()
-                }
-                _ => Vec::new(),
-            };
-            (error.message(partition), records)
-        }
-        _ => (None, Vec::new()),
+    let ReplicaError::Client(ReplicaClientError::Batch(error)) = error else {
+        return PartitionProduceError { code, message: None, record_errors: Vec::new() };
     };
-    PartitionProduceError { code, message, record_errors: records }
+    let listed = match error {
+        BatchError::InvalidRecords(errors) => &errors.listed[..],
+        _ => &[],
+    };
+    let record_errors =
+        listed.iter().map(|it| (it.batch_index, Some(it.message(partition)))).collect();
+    PartitionProduceError { code, message: error.message(partition), record_errors }
 }

@@ -2,11 +2,10 @@
 //! this broker has applied the metadata that it tells of (decision D2).
 
 use std::fmt::Display;
-use std::marker::PhantomData;
 
 use bytes::Bytes;
 
-use super::handlers::{Call, ErrorResponder, Handler, RepeatLimitedItem, ResponseOf};
+use super::handlers::{Call, ErrorResponder, Handler, RepeatLimitedItem};
 use super::{Broker, ControllerApis, Role, envelope};
 use ottla_base::common::Offset;
 use ottla_base::env::Instant;
@@ -18,16 +17,16 @@ use ottla_protocol::peer::{PeerRequest, read_response};
 use ottla_protocol::wire::EncodeError;
 
 /// The controller's handler of an API that brokers accept as well.
-pub trait ForwardedHandler: Handler<ControllerApis, Request: PeerRequest> + Sized {
+pub trait ForwardedHandler: Handler<ControllerApis> + PeerRequest {
     /// The response that fails the whole request with `code`.
-    fn error_response(call: &Call<Self::Request>, code: ErrorCode) -> ResponseOf<Self::Request>;
+    fn error_response(call: &Call<Self>, code: ErrorCode) -> Self::Response;
 
     /// The broker's part of the API, which passes on whatever it does not answer itself.
     fn handle_on_broker(
         broker: &Broker,
-        call: &Call<Self::Request>,
-    ) -> impl Future<Output = ResponseOf<Self::Request>> + Send {
-        forward::<Self>(broker, call)
+        call: &Call<Self>,
+    ) -> impl Future<Output = Self::Response> + Send {
+        forward(broker, call)
     }
 
     /// The end offset of the metadata that a response tells of, right after it was handled.
@@ -36,58 +35,49 @@ pub trait ForwardedHandler: Handler<ControllerApis, Request: PeerRequest> + Size
     }
 }
 
-/// The broker's handler for the API of `H`.
-pub struct Forwarding<H>(PhantomData<H>);
+/// The broker's handler of a forwarded API.
+impl<R: ForwardedHandler> Handler for R {
+    const TOKEN_REFUSAL: Option<ErrorResponder<R>> = <R as Handler<ControllerApis>>::TOKEN_REFUSAL;
 
-impl<H: ForwardedHandler> Handler for Forwarding<H> {
-    const TOKEN_REFUSAL: Option<ErrorResponder<H::Request>> = H::TOKEN_REFUSAL;
-    type Request = H::Request;
-
-    fn repeat_limited_items(request: &H::Request) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
-        H::repeat_limited_items(request)
+    fn repeat_limited_items(request: &R) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
+        <R as Handler<ControllerApis>>::repeat_limited_items(request)
     }
 
-    fn handle(
-        broker: &Broker,
-        call: &Call<H::Request>,
-    ) -> impl Future<Output = ResponseOf<H::Request>> + Send {
-        H::handle_on_broker(broker, call)
+    fn handle(broker: &Broker, call: &Call<R>) -> impl Future<Output = R::Response> + Send {
+        R::handle_on_broker(broker, call)
     }
 }
 
 /// Has the active controller handle `call`. As in Kafka, the request fails with REQUEST_TIMED_OUT
 /// if none answers within this broker's `request.timeout.ms`.
-pub async fn forward<H: ForwardedHandler>(
-    broker: &Broker,
-    call: &Call<H::Request>,
-) -> ResponseOf<H::Request> {
-    forward_until::<H>(broker, call, broker.env.clock.deadline_in(broker.request_timeout())).await
+pub async fn forward<R: ForwardedHandler>(broker: &Broker, call: &Call<R>) -> R::Response {
+    forward_until(broker, call, broker.env.clock.deadline_in(broker.request_timeout())).await
 }
 
 /// Like [`forward`], but waits for the controller of another node until `deadline`.
-pub async fn forward_until<H: ForwardedHandler>(
+pub async fn forward_until<R: ForwardedHandler>(
     broker: &Broker,
-    call: &Call<H::Request>,
+    call: &Call<R>,
     deadline: Instant,
-) -> ResponseOf<H::Request> {
+) -> R::Response {
     if let Some(controller) = broker.active_local_controller() {
-        let response = H::handle(controller, call).await;
+        let response = R::handle(controller, call).await;
         if !is_from_inactive_controller(&response, call.header.version) {
-            catch_up(broker, H::metadata_offset(controller)).await;
+            catch_up(broker, R::metadata_offset(controller)).await;
             return response;
         }
         if controller.is_sole_voter() {
             return response;
         }
     }
-    let code = match send_envelope(broker, H::KEY, envelope::wrap(call), deadline).await {
-        Ok(frame) => match read_response::<H::Request>(frame, call.header.version) {
+    let code = match send_envelope(broker, R::KEY, envelope::wrap(call), deadline).await {
+        Ok(frame) => match read_response::<R>(frame, call.header.version) {
             Ok((_, response)) => return response,
-            Err(error) => log_failure(H::KEY, ErrorCode::UnknownServerError, &error),
+            Err(error) => log_failure(R::KEY, ErrorCode::UnknownServerError, &error),
         },
         Err(code) => code,
     };
-    H::error_response(call, code)
+    R::error_response(call, code)
 }
 
 /// Waits until this broker has applied `offset`. The change is committed, so it is reported even

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::Broker;
 use super::convert::wire_str;
 use super::forwarding::forward;
-use super::handlers::{Call, alter_partition_reassignments, incremental_alter_configs};
+use super::handlers::Call;
 use ottla_base::common::BrokerId;
 use ottla_config::BrokerConfig;
 use ottla_metadata::{
@@ -64,7 +64,7 @@ impl Broker {
         let mut has_seen_growth = false;
         loop {
             if let Some(request) = self.plan_min_isr(&mut has_seen_growth) {
-                forward::<incremental_alter_configs::Api>(&self, &Call::internal(request, 1)).await;
+                forward(&self, &Call::internal(request, 1)).await;
                 self.env.clock.sleep(RETRY_PAUSE).await;
                 continue;
             }
@@ -78,7 +78,7 @@ impl Broker {
             }
             let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
             // The next image tells what has become of it.
-            forward::<alter_partition_reassignments::Api>(&self, &Call::internal(request, 0)).await;
+            forward(&self, &Call::internal(request, 0)).await;
             self.env.clock.sleep(RETRY_PAUSE).await;
         }
     }

@@ -53,11 +53,10 @@ pub fn alter(
 ) -> Vec<AlterConfigResult> {
     let apply = |resource: &ConfigEdits| {
         let is_duplicate = resources.iter().filter(|other| other.name == resource.name).count() > 1;
-        let outcome = match is_duplicate {
+        resource.result(match is_duplicate {
             true => Err(InvalidRequestError::DuplicateResource.into()),
             false => alter_resource(loggers, broker_id, resource, validate_only),
-        };
-        AlterConfigResult { kind: resource.kind, name: resource.name.clone(), result: outcome }
+        })
     };
     resources.iter().map(apply).collect()
 }

@@ -12,10 +12,7 @@ use super::error::{
     BrokerRequestError, ControllerError, InvalidConfigError, InvalidRequestError, SizeLimitError,
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
-use super::request::{
-    AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, NewConfigs, Recipient,
-    ReplaceConfigsParams,
-};
+use super::request::{AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, Recipient};
 use super::topic_name::check_topic_name;
 use ottla_base::common::BrokerId;
 use ottla_config::BrokerConfig;
@@ -25,10 +22,10 @@ use ottla_protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRe
 /// An operation on one config key (Kafka's `AlterConfigOp.OpType`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConfigOperation {
-    Set,
-    Delete,
-    Append,
-    Subtract,
+    Set = 0,
+    Delete = 1,
+    Append = 2,
+    Subtract = 3,
 }
 
 impl ConfigOperation {
@@ -61,28 +58,26 @@ impl ControllerRequest for AlterConfigsParams {
         soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
-        let build_records = |resource: &ConfigEdits| {
-            incremental_records(image, resource, self.recipient, &*cx.inputs.rules)
-        };
-        let plan = plan_resources(&self.resources, build_records, self.validate_only, cx);
-        with_partition_effects(plan, image, soft)
-    }
-}
-
-impl ControllerRequest for ReplaceConfigsParams {
-    type Response = Vec<AlterConfigResult>;
-
-    fn plan(
-        &self,
-        image: &Image,
-        soft: &mut ControllerSoftState,
-        cx: &ControllerContext<'_>,
-    ) -> ControllerResult<Self::Response> {
-        let resources: Vec<_> = self.resources.iter().map(NewConfigs::to_edits).collect();
-        let build_records = |resource: &ConfigEdits| {
-            replacement_records(image, resource, self.recipient, &*cx.inputs.rules)
-        };
-        let plan = plan_resources(&resources, build_records, self.validate_only, cx);
+        let mut counts: BTreeMap<_, usize> = BTreeMap::new();
+        for resource in &self.resources {
+            *counts.entry((resource.kind, &resource.name)).or_default() += 1;
+        }
+        let rules = &*cx.inputs.rules;
+        let mut plan = ControllerResult::without_records(Vec::with_capacity(self.resources.len()));
+        for resource in &self.resources {
+            let records = match counts[&(resource.kind, &resource.name)] {
+                1 => resource.to_records(self.replaces_all, image, self.recipient, rules),
+                _ => Err(InvalidRequestError::DuplicateResource.into()),
+            };
+            plan.response.push(resource.result(records.map(|it| plan.records.extend(it))));
+        }
+        if !plan.fits_in_batch(cx) {
+            let reject = |it: &ConfigEdits| it.result(Err(SizeLimitError::Batch.into()));
+            return ControllerResult::without_records(self.resources.iter().map(reject).collect());
+        }
+        if self.validate_only {
+            plan.records.clear();
+        }
         with_partition_effects(plan, image, soft)
     }
 }
@@ -111,131 +106,35 @@ fn with_partition_effects<R>(
     plan
 }
 
-/// Plans each resource with `build_records`. A resource that is listed twice is rejected.
-fn plan_resources(
-    resources: &[ConfigEdits],
-    build_records: impl Fn(&ConfigEdits) -> Result<Vec<MetadataRecord>, ControllerError>,
-    validate_only: bool,
-    cx: &ControllerContext<'_>,
-) -> ControllerResult<Vec<AlterConfigResult>> {
-    let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
-    let mut counts: BTreeMap<_, usize> = BTreeMap::new();
-    for resource in resources {
-        *counts.entry(key(resource)).or_default() += 1;
-    }
-    let resource_result = |resource: &ConfigEdits, result| AlterConfigResult {
-        kind: resource.kind,
-        name: resource.name.clone(),
-        result,
-    };
-    let mut plan = ControllerResult::without_records(Vec::with_capacity(resources.len()));
-    for resource in resources {
-        let result = if counts[&key(resource)] > 1 {
-            Err(InvalidRequestError::DuplicateResource.into())
-        } else {
-            build_records(resource).map(|records| plan.records.extend(records))
-        };
-        plan.response.push(resource_result(resource, result));
-    }
-    if !plan.fits_in_batch(cx) {
-        let reject = |resource| resource_result(resource, Err(SizeLimitError::Batch.into()));
-        return ControllerResult::without_records(resources.iter().map(reject).collect());
-    }
-    if validate_only {
-        plan.records.clear();
-    }
-    plan
-}
-
-fn incremental_records(
-    image: &Image,
-    request: &ConfigEdits,
-    recipient: Recipient,
-    rules: &dyn ConfigRules,
-) -> Result<Vec<MetadataRecord>, ControllerError> {
-    let operations = request.parse_operations()?;
-    let resource = resolve_resource(image, request, recipient)?;
-    let overrides =
-        image.configs(&resource).map(|overrides| (**overrides).clone()).unwrap_or_default();
-    let mut draft = ConfigDraft { overrides: overrides.clone(), ..ConfigDraft::default() };
-    for (edit, operation) in request.edits.iter().zip(operations) {
-        draft.apply(&resource, edit, operation, rules)?;
-    }
-    draft.into_records(image, &resource, &overrides, recipient, rules)
-}
-
-fn replacement_records(
-    image: &Image,
-    request: &ConfigEdits,
-    recipient: Recipient,
-    rules: &dyn ConfigRules,
-) -> Result<Vec<MetadataRecord>, ControllerError> {
-    request.parse_operations()?;
-    let resource = resolve_resource(image, request, recipient)?;
-    let overrides =
-        image.configs(&resource).map(|overrides| (**overrides).clone()).unwrap_or_default();
-    let mut draft = ConfigDraft::default();
-    for edit in &request.edits {
-        draft.apply(&resource, edit, ConfigOperation::Set, rules)?;
-    }
-    let removed_keys = overrides.keys().filter(|key| !draft.overrides.contains_key(*key)).cloned();
-    draft.deleted_keys = removed_keys.collect();
-    draft.into_records(image, &resource, &overrides, recipient, rules)
-}
-
-impl NewConfigs {
-    /// See [`ConfigEdits::check_on_broker`].
-    ///
-    /// # Errors
-    /// What the controller would respond if it ran on this broker.
-    pub fn check_on_broker(
-        &self,
-        image: &Image,
-        config: &BrokerConfig,
-    ) -> Result<Option<BrokerConfig>, ControllerError> {
-        check_on_broker(&self.to_edits(), image, config, replacement_records)
-    }
-
-    fn to_edits(&self) -> ConfigEdits {
-        let edits = self.configs.iter().map(|(key, value)| ConfigEdit {
-            key: key.clone(),
-            operation: 0,
-            value: value.clone(),
-        });
-        ConfigEdits { kind: self.kind, name: self.name.clone(), edits: edits.collect() }
-    }
-}
-
-type RecordPlanner = fn(
-    &Image,
-    &ConfigEdits,
-    Recipient,
-    &dyn ConfigRules,
-) -> Result<Vec<MetadataRecord>, ControllerError>;
-
-fn check_on_broker(
-    request: &ConfigEdits,
-    image: &Image,
-    config: &BrokerConfig,
-    plan: RecordPlanner,
-) -> Result<Option<BrokerConfig>, ControllerError> {
-    if request.kind != ConfigResourceType::Broker as i8 {
-        return Ok(None);
-    }
-    let id = BrokerId(config.node.node_id);
-    let rules = KafkaConfigRules::new(config.clone());
-    let records = plan(image, request, Recipient::Broker(id), &rules)?;
-    if request.name.is_empty() {
-        return Ok(None);
-    }
-    let mut after = image.clone();
-    records.iter().for_each(|record| after.apply_record(record));
-    let values = |resource| after.configs(&resource).cloned().unwrap_or_default();
-    let (shared, own) = (values(ConfigResource::all_brokers()), values(ConfigResource::broker(id)));
-    Ok(Some(config.with_dynamic(&shared, &own).0))
-}
-
 impl ConfigEdits {
+    pub fn result(&self, result: Result<(), ControllerError>) -> AlterConfigResult {
+        AlterConfigResult { kind: self.kind, name: self.name.clone(), result }
+    }
+
+    fn to_records(
+        &self,
+        replaces_all: bool,
+        image: &Image,
+        recipient: Recipient,
+        rules: &dyn ConfigRules,
+    ) -> Result<Vec<MetadataRecord>, ControllerError> {
+        let operations = self.parse_operations()?;
+        let resource = resolve_resource(image, self, recipient)?;
+        let before = image.configs(&resource).cloned().unwrap_or_default();
+        let mut draft = ConfigDraft::default();
+        if !replaces_all {
+            draft.overrides = Configs::clone(&before);
+        }
+        for (edit, operation) in self.edits.iter().zip(operations) {
+            draft.apply(&resource, edit, operation, rules)?;
+        }
+        if replaces_all {
+            let removed = before.keys().filter(|key| !draft.overrides.contains_key(*key));
+            draft.deleted_keys = removed.cloned().collect();
+        }
+        draft.into_records(image, &resource, &before, recipient, rules)
+    }
+
     /// Validates a change of broker settings against the `config` of the broker that is about to
     /// forward it, which the controller does not know. Other resources always pass. For a change of
     /// this broker alone, it returns the configuration that the broker would then have.
@@ -244,10 +143,24 @@ impl ConfigEdits {
     /// What the controller would respond if it ran on this broker.
     pub fn check_on_broker(
         &self,
+        replaces_all: bool,
         image: &Image,
         config: &BrokerConfig,
     ) -> Result<Option<BrokerConfig>, ControllerError> {
-        check_on_broker(self, image, config, incremental_records)
+        if self.kind != ConfigResourceType::Broker as i8 {
+            return Ok(None);
+        }
+        let id = BrokerId(config.node.node_id);
+        let rules = KafkaConfigRules::new(config.clone());
+        let records = self.to_records(replaces_all, image, Recipient::Broker(id), &rules)?;
+        if self.name.is_empty() {
+            return Ok(None);
+        }
+        let mut after = image.clone();
+        records.iter().for_each(|record| after.apply_record(record));
+        let values = |resource| after.configs(&resource).cloned().unwrap_or_default();
+        let shared = values(ConfigResource::all_brokers());
+        Ok(Some(config.with_dynamic(&shared, &values(ConfigResource::broker(id))).0))
     }
 
     /// Returns the operation of each edit.

@@ -29,11 +29,7 @@ struct CachedConfig {
 }
 
 fn is_same_arc(a: &Option<Arc<Configs>>, b: Option<&Arc<Configs>>) -> bool {
-    match (a, b) {
-        (Some(a), Some(b)) => Arc::ptr_eq(a, b),
-        (None, None) => true,
-        _ => false,
-    }
+    a.as_ref().map(Arc::as_ptr) == b.map(Arc::as_ptr)
 }
 
 fn dynamic_scope(broker: &ConfigResource) -> DynamicScope {

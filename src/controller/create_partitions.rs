@@ -33,10 +33,7 @@ impl ControllerRequest for CreatePartitionsParams {
         let unique_topics = topics.iter().filter(|(_, is_repeated)| !is_repeated);
         let total: i64 = unique_topics.map(|(topic, _)| i64::from(added(topic).max(0))).sum();
         if total > PARTITIONS_MAX {
-            return ControllerResult::without_records(reject_all(
-                self,
-                SizeLimitError::AdditionalPartitions,
-            ));
+            return reject_all(self, SizeLimitError::AdditionalPartitions);
         }
         let mut plan = ControllerResult::without_records(Vec::with_capacity(topics.len()));
         for (topic, is_repeated) in topics {
@@ -53,7 +50,7 @@ impl ControllerRequest for CreatePartitionsParams {
             plan.response.push(CreatePartitionsResult { name: topic.name.clone(), result });
         }
         if !plan.fits_in_batch(cx) {
-            return ControllerResult::without_records(reject_all(self, SizeLimitError::Batch));
+            return reject_all(self, SizeLimitError::Batch);
         }
         if self.validate_only {
             plan.records.clear();
@@ -65,12 +62,12 @@ impl ControllerRequest for CreatePartitionsParams {
 fn reject_all(
     request: &CreatePartitionsParams,
     error: SizeLimitError,
-) -> Vec<CreatePartitionsResult> {
+) -> ControllerResult<Vec<CreatePartitionsResult>> {
     let reject = |topic: &NewPartitions| CreatePartitionsResult {
         name: topic.name.clone(),
         result: Err(error.clone().into()),
     };
-    request.topics.iter().map(reject).collect()
+    ControllerResult::without_records(request.topics.iter().map(reject).collect())
 }
 
 fn add_partitions(
@@ -90,15 +87,10 @@ fn add_partitions(
         );
     }
     let added = request.count - current;
+    let factor = topic.replication_factor() as i32;
     let partitions = match &request.assignments {
         Some(assignments) => validate_assignments(image, topic, added, assignments)?,
-        None => placement::place_replicas(
-            image,
-            current,
-            added,
-            topic.replication_factor() as i32,
-            random,
-        )?,
+        None => placement::place_replicas(image, current, added, factor, random)?,
     };
     Ok(placement::new_partition_records(image, topic.id, current, partitions)?)
 }

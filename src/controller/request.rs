@@ -111,6 +111,9 @@ pub struct AlterConfigsParams {
     /// The node that received the request. A broker alters no other broker's configs.
     pub recipient: Recipient,
     pub resources: Vec<ConfigEdits>,
+    /// Removes the overrides that the request does not set. Source: AlterConfigs (key 33), which
+    /// older clients use.
+    pub replaces_all: bool,
     pub validate_only: bool,
 }
 
@@ -130,16 +133,6 @@ pub struct ConfigEdit {
     pub value: Option<String>,
 }
 
-/// Replaces all overrides of each resource; omitted keys revert to their defaults. Source:
-/// AlterConfigs (key 33), which older clients use.
-#[derive(Debug, Clone)]
-pub struct ReplaceConfigsParams {
-    /// See [`AlterConfigsParams::recipient`].
-    pub recipient: Recipient,
-    pub resources: Vec<NewConfigs>,
-    pub validate_only: bool,
-}
-
 /// The node that a client sent its request to, and in which role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Recipient {
@@ -147,14 +140,6 @@ pub enum Recipient {
     Controller(BrokerId),
     /// A broker on another node, which has called `check_on_broker` for each resource.
     Forwarded,
-}
-
-#[derive(Debug, Clone)]
-pub struct NewConfigs {
-    /// See [`ConfigEdits::kind`].
-    pub kind: i8,
-    pub name: String,
-    pub configs: Vec<(String, Option<String>)>,
 }
 
 /// The result for one resource. There is one per request entry, in request order.

@@ -1,5 +1,7 @@
 //! UpdateFeatures: upgrades or downgrades finalized feature levels. A request is atomic.
 
+use indexmap::IndexMap;
+
 use super::bootstrap::{
     ELR_FEATURE, FEATURES, KRAFT_FEATURE, METADATA_FEATURE, MIN_ISR, min_isr_record,
 };
@@ -7,7 +9,7 @@ use super::brokers::ControllerSoftState;
 use super::error::{ControllerError, FeatureLevelError, FeatureUpdateError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::registration::supports_controller_registration;
-use super::request::UpdateFeaturesParams;
+use super::request::{FeatureUpdate, UpdateFeaturesParams};
 use ottla_base::common::BrokerId;
 use ottla_metadata::{
     ConfigResourceType, FeatureRange, Image, REPLICATION_FEATURE, SECURITY_FEATURE,
@@ -53,20 +55,11 @@ impl ControllerRequest for UpdateFeaturesParams {
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         // If a feature is repeated, the last update wins and keeps the position of the first.
-        let mut updates: Vec<(&str, i16, i8)> = Vec::new();
-        for update in &self.updates {
-            let entry = (update.feature.as_str(), update.level, update.upgrade_type);
-            match updates.iter_mut().find(|(feature, ..)| *feature == update.feature) {
-                Some(existing) => *existing = entry,
-                None => updates.push(entry),
-            }
-        }
-        let proposed_level = |feature: &str| {
-            let requested = updates.iter().find(|(name, ..)| *name == feature);
-            requested.map_or(image.feature_level(feature), |(_, level, _)| *level)
-        };
+        let updates: IndexMap<&str, _> = self.updates.iter().map(|it| (&*it.feature, it)).collect();
+        let proposed_level =
+            |feature| updates.get(feature).map_or(image.feature_level(feature), |it| it.level);
         let mut records = Vec::new();
-        for &(feature, level, upgrade_type) in &updates {
+        for (&feature, &&FeatureUpdate { level, upgrade_type, .. }) in &updates {
             if let Err(error) =
                 validate_update(image, &self.voters, feature, level, upgrade_type, cx)
             {
@@ -89,7 +82,7 @@ impl ControllerRequest for UpdateFeaturesParams {
         if self.validate_only {
             return ControllerResult::without_records(Ok(()));
         }
-        if updates.iter().any(|(feature, level, _)| *feature == ELR_FEATURE && *level > 0) {
+        if updates.get(ELR_FEATURE).is_some_and(|update| update.level > 0) {
             records.splice(0..0, unify_min_isr(image, cx));
         }
         ControllerResult { records, response: Ok(()) }

@@ -33,6 +33,7 @@ async fn set_at(node: &Node, at: Recipient, key: &str, value: &str) -> Result<()
     let results = node.controller_apis().handle.submit(AlterConfigsParams {
         recipient: at,
         resources,
+        replaces_all: false,
         validate_only: false,
     });
     let outcome = results.await.unwrap().remove(0).result;

@@ -8,7 +8,6 @@ use crate::handlers::{alter_partition_reassignments, elect_leaders, find_coordin
 use ottla_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
-use ottla_protocol::messages::find_coordinator_response::Coordinator;
 use ottla_protocol::messages::reassignments::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
@@ -40,9 +39,7 @@ impl Authorize for FindCoordinatorRequest {
             });
         }
         let denied = take_denied(&mut self.coordinator_keys, |key| {
-            let code = key_denial(key)?;
-            let coordinator = Coordinator::default().with_key(key.clone()).with_error_code(code);
-            Some(coordinator.with_node_id(BrokerId(-1)).with_port(-1))
+            Some(find_coordinator::no_coordinator(key_denial(key)?).with_key(key.clone()))
         });
         AccessDecision::append(denied, |response: &mut Self::Response| &mut response.coordinators)
     }

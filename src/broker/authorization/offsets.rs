@@ -2,7 +2,6 @@
 //! each topic.
 
 use super::{AccessContext, AccessDecision, Authorize, take_denied};
-use crate::convert::wire_str;
 use crate::duplicates::merge_topics;
 use crate::handlers::offset_fetch;
 use ottla_base::common::NO_OFFSET;
@@ -151,8 +150,6 @@ fn take_denied_topics(
             OffsetFetchResponsePartitions::default()
                 .with_partition_index(*index)
                 .with_committed_offset(NO_OFFSET)
-                .with_committed_leader_epoch(-1)
-                .with_metadata(Some(wire_str("")))
                 .with_error_code(error_code)
         });
         let result = OffsetFetchResponseTopics::default().with_name(topic.name.clone());

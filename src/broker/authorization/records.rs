@@ -162,9 +162,6 @@ impl Authorize for ListOffsetsRequest {
                 ListOffsetsPartitionResponse::default()
                     .with_partition_index(partition.partition_index)
                     .with_error_code(error_code)
-                    .with_timestamp(-1)
-                    .with_offset(NO_OFFSET)
-                    .with_leader_epoch(-1)
             });
             let result = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
             Some(result.with_partitions(partitions.collect()))

@@ -253,14 +253,13 @@ impl NodeRequest for AlterPartitionParams {
 
     fn read_response(response: WireResponseOf<Self>) -> (i16, Self::Output) {
         let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
-        let results = partitions.map(|partition| match ErrorCode::try_from(partition.error_code) {
-            Ok(ErrorCode::None) => Ok(AlteredPartition {
+        let results = partitions.map(|partition| {
+            ErrorCode::check(partition.error_code).map(|()| AlteredPartition {
                 leader_epoch: LeaderEpoch(partition.leader_epoch),
                 partition_epoch: partition.partition_epoch,
                 isr: partition.isr.into_iter().map(BrokerId).collect(),
                 is_recovering: partition.leader_recovery_state == 1,
-            }),
-            code => Err(code.unwrap_or(ErrorCode::UnknownServerError)),
+            })
         });
         (response.error_code, results.collect())
     }

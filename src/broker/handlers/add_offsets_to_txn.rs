@@ -8,17 +8,11 @@ use crate::error_mapping;
 use ottla_base::common::TopicPartition;
 use ottla_coordinator::txn::{AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion};
 use ottla_metadata::GROUP_TOPIC;
+use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = AddOffsetsToTxnRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<AddOffsetsToTxnRequest>,
-    ) -> AddOffsetsToTxnResponse {
+impl Handler for AddOffsetsToTxnRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let partition = broker.groups.coordinator_partition(&request.group_id);
         let partition = TopicPartition::new(arc_str(GROUP_TOPIC), partition);
@@ -28,13 +22,8 @@ impl Handler for Api {
             partitions: [partition].into_iter().collect(),
             client_version: TransactionVersion::default(),
         });
-        let response = AddOffsetsToTxnResponse::default();
-        match result.await {
-            Ok(()) => response,
-            Err(error) => {
-                let code = error_mapping::txn_code_for_version(&error, call.header.version, 2);
-                response.with_error_code(code as i16)
-            }
-        }
+        let to_code = |error| error_mapping::txn_code_for_version(&error, call.header.version, 2);
+        let code = result.await.err().map_or(ErrorCode::None, to_code);
+        AddOffsetsToTxnResponse::default().with_error_code(code as i16)
     }
 }

@@ -1,7 +1,7 @@
 //! AddPartitionsToTxn (key 24): adds partitions to a transaction (KIP-98). v4 and later are sent by
 //! brokers, batch several transactions and can verify instead of add (KIP-890).
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::{Call, Handler};
 use crate::Broker;
@@ -10,8 +10,7 @@ use crate::duplicates::merge_partitions;
 use crate::error_mapping;
 use ottla_base::common::TopicPartition;
 use ottla_coordinator::txn::{
-    AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion, TxnCoordinatorError,
-    VerifyPartitionsParams,
+    AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion, VerifyPartitionsParams,
 };
 use ottla_metadata::{Image, is_internal_topic};
 use ottla_protocol::error::ErrorCode;
@@ -26,15 +25,8 @@ use ottla_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResp
 /// Earlier versions are sent by producers.
 pub const FIRST_BROKER_VERSION: i16 = 4;
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = AddPartitionsToTxnRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<AddPartitionsToTxnRequest>,
-    ) -> AddPartitionsToTxnResponse {
+impl Handler for AddPartitionsToTxnRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let version = call.header.version;
         let response = AddPartitionsToTxnResponse::default();
@@ -74,23 +66,30 @@ async fn handle_transaction(
             error_for(&partition).unwrap_or(ErrorCode::OperationNotAttempted)
         });
     }
-    let outcome = match transaction.verify_only {
-        true => find_missing_partitions(broker, transaction).await.map(Some),
-        false => add_partitions(broker, transaction, version).await.map(|()| None),
-    };
-    match outcome {
-        Ok(None) => topic_results(topics, |_| ErrorCode::None),
-        Ok(Some(missing)) => {
-            topic_results(&dedup_topics(topics), |partition| match missing.contains(&partition) {
-                true => ErrorCode::TransactionAbortable,
-                false => ErrorCode::None,
-            })
-        }
-        Err(error) => {
-            let code = error_mapping::txn_code_for_version(&error, version, 2);
-            topic_results(topics, |_| code)
-        }
+    let transactional_id = arc_str(&transaction.transactional_id);
+    let producer = ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch);
+    let partitions = topics.iter().flat_map(topic_partitions);
+    let to_code = |error| error_mapping::txn_code_for_version(&error, version, 2);
+    if !transaction.verify_only {
+        let client_version = match version {
+            FIRST_BROKER_VERSION.. => TransactionVersion::V2,
+            _ => TransactionVersion::default(),
+        };
+        let partitions = partitions.collect();
+        let params = AddPartitionsParams { transactional_id, producer, partitions, client_version };
+        let code = broker.txns.add_partitions(params).await.err().map_or(ErrorCode::None, to_code);
+        return topic_results(topics, |_| code);
     }
+    let params =
+        VerifyPartitionsParams { transactional_id, producer, partitions: partitions.collect() };
+    let is_enrolled = match broker.txns.verify_partitions(params).await.map_err(to_code) {
+        Ok(verified) => BTreeMap::from_iter(verified),
+        Err(code) => return topic_results(topics, |_| code),
+    };
+    topic_results(&dedup_topics(topics), |partition| match is_enrolled.get(&partition) {
+        Some(false) => ErrorCode::TransactionAbortable,
+        _ => ErrorCode::None,
+    })
 }
 
 /// The reason why `partition` cannot be part of a transaction, if any.
@@ -105,39 +104,6 @@ pub fn partition_error(
     let topic = image.topic(&partition.topic);
     let exists = topic.is_some_and(|topic| topic.partition(partition.partition).is_some());
     (!exists).then_some(ErrorCode::UnknownTopicOrPartition)
-}
-
-async fn add_partitions(
-    broker: &Broker,
-    transaction: &AddPartitionsToTxnTransaction,
-    version: i16,
-) -> Result<(), TxnCoordinatorError> {
-    let is_from_broker = version >= FIRST_BROKER_VERSION;
-    let params = AddPartitionsParams {
-        transactional_id: arc_str(&transaction.transactional_id),
-        producer: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
-        partitions: transaction.topics.iter().flat_map(topic_partitions).collect(),
-        client_version: if is_from_broker {
-            TransactionVersion::V2
-        } else {
-            TransactionVersion::default()
-        },
-    };
-    broker.txns.add_partitions(params).await
-}
-
-/// Returns the partitions that are not part of the transaction.
-async fn find_missing_partitions(
-    broker: &Broker,
-    transaction: &AddPartitionsToTxnTransaction,
-) -> Result<BTreeSet<TopicPartition>, TxnCoordinatorError> {
-    let params = VerifyPartitionsParams {
-        transactional_id: arc_str(&transaction.transactional_id),
-        producer: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
-        partitions: transaction.topics.iter().flat_map(topic_partitions).collect(),
-    };
-    let verified = broker.txns.verify_partitions(params).await?.into_iter();
-    Ok(verified.filter(|(_, is_enrolled)| !is_enrolled).map(|(partition, _)| partition).collect())
 }
 
 fn topic_partitions(topic: &AddPartitionsToTxnTopic) -> impl Iterator<Item = TopicPartition> + '_ {

@@ -11,26 +11,16 @@ use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use ottla_quorum::ReplicaKey;
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = AddRaftVoterRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<AddRaftVoterRequest>,
-    ) -> AddRaftVoterResponse {
-        match add_voter(controller, &call.request).await {
-            Ok(()) => Self::error_response(call, ErrorCode::None),
-            Err(Outcome { code, message }) => {
-                AddRaftVoterResponse::default().with_error_code(code).with_error_message(message)
-            }
-        }
+impl Handler<ControllerApis> for AddRaftVoterRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
+        let failure = add_voter(controller, &call.request).await.err();
+        let Outcome { code, message } = failure.unwrap_or(Outcome::bare(ErrorCode::None));
+        AddRaftVoterResponse::default().with_error_code(code).with_error_message(message)
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(_: &Call<AddRaftVoterRequest>, code: ErrorCode) -> AddRaftVoterResponse {
+impl ForwardedHandler for AddRaftVoterRequest {
+    fn error_response(_: &Call<Self>, code: ErrorCode) -> Self::Response {
         AddRaftVoterResponse::default().with_error_code(code as i16).with_error_message(None)
     }
 }

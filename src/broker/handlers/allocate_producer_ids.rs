@@ -6,15 +6,8 @@ use ottla_base::common::BrokerId;
 use ottla_controller::AllocateProducerIdsParams;
 use ottla_protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = AllocateProducerIdsRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<AllocateProducerIdsRequest>,
-    ) -> AllocateProducerIdsResponse {
+impl Handler<ControllerApis> for AllocateProducerIdsRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let params = AllocateProducerIdsParams {
             broker: BrokerId(call.request.broker_id),
             broker_epoch: call.request.broker_epoch,

@@ -24,15 +24,8 @@ use ottla_security::quota::EntityType;
 /// How long a request waits for the resolver in all. Names that are left then count as unknown.
 const RESOLUTION_WAIT_MAX: Duration = Duration::from_secs(10);
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = AlterClientQuotasRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<AlterClientQuotasRequest>,
-    ) -> AlterClientQuotasResponse {
+impl Handler<ControllerApis> for AlterClientQuotasRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let alterations: Vec<_> = call.request.entries.iter().map(to_alteration).collect();
         let unknown_hosts = find_unknown_hosts(&controller.env, &alterations).await;
         let validate_only = call.request.validate_only;
@@ -46,11 +39,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(
-        call: &Call<AlterClientQuotasRequest>,
-        code: ErrorCode,
-    ) -> AlterClientQuotasResponse {
+impl ForwardedHandler for AlterClientQuotasRequest {
+    fn error_response(call: &Call<Self>, code: ErrorCode) -> Self::Response {
         failure(call, &failure_outcome(code))
     }
 }

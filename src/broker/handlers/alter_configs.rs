@@ -6,25 +6,21 @@ use crate::convert::wire_str;
 use crate::error_mapping::Outcome;
 use crate::forwarding::{ForwardedHandler, forward};
 use crate::{Broker, ControllerApis, error_mapping};
-use ottla_controller::{AlterConfigResult, NewConfigs, ReplaceConfigsParams};
+use ottla_controller::{
+    AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, ConfigOperation,
+};
 use ottla_metadata::ConfigResourceType;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::alter_configs_request::AlterConfigsResource;
 use ottla_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use ottla_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = AlterConfigsRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<AlterConfigsRequest>,
-    ) -> AlterConfigsResponse {
-        let params = ReplaceConfigsParams {
+impl Handler<ControllerApis> for AlterConfigsRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
+        let params = AlterConfigsParams {
             recipient: call.recipient(controller),
-            resources: call.request.resources.iter().map(to_new_configs).collect(),
+            resources: call.request.resources.iter().map(to_config_edits).collect(),
+            replaces_all: true,
             validate_only: call.request.validate_only,
         };
         match controller.submit(params).await {
@@ -35,8 +31,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(call: &Call<AlterConfigsRequest>, code: ErrorCode) -> AlterConfigsResponse {
+impl ForwardedHandler for AlterConfigsRequest {
+    fn error_response(call: &Call<Self>, code: ErrorCode) -> Self::Response {
         let responses = call.request.resources.iter().map(|resource| {
             AlterConfigsResourceResponse::default()
                 .with_error_code(code as i16)
@@ -47,27 +43,21 @@ impl ForwardedHandler for Api {
     }
 
     /// Only this broker knows the static configuration that its dynamic configs must fit.
-    async fn handle_on_broker(
-        broker: &Broker,
-        call: &Call<AlterConfigsRequest>,
-    ) -> AlterConfigsResponse {
+    async fn handle_on_broker(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let resources = &call.request.resources;
         let own =
             resources.iter().filter(|it| it.resource_type == ConfigResourceType::Broker as i8);
-        let own: Vec<_> = own.map(to_new_configs).collect();
-        let names = own.iter().map(|it| it.name.clone()).collect();
-        let verdict =
-            |index: usize| own[index].check_on_broker(&broker.image(), &broker.config.load());
-        let rejected = rejections_on_broker(broker, names, verdict).await;
+        let own: Vec<_> = own.map(to_config_edits).collect();
+        let rejected = rejections_on_broker(broker, &own, true).await;
         if rejected.is_empty() {
-            return forward::<Self>(broker, call).await;
+            return forward(broker, call).await;
         }
         let mut rest = call.with_request(call.request.clone());
         let answered = ResourceOrder::of_results(&rejected);
         rest.request.resources.retain(|it| !answered.contains(it.resource_type, &it.resource_name));
         let mut response = match rest.request.resources.is_empty() {
             true => AlterConfigsResponse::default(),
-            false => forward::<Self>(broker, &rest).await,
+            false => forward(broker, &rest).await,
         };
         response.responses.extend(rejected.iter().map(resource_response));
         let order =
@@ -79,16 +69,14 @@ impl ForwardedHandler for Api {
     }
 }
 
-fn to_new_configs(resource: &AlterConfigsResource) -> NewConfigs {
-    let configs = resource
-        .configs
-        .iter()
-        .map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string)));
-    NewConfigs {
-        kind: resource.resource_type,
-        name: resource.resource_name.to_string(),
-        configs: configs.collect(),
-    }
+fn to_config_edits(resource: &AlterConfigsResource) -> ConfigEdits {
+    let edits = resource.configs.iter().map(|config| ConfigEdit {
+        key: config.name.to_string(),
+        operation: ConfigOperation::Set as i8,
+        value: config.value.as_ref().map(ToString::to_string),
+    });
+    let name = resource.resource_name.to_string();
+    ConfigEdits { kind: resource.resource_type, name, edits: edits.collect() }
 }
 
 fn resource_response(result: &AlterConfigResult) -> AlterConfigsResourceResponse {

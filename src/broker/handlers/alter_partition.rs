@@ -9,15 +9,8 @@ use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::alter_partition::{PartitionData, PartitionResponse, TopicResponse};
 use ottla_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = AlterPartitionRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<AlterPartitionRequest>,
-    ) -> AlterPartitionResponse {
+impl Handler<ControllerApis> for AlterPartitionRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let changes = request.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| to_change(TopicId(topic.topic_id), partition))

@@ -18,15 +18,8 @@ use ottla_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
 };
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = AlterPartitionReassignmentsRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<AlterPartitionReassignmentsRequest>,
-    ) -> AlterPartitionReassignmentsResponse {
+impl Handler<ControllerApis> for AlterPartitionReassignmentsRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         if request.topics.is_empty() {
             return AlterPartitionReassignmentsResponse::default();
@@ -47,21 +40,15 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(
-        call: &Call<AlterPartitionReassignmentsRequest>,
-        code: ErrorCode,
-    ) -> AlterPartitionReassignmentsResponse {
+impl ForwardedHandler for AlterPartitionReassignmentsRequest {
+    fn error_response(call: &Call<Self>, code: ErrorCode) -> Self::Response {
         error_response(&call.request, code as i16, None)
     }
 
     /// A plan that does not fit is rejected as a whole, since a part of it may be worse than none.
-    async fn handle_on_broker(
-        broker: &Broker,
-        call: &Call<AlterPartitionReassignmentsRequest>,
-    ) -> AlterPartitionReassignmentsResponse {
+    async fn handle_on_broker(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let Err(shortage) = broker.check_reassignments(&call.request.topics) else {
-            return forward::<Self>(broker, call).await;
+            return forward(broker, call).await;
         };
         let message = Some(wire_str(&shortage.to_string()));
         error_response(&call.request, PartitionMemoryError::CODE as i16, message)

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Call, Handler};
 use crate::Broker;
+use crate::duplicates::merge_topics;
 use crate::error_mapping;
 use ottla_base::common::TopicPartition;
 use ottla_protocol::error::ErrorCode;
@@ -14,15 +15,8 @@ use ottla_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
 };
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = AlterReplicaLogDirsRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<AlterReplicaLogDirsRequest>,
-    ) -> AlterReplicaLogDirsResponse {
+impl Handler for AlterReplicaLogDirsRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         // If a partition is listed twice, the last directory wins.
         let mut destinations: BTreeMap<(TopicName, i32), String> = BTreeMap::new();
         for dir in &call.request.dirs {
@@ -39,26 +33,16 @@ impl Handler for Api {
                     replicas.lifecycle.move_replica(&TopicPartition::new(&**topic, index), &path);
                 let code =
                     outcome.err().map_or(ErrorCode::None, |error| error_mapping::move_code(&error));
-                (topic, index, code)
+                let partition = AlterReplicaLogDirPartitionResult::default()
+                    .with_partition_index(index)
+                    .with_error_code(code as i16);
+                let result = AlterReplicaLogDirTopicResult::default().with_topic_name(topic);
+                result.with_partitions(vec![partition])
             });
-            outcomes.collect::<Vec<_>>()
+            merge_topics(outcomes.collect(), |it| it.topic_name.clone(), |it| &mut it.partitions)
         });
-        let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
-        let outcomes = match task.await {
-            Ok(outcomes) => outcomes,
-            Err(error) => std::panic::resume_unwind(error.into_panic()),
-        };
-        for (topic, index, code) in outcomes {
-            if results.last().is_none_or(|last| last.topic_name != topic) {
-                results.push(AlterReplicaLogDirTopicResult::default().with_topic_name(topic));
-            }
-            let partition = AlterReplicaLogDirPartitionResult::default()
-                .with_partition_index(index)
-                .with_error_code(code as i16);
-            if let Some(last) = results.last_mut() {
-                last.partitions.push(partition);
-            }
-        }
+        let results =
+            task.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
         AlterReplicaLogDirsResponse::default().with_results(results)
     }
 }

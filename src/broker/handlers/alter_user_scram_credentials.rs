@@ -17,17 +17,8 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::wire::SecretBytes;
 
-type AlterCall = Call<AlterUserScramCredentialsRequest>;
-
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = AlterUserScramCredentialsRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &AlterCall,
-    ) -> AlterUserScramCredentialsResponse {
+impl Handler<ControllerApis> for AlterUserScramCredentialsRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let results = match submit(controller, to_params(&call.request)).await {
             Ok(results) => results,
             Err(outcome) => return failure(&call.request, outcome),
@@ -37,8 +28,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(call: &AlterCall, code: ErrorCode) -> AlterUserScramCredentialsResponse {
+impl ForwardedHandler for AlterUserScramCredentialsRequest {
+    fn error_response(call: &Call<Self>, code: ErrorCode) -> Self::Response {
         failure(&call.request, failure_outcome(code))
     }
 }

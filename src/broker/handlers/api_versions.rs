@@ -14,12 +14,8 @@ use ottla_protocol::messages::api_versions::{
 };
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
-pub struct Api;
-
-impl<S: Role> Handler<S> for Api {
-    type Request = ApiVersionsRequest;
-
-    async fn handle(role: &S, call: &Call<ApiVersionsRequest>) -> ApiVersionsResponse {
+impl<S: Role> Handler<S> for ApiVersionsRequest {
+    async fn handle(role: &S, call: &Call<Self>) -> Self::Response {
         let version = call.header.version;
         if let Some(code) = validation_error(role, call) {
             return ApiVersionsResponse::default().with_error_code(code as i16);
@@ -34,12 +30,7 @@ impl<S: Role> Handler<S> for Api {
                 .with_min_version(spec.advertised_min_version())
                 .with_max_version(spec.max_version)
         });
-        let api_keys = api_keys.collect();
-        with_features(
-            &role.image(),
-            version,
-            ApiVersionsResponse::default().with_api_keys(api_keys),
-        )
+        with_features(&role.image(), version).with_api_keys(api_keys.collect())
     }
 }
 
@@ -85,11 +76,7 @@ fn is_software_name(name: &str) -> bool {
 }
 
 /// Before v4, features with a minimum level of 0 are omitted, because older clients fail on them.
-fn with_features(
-    image: &Image,
-    version: i16,
-    response: ApiVersionsResponse,
-) -> ApiVersionsResponse {
+fn with_features(image: &Image, version: i16) -> ApiVersionsResponse {
     // The controller finalizes the security feature by itself, so no tool needs to see it.
     let finalized =
         image.features().filter(|(name, level)| *level > 0 && ***name != *SECURITY_FEATURE);
@@ -112,7 +99,7 @@ fn with_features(
             .with_min_version(feature.min)
             .with_max_version(feature.max)
     });
-    response
+    ApiVersionsResponse::default()
         .with_supported_features(supported.collect())
         .with_finalized_features_epoch(image.end_offset - 1)
         .with_finalized_features(finalized.collect())

@@ -15,15 +15,8 @@ use ottla_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirs
 /// The most assignments in one decision. A larger request takes several.
 const ASSIGNMENTS_MAX: usize = 2_000;
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = AssignReplicasToDirsRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<AssignReplicasToDirsRequest>,
-    ) -> AssignReplicasToDirsResponse {
+impl Handler<ControllerApis> for AssignReplicasToDirsRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         if let Err(code) = assign(controller, request).await {
             return AssignReplicasToDirsResponse::default().with_error_code(code as i16);

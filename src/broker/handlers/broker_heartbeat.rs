@@ -11,15 +11,8 @@ use ottla_controller::{
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = BrokerHeartbeatRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<BrokerHeartbeatRequest>,
-    ) -> BrokerHeartbeatResponse {
+impl Handler<ControllerApis> for BrokerHeartbeatRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         match heartbeat(controller, &call.request).await {
             Ok(BrokerHeartbeatResult { is_caught_up, is_fenced, should_shut_down }) => {
                 BrokerHeartbeatResponse::default()

@@ -9,15 +9,8 @@ use ottla_controller::RegisterBrokerParams;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = BrokerRegistrationRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<BrokerRegistrationRequest>,
-    ) -> BrokerRegistrationResponse {
+impl Handler<ControllerApis> for BrokerRegistrationRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         match register(controller, &call.request).await {
             Ok(broker_epoch) => {
                 BrokerRegistrationResponse::default().with_broker_epoch(broker_epoch)

@@ -17,24 +17,17 @@ use ottla_protocol::messages::{
     self, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId,
 };
 
-pub struct Api;
-
 const MEMBER_TYPE_CLASSIC: i8 = 0;
 const MEMBER_TYPE_CONSUMER: i8 = 1;
 
-impl Handler for Api {
-    type Request = ConsumerGroupDescribeRequest;
-
+impl Handler for ConsumerGroupDescribeRequest {
     fn repeat_limited_items(
         request: &ConsumerGroupDescribeRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         request.group_ids.iter().map(|group| RepeatLimitedItem::named(group))
     }
 
-    async fn handle(
-        broker: &Broker,
-        call: &Call<ConsumerGroupDescribeRequest>,
-    ) -> ConsumerGroupDescribeResponse {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let response = ConsumerGroupDescribeResponse::default();
         if !broker.has_consumer_groups() {

@@ -17,15 +17,8 @@ use ottla_protocol::messages::{
     consumer_group_heartbeat_response as wire,
 };
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = ConsumerGroupHeartbeatRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<ConsumerGroupHeartbeatRequest>,
-    ) -> ConsumerGroupHeartbeatResponse {
+impl Handler for ConsumerGroupHeartbeatRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let response = ConsumerGroupHeartbeatResponse::default();
         if !broker.has_consumer_groups() {
             return response.with_error_code(ErrorCode::UnsupportedVersion as i16);

@@ -17,15 +17,8 @@ use ottla_security::acl::{
     ANY_CODE, AclBinding, PatternFilter, PatternType, Permission, ResourceType,
 };
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = CreateAclsRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<CreateAclsRequest>,
-    ) -> CreateAclsResponse {
+impl Handler<ControllerApis> for CreateAclsRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let creations = &call.request.creations;
         if let Err(outcome) = check_authorizer(controller) {
             return failure(&call.request, outcome);
@@ -42,8 +35,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(call: &Call<CreateAclsRequest>, code: ErrorCode) -> CreateAclsResponse {
+impl ForwardedHandler for CreateAclsRequest {
+    fn error_response(call: &Call<Self>, code: ErrorCode) -> Self::Response {
         failure(&call.request, failure_outcome(code))
     }
 }

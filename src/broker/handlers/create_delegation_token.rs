@@ -16,16 +16,10 @@ pub(super) const ERROR_TIMESTAMP: i64 = -1;
 
 type TokenCall = Call<CreateDelegationTokenRequest>;
 
-pub struct Api;
+impl Handler<ControllerApis> for CreateDelegationTokenRequest {
+    const TOKEN_REFUSAL: Option<ErrorResponder<Self>> = Some(Self::error_response);
 
-impl Handler<ControllerApis> for Api {
-    const TOKEN_REFUSAL: Option<ErrorResponder<Self::Request>> = Some(Self::error_response);
-    type Request = CreateDelegationTokenRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &TokenCall,
-    ) -> CreateDelegationTokenResponse {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         // Any user may create tokens, so they are among the first things to be rejected.
         let has_free_memory = !controller.headroom.is_exhausted();
         let change = SecurityChange { request: to_params(call), has_free_memory };
@@ -41,8 +35,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(call: &TokenCall, code: ErrorCode) -> CreateDelegationTokenResponse {
+impl ForwardedHandler for CreateDelegationTokenRequest {
+    fn error_response(call: &Call<Self>, code: ErrorCode) -> Self::Response {
         response(call)
             .with_error_code(code as i16)
             .with_issue_timestamp_ms(ERROR_TIMESTAMP)
@@ -50,13 +44,13 @@ impl ForwardedHandler for Api {
             .with_max_timestamp_ms(ERROR_TIMESTAMP)
     }
 
-    async fn handle_on_broker(broker: &Broker, call: &TokenCall) -> CreateDelegationTokenResponse {
+    async fn handle_on_broker(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let code = if !to_params(call).renewers.iter().all(Principal::is_user) {
             ErrorCode::InvalidPrincipalType
         } else if broker.headroom.is_exhausted() {
             ErrorCode::PolicyViolation
         } else {
-            return forward::<Self>(broker, call).await;
+            return forward(broker, call).await;
         };
         Self::error_response(call, code)
     }

@@ -20,15 +20,8 @@ use ottla_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 /// The first version that knows THROTTLING_QUOTA_EXCEEDED (KIP-599).
 const STRICT_QUOTA_VERSION: i16 = 3;
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = CreatePartitionsRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<CreatePartitionsRequest>,
-    ) -> CreatePartitionsResponse {
+impl Handler<ControllerApis> for CreatePartitionsRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let quota = controller.mutation_quota(call, STRICT_QUOTA_VERSION);
         let params = CreatePartitionsParams {
@@ -46,23 +39,17 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(
-        call: &Call<CreatePartitionsRequest>,
-        code: ErrorCode,
-    ) -> CreatePartitionsResponse {
+impl ForwardedHandler for CreatePartitionsRequest {
+    fn error_response(call: &Call<Self>, code: ErrorCode) -> Self::Response {
         let results = call.request.topics.iter().map(|topic| topic_error(topic, code));
         CreatePartitionsResponse::default().with_results(results.collect())
     }
 
-    async fn handle_on_broker(
-        broker: &Broker,
-        call: &Call<CreatePartitionsRequest>,
-    ) -> CreatePartitionsResponse {
+    async fn handle_on_broker(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let topics: Vec<_> = call.request.topics.iter().map(to_params).collect();
         let reservation = broker.reserve_partitions(&topics);
         drop(topics);
-        let Err(shortage) = &reservation else { return forward::<Self>(broker, call).await };
+        let Err(shortage) = &reservation else { return forward(broker, call).await };
         let mut rest = call.with_request(call.request.clone());
         let grows = |topic: &mut CreatePartitionsTopic| {
             broker.added_partition_count(&to_params(topic)).is_some()
@@ -72,7 +59,7 @@ impl ForwardedHandler for Api {
                 .with_error_message(Some(wire_str(&shortage.to_string())))
         });
         let over_quota: Vec<_> = over_quota.collect();
-        let mut response = forward::<Self>(broker, &rest).await;
+        let mut response = forward(broker, &rest).await;
         response.results.extend(over_quota);
         response
     }

@@ -24,15 +24,8 @@ use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicN
 /// The first version that knows THROTTLING_QUOTA_EXCEEDED (KIP-599).
 pub const STRICT_QUOTA_VERSION: i16 = 6;
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = CreateTopicsRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<CreateTopicsRequest>,
-    ) -> CreateTopicsResponse {
+impl Handler<ControllerApis> for CreateTopicsRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let quota = controller.mutation_quota(call, STRICT_QUOTA_VERSION);
         let params = CreateTopicsParams {
@@ -51,21 +44,18 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(call: &Call<CreateTopicsRequest>, code: ErrorCode) -> CreateTopicsResponse {
+impl ForwardedHandler for CreateTopicsRequest {
+    fn error_response(call: &Call<Self>, code: ErrorCode) -> Self::Response {
         let topics = call.request.topics.iter();
         let topics = topics.map(|topic| topic_error(topic.name.clone(), Outcome::bare(code)));
         CreateTopicsResponse::default().with_topics(topics.collect())
     }
 
-    async fn handle_on_broker(
-        broker: &Broker,
-        call: &Call<CreateTopicsRequest>,
-    ) -> CreateTopicsResponse {
+    async fn handle_on_broker(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let topics: Vec<_> = call.request.topics.iter().map(to_new_topic).collect();
         let reservation = broker.reserve_topics(&topics);
         drop(topics);
-        let Err(shortage) = &reservation else { return forward::<Self>(broker, call).await };
+        let Err(shortage) = &reservation else { return forward(broker, call).await };
         // Existing topics must still get TOPIC_ALREADY_EXISTS: applications create their topics on
         // every startup.
         let mut rest = call.with_request(call.request.clone());
@@ -75,7 +65,7 @@ impl ForwardedHandler for Api {
             topic_error(topic.name, Outcome::new(PartitionMemoryError::CODE, &shortage.to_string()))
         });
         let over_quota: Vec<_> = over_quota.collect();
-        let mut response = forward::<Self>(broker, &rest).await;
+        let mut response = forward(broker, &rest).await;
         response.topics.extend(over_quota);
         response
     }
@@ -144,7 +134,4 @@ fn topic_error(name: TopicName, failure: Outcome) -> CreatableTopicResult {
         .with_name(name)
         .with_error_code(failure.code)
         .with_error_message(failure.message)
-        .with_num_partitions(-1)
-        .with_replication_factor(-1)
-        .with_configs(Some(Vec::new()))
 }

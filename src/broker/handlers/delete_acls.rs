@@ -20,15 +20,8 @@ use ottla_security::acl::{
     ANY_CODE, AclBinding, AclFilter, PatternFilter, Permission, ResourceType,
 };
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = DeleteAclsRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<DeleteAclsRequest>,
-    ) -> DeleteAclsResponse {
+impl Handler<ControllerApis> for DeleteAclsRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         if let Err(outcome) = check_authorizer(controller) {
             return failure(&call.request, outcome);
         }
@@ -45,8 +38,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(call: &Call<DeleteAclsRequest>, code: ErrorCode) -> DeleteAclsResponse {
+impl ForwardedHandler for DeleteAclsRequest {
+    fn error_response(call: &Call<Self>, code: ErrorCode) -> Self::Response {
         failure(&call.request, failure_outcome(code))
     }
 }

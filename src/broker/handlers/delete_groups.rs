@@ -8,12 +8,8 @@ use crate::error_mapping;
 use ottla_protocol::messages::delete_groups::DeletableGroupResult;
 use ottla_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = DeleteGroupsRequest;
-
-    async fn handle(broker: &Broker, call: &Call<DeleteGroupsRequest>) -> DeleteGroupsResponse {
+impl Handler for DeleteGroupsRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let ids = call.request.groups_names.iter().map(|name| arc_str(name)).collect();
         let deleted = broker.groups.delete_groups(ids).await;
         let results = deleted.into_iter().map(|(id, outcome)| {

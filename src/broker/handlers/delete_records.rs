@@ -7,7 +7,7 @@ use super::{Call, Handler};
 use crate::Broker;
 use crate::duplicates::merge_partitions;
 use crate::error_mapping;
-use ottla_base::common::{RetryBackoff, millis};
+use ottla_base::common::{NO_OFFSET, RetryBackoff, millis};
 use ottla_base::env::Instant;
 use ottla_metadata as metadata;
 use ottla_protocol::error::ErrorCode;
@@ -16,16 +16,10 @@ use ottla_protocol::messages::delete_records_response::{
 };
 use ottla_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
-/// The low watermark that Kafka reports with an error.
-const NO_LOW_WATERMARK: i64 = -1;
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = DeleteRecordsRequest;
-
-    async fn handle(broker: &Broker, call: &Call<DeleteRecordsRequest>) -> DeleteRecordsResponse {
+impl Handler for DeleteRecordsRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let merged = merge_partitions(
             call.request.topics.clone(),
             |it| it.name.clone(),
@@ -38,7 +32,7 @@ impl Handler for Api {
                 let outcome = delete_records(broker, &topic.name, index, partition.offset);
                 let (code, low_watermark) = match outcome {
                     Ok(low_watermark) => (ErrorCode::None, low_watermark),
-                    Err(code) => (code, NO_LOW_WATERMARK),
+                    Err(code) => (code, NO_OFFSET),
                 };
                 DeleteRecordsPartitionResult::default()
                     .with_partition_index(index)

@@ -17,15 +17,8 @@ use ottla_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 /// The first version that knows THROTTLING_QUOTA_EXCEEDED (KIP-599).
 const STRICT_QUOTA_VERSION: i16 = 5;
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = DeleteTopicsRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<DeleteTopicsRequest>,
-    ) -> DeleteTopicsResponse {
+impl Handler<ControllerApis> for DeleteTopicsRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let version = call.header.version;
         let topics = topic_references(request, version);
@@ -45,8 +38,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(call: &Call<DeleteTopicsRequest>, code: ErrorCode) -> DeleteTopicsResponse {
+impl ForwardedHandler for DeleteTopicsRequest {
+    fn error_response(call: &Call<Self>, code: ErrorCode) -> Self::Response {
         let topics = topic_references(&call.request, call.header.version);
         let responses = topics.iter().map(|topic| {
             DeletableTopicResult::default()

@@ -12,12 +12,8 @@ use ottla_protocol::messages::describe_acls_response::{AclDescription, DescribeA
 use ottla_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use ottla_security::acl::{AclFilter, AclSet};
 
-pub struct Api;
-
-impl<S: Role> Handler<S> for Api {
-    type Request = DescribeAclsRequest;
-
-    async fn handle(role: &S, call: &Call<DescribeAclsRequest>) -> DescribeAclsResponse {
+impl<S: Role> Handler<S> for DescribeAclsRequest {
+    async fn handle(role: &S, call: &Call<Self>) -> Self::Response {
         let response = DescribeAclsResponse::default();
         if !role.config().security.has_authorizer() {
             return response

@@ -19,15 +19,8 @@ const MATCH_ANY: i8 = 2;
 /// The parts that an entity must have, each with its name, or `None` for any.
 type EntityFilter = BTreeMap<EntityType, Option<EntityName>>;
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = DescribeClientQuotasRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<DescribeClientQuotasRequest>,
-    ) -> DescribeClientQuotasResponse {
+impl Handler for DescribeClientQuotasRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let response = DescribeClientQuotasResponse::default();
         let filter = match parse_filter(&call.request.components) {
             Ok(filter) => filter,

@@ -9,7 +9,7 @@ use crate::convert::{CLUSTER_OPERATIONS, authorized_operations, optional_wire_st
 use crate::error_mapping::Outcome;
 use crate::{Broker, ControllerApis, Role, voters};
 use ottla_base::common;
-use ottla_controller::METADATA_FEATURE;
+use ottla_controller::supports_controller_registration;
 use ottla_metadata::Endpoint;
 use ottla_net::ListenerInfo;
 use ottla_protocol::error::ErrorCode;
@@ -17,20 +17,11 @@ use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use ottla_protocol::messages::endpoint_type::{BROKERS, CONTROLLERS};
 use ottla_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
-/// The first metadata version (3.7-IV0) in which controllers register their endpoints.
-const CONTROLLER_REGISTRATION_VERSION: i16 = 15;
 /// Longer than an election takes.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = DescribeClusterRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<DescribeClusterRequest>,
-    ) -> DescribeClusterResponse {
+impl Handler for DescribeClusterRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let response = match response_without_nodes(broker, call, BROKERS) {
             Ok(response) => response,
             Err(failure) => return error_response(failure),
@@ -54,14 +45,9 @@ impl Handler for Api {
     }
 }
 
-impl Handler<ControllerApis> for Api {
-    type Request = DescribeClusterRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<DescribeClusterRequest>,
-    ) -> DescribeClusterResponse {
-        if controller.image().feature_level(METADATA_FEATURE) < CONTROLLER_REGISTRATION_VERSION {
+impl Handler<ControllerApis> for DescribeClusterRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
+        if !supports_controller_registration(&controller.image()) {
             let message = "Direct-to-controller communication is not supported with the current \
                            MetadataVersion.";
             // Kafka leaves the id out, but an unformatted broker has no other way to learn it.

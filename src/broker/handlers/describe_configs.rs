@@ -7,7 +7,7 @@ use crate::error_mapping::{INVALID_REQUEST_MESSAGE, Outcome};
 use crate::{Role, loggers};
 use ottla_base::telemetry::loggers::global;
 use ottla_config::{self as config, ConfigEntry};
-use ottla_metadata::{ConfigResource, ConfigResourceType, Configs};
+use ottla_metadata::{ConfigResource, ConfigResourceType};
 use ottla_protocol::StrBytes;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::DescribeConfigsRequest;
@@ -22,11 +22,7 @@ use ottla_protocol::messages::describe_configs_response::{
 /// The `config_source` of a client-metrics subscription's configs.
 const CLIENT_METRICS_SOURCE: i8 = 7;
 
-pub struct Api;
-
-impl<S: Role> Handler<S> for Api {
-    type Request = StreamedDescribeConfigsRequest;
-
+impl<S: Role> Handler<S> for StreamedDescribeConfigsRequest {
     fn repeat_limited_items(
         StreamedDescribeConfigsRequest(request): &StreamedDescribeConfigsRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
@@ -36,10 +32,7 @@ impl<S: Role> Handler<S> for Api {
         })
     }
 
-    async fn handle(
-        role: &S,
-        call: &Call<StreamedDescribeConfigsRequest>,
-    ) -> StreamedDescribeConfigsResponse {
+    async fn handle(role: &S, call: &Call<Self>) -> Self::Response {
         let StreamedDescribeConfigsRequest(request) = &call.request;
         let results = request.resources.iter().map(|resource| {
             let result = DescribeConfigsResult::default()
@@ -83,7 +76,7 @@ fn describe_resource(
             Err(invalid("Group name must not be empty"))
         }
         Some(ConfigResourceType::Group) => {
-            let overrides = role.image().configs(&ConfigResource::group(name)).map(to_values);
+            let overrides = role.image().configs(&ConfigResource::group(name)).cloned();
             let entries = role.config().describe_group(&overrides.unwrap_or_default(), &keys);
             Ok(to_entries(entries))
         }
@@ -103,7 +96,7 @@ fn describe_topic(role: &dyn Role, name: &str, keys: &[&str]) -> Result<Vec<Conf
     if image.topic(name).is_none() {
         return Err(Outcome::new(ErrorCode::UnknownTopicOrPartition, ""));
     }
-    let overrides = image.topic_configs(name).map(to_values).unwrap_or_default();
+    let overrides = image.topic_configs(name).cloned().unwrap_or_default();
     Ok(role.config().describe_topic(&overrides, keys))
 }
 
@@ -114,8 +107,7 @@ fn describe_broker(
 ) -> Result<Vec<ConfigEntry>, Outcome> {
     if name.is_empty() {
         let image = role.image();
-        let cluster =
-            image.configs(&ConfigResource::all_brokers()).map(to_values).unwrap_or_default();
+        let cluster = image.configs(&ConfigResource::all_brokers()).cloned().unwrap_or_default();
         return Ok(config::describe_cluster_default(&cluster, keys));
     }
     check_broker_id(role, name, " or empty string,")?;
@@ -145,8 +137,7 @@ fn describe_client_metrics(
 ) -> Vec<DescribeConfigsResourceResult> {
     let image = role.image();
     let resource = ConfigResource { kind: ConfigResourceType::ClientMetrics, name: name.into() };
-    let configs = image.configs(&resource).map(to_values);
-    let configs = configs.unwrap_or_default();
+    let configs = image.configs(&resource).cloned().unwrap_or_default();
     let selected =
         configs.iter().filter(|(key, _)| keys.is_empty() || keys.contains(&key.as_str()));
     let entries = selected.map(|(key, value)| {
@@ -156,10 +147,6 @@ fn describe_client_metrics(
             .with_config_source(CLIENT_METRICS_SOURCE)
     });
     entries.collect()
-}
-
-fn to_values(configs: &std::sync::Arc<Configs>) -> config::ConfigMap {
-    configs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
 fn config_entry(

@@ -36,14 +36,11 @@ impl WireRequest for TokenQuery {
     }
 }
 
-pub struct Api;
-
-impl<S: Role> Handler<S> for Api {
-    const TOKEN_REFUSAL: Option<ErrorResponder<Self::Request>> =
+impl<S: Role> Handler<S> for TokenQuery {
+    const TOKEN_REFUSAL: Option<ErrorResponder<Self>> =
         Some(|_, code| DescribeDelegationTokenResponse::default().with_error_code(code as i16));
-    type Request = TokenQuery;
 
-    async fn handle(role: &S, call: &Call<TokenQuery>) -> DescribeDelegationTokenResponse {
+    async fn handle(role: &S, call: &Call<Self>) -> Self::Response {
         let TokenQuery { request, visible_ids } = &call.request;
         let (config, image) = (role.config(), role.image());
         let response = DescribeDelegationTokenResponse::default();

@@ -14,18 +14,14 @@ use ottla_coordinator::group::{
 use ottla_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use ottla_protocol::messages::{self, DescribeGroupsRequest, DescribeGroupsResponse};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = DescribeGroupsRequest;
-
+impl Handler for DescribeGroupsRequest {
     fn repeat_limited_items(
         request: &DescribeGroupsRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         request.groups.iter().map(|group| RepeatLimitedItem::named(group))
     }
 
-    async fn handle(broker: &Broker, call: &Call<DescribeGroupsRequest>) -> DescribeGroupsResponse {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let ids = call.request.groups.iter().map(|group| arc_str(group)).collect();
         let operations =
             authorized_operations(call.request.include_authorized_operations, GROUP_OPERATIONS);

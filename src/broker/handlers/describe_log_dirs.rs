@@ -15,15 +15,8 @@ use ottla_protocol::messages::describe_log_dirs::{
 use ottla_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use ottla_replica::{LogDescription, LogDirDescription};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = DescribeLogDirsRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<DescribeLogDirsRequest>,
-    ) -> DescribeLogDirsResponse {
+impl Handler for DescribeLogDirsRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let filter: Option<HashSet<TopicPartition>> = call.request.topics.as_ref().map(|topics| {
             let to_partition = |topic: &str, index: &i32| TopicPartition::new(topic, *index);
             let all = topics.iter().flat_map(|topic| {
@@ -34,10 +27,7 @@ impl Handler for Api {
         let replicas = broker.replicas.clone();
         let task =
             broker.env.tasks.spawn_blocking(move || replicas.log_dirs.describe(filter.as_ref()));
-        let dirs = match task.await {
-            Ok(dirs) => dirs,
-            Err(error) => std::panic::resume_unwind(error.into_panic()),
-        };
+        let dirs = task.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
         let has_cordons = supports_cordons(&broker.image());
         let results = dirs.into_iter().map(|dir| dir_result(dir, has_cordons)).collect();
         DescribeLogDirsResponse::default().with_results(results)

@@ -14,11 +14,7 @@ use ottla_protocol::messages::describe_producers_response::{
 use ottla_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use ottla_storage::ProducerEntry;
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = DescribeProducersRequest;
-
+impl Handler for DescribeProducersRequest {
     fn repeat_limited_items(
         request: &DescribeProducersRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
@@ -29,10 +25,7 @@ impl Handler for Api {
         })
     }
 
-    async fn handle(
-        broker: &Broker,
-        call: &Call<DescribeProducersRequest>,
-    ) -> DescribeProducersResponse {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let topics = call.request.topics.iter().map(|topic| {
             let error = topic_error(broker, &topic.name);
             let partitions = topic.partition_indexes.iter().map(|index| {

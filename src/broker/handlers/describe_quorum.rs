@@ -19,15 +19,8 @@ use ottla_protocol::messages::describe_quorum_response::{
 use ottla_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
 use ottla_quorum::{QuorumDescription, ReplicaDescription};
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = DescribeQuorumRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<DescribeQuorumRequest>,
-    ) -> DescribeQuorumResponse {
+impl Handler<ControllerApis> for DescribeQuorumRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let topics = &call.request.topics;
         let version = call.header.version;
         let quorum = is_metadata_partition_only(topics).then(|| controller.quorum.describe());
@@ -51,8 +44,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(_: &Call<DescribeQuorumRequest>, code: ErrorCode) -> DescribeQuorumResponse {
+impl ForwardedHandler for DescribeQuorumRequest {
+    fn error_response(_: &Call<Self>, code: ErrorCode) -> Self::Response {
         DescribeQuorumResponse::default().with_error_code(code as i16).with_error_message(None)
     }
 

@@ -21,15 +21,8 @@ use ottla_protocol::messages::{
     BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
 };
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = DescribeTopicPartitionsRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<DescribeTopicPartitionsRequest>,
-    ) -> DescribeTopicPartitionsResponse {
+impl Handler for DescribeTopicPartitionsRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let image = broker.image();
         let page_max = broker.config.load().network.max_request_partition_size_limit;

@@ -10,21 +10,14 @@ use ottla_protocol::messages::{
     self, DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId,
 };
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = DescribeTransactionsRequest;
-
+impl Handler for DescribeTransactionsRequest {
     fn repeat_limited_items(
         request: &DescribeTransactionsRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         request.transactional_ids.iter().map(|id| RepeatLimitedItem::named(id))
     }
 
-    async fn handle(
-        broker: &Broker,
-        call: &Call<DescribeTransactionsRequest>,
-    ) -> DescribeTransactionsResponse {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let mut states = Vec::with_capacity(call.request.transactional_ids.len());
         for id in &call.request.transactional_ids {
             states.push(match broker.txns.describe(&arc_str(id)).await {

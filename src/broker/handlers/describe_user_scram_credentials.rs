@@ -16,15 +16,8 @@ use ottla_protocol::messages::{
 };
 use ottla_security::sasl::ScramMechanism;
 
-pub struct Api;
-
-impl<S: Role> Handler<S> for Api {
-    type Request = DescribeUserScramCredentialsRequest;
-
-    async fn handle(
-        role: &S,
-        call: &Call<DescribeUserScramCredentialsRequest>,
-    ) -> DescribeUserScramCredentialsResponse {
+impl<S: Role> Handler<S> for DescribeUserScramCredentialsRequest {
+    async fn handle(role: &S, call: &Call<Self>) -> Self::Response {
         let image = role.image();
         let mut mentions: IndexMap<&str, usize> = IndexMap::new();
         for user in call.request.users.iter().flatten() {

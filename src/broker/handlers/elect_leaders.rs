@@ -11,15 +11,8 @@ use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::elect_leaders::{PartitionResult, ReplicaElectionResult};
 use ottla_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = ElectLeadersRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<ElectLeadersRequest>,
-    ) -> ElectLeadersResponse {
+impl Handler<ControllerApis> for ElectLeadersRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let topics = request.topic_partitions.as_ref().map(|topics| {
             topics.iter().map(|it| (arc_str(&it.topic), it.partitions.clone())).collect::<Vec<_>>()
@@ -37,8 +30,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(call: &Call<ElectLeadersRequest>, code: ErrorCode) -> ElectLeadersResponse {
+impl ForwardedHandler for ElectLeadersRequest {
+    fn error_response(call: &Call<Self>, code: ErrorCode) -> Self::Response {
         error_response(&call.request, code as i16, None)
     }
 }

@@ -8,12 +8,8 @@ use crate::error_mapping;
 use ottla_coordinator::txn::{EndTxnParams, ProducerIdAndEpoch, TransactionVersion};
 use ottla_protocol::messages::{self, EndTxnRequest, EndTxnResponse};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = EndTxnRequest;
-
-    async fn handle(broker: &Broker, call: &Call<EndTxnRequest>) -> EndTxnResponse {
+impl Handler for EndTxnRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let version = call.header.version;
         let result = broker.txns.end_txn(EndTxnParams {

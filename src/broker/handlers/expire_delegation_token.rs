@@ -10,18 +10,10 @@ use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 use ottla_protocol::wire::SecretBytes;
 
-type TokenCall = Call<ExpireDelegationTokenRequest>;
+impl Handler<ControllerApis> for ExpireDelegationTokenRequest {
+    const TOKEN_REFUSAL: Option<ErrorResponder<Self>> = Some(Self::error_response);
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    const TOKEN_REFUSAL: Option<ErrorResponder<Self::Request>> = Some(Self::error_response);
-    type Request = ExpireDelegationTokenRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &TokenCall,
-    ) -> ExpireDelegationTokenResponse {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let params = ExpireTokenParams {
             client: call.session.principal().clone(),
             hmac: SecretBytes(call.request.hmac.clone()),
@@ -35,8 +27,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(_: &TokenCall, code: ErrorCode) -> ExpireDelegationTokenResponse {
+impl ForwardedHandler for ExpireDelegationTokenRequest {
+    fn error_response(_: &Call<Self>, code: ErrorCode) -> Self::Response {
         ExpireDelegationTokenResponse::default()
             .with_error_code(code as i16)
             .with_expiry_timestamp_ms(ERROR_TIMESTAMP)

@@ -40,15 +40,8 @@ impl WireRequest for MetadataFetchRequest {
     }
 }
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = MetadataFetchRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<MetadataFetchRequest>,
-    ) -> FetchResponse {
+impl Handler<ControllerApis> for MetadataFetchRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let MetadataFetchRequest(request) = &call.request;
         let error_response =
             |code: ErrorCode| FetchResponse { error_code: code as i16, ..Default::default() };

@@ -15,15 +15,8 @@ use ottla_protocol::messages::fetch_snapshot::{
 use ottla_protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse};
 use ottla_quorum::CheckpointId;
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = FetchSnapshotRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<FetchSnapshotRequest>,
-    ) -> FetchSnapshotResponse {
+impl Handler<ControllerApis> for FetchSnapshotRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let error_response =
             |code: ErrorCode| FetchSnapshotResponse::default().with_error_code(code as i16);

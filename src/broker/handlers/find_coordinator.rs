@@ -6,9 +6,7 @@ use crate::auto_create;
 use crate::convert::wire_str;
 use crate::error_mapping::INVALID_REQUEST_MESSAGE;
 use crate::{Broker, Role};
-use ottla_base::common::BrokerId;
 use ottla_metadata::{GROUP_TOPIC, TXN_TOPIC};
-use ottla_protocol::StrBytes;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::find_coordinator_response::Coordinator;
 use ottla_protocol::messages::{self, FindCoordinatorRequest, FindCoordinatorResponse};
@@ -20,21 +18,8 @@ const KEY_TYPE_SHARE: i8 = 2;
 /// Earlier versions name a single key.
 pub const FIRST_BATCHED_VERSION: i16 = 4;
 
-pub struct Api;
-
-struct CoordinatorEndpoint {
-    id: BrokerId,
-    host: StrBytes,
-    port: i32,
-}
-
-impl Handler for Api {
-    type Request = FindCoordinatorRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<FindCoordinatorRequest>,
-    ) -> FindCoordinatorResponse {
+impl Handler for FindCoordinatorRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let version = call.header.version;
         if let Some(topic) = internal_topic(request.key_type)
@@ -43,18 +28,24 @@ impl Handler for Api {
             auto_create::ensure_internal_topic(broker, topic).await;
         }
         if version < FIRST_BATCHED_VERSION {
-            let result = find_coordinator(broker, call, &request.key);
-            return single_key_response(result, version);
+            let found = find_coordinator(broker, call, &request.key);
+            let message = if found.error_code == 0 { "NONE" } else { error_message(&found) };
+            return FindCoordinatorResponse::default()
+                .with_error_code(found.error_code)
+                .with_error_message((version >= 1).then(|| wire_str(message)))
+                .with_node_id(found.node_id)
+                .with_host(found.host)
+                .with_port(found.port);
         }
-        let mut coordinators = Vec::with_capacity(request.coordinator_keys.len());
-        for key in &request.coordinator_keys {
-            let result = find_coordinator(broker, call, key);
-            // Kafka sends an error message only for an unknown key type.
-            let is_known_type =
-                matches!(request.key_type, KEY_TYPE_GROUP | KEY_TYPE_TRANSACTION | KEY_TYPE_SHARE);
-            coordinators.push(coordinator_entry(key, result, is_known_type));
-        }
-        FindCoordinatorResponse::default().with_coordinators(coordinators)
+        // Kafka sends an error message only for an unknown key type.
+        let is_known_type =
+            matches!(request.key_type, KEY_TYPE_GROUP | KEY_TYPE_TRANSACTION | KEY_TYPE_SHARE);
+        let coordinators = request.coordinator_keys.iter().map(|key| {
+            let found = find_coordinator(broker, call, key);
+            let message = if is_known_type { "" } else { error_message(&found) };
+            found.with_key(key.clone()).with_error_message(Some(wire_str(message)))
+        });
+        FindCoordinatorResponse::default().with_coordinators(coordinators.collect())
     }
 }
 
@@ -71,8 +62,10 @@ fn find_coordinator(
     broker: &Broker,
     call: &Call<FindCoordinatorRequest>,
     key: &str,
-) -> Result<CoordinatorEndpoint, ErrorCode> {
-    let name = internal_topic(call.request.key_type).ok_or(ErrorCode::InvalidRequest)?;
+) -> Coordinator {
+    let Some(name) = internal_topic(call.request.key_type) else {
+        return no_coordinator(ErrorCode::InvalidRequest as i16);
+    };
     let image = broker.image();
     let partition = match call.request.key_type {
         KEY_TYPE_TRANSACTION => broker.txns.coordinator_partition(key),
@@ -84,64 +77,21 @@ fn find_coordinator(
     let endpoint =
         node.and_then(|node| broker.endpoint_for(&call.listener, node.id, &node.endpoints));
     match (leader, endpoint) {
-        (Some(id), Some(endpoint)) => Ok(CoordinatorEndpoint {
-            id,
-            host: wire_str(&endpoint.host),
-            port: i32::from(endpoint.port),
-        }),
-        _ => Err(ErrorCode::CoordinatorNotAvailable),
+        (Some(id), Some(endpoint)) => Coordinator::default()
+            .with_node_id(messages::BrokerId(id.0))
+            .with_host(wire_str(&endpoint.host))
+            .with_port(endpoint.port.into()),
+        _ => no_coordinator(ErrorCode::CoordinatorNotAvailable as i16),
     }
 }
 
-fn single_key_response(
-    result: Result<CoordinatorEndpoint, ErrorCode>,
-    version: i16,
-) -> FindCoordinatorResponse {
-    let response = FindCoordinatorResponse::default();
-    match result {
-        Ok(endpoint) => response
-            .with_error_message(Some(wire_str("NONE")).filter(|_| version >= 1))
-            .with_node_id(messages::BrokerId(endpoint.id.0))
-            .with_host(endpoint.host)
-            .with_port(endpoint.port),
-        Err(code) => {
-            let message = error_message(code);
-            response
-                .with_error_code(code as i16)
-                .with_error_message(Some(message).filter(|_| version >= 1))
-                .with_node_id(messages::BrokerId(-1))
-                .with_port(-1)
-        }
-    }
+pub fn no_coordinator(code: i16) -> Coordinator {
+    Coordinator::default().with_error_code(code).with_node_id(messages::BrokerId(-1)).with_port(-1)
 }
 
-fn coordinator_entry(
-    key: &StrBytes,
-    result: Result<CoordinatorEndpoint, ErrorCode>,
-    is_known_type: bool,
-) -> Coordinator {
-    let coordinator = Coordinator::default().with_key(key.clone());
-    match result {
-        Ok(endpoint) => coordinator
-            .with_node_id(messages::BrokerId(endpoint.id.0))
-            .with_host(endpoint.host)
-            .with_port(endpoint.port)
-            .with_error_message(Some(wire_str(""))),
-        Err(code) => coordinator
-            .with_error_code(code as i16)
-            .with_error_message(Some(if is_known_type {
-                wire_str("")
-            } else {
-                error_message(code)
-            }))
-            .with_node_id(messages::BrokerId(-1))
-            .with_port(-1),
-    }
-}
-
-fn error_message(code: ErrorCode) -> StrBytes {
-    wire_str(match code {
-        ErrorCode::CoordinatorNotAvailable => "The coordinator is not available.",
+fn error_message(failure: &Coordinator) -> &'static str {
+    match ErrorCode::try_from(failure.error_code) {
+        Ok(ErrorCode::CoordinatorNotAvailable) => "The coordinator is not available.",
         _ => INVALID_REQUEST_MESSAGE,
-    })
+    }
 }

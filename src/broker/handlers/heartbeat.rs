@@ -7,12 +7,8 @@ use crate::error_mapping;
 use ottla_coordinator::group::HeartbeatParams;
 use ottla_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = HeartbeatRequest;
-
-    async fn handle(broker: &Broker, call: &Call<HeartbeatRequest>) -> HeartbeatResponse {
+impl Handler for HeartbeatRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let outcome = broker.groups.heartbeat(HeartbeatParams {
             group_id: arc_str(&request.group_id),

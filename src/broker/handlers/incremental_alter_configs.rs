@@ -22,15 +22,8 @@ use ottla_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterC
 
 const LOGGER: i8 = ConfigResourceType::BrokerLogger as i8;
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = IncrementalAlterConfigsRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<IncrementalAlterConfigsRequest>,
-    ) -> IncrementalAlterConfigsResponse {
+impl Handler<ControllerApis> for IncrementalAlterConfigsRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         if request.resources.iter().any(has_unknown_operation) {
             return Self::error_response(call, ErrorCode::UnknownServerError);
@@ -39,6 +32,7 @@ impl Handler<ControllerApis> for Api {
         let params = AlterConfigsParams {
             recipient: call.recipient(controller),
             resources: stored.map(to_config_edits).collect(),
+            replaces_all: false,
             validate_only: request.validate_only,
         };
         let mut results = Vec::new();
@@ -55,11 +49,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(
-        call: &Call<IncrementalAlterConfigsRequest>,
-        code: ErrorCode,
-    ) -> IncrementalAlterConfigsResponse {
+impl ForwardedHandler for IncrementalAlterConfigsRequest {
+    fn error_response(call: &Call<Self>, code: ErrorCode) -> Self::Response {
         let responses = call.request.resources.iter().map(|resource| {
             AlterConfigsResourceResponse::default()
                 .with_error_code(code as i16)
@@ -72,56 +63,48 @@ impl ForwardedHandler for Api {
 
     /// Only this broker has its loggers, and knows the static configuration that its dynamic
     /// configs must fit (Kafka: `ConfigAdminManager.preprocess`).
-    async fn handle_on_broker(
-        broker: &Broker,
-        call: &Call<IncrementalAlterConfigsRequest>,
-    ) -> IncrementalAlterConfigsResponse {
+    async fn handle_on_broker(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         if request.resources.iter().any(has_unknown_operation) {
             return Self::error_response(call, ErrorCode::UnknownServerError);
         }
         let own = edits_of_type(request, ConfigResourceType::Broker as i8);
-        let names = own.iter().map(|it| it.name.clone()).collect();
-        let verdict =
-            |index: usize| own[index].check_on_broker(&broker.image(), &broker.config.load());
-        let mut results = rejections_on_broker(broker, names, verdict).await;
+        let mut results = rejections_on_broker(broker, &own, false).await;
         results.extend(alter_loggers(broker.id, request));
         let mut rest = call.with_request(request.clone());
         let answered = ResourceOrder::of_results(&results);
         rest.request.resources.retain(|it| !answered.contains(it.resource_type, &it.resource_name));
         let mut responses: Vec<_> = results.iter().map(resource_response).collect();
         if !rest.request.resources.is_empty() {
-            responses.extend(forward::<Self>(broker, &rest).await.responses);
+            responses.extend(forward(broker, &rest).await.responses);
         }
         in_request_order(request, responses)
     }
 }
 
-/// Selects the broker resources that a broker does not forward. `verdict` checks the one at an index
-/// of `names`, and gives the resulting configuration if its files must be tried.
+/// Returns the broker resources among `own` that this broker rejects by itself.
 pub async fn rejections_on_broker(
     broker: &Broker,
-    names: Vec<String>,
-    verdict: impl Fn(usize) -> Result<Option<BrokerConfig>, ControllerError>,
+    own: &[ConfigEdits],
+    replaces_all: bool,
 ) -> Vec<AlterConfigResult> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    names.iter().for_each(|name| *counts.entry(name).or_default() += 1);
+    own.iter().for_each(|edits| *counts.entry(&edits.name).or_default() += 1);
     // This broker's id has many spellings, but a request may have its files opened only once.
     let mut tried = BTreeSet::new();
     let mut rejections = Vec::new();
-    for (index, name) in names.iter().enumerate() {
-        let duplicate = Err(InvalidRequestError::DuplicateResource.into());
-        let result = match (counts[name.as_str()] == 1).then(|| verdict(index)) {
+    for edits in own {
+        let check = || edits.check_on_broker(replaces_all, &broker.image(), &broker.config.load());
+        let result = match (counts[edits.name.as_str()] == 1).then(check) {
             Some(Ok(None)) => Ok(()),
-            Some(Ok(Some(proposed))) if tried.insert(name.is_empty()) => {
+            Some(Ok(Some(proposed))) if tried.insert(edits.name.is_empty()) => {
                 check_files(broker, proposed).await
             }
             Some(Err(error)) => Err(error),
-            Some(Ok(Some(_))) | None => duplicate,
+            Some(Ok(Some(_))) | None => Err(InvalidRequestError::DuplicateResource.into()),
         };
         if result.is_err() {
-            let kind = ConfigResourceType::Broker as i8;
-            rejections.push(AlterConfigResult { kind, name: name.clone(), result });
+            rejections.push(edits.result(result));
         }
     }
     rejections

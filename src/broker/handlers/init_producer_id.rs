@@ -11,12 +11,8 @@ use ottla_metadata::TXN_TOPIC;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = InitProducerIdRequest;
-
-    async fn handle(broker: &Broker, call: &Call<InitProducerIdRequest>) -> InitProducerIdResponse {
+impl Handler for InitProducerIdRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let previous = ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch);
         let outcome = match (&request.transactional_id, previous.id.0 == -1, previous.epoch.0 == -1)

@@ -10,12 +10,8 @@ use ottla_coordinator::group::{JoinGroupError, JoinParams, JoinProtocol, JoinRes
 use ottla_protocol::messages::join_group_response::JoinGroupResponseMember;
 use ottla_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = JoinGroupRequest;
-
-    async fn handle(broker: &Broker, call: &Call<JoinGroupRequest>) -> JoinGroupResponse {
+impl Handler for JoinGroupRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let version = call.header.version;
         let outcome = broker.groups.join_group(to_params(call)).await;
         match outcome {
@@ -28,13 +24,10 @@ impl Handler for Api {
 fn to_params(call: &Call<JoinGroupRequest>) -> JoinParams {
     let request = &call.request;
     let version = call.header.version;
-    let protocols = request.protocols.iter();
-    let protocols = protocols
-        .map(|protocol| JoinProtocol {
-            name: arc_str(&protocol.name),
-            metadata: protocol.metadata.clone(),
-        })
-        .collect();
+    let protocols = request.protocols.iter().map(|protocol| JoinProtocol {
+        name: arc_str(&protocol.name),
+        metadata: protocol.metadata.clone(),
+    });
     JoinParams {
         group_id: arc_str(&request.group_id),
         member_id: arc_str(&request.member_id),
@@ -44,7 +37,7 @@ fn to_params(call: &Call<JoinGroupRequest>) -> JoinParams {
         session_timeout_ms: request.session_timeout_ms,
         rebalance_timeout_ms: rebalance_timeout_ms(request, version),
         protocol_type: arc_str(&request.protocol_type),
-        protocols,
+        protocols: protocols.collect(),
         requires_member_id: version >= 4,
         can_skip_assignment: version >= 9,
         reason: optional_arc_str(request.reason.as_ref()),
@@ -80,8 +73,6 @@ fn to_response(result: &JoinResult, version: i16) -> JoinGroupResponse {
 fn error_response(rejection: &JoinGroupError, version: i16) -> JoinGroupResponse {
     JoinGroupResponse::default()
         .with_error_code(error_mapping::group_code(&rejection.error) as i16)
-        .with_generation_id(-1)
-        .with_protocol_type(None)
         .with_protocol_name(if version >= 7 { None } else { Some(wire_str("")) })
         .with_member_id(wire_str(&rejection.member_id))
 }

@@ -9,12 +9,8 @@ use ottla_coordinator::group::{LeaveParams, LeavingMember, MemberLeaveResult};
 use ottla_protocol::messages::leave_group_response::MemberResponse;
 use ottla_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = LeaveGroupRequest;
-
-    async fn handle(broker: &Broker, call: &Call<LeaveGroupRequest>) -> LeaveGroupResponse {
+impl Handler for LeaveGroupRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let version = call.header.version;
         let outcome = broker.groups.leave_group(to_params(&call.request, version)).await;
         let response = LeaveGroupResponse::default();

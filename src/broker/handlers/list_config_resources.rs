@@ -18,15 +18,8 @@ const KINDS: &[ConfigResourceType] = &[
     ConfigResourceType::Topic,
 ];
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = ListConfigResourcesRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<ListConfigResourcesRequest>,
-    ) -> ListConfigResourcesResponse {
+impl Handler for ListConfigResourcesRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let supported: &[ConfigResourceType] = match call.header.version {
             0 => &[ConfigResourceType::ClientMetrics],
             _ => KINDS,

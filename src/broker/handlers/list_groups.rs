@@ -9,12 +9,8 @@ use ottla_coordinator::group::ListGroupsParams;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 use ottla_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = ListGroupsRequest;
-
-    async fn handle(broker: &Broker, call: &Call<ListGroupsRequest>) -> ListGroupsResponse {
+impl Handler for ListGroupsRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let names = |filter: &[ottla_protocol::StrBytes]| {
             filter.iter().map(ToString::to_string).collect::<Vec<String>>()
         };

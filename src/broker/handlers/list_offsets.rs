@@ -15,12 +15,8 @@ use ottla_protocol::messages::list_offsets::{
 use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use ottla_replica::{IsolationLevel, ListOffsetParams, ListedOffset, OffsetRequester, OffsetSpec};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = ListOffsetsRequest;
-
-    async fn handle(broker: &Broker, call: &Call<ListOffsetsRequest>) -> ListOffsetsResponse {
+impl Handler for ListOffsetsRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let version = call.header.version;
         let isolation = IsolationLevel::from_wire(request.isolation_level);
@@ -70,16 +66,10 @@ impl Handler for Api {
 
 fn duplicate_partitions(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
     let mut seen = HashSet::new();
-    let mut duplicates = HashSet::new();
-    for topic in &request.topics {
-        for partition in &topic.partitions {
-            let name = (&*topic.name, partition.partition_index);
-            if !seen.insert(name) {
-                duplicates.insert(name);
-            }
-        }
-    }
-    duplicates
+    let names = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| (&*topic.name, partition.partition_index))
+    });
+    names.filter(|name| !seen.insert(*name)).collect()
 }
 
 fn to_params(

@@ -15,11 +15,7 @@ use ottla_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = ListPartitionReassignmentsRequest;
-
+impl Handler<ControllerApis> for ListPartitionReassignmentsRequest {
     fn repeat_limited_items(
         request: &ListPartitionReassignmentsRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
@@ -29,13 +25,10 @@ impl Handler<ControllerApis> for Api {
         })
     }
 
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<ListPartitionReassignmentsRequest>,
-    ) -> ListPartitionReassignmentsResponse {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         // Kafka ignores the timeout of this request.
-        let image = match controller.submit_within(ReadImageParams, None).await {
+        let image = match controller.submit(ReadImageParams).await {
             Ok(image) => image,
             Err(error) => {
                 return Self::error_response(call, error_mapping::controller_call_code(&error));
@@ -55,11 +48,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(
-        _: &Call<ListPartitionReassignmentsRequest>,
-        code: ErrorCode,
-    ) -> ListPartitionReassignmentsResponse {
+impl ForwardedHandler for ListPartitionReassignmentsRequest {
+    fn error_response(_: &Call<Self>, code: ErrorCode) -> Self::Response {
         ListPartitionReassignmentsResponse::default()
             .with_error_code(code as i16)
             .with_error_message(None)

@@ -19,23 +19,13 @@ use ottla_protocol::messages::{
 /// State names that Kafka accepts in a filter but that are never listed.
 const UNLISTED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = ListTransactionsRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<ListTransactionsRequest>,
-    ) -> ListTransactionsResponse {
+impl Handler for ListTransactionsRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let response = ListTransactionsResponse::default();
         let pattern = request.transactional_id_pattern.as_ref().filter(|text| !text.is_empty());
-        let pattern = match pattern.map(|text| TxnFilter::compile_pattern(text)).transpose() {
-            Ok(pattern) => pattern,
-            Err(_) => {
-                return response.with_error_code(ErrorCode::InvalidRegularExpression as i16);
-            }
+        let Ok(pattern) = pattern.map(|text| TxnFilter::compile_pattern(text)).transpose() else {
+            return response.with_error_code(ErrorCode::InvalidRegularExpression as i16);
         };
         let names = &request.state_filters;
         let mut seen = HashSet::new();

@@ -21,8 +21,6 @@ use ottla_protocol::messages::metadata_response::{
 };
 use ottla_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 
-pub struct Api;
-
 /// The properties of a request that affect how a topic is described.
 pub struct ResponseOptions<'a> {
     listener: &'a str,
@@ -38,10 +36,8 @@ impl<'a> ResponseOptions<'a> {
     }
 }
 
-impl Handler for Api {
-    type Request = MetadataRequest;
-
-    async fn handle(broker: &Broker, call: &Call<MetadataRequest>) -> MetadataResponse {
+impl Handler for MetadataRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let version = call.header.version;
         let options = ResponseOptions::new(request, &call.listener.name, version);
@@ -97,14 +93,14 @@ fn describe_topics_by_id(
 ) -> Vec<MetadataResponseTopic> {
     let mut seen = HashSet::new();
     let ids = topics.iter().map(|topic| topic.topic_id);
-    let ids: Vec<Uuid> = ids.filter(|id| !id.is_nil() && seen.insert(*id)).collect();
-    let is_known = |id: &Uuid| image.topics().by_id(TopicId(*id)).is_some();
-    let (known, unknown_ids): (Vec<Uuid>, Vec<Uuid>) = ids.into_iter().partition(is_known);
-    let unknown_ids = unknown_ids.into_iter();
-    let mut entries: Vec<MetadataResponseTopic> =
-        unknown_ids.map(|id| topic_error(None, id, ErrorCode::UnknownTopicId, options)).collect();
-    let known = known.into_iter().filter_map(|id| image.topics().by_id(TopicId(id)));
-    entries.extend(known.map(|topic| describe_topic(topic, image, options)));
+    let (mut entries, mut known) = (Vec::new(), Vec::new());
+    for id in ids.filter(|id| !id.is_nil() && seen.insert(*id)) {
+        match image.topics().by_id(TopicId(id)) {
+            Some(topic) => known.push(describe_topic(topic, image, options)),
+            None => entries.push(topic_error(None, id, ErrorCode::UnknownTopicId, options)),
+        }
+    }
+    entries.append(&mut known);
     entries
 }
 

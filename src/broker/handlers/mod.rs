@@ -1,9 +1,9 @@
 //! One handler per API key, each in the file named after its API.
 //!
-//! To add an API, implement [`Handler`] in a new file for each role that serves it, list it in
-//! `handlers!` below, and implement [`Authorize`] for its request. The crate does not compile until
-//! every served key has all three. Produce, a broker's Fetch and Envelope run in several stages, so
-//! the dispatchers have a method for each instead.
+//! To add an API, implement [`Handler`] for its request in a new file, once for each role that
+//! serves it, list the request in `handlers!` below, and implement [`Authorize`] for it. The crate
+//! does not compile until every served key has all three. Produce, a broker's Fetch and Envelope
+//! run in several stages, so the dispatchers have a method for each instead.
 
 mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
@@ -86,21 +86,21 @@ use std::sync::Arc;
 
 use super::authorization::Authorize;
 use super::dispatch::refuse;
-use super::forwarding::Forwarding;
 use super::{Broker, ControllerApis, Dispatcher};
+use describe_delegation_token::TokenQuery;
+use fetch_metadata::MetadataFetchRequest;
 use ottla_controller::Recipient;
 use ottla_net::{AdvertisedHost, IncomingRequest, ListenerInfo, RequestProgress};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::header::RequestHeader;
-use ottla_protocol::messages::EnvelopeResponse;
+use ottla_protocol::messages::describe_configs::StreamedDescribeConfigsRequest;
+use ottla_protocol::messages::*;
 use ottla_protocol::wire::WireRequest;
 use ottla_security::Session;
 
-pub type ResponseOf<R> = <R as WireRequest>::Response;
-
 /// Builds the response that fails a whole request with a code.
-pub type ErrorResponder<R> = fn(&Call<R>, ErrorCode) -> ResponseOf<R>;
+pub type ErrorResponder<R> = fn(&Call<R>, ErrorCode) -> <R as WireRequest>::Response;
 
 /// A request in progress. It is boxed, so that a connection's task is not as large as the largest
 /// handler's future.
@@ -185,24 +185,19 @@ impl<'a> RepeatLimitedItem<'a> {
 
 /// Serves one API key in the role `S`: converts the request, calls one lower crate and builds the
 /// response.
-pub trait Handler<S = Broker> {
-    const KEY: ApiKey = <Self::Request as WireRequest>::KEY;
+pub trait Handler<S = Broker>: Authorize + Send + Sync + 'static {
     /// The APIs of delegation tokens set this. With it, the dispatcher refuses a session that may
     /// not use them. As in Kafka, that comes before authorization.
-    const TOKEN_REFUSAL: Option<ErrorResponder<Self::Request>> = None;
-    type Request: Authorize + Send + Sync + 'static;
+    const TOKEN_REFUSAL: Option<ErrorResponder<Self>> = None;
 
     /// The items that make the response grow each time the request names them. The dispatcher
     /// rejects a request that repeats one too often (decision D10).
-    fn repeat_limited_items(_: &Self::Request) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
+    fn repeat_limited_items(_: &Self) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         std::iter::empty()
     }
 
     /// `call.request` holds only the items that the client is authorized for, possibly none.
-    fn handle(
-        role: &S,
-        call: &Call<Self::Request>,
-    ) -> impl Future<Output = ResponseOf<Self::Request>> + Send;
+    fn handle(role: &S, call: &Call<Self>) -> impl Future<Output = Self::Response> + Send;
 }
 
 macro_rules! handlers {
@@ -212,12 +207,8 @@ macro_rules! handlers {
             match incoming.header.key {
                 ApiKey::Produce => Box::pin(dispatcher.serve_produce(incoming)),
                 ApiKey::Fetch => Box::pin(dispatcher.serve_fetch(incoming)),
-                $(<$broker::Api as Handler>::KEY => {
-                    Box::pin(dispatcher.serve::<$broker::Api>(incoming))
-                })*
-                $(<$forwarded::Api as Handler<ControllerApis>>::KEY => {
-                    Box::pin(dispatcher.serve::<Forwarding<$forwarded::Api>>(incoming))
-                })*
+                $($broker::KEY => Box::pin(dispatcher.serve::<$broker>(incoming)),)*
+                $($forwarded::KEY => Box::pin(dispatcher.serve::<$forwarded>(incoming)),)*
                 key => Box::pin(ready(refuse(format!("{key} is not served on a broker listener")))),
             }
         }
@@ -228,12 +219,8 @@ macro_rules! handlers {
             incoming: IncomingRequest,
         ) -> Serving<'_> {
             match incoming.header.key {
-                $(<$controller::Api as Handler<ControllerApis>>::KEY => {
-                    Box::pin(dispatcher.serve::<$controller::Api>(incoming))
-                })*
-                $(<$forwarded::Api as Handler<ControllerApis>>::KEY => {
-                    Box::pin(dispatcher.serve::<$forwarded::Api>(incoming))
-                })*
+                $($controller::KEY => Box::pin(dispatcher.serve::<$controller>(incoming)),)*
+                $($forwarded::KEY => Box::pin(dispatcher.serve::<$forwarded>(incoming)),)*
                 key => Box::pin(ready(refuse(format!("{key} has no handler")))),
             }
         }
@@ -244,105 +231,104 @@ macro_rules! handlers {
             incoming: IncomingRequest,
         ) -> Option<Serving<'_, EnvelopeResponse>> {
             match incoming.header.key {
-                $(<$forwarded::Api as Handler<ControllerApis>>::KEY => {
-                    Some(Box::pin(dispatcher.serve_forwarded::<$forwarded::Api>(incoming)))
+                $($forwarded::KEY => {
+                    Some(Box::pin(dispatcher.serve_forwarded::<$forwarded>(incoming)))
                 })*
                 _ => None,
             }
         }
 
         const BROKER_KEYS: &[ApiKey] =
-            &[ApiKey::Produce, ApiKey::Fetch, $(<$broker::Api as Handler>::KEY),*];
+            &[ApiKey::Produce, ApiKey::Fetch, $($broker::KEY),*];
         const CONTROLLER_KEYS: &[ApiKey] =
-            &[ApiKey::Envelope, $(<$controller::Api as Handler<ControllerApis>>::KEY),*];
-        const FORWARDED_KEYS: &[ApiKey] =
-            &[$(<$forwarded::Api as Handler<ControllerApis>>::KEY),*];
+            &[ApiKey::Envelope, $($controller::KEY),*];
+        const FORWARDED_KEYS: &[ApiKey] = &[$($forwarded::KEY),*];
     };
 }
 
 handlers! {
     broker {
-        add_offsets_to_txn
-        add_partitions_to_txn
-        alter_replica_log_dirs
-        api_versions
-        consumer_group_describe
-        consumer_group_heartbeat
-        delete_groups
-        delete_records
-        describe_acls
-        describe_client_quotas
-        describe_cluster
-        describe_configs
-        describe_delegation_token
-        describe_groups
-        describe_log_dirs
-        describe_producers
-        describe_topic_partitions
-        describe_transactions
-        describe_user_scram_credentials
-        end_txn
-        find_coordinator
-        heartbeat
-        init_producer_id
-        join_group
-        leave_group
-        list_config_resources
-        list_groups
-        list_offsets
-        list_transactions
-        metadata
-        offset_commit
-        offset_delete
-        offset_fetch
-        offset_for_leader_epoch
-        sasl_authenticate
-        sasl_handshake
-        sync_group
-        txn_offset_commit
-        write_txn_markers
+        AddOffsetsToTxnRequest
+        AddPartitionsToTxnRequest
+        AlterReplicaLogDirsRequest
+        ApiVersionsRequest
+        ConsumerGroupDescribeRequest
+        ConsumerGroupHeartbeatRequest
+        DeleteGroupsRequest
+        DeleteRecordsRequest
+        DescribeAclsRequest
+        DescribeClientQuotasRequest
+        DescribeClusterRequest
+        StreamedDescribeConfigsRequest
+        TokenQuery
+        DescribeGroupsRequest
+        DescribeLogDirsRequest
+        DescribeProducersRequest
+        DescribeTopicPartitionsRequest
+        DescribeTransactionsRequest
+        DescribeUserScramCredentialsRequest
+        EndTxnRequest
+        FindCoordinatorRequest
+        HeartbeatRequest
+        InitProducerIdRequest
+        JoinGroupRequest
+        LeaveGroupRequest
+        ListConfigResourcesRequest
+        ListGroupsRequest
+        ListOffsetsRequest
+        ListTransactionsRequest
+        MetadataRequest
+        OffsetCommitRequest
+        OffsetDeleteRequest
+        OffsetFetchRequest
+        OffsetForLeaderEpochRequest
+        SaslAuthenticateRequest
+        SaslHandshakeRequest
+        SyncGroupRequest
+        TxnOffsetCommitRequest
+        WriteTxnMarkersRequest
     }
     controller {
-        allocate_producer_ids
-        alter_partition
-        api_versions
-        assign_replicas_to_dirs
-        broker_heartbeat
-        broker_registration
-        controller_registration
-        describe_acls
-        describe_cluster
-        describe_configs
-        describe_delegation_token
-        describe_user_scram_credentials
-        fetch_metadata
-        fetch_snapshot
-        sasl_authenticate
-        sasl_handshake
-        update_raft_voter
+        AllocateProducerIdsRequest
+        AlterPartitionRequest
+        ApiVersionsRequest
+        AssignReplicasToDirsRequest
+        BrokerHeartbeatRequest
+        BrokerRegistrationRequest
+        ControllerRegistrationRequest
+        DescribeAclsRequest
+        DescribeClusterRequest
+        StreamedDescribeConfigsRequest
+        TokenQuery
+        DescribeUserScramCredentialsRequest
+        MetadataFetchRequest
+        FetchSnapshotRequest
+        SaslAuthenticateRequest
+        SaslHandshakeRequest
+        UpdateRaftVoterRequest
     }
     forwarded {
-        add_raft_voter
-        alter_client_quotas
-        alter_configs
-        alter_partition_reassignments
-        alter_user_scram_credentials
-        create_acls
-        create_delegation_token
-        create_partitions
-        create_topics
-        delete_acls
-        delete_topics
-        describe_quorum
-        elect_leaders
-        expire_delegation_token
-        incremental_alter_configs
-        list_partition_reassignments
-        remove_raft_voter
-        renew_delegation_token
-        unregister_broker
-        unregister_controller
-        update_features
+        AddRaftVoterRequest
+        AlterClientQuotasRequest
+        AlterConfigsRequest
+        AlterPartitionReassignmentsRequest
+        AlterUserScramCredentialsRequest
+        CreateAclsRequest
+        CreateDelegationTokenRequest
+        CreatePartitionsRequest
+        CreateTopicsRequest
+        DeleteAclsRequest
+        DeleteTopicsRequest
+        DescribeQuorumRequest
+        ElectLeadersRequest
+        ExpireDelegationTokenRequest
+        IncrementalAlterConfigsRequest
+        ListPartitionReassignmentsRequest
+        RemoveRaftVoterRequest
+        RenewDelegationTokenRequest
+        UnregisterBrokerRequest
+        UnregisterControllerRequest
+        UpdateFeaturesRequest
     }
 }
 

@@ -14,12 +14,8 @@ use ottla_protocol::messages::offsets::{
 };
 use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = OffsetCommitRequest;
-
-    async fn handle(broker: &Broker, call: &Call<OffsetCommitRequest>) -> OffsetCommitResponse {
+impl Handler for OffsetCommitRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let version = call.header.version;
         let outcomes = broker.groups.commit_offsets(OffsetCommitParams {

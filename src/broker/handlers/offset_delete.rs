@@ -11,12 +11,8 @@ use ottla_protocol::messages::offset_delete_response::{
 };
 use ottla_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = OffsetDeleteRequest;
-
-    async fn handle(broker: &Broker, call: &Call<OffsetDeleteRequest>) -> OffsetDeleteResponse {
+impl Handler for OffsetDeleteRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let topics = call.request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| partition.partition_index);
             (arc_str(&topic.name), partitions.collect())

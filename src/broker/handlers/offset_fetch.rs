@@ -19,11 +19,7 @@ use ottla_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 /// Earlier versions name a single group.
 pub const FIRST_BATCHED_VERSION: i16 = 8;
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = OffsetFetchRequest;
-
+impl Handler for OffsetFetchRequest {
     fn repeat_limited_items(
         request: &OffsetFetchRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
@@ -41,7 +37,7 @@ impl Handler for Api {
         single_group.chain(batched_groups)
     }
 
-    async fn handle(broker: &Broker, call: &Call<OffsetFetchRequest>) -> OffsetFetchResponse {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let version = call.header.version;
         if version < FIRST_BATCHED_VERSION {
@@ -131,8 +127,6 @@ pub fn single_group_topic_error(
         OffsetFetchResponsePartition::default()
             .with_partition_index(*index)
             .with_committed_offset(-1)
-            .with_committed_leader_epoch(-1)
-            .with_metadata(Some(wire_str("")))
             .with_error_code(error_code)
     });
     OffsetFetchResponseTopic::default()
@@ -177,14 +171,10 @@ fn group_response(
     group: &OffsetFetchRequestGroup,
     outcome: Result<Vec<FetchedTopicOffsets>, GroupError>,
 ) -> OffsetFetchResponseGroup {
-    let group_id = group.group_id.clone();
+    let response = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
     match outcome {
-        Ok(topics) => OffsetFetchResponseGroup::default()
-            .with_group_id(group_id)
-            .with_topics(topics.iter().map(topic_response).collect()),
-        Err(error) => OffsetFetchResponseGroup::default()
-            .with_group_id(group_id)
-            .with_error_code(error_mapping::group_code(&error) as i16),
+        Ok(topics) => response.with_topics(topics.iter().map(topic_response).collect()),
+        Err(error) => response.with_error_code(error_mapping::group_code(&error) as i16),
     }
 }
 

@@ -13,15 +13,8 @@ use ottla_protocol::messages::offset_for_leader_epoch_response::{
 };
 use ottla_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = OffsetForLeaderEpochRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<OffsetForLeaderEpochRequest>,
-    ) -> OffsetForLeaderEpochResponse {
+impl Handler for OffsetForLeaderEpochRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let topics = call.request.topics.iter().map(|topic| {
             let partitions = topic
                 .partitions

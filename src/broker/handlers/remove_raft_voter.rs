@@ -10,29 +10,16 @@ use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use ottla_quorum::ReplicaKey;
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = RemoveRaftVoterRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<RemoveRaftVoterRequest>,
-    ) -> RemoveRaftVoterResponse {
-        match remove_voter(controller, &call.request).await {
-            Ok(()) => Self::error_response(call, ErrorCode::None),
-            Err(Outcome { code, message }) => {
-                RemoveRaftVoterResponse::default().with_error_code(code).with_error_message(message)
-            }
-        }
+impl Handler<ControllerApis> for RemoveRaftVoterRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
+        let failure = remove_voter(controller, &call.request).await.err();
+        let Outcome { code, message } = failure.unwrap_or(Outcome::bare(ErrorCode::None));
+        RemoveRaftVoterResponse::default().with_error_code(code).with_error_message(message)
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(
-        _: &Call<RemoveRaftVoterRequest>,
-        code: ErrorCode,
-    ) -> RemoveRaftVoterResponse {
+impl ForwardedHandler for RemoveRaftVoterRequest {
+    fn error_response(_: &Call<Self>, code: ErrorCode) -> Self::Response {
         RemoveRaftVoterResponse::default().with_error_code(code as i16).with_error_message(None)
     }
 }

@@ -10,15 +10,10 @@ use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 use ottla_protocol::wire::SecretBytes;
 
-type TokenCall = Call<RenewDelegationTokenRequest>;
+impl Handler<ControllerApis> for RenewDelegationTokenRequest {
+    const TOKEN_REFUSAL: Option<ErrorResponder<Self>> = Some(Self::error_response);
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    const TOKEN_REFUSAL: Option<ErrorResponder<Self::Request>> = Some(Self::error_response);
-    type Request = RenewDelegationTokenRequest;
-
-    async fn handle(controller: &ControllerApis, call: &TokenCall) -> RenewDelegationTokenResponse {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let params = RenewTokenParams {
             client: call.session.principal().clone(),
             hmac: SecretBytes(call.request.hmac.clone()),
@@ -32,8 +27,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(_: &TokenCall, code: ErrorCode) -> RenewDelegationTokenResponse {
+impl ForwardedHandler for RenewDelegationTokenRequest {
+    fn error_response(_: &Call<Self>, code: ErrorCode) -> Self::Response {
         RenewDelegationTokenResponse::default()
             .with_error_code(code as i16)
             .with_expiry_timestamp_ms(ERROR_TIMESTAMP)

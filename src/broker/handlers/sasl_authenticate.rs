@@ -6,12 +6,8 @@ use ottla_protocol::StrBytes;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
-pub struct Api;
-
-impl<S: Role> Handler<S> for Api {
-    type Request = SaslAuthenticateRequest;
-
-    async fn handle(_: &S, _: &Call<SaslAuthenticateRequest>) -> SaslAuthenticateResponse {
+impl<S: Role> Handler<S> for SaslAuthenticateRequest {
+    async fn handle(_: &S, _: &Call<Self>) -> Self::Response {
         let message = "SaslAuthenticate request received after successful authentication";
         SaslAuthenticateResponse::default()
             .with_error_code(ErrorCode::IllegalSaslState as i16)

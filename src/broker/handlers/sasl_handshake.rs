@@ -5,12 +5,8 @@ use crate::Role;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 
-pub struct Api;
-
-impl<S: Role> Handler<S> for Api {
-    type Request = SaslHandshakeRequest;
-
-    async fn handle(_: &S, _: &Call<SaslHandshakeRequest>) -> SaslHandshakeResponse {
+impl<S: Role> Handler<S> for SaslHandshakeRequest {
+    async fn handle(_: &S, _: &Call<Self>) -> Self::Response {
         SaslHandshakeResponse::default().with_error_code(ErrorCode::IllegalSaslState as i16)
     }
 }

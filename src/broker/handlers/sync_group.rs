@@ -8,12 +8,8 @@ use crate::error_mapping;
 use ottla_coordinator::group::{GroupClientError, SyncParams};
 use ottla_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = SyncGroupRequest;
-
-    async fn handle(broker: &Broker, call: &Call<SyncGroupRequest>) -> SyncGroupResponse {
+impl Handler for SyncGroupRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let names = (&request.protocol_type, &request.protocol_name);
         if call.header.version >= 5 && matches!(names, (None, _) | (_, None)) {

@@ -22,15 +22,8 @@ use ottla_protocol::messages::transactions::{
 };
 use ottla_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = TxnOffsetCommitRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<TxnOffsetCommitRequest>,
-    ) -> TxnOffsetCommitResponse {
+impl Handler for TxnOffsetCommitRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let version = call.header.version;
         let params = OffsetCommitParams {

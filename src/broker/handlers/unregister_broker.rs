@@ -8,15 +8,8 @@ use ottla_controller::UnregisterBrokerParams;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = UnregisterBrokerRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<UnregisterBrokerRequest>,
-    ) -> UnregisterBrokerResponse {
+impl Handler<ControllerApis> for UnregisterBrokerRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let params = UnregisterBrokerParams { id: BrokerId(call.request.broker_id) };
         let response = UnregisterBrokerResponse::default();
         match error_mapping::response_or_failure(controller.submit(params).await) {
@@ -28,11 +21,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(
-        _: &Call<UnregisterBrokerRequest>,
-        code: ErrorCode,
-    ) -> UnregisterBrokerResponse {
+impl ForwardedHandler for UnregisterBrokerRequest {
+    fn error_response(_: &Call<Self>, code: ErrorCode) -> Self::Response {
         UnregisterBrokerResponse::default().with_error_code(code as i16).with_error_message(None)
     }
 }

@@ -8,15 +8,8 @@ use ottla_controller::UnregisterControllerParams;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = UnregisterControllerRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<UnregisterControllerRequest>,
-    ) -> UnregisterControllerResponse {
+impl Handler<ControllerApis> for UnregisterControllerRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let params = UnregisterControllerParams { id: BrokerId(call.request.controller_id) };
         let response = UnregisterControllerResponse::default();
         match error_mapping::response_or_failure(controller.submit(params).await) {
@@ -28,11 +21,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(
-        _: &Call<UnregisterControllerRequest>,
-        code: ErrorCode,
-    ) -> UnregisterControllerResponse {
+impl ForwardedHandler for UnregisterControllerRequest {
+    fn error_response(_: &Call<Self>, code: ErrorCode) -> Self::Response {
         UnregisterControllerResponse::default()
             .with_error_code(code as i16)
             .with_error_message(None)

@@ -13,15 +13,8 @@ use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_protocol::messages::update_features_response::UpdatableFeatureResult;
 use ottla_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = UpdateFeaturesRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<UpdateFeaturesRequest>,
-    ) -> UpdateFeaturesResponse {
+impl Handler<ControllerApis> for UpdateFeaturesRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let voters = controller.quorum.describe().voters;
         let params = UpdateFeaturesParams {
@@ -55,8 +48,8 @@ impl Handler<ControllerApis> for Api {
     }
 }
 
-impl ForwardedHandler for Api {
-    fn error_response(_: &Call<UpdateFeaturesRequest>, code: ErrorCode) -> UpdateFeaturesResponse {
+impl ForwardedHandler for UpdateFeaturesRequest {
+    fn error_response(_: &Call<Self>, code: ErrorCode) -> Self::Response {
         UpdateFeaturesResponse::default().with_error_code(code as i16).with_error_message(None)
     }
 }

@@ -12,15 +12,8 @@ use ottla_protocol::messages::raft_voters::CurrentLeader;
 use ottla_protocol::messages::{UpdateRaftVoterRequest, UpdateRaftVoterResponse};
 use ottla_quorum::ReplicaKey;
 
-pub struct Api;
-
-impl Handler<ControllerApis> for Api {
-    type Request = UpdateRaftVoterRequest;
-
-    async fn handle(
-        controller: &ControllerApis,
-        call: &Call<UpdateRaftVoterRequest>,
-    ) -> UpdateRaftVoterResponse {
+impl Handler<ControllerApis> for UpdateRaftVoterRequest {
+    async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
         let failure = update_voter(controller, &call.request).await.err();
         let leader = leader_hint(controller);
         let current_leader = CurrentLeader::default()

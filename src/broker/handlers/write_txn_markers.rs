@@ -15,15 +15,8 @@ use ottla_protocol::messages::transactions::{
 };
 use ottla_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-pub struct Api;
-
-impl Handler for Api {
-    type Request = WriteTxnMarkersRequest;
-
-    async fn handle(
-        broker: &Broker,
-        call: &Call<WriteTxnMarkersRequest>,
-    ) -> WriteTxnMarkersResponse {
+impl Handler for WriteTxnMarkersRequest {
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let markers = &call.request.markers;
         let codes =
             broker.markers.write(markers.iter().flat_map(partition_markers).collect()).await;

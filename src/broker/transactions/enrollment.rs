@@ -112,10 +112,7 @@ async fn try_enroll_partitions(
         return results;
     }
     let names = || unverified.iter().map(|index| targets[*index].partition.name()).collect();
-    let mut responses = match writer.enrollment {
-        PartitionEnrollment::Implicit => add_partitions(broker, writer, names()).await,
-        PartitionEnrollment::Explicit { .. } => verify_partitions(broker, writer, names()).await,
-    };
+    let mut responses = enroll_locally(broker, writer, names()).await;
     if responses.first() == Some(&Err(RetriableTxnError::NotCoordinator.into())) {
         responses = Box::pin(enroll_remotely(broker, writer, names())).await;
     }
@@ -144,40 +141,26 @@ fn begin_verification(
     guard.unwrap_or(VerificationGuard::Required(None))
 }
 
-async fn add_partitions(
+async fn enroll_locally(
     broker: &Broker,
     writer: &TransactionalWriter,
     partitions: Vec<TopicPartition>,
 ) -> Vec<Result<(), TxnCoordinatorError>> {
+    let TransactionalWriter { transactional_id, producer, enrollment } = writer.clone();
     let count = partitions.len();
-    let added = broker.txns.add_partitions(AddPartitionsParams {
-        transactional_id: writer.transactional_id.clone(),
-        producer: writer.producer,
-        partitions: partitions.into_iter().collect(),
-        client_version: TransactionVersion::V2,
-    });
-    vec![added.await; count]
-}
-
-async fn verify_partitions(
-    broker: &Broker,
-    writer: &TransactionalWriter,
-    partitions: Vec<TopicPartition>,
-) -> Vec<Result<(), TxnCoordinatorError>> {
-    let count = partitions.len();
-    let params = VerifyPartitionsParams {
-        transactional_id: writer.transactional_id.clone(),
-        producer: writer.producer,
-        partitions,
+    if enrollment == PartitionEnrollment::Implicit {
+        let (partitions, client_version) =
+            (partitions.into_iter().collect(), TransactionVersion::V2);
+        let params = AddPartitionsParams { transactional_id, producer, partitions, client_version };
+        return vec![broker.txns.add_partitions(params).await; count];
+    }
+    let params = VerifyPartitionsParams { transactional_id, producer, partitions };
+    let to_result = |(_, is_enrolled)| match is_enrolled {
+        true => Ok(()),
+        false => Err(enrollment.not_enrolled_error().into()),
     };
-    let not_enrolled = writer.enrollment.not_enrolled_error();
     match broker.txns.verify_partitions(params).await {
-        Ok(verified) => {
-            let to_result = |(_, is_enrolled)| {
-                if is_enrolled { Ok(()) } else { Err(not_enrolled.into()) }
-            };
-            verified.into_iter().map(to_result).collect()
-        }
+        Ok(verified) => verified.into_iter().map(to_result).collect(),
         Err(error) => vec![Err(error); count],
     }
 }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use imbl::OrdSet;
 use tokio::sync::oneshot;
@@ -115,7 +115,7 @@ impl MarkerChannel {
         partitions: OrdSet<TopicPartition>,
     ) -> oneshot::Receiver<Vec<TopicPartition>> {
         let (finished, receiver) = oneshot::channel();
-        let mut queues = self.lock();
+        let mut queues = lock(&self.0.queues);
         let has_sender = queues.contains_key(&leader);
         queues.entry(leader).or_default().push_back(QueuedMarker { marker, partitions, finished });
         drop(queues);
@@ -145,7 +145,7 @@ impl MarkerChannel {
 
     /// Returns the markers for the next request, or removes the queue if it is empty.
     fn take_batch(&self, leader: BrokerId) -> Option<Vec<QueuedMarker>> {
-        let mut queues = self.lock();
+        let mut queues = lock(&self.0.queues);
         let queue = queues.get_mut(&leader)?;
         let mut producers = BTreeSet::new();
         let mut partition_count = 0;
@@ -187,10 +187,6 @@ impl MarkerChannel {
         }
         finished.retain(|partition| sent.contains(partition));
         finished
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerId, VecDeque<QueuedMarker>>> {
-        lock(&self.0.queues)
     }
 }
 

@@ -97,6 +97,7 @@ fn below_min_isr_the_last_members_stay_eligible() {
     fixture.submit(AlterConfigsParams {
         recipient: Recipient::Broker(BrokerId(1)),
         resources,
+        replaces_all: false,
         validate_only: false,
     });
     fixture.advance_to(8);

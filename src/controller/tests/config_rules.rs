@@ -33,6 +33,7 @@ impl ControllerFixture {
         let results = self.submit(AlterConfigsParams {
             recipient: Recipient::Broker(broker_id),
             resources,
+            replaces_all: false,
             validate_only: false,
         });
         code_and_message(&results[0].result)
@@ -191,12 +192,16 @@ fn a_brokers_settings_are_checked_against_its_own_configuration_only() {
     ];
     for (recipient, edits, code) in table {
         let case = format!("{recipient:?} {edits:?}");
-        let request =
-            AlterConfigsParams { recipient, resources: vec![edits], validate_only: false };
+        let request = AlterConfigsParams {
+            recipient,
+            resources: vec![edits],
+            replaces_all: false,
+            validate_only: false,
+        };
         assert_eq!(code_and_message(&fixture.submit(request)[0].result).0, code, "{case}");
     }
     let on_broker = |edits: ConfigEdits| {
-        code_and_message(&edits.check_on_broker(fixture.image(), &BrokerConfig::default())).0
+        code_and_message(&edits.check_on_broker(false, fixture.image(), &BrokerConfig::default())).0
     };
     assert_eq!(on_broker(cordon(&own)), 42, "this broker has no such directory");
     assert_eq!(on_broker(edits("7", "log.retention.ms", "1")), 42, "another broker");

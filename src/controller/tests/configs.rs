@@ -28,6 +28,7 @@ fn alter(
     let results = fixture.submit(AlterConfigsParams {
         recipient: Recipient::Broker(BrokerId(1)),
         resources,
+        replaces_all: false,
         validate_only,
     });
     results.iter().map(|result| code_and_message(&result.result)).collect()
@@ -165,14 +166,14 @@ fn per_broker_and_cluster_wide_configs_are_separate() {
 fn legacy_alter_replaces_all_settings() {
     type ResourceRow = (i8, &'static str, Vec<(&'static str, Option<&'static str>)>);
     let replace = |fixture: &mut ControllerFixture, requested: Vec<ResourceRow>, validate_only| {
-        let resources = requested.into_iter().map(|(kind, name, configs)| NewConfigs {
-            kind,
-            name: name.to_owned(),
-            configs: configs.iter().map(|(k, v)| ((*k).to_owned(), v.map(str::to_owned))).collect(),
+        let resources = requested.into_iter().map(|(kind, name, configs)| {
+            let rows: Vec<_> = configs.iter().map(|(key, value)| (*key, 0, *value)).collect();
+            edits(kind, name, &rows)
         });
-        let request = ReplaceConfigsParams {
+        let request = AlterConfigsParams {
             recipient: Recipient::Broker(BrokerId(1)),
             resources: resources.collect(),
+            replaces_all: true,
             validate_only,
         };
         fixture

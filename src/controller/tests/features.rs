@@ -182,6 +182,7 @@ fn enabling_elr_makes_min_isr_cluster_wide() {
     fixture.submit(AlterConfigsParams {
         recipient: Recipient::Broker(BrokerId(1)),
         resources,
+        replaces_all: false,
         validate_only: false,
     });
     let (_, written) = fixture.submit_with_records(update_request(&[(ELR, 1, UP)], false));
@@ -199,6 +200,7 @@ fn enabling_elr_makes_min_isr_cluster_wide() {
     fixture.submit(AlterConfigsParams {
         recipient: Recipient::Broker(BrokerId(1)),
         resources,
+        replaces_all: false,
         validate_only: false,
     });
     let (_, written) = fixture.submit_with_records(update_request(&[(ELR, 1, UP)], false));

@@ -142,6 +142,7 @@ fn a_partition_without_a_leader_keeps_its_eligible_replicas_when_its_minimum_cha
     fixture.submit(AlterConfigsParams {
         recipient: Recipient::Broker(BrokerId(4)),
         resources: vec![ConfigEdits { kind: 2, name: "t".to_owned(), edits }],
+        replaces_all: false,
         validate_only: false,
     });
     assert_eq!(fixture.summary(), "isr  elr 21 leader none epoch 1");
