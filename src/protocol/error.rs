@@ -1,12 +1,13 @@
-//! The table of Kafka's error codes: number, variant, Kafka's name, and whether it is retriable. A
-//! compat test compares it with that of Kafka 4.4.
+//! The table of Kafka's error codes: number, variant, Kafka's name, whether it is retriable, and the
+//! class and default message of its exception. A compat test compares it with that of Kafka 4.4.
 //!
 //! Modules below `broker` do not use these codes. They return typed errors, which `broker` maps.
 
 use std::fmt;
 
 macro_rules! error_codes {
-    ($($code:literal $name:ident $kafka:ident $($retriable:ident)?;)*) => {
+    ($($code:literal $name:ident $kafka:ident $($retriable:ident)?
+        $class:literal $message:literal;)*) => {
         /// An error code of the protocol. `as i16` gives its number on the wire.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         #[repr(i16)]
@@ -23,6 +24,13 @@ macro_rules! error_codes {
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$name => stringify!($kafka),)*
+                }
+            }
+
+            /// The class, without its package, and the default message of Java's exception.
+            pub const fn exception(self) -> (&'static str, &'static str) {
+                match self {
+                    $(Self::$name => ($class, $message),)*
                 }
             }
 
@@ -73,144 +81,144 @@ impl fmt::Display for ErrorCode {
 }
 
 error_codes! {
-     -1 UnknownServerError UNKNOWN_SERVER_ERROR;
-      0 None NONE;
-      1 OffsetOutOfRange OFFSET_OUT_OF_RANGE;
-      2 CorruptMessage CORRUPT_MESSAGE retriable;
-      3 UnknownTopicOrPartition UNKNOWN_TOPIC_OR_PARTITION retriable;
-      4 InvalidFetchSize INVALID_FETCH_SIZE;
-      5 LeaderNotAvailable LEADER_NOT_AVAILABLE retriable;
-      6 NotLeaderOrFollower NOT_LEADER_OR_FOLLOWER retriable;
-      7 RequestTimedOut REQUEST_TIMED_OUT retriable;
-      8 BrokerNotAvailable BROKER_NOT_AVAILABLE;
-      9 ReplicaNotAvailable REPLICA_NOT_AVAILABLE retriable;
-     10 MessageTooLarge MESSAGE_TOO_LARGE;
-     11 StaleControllerEpoch STALE_CONTROLLER_EPOCH;
-     12 OffsetMetadataTooLarge OFFSET_METADATA_TOO_LARGE;
-     13 NetworkException NETWORK_EXCEPTION retriable;
-     14 CoordinatorLoadInProgress COORDINATOR_LOAD_IN_PROGRESS retriable;
-     15 CoordinatorNotAvailable COORDINATOR_NOT_AVAILABLE retriable;
-     16 NotCoordinator NOT_COORDINATOR retriable;
-     17 InvalidTopicException INVALID_TOPIC_EXCEPTION;
-     18 RecordListTooLarge RECORD_LIST_TOO_LARGE;
-     19 NotEnoughReplicas NOT_ENOUGH_REPLICAS retriable;
-     20 NotEnoughReplicasAfterAppend NOT_ENOUGH_REPLICAS_AFTER_APPEND retriable;
-     21 InvalidRequiredAcks INVALID_REQUIRED_ACKS;
-     22 IllegalGeneration ILLEGAL_GENERATION;
-     23 InconsistentGroupProtocol INCONSISTENT_GROUP_PROTOCOL;
-     24 InvalidGroupId INVALID_GROUP_ID;
-     25 UnknownMemberId UNKNOWN_MEMBER_ID;
-     26 InvalidSessionTimeout INVALID_SESSION_TIMEOUT;
-     27 RebalanceInProgress REBALANCE_IN_PROGRESS;
-     28 InvalidCommitOffsetSize INVALID_COMMIT_OFFSET_SIZE;
-     29 TopicAuthorizationFailed TOPIC_AUTHORIZATION_FAILED;
-     30 GroupAuthorizationFailed GROUP_AUTHORIZATION_FAILED;
-     31 ClusterAuthorizationFailed CLUSTER_AUTHORIZATION_FAILED;
-     32 InvalidTimestamp INVALID_TIMESTAMP;
-     33 UnsupportedSaslMechanism UNSUPPORTED_SASL_MECHANISM;
-     34 IllegalSaslState ILLEGAL_SASL_STATE;
-     35 UnsupportedVersion UNSUPPORTED_VERSION;
-     36 TopicAlreadyExists TOPIC_ALREADY_EXISTS;
-     37 InvalidPartitions INVALID_PARTITIONS;
-     38 InvalidReplicationFactor INVALID_REPLICATION_FACTOR;
-     39 InvalidReplicaAssignment INVALID_REPLICA_ASSIGNMENT;
-     40 InvalidConfig INVALID_CONFIG;
-     41 NotController NOT_CONTROLLER retriable;
-     42 InvalidRequest INVALID_REQUEST;
-     43 UnsupportedForMessageFormat UNSUPPORTED_FOR_MESSAGE_FORMAT;
-     44 PolicyViolation POLICY_VIOLATION;
-     45 OutOfOrderSequenceNumber OUT_OF_ORDER_SEQUENCE_NUMBER;
-     46 DuplicateSequenceNumber DUPLICATE_SEQUENCE_NUMBER;
-     47 InvalidProducerEpoch INVALID_PRODUCER_EPOCH;
-     48 InvalidTxnState INVALID_TXN_STATE;
-     49 InvalidProducerIdMapping INVALID_PRODUCER_ID_MAPPING;
-     50 InvalidTransactionTimeout INVALID_TRANSACTION_TIMEOUT;
-     51 ConcurrentTransactions CONCURRENT_TRANSACTIONS retriable;
-     52 TransactionCoordinatorFenced TRANSACTION_COORDINATOR_FENCED;
-     53 TransactionalIdAuthorizationFailed TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
-     54 SecurityDisabled SECURITY_DISABLED;
-     55 OperationNotAttempted OPERATION_NOT_ATTEMPTED;
-     56 KafkaStorageError KAFKA_STORAGE_ERROR retriable;
-     57 LogDirNotFound LOG_DIR_NOT_FOUND;
-     58 SaslAuthenticationFailed SASL_AUTHENTICATION_FAILED;
-     59 UnknownProducerId UNKNOWN_PRODUCER_ID;
-     60 ReassignmentInProgress REASSIGNMENT_IN_PROGRESS;
-     61 DelegationTokenAuthDisabled DELEGATION_TOKEN_AUTH_DISABLED;
-     62 DelegationTokenNotFound DELEGATION_TOKEN_NOT_FOUND;
-     63 DelegationTokenOwnerMismatch DELEGATION_TOKEN_OWNER_MISMATCH;
-     64 DelegationTokenRequestNotAllowed DELEGATION_TOKEN_REQUEST_NOT_ALLOWED;
-     65 DelegationTokenAuthorizationFailed DELEGATION_TOKEN_AUTHORIZATION_FAILED;
-     66 DelegationTokenExpired DELEGATION_TOKEN_EXPIRED;
-     67 InvalidPrincipalType INVALID_PRINCIPAL_TYPE;
-     68 NonEmptyGroup NON_EMPTY_GROUP;
-     69 GroupIdNotFound GROUP_ID_NOT_FOUND;
-     70 FetchSessionIdNotFound FETCH_SESSION_ID_NOT_FOUND retriable;
-     71 InvalidFetchSessionEpoch INVALID_FETCH_SESSION_EPOCH retriable;
-     72 ListenerNotFound LISTENER_NOT_FOUND retriable;
-     73 TopicDeletionDisabled TOPIC_DELETION_DISABLED;
-     74 FencedLeaderEpoch FENCED_LEADER_EPOCH retriable;
-     75 UnknownLeaderEpoch UNKNOWN_LEADER_EPOCH retriable;
-     76 UnsupportedCompressionType UNSUPPORTED_COMPRESSION_TYPE;
-     77 StaleBrokerEpoch STALE_BROKER_EPOCH;
-     78 OffsetNotAvailable OFFSET_NOT_AVAILABLE retriable;
-     79 MemberIdRequired MEMBER_ID_REQUIRED;
-     80 PreferredLeaderNotAvailable PREFERRED_LEADER_NOT_AVAILABLE retriable;
-     81 GroupMaxSizeReached GROUP_MAX_SIZE_REACHED;
-     82 FencedInstanceId FENCED_INSTANCE_ID;
-     83 EligibleLeadersNotAvailable ELIGIBLE_LEADERS_NOT_AVAILABLE retriable;
-     84 ElectionNotNeeded ELECTION_NOT_NEEDED retriable;
-     85 NoReassignmentInProgress NO_REASSIGNMENT_IN_PROGRESS;
-     86 GroupSubscribedToTopic GROUP_SUBSCRIBED_TO_TOPIC;
-     87 InvalidRecord INVALID_RECORD;
-     88 UnstableOffsetCommit UNSTABLE_OFFSET_COMMIT retriable;
-     89 ThrottlingQuotaExceeded THROTTLING_QUOTA_EXCEEDED retriable;
-     90 ProducerFenced PRODUCER_FENCED;
-     91 ResourceNotFound RESOURCE_NOT_FOUND;
-     92 DuplicateResource DUPLICATE_RESOURCE;
-     93 UnacceptableCredential UNACCEPTABLE_CREDENTIAL;
-     94 InconsistentVoterSet INCONSISTENT_VOTER_SET;
-     95 InvalidUpdateVersion INVALID_UPDATE_VERSION;
-     96 FeatureUpdateFailed FEATURE_UPDATE_FAILED;
-     97 PrincipalDeserializationFailure PRINCIPAL_DESERIALIZATION_FAILURE;
-     98 SnapshotNotFound SNAPSHOT_NOT_FOUND;
-     99 PositionOutOfRange POSITION_OUT_OF_RANGE;
-    100 UnknownTopicId UNKNOWN_TOPIC_ID retriable;
-    101 DuplicateBrokerRegistration DUPLICATE_BROKER_REGISTRATION;
-    102 BrokerIdNotRegistered BROKER_ID_NOT_REGISTERED;
-    103 InconsistentTopicId INCONSISTENT_TOPIC_ID retriable;
-    104 InconsistentClusterId INCONSISTENT_CLUSTER_ID;
-    105 TransactionalIdNotFound TRANSACTIONAL_ID_NOT_FOUND;
-    106 FetchSessionTopicIdError FETCH_SESSION_TOPIC_ID_ERROR retriable;
-    107 IneligibleReplica INELIGIBLE_REPLICA;
-    108 NewLeaderElected NEW_LEADER_ELECTED;
-    109 OffsetMovedToTieredStorage OFFSET_MOVED_TO_TIERED_STORAGE;
-    110 FencedMemberEpoch FENCED_MEMBER_EPOCH;
-    111 UnreleasedInstanceId UNRELEASED_INSTANCE_ID;
-    112 UnsupportedAssignor UNSUPPORTED_ASSIGNOR;
-    113 StaleMemberEpoch STALE_MEMBER_EPOCH;
-    114 MismatchedEndpointType MISMATCHED_ENDPOINT_TYPE;
-    115 UnsupportedEndpointType UNSUPPORTED_ENDPOINT_TYPE;
-    116 UnknownControllerId UNKNOWN_CONTROLLER_ID;
-    117 UnknownSubscriptionId UNKNOWN_SUBSCRIPTION_ID;
-    118 TelemetryTooLarge TELEMETRY_TOO_LARGE;
-    119 InvalidRegistration INVALID_REGISTRATION;
-    120 TransactionAbortable TRANSACTION_ABORTABLE;
-    121 InvalidRecordState INVALID_RECORD_STATE;
-    122 ShareSessionNotFound SHARE_SESSION_NOT_FOUND retriable;
-    123 InvalidShareSessionEpoch INVALID_SHARE_SESSION_EPOCH retriable;
-    124 FencedStateEpoch FENCED_STATE_EPOCH;
-    125 InvalidVoterKey INVALID_VOTER_KEY;
-    126 DuplicateVoter DUPLICATE_VOTER;
-    127 VoterNotFound VOTER_NOT_FOUND;
-    128 InvalidRegularExpression INVALID_REGULAR_EXPRESSION;
-    129 RebootstrapRequired REBOOTSTRAP_REQUIRED;
-    130 StreamsInvalidTopology STREAMS_INVALID_TOPOLOGY;
-    131 StreamsInvalidTopologyEpoch STREAMS_INVALID_TOPOLOGY_EPOCH;
-    132 StreamsTopologyFenced STREAMS_TOPOLOGY_FENCED;
-    133 ShareSessionLimitReached SHARE_SESSION_LIMIT_REACHED retriable;
-    134 GroupDeletionFailed GROUP_DELETION_FAILED;
-    135 StreamsTopologyDescriptionUpdateFailed STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED;
-    136 ControllerIdNotRegistered CONTROLLER_ID_NOT_REGISTERED;
+     -1 UnknownServerError UNKNOWN_SERVER_ERROR "UnknownServerException" "The server experienced an unexpected error when processing the request.";
+      0 None NONE "" "";
+      1 OffsetOutOfRange OFFSET_OUT_OF_RANGE "OffsetOutOfRangeException" "The requested offset is not within the range of offsets maintained by the server.";
+      2 CorruptMessage CORRUPT_MESSAGE retriable "CorruptRecordException" "This message has failed its CRC checksum, exceeds the valid size, has a null key for a compacted topic, or is otherwise corrupt.";
+      3 UnknownTopicOrPartition UNKNOWN_TOPIC_OR_PARTITION retriable "UnknownTopicOrPartitionException" "This server does not host this topic-partition.";
+      4 InvalidFetchSize INVALID_FETCH_SIZE "InvalidFetchSizeException" "The requested fetch size is invalid.";
+      5 LeaderNotAvailable LEADER_NOT_AVAILABLE retriable "LeaderNotAvailableException" "There is no leader for this topic-partition as we are in the middle of a leadership election.";
+      6 NotLeaderOrFollower NOT_LEADER_OR_FOLLOWER retriable "NotLeaderOrFollowerException" "For requests intended only for the leader, this error indicates that the broker is not the current leader. For requests intended for any replica, this error indicates that the broker is not a replica of the topic partition.";
+      7 RequestTimedOut REQUEST_TIMED_OUT retriable "TimeoutException" "The request timed out.";
+      8 BrokerNotAvailable BROKER_NOT_AVAILABLE "BrokerNotAvailableException" "The broker is not available.";
+      9 ReplicaNotAvailable REPLICA_NOT_AVAILABLE retriable "ReplicaNotAvailableException" "The replica is not available for the requested topic-partition. Produce/Fetch requests and other requests intended only for the leader or follower return NOT_LEADER_OR_FOLLOWER if the broker is not a replica of the topic-partition.";
+     10 MessageTooLarge MESSAGE_TOO_LARGE "RecordTooLargeException" "The request included a message larger than the max message size the server will accept.";
+     11 StaleControllerEpoch STALE_CONTROLLER_EPOCH "ControllerMovedException" "The controller moved to another broker.";
+     12 OffsetMetadataTooLarge OFFSET_METADATA_TOO_LARGE "OffsetMetadataTooLarge" "The metadata field of the offset request was too large.";
+     13 NetworkException NETWORK_EXCEPTION retriable "NetworkException" "The server disconnected before a response was received.";
+     14 CoordinatorLoadInProgress COORDINATOR_LOAD_IN_PROGRESS retriable "CoordinatorLoadInProgressException" "The coordinator is loading and hence can't process requests.";
+     15 CoordinatorNotAvailable COORDINATOR_NOT_AVAILABLE retriable "CoordinatorNotAvailableException" "The coordinator is not available.";
+     16 NotCoordinator NOT_COORDINATOR retriable "NotCoordinatorException" "This is not the correct coordinator.";
+     17 InvalidTopicException INVALID_TOPIC_EXCEPTION "InvalidTopicException" "The request attempted to perform an operation on an invalid topic.";
+     18 RecordListTooLarge RECORD_LIST_TOO_LARGE "RecordBatchTooLargeException" "The request included message batch larger than the configured segment size on the server.";
+     19 NotEnoughReplicas NOT_ENOUGH_REPLICAS retriable "NotEnoughReplicasException" "Messages are rejected since there are fewer in-sync replicas than required.";
+     20 NotEnoughReplicasAfterAppend NOT_ENOUGH_REPLICAS_AFTER_APPEND retriable "NotEnoughReplicasAfterAppendException" "Messages are written to the log, but to fewer in-sync replicas than required.";
+     21 InvalidRequiredAcks INVALID_REQUIRED_ACKS "InvalidRequiredAcksException" "Produce request specified an invalid value for required acks.";
+     22 IllegalGeneration ILLEGAL_GENERATION "IllegalGenerationException" "Specified group generation id is not valid.";
+     23 InconsistentGroupProtocol INCONSISTENT_GROUP_PROTOCOL "InconsistentGroupProtocolException" "The group member's supported protocols are incompatible with those of existing members or first group member tried to join with empty protocol type or empty protocol list.";
+     24 InvalidGroupId INVALID_GROUP_ID "InvalidGroupIdException" "The group id is invalid.";
+     25 UnknownMemberId UNKNOWN_MEMBER_ID "UnknownMemberIdException" "The coordinator is not aware of this member.";
+     26 InvalidSessionTimeout INVALID_SESSION_TIMEOUT "InvalidSessionTimeoutException" "The session timeout is not within the range allowed by the broker (as configured by group.min.session.timeout.ms and group.max.session.timeout.ms).";
+     27 RebalanceInProgress REBALANCE_IN_PROGRESS "RebalanceInProgressException" "The group is rebalancing, so a rejoin is needed.";
+     28 InvalidCommitOffsetSize INVALID_COMMIT_OFFSET_SIZE "InvalidCommitOffsetSizeException" "The committing offset data size is not valid.";
+     29 TopicAuthorizationFailed TOPIC_AUTHORIZATION_FAILED "TopicAuthorizationException" "Topic authorization failed.";
+     30 GroupAuthorizationFailed GROUP_AUTHORIZATION_FAILED "GroupAuthorizationException" "Group authorization failed.";
+     31 ClusterAuthorizationFailed CLUSTER_AUTHORIZATION_FAILED "ClusterAuthorizationException" "Cluster authorization failed.";
+     32 InvalidTimestamp INVALID_TIMESTAMP "InvalidTimestampException" "The timestamp of the message is out of acceptable range.";
+     33 UnsupportedSaslMechanism UNSUPPORTED_SASL_MECHANISM "UnsupportedSaslMechanismException" "The broker does not support the requested SASL mechanism.";
+     34 IllegalSaslState ILLEGAL_SASL_STATE "IllegalSaslStateException" "Request is not valid given the current SASL state.";
+     35 UnsupportedVersion UNSUPPORTED_VERSION "UnsupportedVersionException" "The version of API is not supported.";
+     36 TopicAlreadyExists TOPIC_ALREADY_EXISTS "TopicExistsException" "Topic with this name already exists.";
+     37 InvalidPartitions INVALID_PARTITIONS "InvalidPartitionsException" "Number of partitions is below 1.";
+     38 InvalidReplicationFactor INVALID_REPLICATION_FACTOR "InvalidReplicationFactorException" "Replication factor is below 1 or larger than the number of available brokers.";
+     39 InvalidReplicaAssignment INVALID_REPLICA_ASSIGNMENT "InvalidReplicaAssignmentException" "Replica assignment is invalid.";
+     40 InvalidConfig INVALID_CONFIG "InvalidConfigurationException" "Configuration is invalid.";
+     41 NotController NOT_CONTROLLER retriable "NotControllerException" "This is not the correct controller for this cluster.";
+     42 InvalidRequest INVALID_REQUEST "InvalidRequestException" "This most likely occurs because of a request being malformed by the client library or the message was sent to an incompatible broker. See the broker logs for more details.";
+     43 UnsupportedForMessageFormat UNSUPPORTED_FOR_MESSAGE_FORMAT "UnsupportedForMessageFormatException" "The message format version on the broker does not support the request.";
+     44 PolicyViolation POLICY_VIOLATION "PolicyViolationException" "Request parameters do not satisfy the configured policy.";
+     45 OutOfOrderSequenceNumber OUT_OF_ORDER_SEQUENCE_NUMBER "OutOfOrderSequenceException" "The broker received an out of order sequence number.";
+     46 DuplicateSequenceNumber DUPLICATE_SEQUENCE_NUMBER "DuplicateSequenceException" "The broker received a duplicate sequence number.";
+     47 InvalidProducerEpoch INVALID_PRODUCER_EPOCH "InvalidProducerEpochException" "Producer attempted to produce with an old epoch.";
+     48 InvalidTxnState INVALID_TXN_STATE "InvalidTxnStateException" "The producer attempted a transactional operation in an invalid state.";
+     49 InvalidProducerIdMapping INVALID_PRODUCER_ID_MAPPING "InvalidPidMappingException" "The producer attempted to use a producer id which is not currently assigned to its transactional id.";
+     50 InvalidTransactionTimeout INVALID_TRANSACTION_TIMEOUT "InvalidTxnTimeoutException" "The transaction timeout is larger than the maximum value allowed by the broker (as configured by transaction.max.timeout.ms).";
+     51 ConcurrentTransactions CONCURRENT_TRANSACTIONS retriable "ConcurrentTransactionsException" "The producer attempted to update a transaction while another concurrent operation on the same transaction was ongoing.";
+     52 TransactionCoordinatorFenced TRANSACTION_COORDINATOR_FENCED "TransactionCoordinatorFencedException" "Indicates that the transaction coordinator sending a WriteTxnMarker is no longer the current coordinator for a given producer.";
+     53 TransactionalIdAuthorizationFailed TRANSACTIONAL_ID_AUTHORIZATION_FAILED "TransactionalIdAuthorizationException" "Transactional Id authorization failed.";
+     54 SecurityDisabled SECURITY_DISABLED "SecurityDisabledException" "Security features are disabled.";
+     55 OperationNotAttempted OPERATION_NOT_ATTEMPTED "OperationNotAttemptedException" "The broker did not attempt to execute this operation. This may happen for batched RPCs where some operations in the batch failed, causing the broker to respond without trying the rest.";
+     56 KafkaStorageError KAFKA_STORAGE_ERROR retriable "KafkaStorageException" "Disk error when trying to access log file on the disk.";
+     57 LogDirNotFound LOG_DIR_NOT_FOUND "LogDirNotFoundException" "The user-specified log directory is not found in the broker config.";
+     58 SaslAuthenticationFailed SASL_AUTHENTICATION_FAILED "SaslAuthenticationException" "SASL Authentication failed.";
+     59 UnknownProducerId UNKNOWN_PRODUCER_ID "UnknownProducerIdException" "This exception is raised by the broker if it could not locate the producer metadata associated with the producerId in question. This could happen if, for instance, the producer's records were deleted because their retention time had elapsed. Once the last records of the producerId are removed, the producer's metadata is removed from the broker, and future appends by the producer will return this exception.";
+     60 ReassignmentInProgress REASSIGNMENT_IN_PROGRESS "ReassignmentInProgressException" "A partition reassignment is in progress.";
+     61 DelegationTokenAuthDisabled DELEGATION_TOKEN_AUTH_DISABLED "DelegationTokenDisabledException" "Delegation Token feature is not enabled.";
+     62 DelegationTokenNotFound DELEGATION_TOKEN_NOT_FOUND "DelegationTokenNotFoundException" "Delegation Token is not found on server.";
+     63 DelegationTokenOwnerMismatch DELEGATION_TOKEN_OWNER_MISMATCH "DelegationTokenOwnerMismatchException" "Specified Principal is not valid Owner/Renewer.";
+     64 DelegationTokenRequestNotAllowed DELEGATION_TOKEN_REQUEST_NOT_ALLOWED "UnsupportedByAuthenticationException" "Delegation Token requests are not allowed on PLAINTEXT/1-way SSL channels and on delegation token authenticated channels.";
+     65 DelegationTokenAuthorizationFailed DELEGATION_TOKEN_AUTHORIZATION_FAILED "DelegationTokenAuthorizationException" "Delegation Token authorization failed.";
+     66 DelegationTokenExpired DELEGATION_TOKEN_EXPIRED "DelegationTokenExpiredException" "Delegation Token is expired.";
+     67 InvalidPrincipalType INVALID_PRINCIPAL_TYPE "InvalidPrincipalTypeException" "Supplied principalType is not supported.";
+     68 NonEmptyGroup NON_EMPTY_GROUP "GroupNotEmptyException" "The group is not empty.";
+     69 GroupIdNotFound GROUP_ID_NOT_FOUND "GroupIdNotFoundException" "The group id does not exist.";
+     70 FetchSessionIdNotFound FETCH_SESSION_ID_NOT_FOUND retriable "FetchSessionIdNotFoundException" "The fetch session ID was not found.";
+     71 InvalidFetchSessionEpoch INVALID_FETCH_SESSION_EPOCH retriable "InvalidFetchSessionEpochException" "The fetch session epoch is invalid.";
+     72 ListenerNotFound LISTENER_NOT_FOUND retriable "ListenerNotFoundException" "There is no listener on the leader broker that matches the listener on which metadata request was processed.";
+     73 TopicDeletionDisabled TOPIC_DELETION_DISABLED "TopicDeletionDisabledException" "Topic deletion is disabled.";
+     74 FencedLeaderEpoch FENCED_LEADER_EPOCH retriable "FencedLeaderEpochException" "The leader epoch in the request is older than the epoch on the broker.";
+     75 UnknownLeaderEpoch UNKNOWN_LEADER_EPOCH retriable "UnknownLeaderEpochException" "The leader epoch in the request is newer than the epoch on the broker.";
+     76 UnsupportedCompressionType UNSUPPORTED_COMPRESSION_TYPE "UnsupportedCompressionTypeException" "The requesting client does not support the compression type of given partition.";
+     77 StaleBrokerEpoch STALE_BROKER_EPOCH "StaleBrokerEpochException" "Broker epoch has changed.";
+     78 OffsetNotAvailable OFFSET_NOT_AVAILABLE retriable "OffsetNotAvailableException" "The leader high watermark has not caught up from a recent leader election so the offsets cannot be guaranteed to be monotonically increasing.";
+     79 MemberIdRequired MEMBER_ID_REQUIRED "MemberIdRequiredException" "The group member needs to have a valid member id before actually entering a consumer group.";
+     80 PreferredLeaderNotAvailable PREFERRED_LEADER_NOT_AVAILABLE retriable "PreferredLeaderNotAvailableException" "The preferred leader was not available.";
+     81 GroupMaxSizeReached GROUP_MAX_SIZE_REACHED "GroupMaxSizeReachedException" "The group has reached its maximum size.";
+     82 FencedInstanceId FENCED_INSTANCE_ID "FencedInstanceIdException" "The broker rejected this static consumer since another consumer with the same group.instance.id has registered with a different member.id.";
+     83 EligibleLeadersNotAvailable ELIGIBLE_LEADERS_NOT_AVAILABLE retriable "EligibleLeadersNotAvailableException" "Eligible topic partition leaders are not available.";
+     84 ElectionNotNeeded ELECTION_NOT_NEEDED retriable "ElectionNotNeededException" "Leader election not needed for topic partition.";
+     85 NoReassignmentInProgress NO_REASSIGNMENT_IN_PROGRESS "NoReassignmentInProgressException" "No partition reassignment is in progress.";
+     86 GroupSubscribedToTopic GROUP_SUBSCRIBED_TO_TOPIC "GroupSubscribedToTopicException" "Deleting offsets of a topic is forbidden while the consumer group is actively subscribed to it.";
+     87 InvalidRecord INVALID_RECORD "InvalidRecordException" "This record has failed the validation on broker and hence will be rejected.";
+     88 UnstableOffsetCommit UNSTABLE_OFFSET_COMMIT retriable "UnstableOffsetCommitException" "There are unstable offsets that need to be cleared.";
+     89 ThrottlingQuotaExceeded THROTTLING_QUOTA_EXCEEDED retriable "ThrottlingQuotaExceededException" "The throttling quota has been exceeded.";
+     90 ProducerFenced PRODUCER_FENCED "ProducerFencedException" "There is a newer producer with the same transactionalId which fences the current one.";
+     91 ResourceNotFound RESOURCE_NOT_FOUND "ResourceNotFoundException" "A request illegally referred to a resource that does not exist.";
+     92 DuplicateResource DUPLICATE_RESOURCE "DuplicateResourceException" "A request illegally referred to the same resource twice.";
+     93 UnacceptableCredential UNACCEPTABLE_CREDENTIAL "UnacceptableCredentialException" "Requested credential would not meet criteria for acceptability.";
+     94 InconsistentVoterSet INCONSISTENT_VOTER_SET "InconsistentVoterSetException" "Indicates that the either the sender or recipient of a voter-only request is not one of the expected voters.";
+     95 InvalidUpdateVersion INVALID_UPDATE_VERSION "InvalidUpdateVersionException" "The given update version was invalid.";
+     96 FeatureUpdateFailed FEATURE_UPDATE_FAILED "FeatureUpdateFailedException" "Unable to update finalized features due to an unexpected server error.";
+     97 PrincipalDeserializationFailure PRINCIPAL_DESERIALIZATION_FAILURE "PrincipalDeserializationException" "Request principal deserialization failed during forwarding. This indicates an internal error on the broker cluster security setup.";
+     98 SnapshotNotFound SNAPSHOT_NOT_FOUND "SnapshotNotFoundException" "Requested snapshot was not found.";
+     99 PositionOutOfRange POSITION_OUT_OF_RANGE "PositionOutOfRangeException" "Requested position is not greater than or equal to zero, and less than the size of the snapshot.";
+    100 UnknownTopicId UNKNOWN_TOPIC_ID retriable "UnknownTopicIdException" "This server does not host this topic ID.";
+    101 DuplicateBrokerRegistration DUPLICATE_BROKER_REGISTRATION "DuplicateBrokerRegistrationException" "This broker ID is already in use.";
+    102 BrokerIdNotRegistered BROKER_ID_NOT_REGISTERED "BrokerIdNotRegisteredException" "The given broker ID was not registered.";
+    103 InconsistentTopicId INCONSISTENT_TOPIC_ID retriable "InconsistentTopicIdException" "The log's topic ID did not match the topic ID in the request.";
+    104 InconsistentClusterId INCONSISTENT_CLUSTER_ID "InconsistentClusterIdException" "The clusterId in the request does not match that found on the server.";
+    105 TransactionalIdNotFound TRANSACTIONAL_ID_NOT_FOUND "TransactionalIdNotFoundException" "The transactionalId could not be found.";
+    106 FetchSessionTopicIdError FETCH_SESSION_TOPIC_ID_ERROR retriable "FetchSessionTopicIdException" "The fetch session encountered inconsistent topic ID usage.";
+    107 IneligibleReplica INELIGIBLE_REPLICA "IneligibleReplicaException" "The new ISR contains at least one ineligible replica.";
+    108 NewLeaderElected NEW_LEADER_ELECTED "NewLeaderElectedException" "The AlterPartition request successfully updated the partition state but the leader has changed.";
+    109 OffsetMovedToTieredStorage OFFSET_MOVED_TO_TIERED_STORAGE "OffsetMovedToTieredStorageException" "The requested offset is moved to tiered storage.";
+    110 FencedMemberEpoch FENCED_MEMBER_EPOCH "FencedMemberEpochException" "The member epoch is fenced by the group coordinator. The member must abandon all its partitions and rejoin.";
+    111 UnreleasedInstanceId UNRELEASED_INSTANCE_ID "UnreleasedInstanceIdException" "The instance ID is still used by another member in the consumer group. That member must leave first.";
+    112 UnsupportedAssignor UNSUPPORTED_ASSIGNOR "UnsupportedAssignorException" "The assignor or its version range is not supported by the consumer group.";
+    113 StaleMemberEpoch STALE_MEMBER_EPOCH "StaleMemberEpochException" "The member epoch is stale. The member must retry after receiving its updated member epoch via the ConsumerGroupHeartbeat API.";
+    114 MismatchedEndpointType MISMATCHED_ENDPOINT_TYPE "MismatchedEndpointTypeException" "The request was sent to an endpoint of the wrong type.";
+    115 UnsupportedEndpointType UNSUPPORTED_ENDPOINT_TYPE "UnsupportedEndpointTypeException" "This endpoint type is not supported yet.";
+    116 UnknownControllerId UNKNOWN_CONTROLLER_ID "UnknownControllerIdException" "This controller ID is not known.";
+    117 UnknownSubscriptionId UNKNOWN_SUBSCRIPTION_ID "UnknownSubscriptionIdException" "Client sent a push telemetry request with an invalid or outdated subscription ID.";
+    118 TelemetryTooLarge TELEMETRY_TOO_LARGE "TelemetryTooLargeException" "Client sent a push telemetry request larger than the maximum size the broker will accept.";
+    119 InvalidRegistration INVALID_REGISTRATION "InvalidRegistrationException" "The controller has considered the broker registration to be invalid.";
+    120 TransactionAbortable TRANSACTION_ABORTABLE "TransactionAbortableException" "The server encountered an error with the transaction. The client can abort the transaction to continue using this transactional ID.";
+    121 InvalidRecordState INVALID_RECORD_STATE "InvalidRecordStateException" "The record state is invalid. The acknowledgement of delivery could not be completed.";
+    122 ShareSessionNotFound SHARE_SESSION_NOT_FOUND retriable "ShareSessionNotFoundException" "The share session was not found.";
+    123 InvalidShareSessionEpoch INVALID_SHARE_SESSION_EPOCH retriable "InvalidShareSessionEpochException" "The share session epoch is invalid.";
+    124 FencedStateEpoch FENCED_STATE_EPOCH "FencedStateEpochException" "The coordinator rejected the request because the state epoch did not match.";
+    125 InvalidVoterKey INVALID_VOTER_KEY "InvalidVoterKeyException" "The voter key doesn't match the receiving replica's key.";
+    126 DuplicateVoter DUPLICATE_VOTER "DuplicateVoterException" "The voter is already part of the set of voters.";
+    127 VoterNotFound VOTER_NOT_FOUND "VoterNotFoundException" "The voter is not part of the set of voters.";
+    128 InvalidRegularExpression INVALID_REGULAR_EXPRESSION "InvalidRegularExpression" "The regular expression is not valid.";
+    129 RebootstrapRequired REBOOTSTRAP_REQUIRED "RebootstrapRequiredException" "Client metadata is stale. The client should rebootstrap to obtain new metadata.";
+    130 StreamsInvalidTopology STREAMS_INVALID_TOPOLOGY "StreamsInvalidTopologyException" "The supplied topology is invalid.";
+    131 StreamsInvalidTopologyEpoch STREAMS_INVALID_TOPOLOGY_EPOCH "StreamsInvalidTopologyEpochException" "The supplied topology epoch is invalid.";
+    132 StreamsTopologyFenced STREAMS_TOPOLOGY_FENCED "StreamsTopologyFencedException" "The supplied topology epoch is outdated.";
+    133 ShareSessionLimitReached SHARE_SESSION_LIMIT_REACHED retriable "ShareSessionLimitReachedException" "The limit of share sessions has been reached.";
+    134 GroupDeletionFailed GROUP_DELETION_FAILED "GroupDeletionFailedException" "DeleteGroups could not complete; see the error message on the per-group result for details.";
+    135 StreamsTopologyDescriptionUpdateFailed STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED "StreamsTopologyDescriptionUpdateFailedException" "The broker could not process the topology description update; see the error message for details.";
+    136 ControllerIdNotRegistered CONTROLLER_ID_NOT_REGISTERED "ControllerIdNotRegisteredException" "The given controller ID was not registered.";
 }
 
 #[cfg(test)]
