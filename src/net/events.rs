@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use tracing::{debug, error, info, warn};
 
+use super::connection::{DisconnectReason, NetworkContext};
 use super::limits::LimitKind;
-use ottla_base::env::Instant;
-use ottla_base::telemetry::{Event, Metrics, RateLimit};
+use super::validation::InvalidFrameError;
+use ottla_base::telemetry::{Metrics, RateLimit};
 use ottla_protocol::api::ApiKey;
 
 /// A warning that a peer can trigger at will is logged at most once per interval.
@@ -32,79 +33,6 @@ impl Default for WarningRateLimits {
     }
 }
 
-pub struct AcceptFailed<'a> {
-    pub listener: &'a str,
-    pub error: &'a io::Error,
-    pub limits: &'a WarningRateLimits,
-    pub now: Instant,
-}
-
-impl Event for AcceptFailed<'_> {
-    fn emit(self, _: &Metrics) {
-        if let Some(suppressed) = self.limits.accepts.try_acquire(self.now.0) {
-            warn!(self.listener, error = %self.error, suppressed, "accepting a connection failed");
-        }
-    }
-}
-
-/// A connection was closed because of a limit, such as `max.connections.per.ip`.
-pub struct ConnectionRejected<'a> {
-    pub limit: LimitKind,
-    pub listener: &'a str,
-    pub peer: SocketAddr,
-    pub limits: &'a WarningRateLimits,
-    pub now: Instant,
-}
-
-impl Event for ConnectionRejected<'_> {
-    fn emit(self, metrics: &Metrics) {
-        metrics.connections_refused.with_label_values(&[self.listener]).inc();
-        if let Some(suppressed) = self.limits.connections.try_acquire(self.now.0) {
-            let limit = self.limit.name();
-            warn!(peer = %self.peer, suppressed, "connection rejected, {limit} reached");
-        }
-    }
-}
-
-pub struct ConnectionAccepted<'a> {
-    pub listener: &'a str,
-    pub peer: SocketAddr,
-}
-
-impl Event for ConnectionAccepted<'_> {
-    fn emit(self, metrics: &Metrics) {
-        metrics.connections.with_label_values(&[self.listener]).inc();
-        metrics.connections_accepted.with_label_values(&[self.listener]).inc();
-        // Create the series at zero, or its first increment would not show in a rate.
-        metrics.connections_closed.with_label_values(&[self.listener]);
-        debug!(self.listener, peer = %self.peer, "connection accepted");
-    }
-}
-
-pub struct ConnectionClosed<'a> {
-    pub listener: &'a str,
-    pub peer: SocketAddr,
-    pub reason: &'a str,
-    pub was_idle: bool,
-}
-
-impl Event for ConnectionClosed<'_> {
-    fn emit(self, metrics: &Metrics) {
-        metrics.connections.with_label_values(&[self.listener]).dec();
-        metrics.connections_closed.with_label_values(&[self.listener]).inc();
-        if self.was_idle {
-            metrics.connections_idle_closed.inc();
-        }
-        debug!(self.listener, peer = %self.peer, self.reason, "connection closed");
-    }
-}
-
-/// A TLS handshake with nothing to follow, a SASL login or a re-authentication has succeeded.
-pub struct LoginSucceeded<'a> {
-    pub listener: &'a str,
-    pub kind: LoginKind,
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum LoginKind {
     First,
@@ -113,87 +41,103 @@ pub enum LoginKind {
     Reauthentication,
 }
 
-impl Event for LoginSucceeded<'_> {
-    fn emit(self, metrics: &Metrics) {
-        let is_first = self.kind != LoginKind::Reauthentication;
-        let counter = if is_first { &metrics.logins } else { &metrics.relogins };
-        counter.with_label_values(&[self.listener]).inc();
-        if self.kind == LoginKind::WithoutReauthentication {
-            metrics.logins_without_reauth.with_label_values(&[self.listener]).inc();
+impl NetworkContext {
+    pub(super) fn accept_failed(&self, listener: &str, error: &io::Error) {
+        if let Some(suppressed) = self.warn_limits.accepts.try_acquire(self.env.clock.now().0) {
+            warn!(self.listener = listener, %error, suppressed, "accepting a connection failed");
         }
     }
-}
 
-/// Creates the series of a secured listener at zero, so that their first increments show in a rate.
-pub fn create_login_series(metrics: &Metrics, listener: &str) {
-    let Metrics { logins, relogins, logins_without_reauth, logins_failed, relogins_failed, .. } =
-        metrics;
-    for counter in [logins, relogins, logins_without_reauth, logins_failed, relogins_failed] {
-        counter.with_label_values(&[listener]);
+    /// A connection was closed because of a limit, such as `max.connections.per.ip`.
+    pub(super) fn connection_rejected(&self, listener: &str, peer: SocketAddr, limit: LimitKind) {
+        self.metrics.connections_refused.with_label_values(&[listener]).inc();
+        if let Some(suppressed) = self.warn_limits.connections.try_acquire(self.env.clock.now().0) {
+            warn!(%peer, suppressed, "connection rejected, {} reached", limit.name());
+        }
     }
-}
 
-/// A TLS handshake, a SASL login or a re-authentication has failed.
-pub struct LoginFailed<'a> {
-    pub listener: &'a str,
-    pub peer: SocketAddr,
-    pub reason: &'a str,
-    pub is_reauthentication: bool,
-    pub limits: &'a WarningRateLimits,
-    pub now: Instant,
-}
+    pub(super) fn connection_accepted(&self, listener: &str, peer: SocketAddr) {
+        self.metrics.connections.with_label_values(&[listener]).inc();
+        self.metrics.connections_accepted.with_label_values(&[listener]).inc();
+        // Create the series at zero, or its first increment would not show in a rate.
+        self.metrics.connections_closed.with_label_values(&[listener]);
+        debug!(self.listener = listener, %peer, "connection accepted");
+    }
 
-impl Event for LoginFailed<'_> {
-    fn emit(self, metrics: &Metrics) {
-        let (counter, attempt) = match self.is_reauthentication {
-            true => (&metrics.relogins_failed, "re-authentication"),
-            false => (&metrics.logins_failed, "authentication"),
+    pub(super) fn connection_closed(
+        &self,
+        listener: &str,
+        peer: SocketAddr,
+        reason: &DisconnectReason,
+    ) {
+        self.metrics.connections.with_label_values(&[listener]).dec();
+        self.metrics.connections_closed.with_label_values(&[listener]).inc();
+        if matches!(reason, DisconnectReason::Idle) {
+            self.metrics.connections_idle_closed.inc();
+        }
+        let reason = reason.to_string();
+        debug!(self.listener = listener, %peer, self.reason = reason, "connection closed");
+    }
+
+    /// Creates the series of a secured listener at zero, so that their first increments show in a rate.
+    pub(super) fn create_login_series(&self, listener: &str) {
+        let Metrics {
+            logins, relogins, logins_without_reauth, logins_failed, relogins_failed, ..
+        } = &*self.metrics;
+        for counter in [logins, relogins, logins_without_reauth, logins_failed, relogins_failed] {
+            counter.with_label_values(&[listener]);
+        }
+    }
+
+    /// A TLS handshake with nothing to follow, a SASL login or a re-authentication has succeeded.
+    pub(super) fn login_succeeded(&self, listener: &str, kind: LoginKind) {
+        let is_first = kind != LoginKind::Reauthentication;
+        let counter = if is_first { &self.metrics.logins } else { &self.metrics.relogins };
+        counter.with_label_values(&[listener]).inc();
+        if kind == LoginKind::WithoutReauthentication {
+            self.metrics.logins_without_reauth.with_label_values(&[listener]).inc();
+        }
+    }
+
+    /// A TLS handshake, a SASL login or a re-authentication has failed.
+    pub(super) fn login_failed(
+        &self,
+        listener: &str,
+        peer: SocketAddr,
+        reason: &str,
+        is_first: bool,
+    ) {
+        let (counter, attempt) = match is_first {
+            true => (&self.metrics.logins_failed, "authentication"),
+            false => (&self.metrics.relogins_failed, "re-authentication"),
         };
-        counter.with_label_values(&[self.listener]).inc();
-        if let Some(suppressed) = self.limits.logins.try_acquire(self.now.0) {
+        counter.with_label_values(&[listener]).inc();
+        if let Some(suppressed) = self.warn_limits.logins.try_acquire(self.env.clock.now().0) {
             // A field that is a string is escaped, which a certificate's subject needs.
-            let Self { listener, peer, reason, .. } = self;
             info!(listener, %peer, reason, suppressed, "{attempt} failed");
         }
     }
-}
 
-/// A frame was malformed or over its budget, and its connection is closed.
-pub struct FrameRejected<'a> {
-    pub peer: SocketAddr,
-    pub api_key: Option<i16>,
-    pub version: Option<i16>,
-    pub reason: &'a str,
-    pub limits: &'a WarningRateLimits,
-    pub now: Instant,
-}
-
-impl Event for FrameRejected<'_> {
-    fn emit(self, metrics: &Metrics) {
-        metrics.frames_refused.inc();
-        if let Some(suppressed) = self.limits.frames.try_acquire(self.now.0) {
-            let api_key = self.api_key.and_then(|key| ApiKey::try_from(key).ok());
+    /// A frame was malformed or over its budget, and its connection is closed.
+    pub(super) fn frame_rejected(&self, peer: SocketAddr, invalid: &InvalidFrameError) {
+        self.metrics.frames_refused.inc();
+        if let Some(suppressed) = self.warn_limits.frames.try_acquire(self.env.clock.now().0) {
+            let api_key = invalid.api_key.and_then(|key| ApiKey::try_from(key).ok());
             warn!(
-                peer = %self.peer,
+                %peer,
                 api_key = api_key.map(ApiKey::name),
-                version = self.version,
-                reason = self.reason,
+                version = invalid.version,
+                reason = invalid.reason,
                 suppressed,
                 "request frame rejected, closing the connection"
             );
         }
     }
-}
 
-/// A handler panicked, which is a bug. Its connection is closed and the node keeps running.
-pub struct HandlerPanicked<'a> {
-    pub api_key: &'a str,
-    pub panic: &'a str,
-}
-
-impl Event for HandlerPanicked<'_> {
-    fn emit(self, metrics: &Metrics) {
-        metrics.handler_panics.inc();
-        error!(self.api_key, self.panic, "request handling panicked, closing the connection");
+    /// A handler panicked, which is a bug. Its connection is closed and the node keeps running.
+    pub(super) fn handler_panicked(&self, key: ApiKey, panic: &str) {
+        self.metrics.handler_panics.inc();
+        let message = "request handling panicked, closing the connection";
+        error!(self.api_key = key.name(), self.panic = panic, "{message}");
     }
 }

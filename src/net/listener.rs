@@ -1,7 +1,7 @@
 //! The accept loop of one listener, and the signal that shuts it and its connections down.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,12 +10,9 @@ use tokio_util::task::TaskTracker;
 
 use super::advertising::{AdvertisedHost, choose_host};
 use super::connection::{Connection, NetworkContext};
-use super::events::{AcceptFailed, ConnectionAccepted, ConnectionRejected, create_login_series};
-use super::limits::{ConnectionQuotas, ConnectionSlot, LimitKind};
-use super::pending_logins::PendingLogin;
+use super::limits::{ConnectionQuotas, LimitKind};
 use super::{ListenerInfo, Service};
 use ottla_base::env::{Files, Listener, Stream};
-use ottla_base::telemetry::Event as _;
 use ottla_security::quota::ConnectionRates;
 
 /// The pause after a failed accept. `EMFILE` clears when a connection closes.
@@ -69,27 +66,16 @@ pub async fn serve<S: Service>(acceptor: Acceptor, service: Arc<S>) {
         let accepted = tokio::select! {
             biased;
             () = &mut shutdown => return,
-            accepted = acceptor.accept() => accepted,
+            accepted = acceptor.accept(&service) => accepted,
         };
-        let Admission { stream, peer, slot, login } = match accepted {
-            Ok(Some(admission)) => admission,
-            Ok(None) => continue,
+        match accepted {
+            Ok(Some(connection)) => connection.spawn(context.shutdown.open_connections.token()),
+            Ok(None) => {}
             Err(error) => {
-                let listener = &info.name;
-                let limits = &context.warn_limits;
-                let now = context.env.clock.now();
-                AcceptFailed { listener, error: &error, limits, now }.emit(&context.metrics);
+                context.accept_failed(&info.name, &error);
                 context.env.clock.sleep(ACCEPT_RETRY_BACKOFF).await;
-                continue;
             }
-        };
-        ConnectionAccepted { listener: &info.name, peer }.emit(&context.metrics);
-        let client_info = listener_info_for_client(info, &stream, peer.ip(), &context.env.files);
-        let connection =
-            Connection::new(stream, peer, client_info, service.clone(), context.clone())
-                .with_slot(slot)
-                .with_login(login);
-        connection.spawn(context.shutdown.open_connections.token());
+        }
     }
 }
 
@@ -104,14 +90,6 @@ pub struct Acceptor {
     held: Arc<Semaphore>,
 }
 
-struct Admission {
-    stream: Stream,
-    peer: SocketAddr,
-    slot: ConnectionSlot,
-    /// Every connection of a secured listener has one.
-    login: Option<PendingLogin>,
-}
-
 impl Acceptor {
     pub fn new(
         listener: Listener,
@@ -121,14 +99,14 @@ impl Acceptor {
         rates: Arc<ConnectionRates>,
     ) -> Self {
         if context.security.is_some() {
-            create_login_series(&context.metrics, &info.name);
+            context.create_login_series(&info.name);
         }
         let held = Arc::new(Semaphore::new(HELD_CONNECTIONS_MAX));
         Self { listener, info, context, quotas, rates, held }
     }
 
     /// Returns the next connection, or `None` if a limit has rejected it.
-    async fn accept(&self) -> io::Result<Option<Admission>> {
+    async fn accept<S: Service>(&self, service: &Arc<S>) -> io::Result<Option<Connection<S>>> {
         let Self { info, context, quotas, .. } = self;
         let clock = &context.env.clock;
         // As in Kafka, accept before acquiring, so that an idle listener holds no slot.
@@ -137,7 +115,7 @@ impl Acceptor {
         if !info.is_controller
             && let Err(delay) = self.rates.admit(peer.ip(), clock.now())
         {
-            self.report_rejection(LimitKind::RatePerIp, peer);
+            context.connection_rejected(&info.name, peer, LimitKind::RatePerIp);
             self.close_after(stream, delay);
             return Ok(None);
         }
@@ -145,7 +123,7 @@ impl Acceptor {
         let slot = match quotas.acquire(info, peer.ip(), is_local, clock).await {
             Ok(slot) => slot,
             Err(limit) => {
-                self.report_rejection(limit, peer);
+                context.connection_rejected(&info.name, peer, limit);
                 return Ok(None);
             }
         };
@@ -153,13 +131,10 @@ impl Acceptor {
             Some(_) => Some(quotas.logins.register(&info.name, clock).await),
             None => None,
         };
-        Ok(Some(Admission { stream, peer, slot, login }))
-    }
-
-    fn report_rejection(&self, limit: LimitKind, peer: SocketAddr) {
-        let NetworkContext { env, warn_limits: limits, metrics, .. } = &*self.context;
-        let (listener, now) = (&self.info.name, env.clock.now());
-        ConnectionRejected { limit, listener, peer, limits, now }.emit(metrics);
+        context.connection_accepted(&info.name, peer);
+        let info = listener_info_for_client(info, &stream, peer.ip(), &context.env.files);
+        let connection = Connection::new(stream, peer, info, service.clone(), context.clone());
+        Ok(Some(connection.with_slot(slot).with_login(login)))
     }
 
     /// Holding a connection slows down a client that reconnects at once. It takes no slot, so that

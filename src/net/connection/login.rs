@@ -11,14 +11,13 @@ use bytes::Bytes;
 use tokio::io::AsyncWriteExt;
 
 use super::{Connection, DisconnectReason, PROBATION};
-use crate::events::{LoginFailed, LoginKind, LoginSucceeded};
+use crate::events::LoginKind;
 use crate::frames::FrameSizeError;
 use crate::pending_logins::PendingLogin;
 use crate::sasl::{self, FrameRole, LoginRejection, LoginStep, SaslAuthenticator};
 use crate::tls::{self, HandshakeError};
 use crate::validation::ValidatedRequest;
 use crate::{CloseReason, HandshakeWorkers, Reply, RequestProgress, SaslSettings, Service};
-use ottla_base::telemetry::Event as _;
 use ottla_security::Session;
 use ottla_security::sasl::SaslConfigError;
 use ottla_security::tls::ListenerTls;
@@ -108,7 +107,13 @@ impl<S: Service> Connection<S> {
         self.last_active = clock.now();
         match result {
             Err(DisconnectReason::LoginTimedOut) => self.check_limits()?,
-            Err(DisconnectReason::Evicted) => self.report_rejection(super::LimitKind::Logins),
+            Err(DisconnectReason::Evicted) => {
+                context.connection_rejected(
+                    &self.listener.name,
+                    self.peer,
+                    super::LimitKind::Logins,
+                );
+            }
             _ => {}
         }
         result
@@ -155,7 +160,7 @@ impl<S: Service> Connection<S> {
 
     fn begin_session(&mut self, session: Session, kind: LoginKind) {
         self.session = session;
-        LoginSucceeded { listener: &self.listener.name, kind }.emit(&self.context.metrics);
+        self.context.login_succeeded(&self.listener.name, kind);
     }
 
     async fn read_login_frame(
@@ -202,15 +207,8 @@ impl<S: Service> Connection<S> {
     async fn reject_login(&mut self, rejection: LoginRejection) -> io::Result<()> {
         let context = self.context.clone();
         let clock = &context.env.clock;
-        let event = LoginFailed {
-            listener: &self.listener.name,
-            peer: self.peer,
-            reason: &rejection.reason,
-            is_reauthentication: self.authenticator.is_some(),
-            limits: &context.warn_limits,
-            now: clock.now(),
-        };
-        event.emit(&context.metrics);
+        let is_first = self.authenticator.is_none();
+        context.login_failed(&self.listener.name, self.peer, &rejection.reason, is_first);
         self.inbound = Default::default();
         if let Some(security) = context.security.as_ref().filter(|_| rejection.is_delayed) {
             clock.sleep(security.failure_delay).await;

@@ -22,9 +22,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
 
-use super::events::{
-    ConnectionClosed, ConnectionRejected, FrameRejected, HandlerPanicked, WarningRateLimits,
-};
+use super::events::WarningRateLimits;
 use super::frames::FrameBuffer;
 use super::limits::{ConnectionSettings, ConnectionSlot, LimitKind, is_node_client_id};
 use super::memory::{MemoryCharge, MemoryPool, SMALL_BYTES};
@@ -36,7 +34,7 @@ use super::{
     CloseReason, IncomingRequest, ListenerInfo, Reply, RequestProgress, Service, ShutdownSignal,
 };
 use ottla_base::env::{Env, Instant, Stream};
-use ottla_base::telemetry::{Event as _, Metrics};
+use ottla_base::telemetry::Metrics;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::wire::ResponseChunk;
 use ottla_security::{Authorizer, Session};
@@ -91,7 +89,7 @@ pub struct NetworkContext {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum DisconnectReason {
+pub(super) enum DisconnectReason {
     #[error("closed by the peer")]
     PeerClosed,
     #[error("idle for longer than connections.max.idle.ms")]
@@ -215,13 +213,7 @@ impl<S: Service> Connection<S> {
             };
             reason = finish.await.err().unwrap_or(reason);
         }
-        let closed = ConnectionClosed {
-            listener: &self.listener.name,
-            peer: self.peer,
-            reason: &reason.to_string(),
-            was_idle: matches!(reason, DisconnectReason::Idle),
-        };
-        closed.emit(&self.context.metrics);
+        self.context.connection_closed(&self.listener.name, self.peer, &reason);
     }
 
     async fn serve(&mut self) -> Result<std::convert::Infallible, DisconnectReason> {
@@ -307,19 +299,8 @@ impl<S: Service> Connection<S> {
         let Some(limit) = self.slot.as_ref().and_then(ConnectionSlot::exceeded_limit) else {
             return Ok(());
         };
-        self.report_rejection(limit);
+        self.context.connection_rejected(&self.listener.name, self.peer, limit);
         Err(DisconnectReason::OverLimit(limit))
-    }
-
-    fn report_rejection(&self, limit: LimitKind) {
-        let event = ConnectionRejected {
-            limit,
-            listener: &self.listener.name,
-            peer: self.peer,
-            limits: &self.context.warn_limits,
-            now: self.context.env.clock.now(),
-        };
-        event.emit(&self.context.metrics);
     }
 
     /// Starts the complete requests in the buffer. Returns true if it stopped at a limit and may
@@ -343,11 +324,8 @@ impl<S: Service> Connection<S> {
                 Ok(None) => return Ok(false),
                 Err(error) => {
                     let reason = error.to_string();
-                    return Err(self.reject_frame(&InvalidFrameError {
-                        api_key: None,
-                        version: None,
-                        reason,
-                    }));
+                    let invalid = InvalidFrameError { api_key: None, version: None, reason };
+                    return Err(self.reject_frame(&invalid));
                 }
             };
             started_bytes += frame.len();
@@ -372,15 +350,7 @@ impl<S: Service> Connection<S> {
     }
 
     fn reject_frame(&self, invalid: &InvalidFrameError) -> DisconnectReason {
-        let event = FrameRejected {
-            peer: self.peer,
-            api_key: invalid.api_key,
-            version: invalid.version,
-            reason: &invalid.reason,
-            limits: &self.context.warn_limits,
-            now: self.context.env.clock.now(),
-        };
-        event.emit(&self.context.metrics);
+        self.context.frame_rejected(self.peer, invalid);
         CloseReason::BadRequest(invalid.reason.clone()).into()
     }
 
@@ -436,8 +406,7 @@ impl<S: Service> Connection<S> {
             Err(panic) => {
                 let formatted = panic.downcast_ref::<String>().map(String::as_str);
                 let panic = formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or("?");
-                let event = HandlerPanicked { api_key: key.name(), panic };
-                event.emit(&self.context.metrics);
+                self.context.handler_panicked(key, panic);
                 Err(CloseReason::Panicked.into())
             }
         }
