@@ -151,25 +151,17 @@ impl Arguments {
                 (format!("{option} {key}={shown}"), key.clone(), value.clone())
             }));
         }
-        if let Some(dir) = &self.data_dir {
-            settings.push((format!("--data-dir {dir}"), "log.dirs".to_owned(), dir.clone()));
-        }
-        if let Some(count) = &self.brokers {
-            settings.push((
-                format!("--brokers {count}"),
-                "ottla.brokers".to_owned(),
-                count.clone(),
-            ));
-        }
-        if let Some(users) = &self.sasl {
-            settings.push(("--sasl ...".to_owned(), "ottla.sasl".to_owned(), users.clone()));
-        }
-        if let Some(mode) = &self.tls {
-            settings.push((format!("--tls {mode}"), "ottla.tls".to_owned(), mode.clone()));
-        }
-        if let Some(port) = self.http_port {
-            let argument = format!("--http-port {port}");
-            settings.push((argument, "ottla.http.port".to_owned(), port.to_string()));
+        let shorthands = [
+            ("--data-dir", "log.dirs", self.data_dir.clone()),
+            ("--brokers", "ottla.brokers", self.brokers.clone()),
+            ("--sasl", "ottla.sasl", self.sasl.clone()),
+            ("--tls", "ottla.tls", self.tls.clone()),
+            ("--http-port", "ottla.http.port", self.http_port.map(|port| port.to_string())),
+        ];
+        for (option, key, value) in shorthands {
+            let Some(value) = value else { continue };
+            let shown = if option == "--sasl" { "..." } else { &value };
+            settings.push((format!("{option} {shown}"), key.to_owned(), value));
         }
         settings
     }

@@ -176,23 +176,11 @@ impl BrokerConfig {
             .collect();
         visible.sort_unstable();
         visible.dedup();
-        visible.into_iter().map(|name| self.broker_entry(name)).collect()
-    }
-
-    fn broker_entry(&self, name: &str) -> ConfigEntry {
-        let key = known::described_key(name);
-        let synonyms = self.synonyms(name);
-        let text = self.layers.raw_value(name).or(key.and_then(ConfigKey::default_text));
-        ConfigEntry {
-            name: name.to_owned(),
-            value: text.and_then(|text| visible_value(key, text)),
-            source: synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source),
-            config_type: key.map(|key| key.config_type),
-            is_read_only: key.is_none_or(|key| key.name != name || !key.is_dynamic()),
-            is_sensitive: key.is_none_or(ConfigKey::is_sensitive),
-            synonyms,
-            doc: key.map(|key| key.doc.trim()),
-        }
+        let entry = |name| {
+            let default = known::described_key(name).and_then(ConfigKey::default_text);
+            broker_entry(name, layers.raw_value(name).or(default), self.synonyms(name))
+        };
+        visible.into_iter().map(entry).collect()
     }
 
     /// The values of `name` and its synonyms, ordered by source. The list starts at the first value
@@ -201,9 +189,6 @@ impl BrokerConfig {
         let layers = &self.layers;
         let chain = synonym_chain(name);
         let mut synonyms = Vec::new();
-        let per_broker = |name: &str| layers.per_broker.get(name).cloned();
-        let cluster = |name: &str| layers.cluster.get(name).cloned();
-        let static_value = |name: &str| layers.statics.raw_value(name).map(str::to_owned);
         // A listener-prefixed key has no default of its own; the unprefixed key supplies it.
         let default = |name: &str| {
             let key = known::described_key(name).filter(|key| key.name == name)?;
@@ -220,9 +205,9 @@ impl BrokerConfig {
                 }
             }
         };
-        add(ConfigSource::DynamicBroker, &per_broker);
-        add(ConfigSource::DynamicDefaultBroker, &cluster);
-        add(ConfigSource::StaticBroker, &static_value);
+        add(ConfigSource::DynamicBroker, &|name| layers.per_broker.get(name).cloned());
+        add(ConfigSource::DynamicDefaultBroker, &|name| layers.cluster.get(name).cloned());
+        add(ConfigSource::StaticBroker, &|name| layers.statics.raw_value(name).map(str::to_owned));
         add(ConfigSource::Default, &default);
         let first = synonyms.iter().position(|synonym| synonym.name == name);
         synonyms.split_off(first.unwrap_or(synonyms.len()))
@@ -235,22 +220,25 @@ pub fn describe_cluster_default(cluster: &ConfigMap, names: &[&str]) -> Vec<Conf
     let requested =
         cluster.iter().filter(|(name, _)| names.is_empty() || names.contains(&name.as_str()));
     let source = ConfigSource::DynamicDefaultBroker;
-    requested
-        .map(|(name, text)| {
-            let key = known::described_key(name);
-            let value = visible_value(key, text);
-            ConfigEntry {
-                name: name.clone(),
-                value: value.clone(),
-                source,
-                config_type: key.map(|key| key.config_type),
-                is_read_only: key.is_none_or(|key| key.name != name || !key.is_dynamic()),
-                is_sensitive: key.is_none_or(ConfigKey::is_sensitive),
-                synonyms: vec![ConfigSynonym { name: name.clone(), value, source }],
-                doc: key.map(|key| key.doc.trim()),
-            }
-        })
-        .collect()
+    let entry = |(name, text): (&String, &String)| {
+        let value = visible_value(known::described_key(name), text);
+        broker_entry(name, Some(text), vec![ConfigSynonym { name: name.clone(), value, source }])
+    };
+    requested.map(entry).collect()
+}
+
+fn broker_entry(name: &str, text: Option<&str>, synonyms: Vec<ConfigSynonym>) -> ConfigEntry {
+    let key = known::described_key(name);
+    ConfigEntry {
+        name: name.to_owned(),
+        value: text.and_then(|text| visible_value(key, text)),
+        source: synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source),
+        config_type: key.map(|key| key.config_type),
+        is_read_only: key.is_none_or(|key| key.name != name || !key.is_dynamic()),
+        is_sensitive: key.is_none_or(ConfigKey::is_sensitive),
+        synonyms,
+        doc: key.map(|key| key.doc.trim()),
+    }
 }
 
 /// The value that clients may see, or `None` if the key is sensitive or unknown.

@@ -1,9 +1,10 @@
 //! Java library behaviour that affects what Kafka's tools accept and print.
 
-use std::fmt::{Debug, Display, LowerExp};
+use std::fmt::Display;
 
 use super::Exception;
 use ottla_base::common::TopicPartition;
+pub use ottla_base::common::format_java_float as format_float;
 pub use ottla_coordinator::java_hash as string_hash;
 
 /// `TopicPartition.hashCode()`.
@@ -44,17 +45,6 @@ pub fn parse_number<T: std::str::FromStr>(text: &str) -> Result<T, Exception> {
     text.parse().map_err(|_| {
         Exception::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""))
     })
-}
-
-/// `Double.toString` and `Float.toString`.
-pub fn format_float(number: impl Debug + LowerExp) -> String {
-    let scientific = format!("{number:e}");
-    match scientific.split_once('e') {
-        None => scientific.replace("inf", "Infinity"),
-        Some((_, exponent)) if matches!(exponent.parse(), Ok(-3..=6)) => format!("{number:?}"),
-        Some((digits, exponent)) if digits.contains('.') => format!("{digits}E{exponent}"),
-        Some((digit, exponent)) => format!("{digit}.0E{exponent}"),
-    }
 }
 
 #[cfg(test)]

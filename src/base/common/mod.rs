@@ -40,7 +40,7 @@ pub use invariant::broken_invariant;
 pub use lock::lock;
 pub use millis::millis;
 pub use secret::{Secret, is_same_secret};
-pub use text::{quoted, truncate_chars};
+pub use text::{format_java_float, quoted, truncate_chars};
 pub use token_bucket::{Quota, TokenBucket};
 pub use txn_end::TxnEnd;
 pub use verification_guard::VerificationGuard;

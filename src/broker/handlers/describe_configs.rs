@@ -167,6 +167,6 @@ fn config_entry(
         .with_config_source(entry.source as i8)
         .with_is_sensitive(entry.is_sensitive)
         .with_synonyms(synonyms.collect())
-        .with_config_type(entry.config_type.map_or(0, config::ConfigType::code))
+        .with_config_type(entry.config_type.map_or(0, |kind| kind as i8))
         .with_documentation(doc)
 }

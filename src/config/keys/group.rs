@@ -109,37 +109,24 @@ group_keys! {
     "errors.deadletterqueue.copy.record.enable": bool = "false", Any;
 }
 
-/// Group keys with the broker keys that hold their minimum and maximum, in Kafka's order of
-/// validation.
-#[rustfmt::skip] // columns
-const BOUNDS: &[(&str, Option<&str>, Option<&str>)] = &[
-    ("consumer.heartbeat.interval.ms",
-        Some("group.consumer.min.heartbeat.interval.ms"), Some("group.consumer.max.heartbeat.interval.ms")),
-    ("consumer.session.timeout.ms",
-        Some("group.consumer.min.session.timeout.ms"), Some("group.consumer.max.session.timeout.ms")),
-    ("consumer.assignment.interval.ms",
-        Some("group.consumer.min.assignment.interval.ms"), Some("group.consumer.max.assignment.interval.ms")),
-    ("share.heartbeat.interval.ms",
-        Some("group.share.min.heartbeat.interval.ms"), Some("group.share.max.heartbeat.interval.ms")),
-    ("share.session.timeout.ms",
-        Some("group.share.min.session.timeout.ms"), Some("group.share.max.session.timeout.ms")),
-    ("share.record.lock.duration.ms",
-        Some("group.share.min.record.lock.duration.ms"), Some("group.share.max.record.lock.duration.ms")),
-    ("share.delivery.count.limit",
-        Some("group.share.min.delivery.count.limit"), Some("group.share.max.delivery.count.limit")),
-    ("share.partition.max.record.locks",
-        Some("group.share.min.partition.max.record.locks"), Some("group.share.max.partition.max.record.locks")),
-    ("share.assignment.interval.ms",
-        Some("group.share.min.assignment.interval.ms"), Some("group.share.max.assignment.interval.ms")),
-    ("streams.heartbeat.interval.ms",
-        Some("group.streams.min.heartbeat.interval.ms"), Some("group.streams.max.heartbeat.interval.ms")),
-    ("streams.session.timeout.ms",
-        Some("group.streams.min.session.timeout.ms"), Some("group.streams.max.session.timeout.ms")),
-    ("streams.num.standby.replicas", None, Some("group.streams.max.standby.replicas")),
-    ("streams.assignment.interval.ms",
-        Some("group.streams.min.assignment.interval.ms"), Some("group.streams.max.assignment.interval.ms")),
-    ("streams.task.offset.interval.ms", Some("group.streams.min.task.offset.interval.ms"), None),
-    ("streams.num.warmup.replicas", None, Some("group.streams.max.warmup.replicas")),
+/// The group keys that the broker bounds, in Kafka's order of validation. The bounds of `TYPE.NAME`
+/// and `TYPE.num.NAME` are those of `group.TYPE.min.NAME` and `group.TYPE.max.NAME` that exist.
+const BOUNDED_KEYS: &[&str] = &[
+    "consumer.heartbeat.interval.ms",
+    "consumer.session.timeout.ms",
+    "consumer.assignment.interval.ms",
+    "share.heartbeat.interval.ms",
+    "share.session.timeout.ms",
+    "share.record.lock.duration.ms",
+    "share.delivery.count.limit",
+    "share.partition.max.record.locks",
+    "share.assignment.interval.ms",
+    "streams.heartbeat.interval.ms",
+    "streams.session.timeout.ms",
+    "streams.num.standby.replicas",
+    "streams.assignment.interval.ms",
+    "streams.task.offset.interval.ms",
+    "streams.num.warmup.replicas",
 ];
 
 const RACK_TAGS_KEY: &str = "streams.rack.aware.assignment.tags";
@@ -200,10 +187,12 @@ impl BrokerConfig {
     }
 
     fn check_bounds(&self, parsed: &[(&str, ConfigValue)]) -> Result<(), ConfigError> {
-        for (name, min, max) in BOUNDS {
+        for name in BOUNDED_KEYS {
             let Some(ConfigValue::Int(value)) = find_value(parsed, name) else { continue };
-            let min = min.and_then(|name| self.int_value(name));
-            let max = max.and_then(|name| self.int_value(name));
+            let (kind, rest) = name.split_once('.').unwrap_or_default();
+            let rest = rest.trim_start_matches("num.");
+            let [min, max] =
+                ["min", "max"].map(|end| self.int_value(&format!("group.{kind}.{end}.{rest}")));
             if min.is_none_or(|min| min <= *value) && max.is_none_or(|max| *value <= max) {
                 continue;
             }

@@ -6,50 +6,21 @@ use std::collections::BTreeSet;
 
 use super::duration;
 use crate::error::ConfigError;
+use ottla_base::common::format_java_float;
 
-/// The type of a config value, as in Kafka's `ConfigDef.Type`.
+/// The type of a config value, as in Kafka's `ConfigDef.Type`. The discriminant is `config_type` in
+/// DescribeConfigs, where 0 means unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConfigType {
-    Boolean,
-    String,
-    Int,
-    Short,
-    Long,
-    Double,
-    List,
-    Class,
-    Password,
-}
-
-impl ConfigType {
-    /// The `config_type` field of `DescribeConfigsResponse` v3, where 0 means unknown.
-    pub fn code(self) -> i8 {
-        match self {
-            Self::Boolean => 1,
-            Self::String => 2,
-            Self::Int => 3,
-            Self::Short => 4,
-            Self::Long => 5,
-            Self::Double => 6,
-            Self::List => 7,
-            Self::Class => 8,
-            Self::Password => 9,
-        }
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Boolean => "BOOLEAN",
-            Self::String => "STRING",
-            Self::Int => "INT",
-            Self::Short => "SHORT",
-            Self::Long => "LONG",
-            Self::Double => "DOUBLE",
-            Self::List => "LIST",
-            Self::Class => "CLASS",
-            Self::Password => "PASSWORD",
-        }
-    }
+    Boolean = 1,
+    String = 2,
+    Int = 3,
+    Short = 4,
+    Long = 5,
+    Double = 6,
+    List = 7,
+    Class = 8,
+    Password = 9,
 }
 
 /// The value of a key that is not set.
@@ -175,7 +146,10 @@ impl ConfigKey {
     fn parse_type(&self, text: &str) -> Result<ConfigValue, String> {
         let number = |min: i64, max: i64| match text.parse::<i64>() {
             Ok(value) if (min..=max).contains(&value) => Ok(ConfigValue::Int(value)),
-            _ => Err(format!("Not a number of type {}", self.config_type.name())),
+            _ => Err(format!(
+                "Not a number of type {}",
+                format!("{:?}", self.config_type).to_uppercase()
+            )),
         };
         match self.config_type {
             ConfigType::Boolean if text.eq_ignore_ascii_case("true") => {
@@ -321,7 +295,7 @@ impl ConfigValue {
             Self::Null => String::new(),
             Self::Boolean(value) => value.to_string(),
             Self::Int(value) => value.to_string(),
-            Self::Double(value) => format_java_double(*value),
+            Self::Double(value) => format_java_float(*value),
             Self::Text(text) => text.clone(),
             Self::List(items) => items.join(","),
         }
@@ -336,21 +310,4 @@ fn parse_java_double(text: &str) -> Option<f64> {
     }
     let number = text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text);
     number.parse().ok().filter(|_| number.contains(|c: char| c.is_ascii_digit()))
-}
-
-/// Formats a double like Java: in decimal from 0.001 up to 10 000 000, otherwise with an exponent,
-/// and always with a digit after the point.
-fn format_java_double(value: f64) -> String {
-    let magnitude = value.abs();
-    if magnitude == 0.0 || (1e-3..1e7).contains(&magnitude) {
-        return format!("{value:?}");
-    }
-    if !value.is_finite() {
-        return format!("{value}").replace("inf", "Infinity");
-    }
-    let text = format!("{value:E}");
-    match text.split_once('E') {
-        Some((digits, exponent)) if !digits.contains('.') => format!("{digits}.0E{exponent}"),
-        _ => text,
-    }
 }

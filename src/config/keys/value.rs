@@ -13,13 +13,15 @@ pub trait FromConfigValue: Sized {
     fn from_parsed(parsed: ConfigValue) -> Option<Self>;
 }
 
-macro_rules! integer_fields {
-    ($($type:ty = $kind:ident)+) => {$(
+/// Each row has a field type, the type of its key, and the variant that holds its value.
+macro_rules! plain_fields {
+    ($($type:ty: $kind:ident, $variant:ident;)+) => {$(
         impl FromConfigValue for $type {
             const TYPE: ConfigType = ConfigType::$kind;
+
             fn from_parsed(parsed: ConfigValue) -> Option<Self> {
                 match parsed {
-                    ConfigValue::Int(value) => value.try_into().ok(),
+                    ConfigValue::$variant(value) => value.try_into().ok(),
                     _ => None,
                 }
             }
@@ -27,43 +29,21 @@ macro_rules! integer_fields {
     )+};
 }
 
-integer_fields! { i16 = Short i32 = Int i64 = Long }
+plain_fields! {
+    i16: Short, Int;
+    i32: Int, Int;
+    i64: Long, Int;
+    f64: Double, Double;
+    bool: Boolean, Boolean;
+    String: String, Text;
+    Vec<String>: List, List;
+}
 
 /// A key of Kafka's type `int`, in milliseconds.
 impl FromConfigValue for Duration {
     const TYPE: ConfigType = ConfigType::Int;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         i32::from_parsed(parsed).map(millis)
-    }
-}
-
-impl FromConfigValue for f64 {
-    const TYPE: ConfigType = ConfigType::Double;
-    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
-        match parsed {
-            ConfigValue::Double(value) => Some(value),
-            _ => None,
-        }
-    }
-}
-
-impl FromConfigValue for bool {
-    const TYPE: ConfigType = ConfigType::Boolean;
-    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
-        match parsed {
-            ConfigValue::Boolean(value) => Some(value),
-            _ => None,
-        }
-    }
-}
-
-impl FromConfigValue for String {
-    const TYPE: ConfigType = ConfigType::String;
-    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
-        match parsed {
-            ConfigValue::Text(text) => Some(text),
-            _ => None,
-        }
     }
 }
 
@@ -92,16 +72,6 @@ impl FromConfigValue for ClassName {
     }
 }
 
-impl FromConfigValue for Vec<String> {
-    const TYPE: ConfigType = ConfigType::List;
-    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
-        match parsed {
-            ConfigValue::List(items) => Some(items),
-            _ => None,
-        }
-    }
-}
-
 impl<T: FromConfigValue> FromConfigValue for Option<T> {
     const TYPE: ConfigType = T::TYPE;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
@@ -113,10 +83,12 @@ impl<T: FromConfigValue> FromConfigValue for Option<T> {
 }
 
 macro_rules! string_enums {
-    ($($(#[doc = $doc:literal])+ $name:ident { $($variant:ident = $word:literal,)+ })+) => {$(
+    ($($(#[doc = $doc:literal])+ $name:ident {
+        $($(#[doc = $variant_doc:literal])* $variant:ident = $word:literal,)+
+    })+) => {$(
         $(#[doc = $doc])+
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum $name { $($variant,)+ }
+        pub enum $name { $($(#[doc = $variant_doc])* $variant,)+ }
 
         impl $name {
             pub const NAMES: &'static [&'static str] = &[$($word),+];
@@ -125,11 +97,9 @@ macro_rules! string_enums {
         impl FromConfigValue for $name {
             const TYPE: ConfigType = ConfigType::String;
             fn from_parsed(parsed: ConfigValue) -> Option<Self> {
-                match parsed {
-                    ConfigValue::Text(text) => match text.as_str() {
-                        $($word => Some(Self::$variant),)+
-                        _ => None,
-                    },
+                // The key's validator has decided whether the case matters.
+                match String::from_parsed(parsed)? {
+                    $(text if text.eq_ignore_ascii_case($word) => Some(Self::$variant),)+
                     _ => None,
                 }
             }
@@ -159,6 +129,15 @@ string_enums! {
         Requested = "requested",
         None = "none",
     }
+    /// `group.consumer.migration.policy`: which online conversions between group types are allowed.
+    MigrationPolicy {
+        Disabled = "DISABLED",
+        /// A consumer group becomes classic when its last consumer-protocol member leaves.
+        Downgrade = "DOWNGRADE",
+        /// A classic group becomes a consumer group when the first consumer-protocol member joins.
+        Upgrade = "UPGRADE",
+        Bidirectional = "BIDIRECTIONAL",
+    }
 }
 
 /// `cleanup.policy`. With neither flag set, records are retained forever.
@@ -178,31 +157,5 @@ impl FromConfigValue for CleanupPolicy {
         let items = Vec::from_parsed(parsed)?;
         let has = |word: &str| items.iter().any(|item| item == word);
         Some(Self { delete: has("delete"), compact: has("compact") })
-    }
-}
-
-/// `group.consumer.migration.policy`: which online conversions between group types are allowed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MigrationPolicy {
-    Disabled,
-    /// A consumer group becomes classic when its last consumer-protocol member leaves.
-    Downgrade,
-    /// A classic group becomes a consumer group when the first consumer-protocol member joins.
-    Upgrade,
-    Bidirectional,
-}
-
-impl MigrationPolicy {
-    /// The case-insensitive names, in the order of Kafka's error message.
-    pub const NAMES: &'static [&'static str] =
-        &["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"];
-}
-
-impl FromConfigValue for MigrationPolicy {
-    const TYPE: ConfigType = ConfigType::String;
-    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
-        let text = String::from_parsed(parsed)?;
-        let index = Self::NAMES.iter().position(|word| word.eq_ignore_ascii_case(&text))?;
-        [Self::Disabled, Self::Downgrade, Self::Upgrade, Self::Bidirectional].get(index).copied()
     }
 }

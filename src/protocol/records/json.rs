@@ -14,7 +14,7 @@ use super::metadata;
 use crate::codec::{self, WireFormat, WireValue};
 use crate::schema::{Field, FieldType, HasMessageSchema, MessageSchema, Schema};
 use crate::wire::{DecodeError, FieldError};
-use ottla_base::common::format_uuid;
+use ottla_base::common::{format_java_float, format_uuid};
 
 type JsonResult = Result<String, DecodeError>;
 
@@ -99,7 +99,7 @@ impl JsonConverter {
             FieldType::Uint16 => convert_primitive::<u16>(bytes, format)?,
             FieldType::Int32 => convert_primitive::<i32>(bytes, format)?,
             FieldType::Int64 => convert_primitive::<i64>(bytes, format)?,
-            FieldType::Float64 => Some(format_java_double(f64::read(bytes, format)?)),
+            FieldType::Float64 => Some(format_java_float(f64::read(bytes, format)?)),
             FieldType::Uuid => Some(quote(&format_uuid(Uuid::read(bytes, format)?))),
             FieldType::String => Arc::<str>::read_nullable(bytes, format)?.map(|text| quote(&text)),
             FieldType::Bytes | FieldType::Records => {
@@ -147,15 +147,6 @@ fn convert_primitive<T: WireValue + Display>(
 
 fn quote(text: &str) -> String {
     serde_json::Value::from(text).to_string()
-}
-
-/// Formats like Java's `Double.toString`, which uses an exponent outside 10⁻³..10⁷.
-fn format_java_double(number: f64) -> String {
-    if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
-        return format!("{number:?}");
-    }
-    let text = format!("{number:E}");
-    if text.contains('.') { text } else { text.replace('E', ".0E") }
 }
 
 #[cfg(test)]
