@@ -20,8 +20,8 @@ use ottla_base::env::{
 };
 use ottla_base::telemetry::init_logging;
 use ottla_node::{
-    ExitReason, Lifecycle, LocalCluster, MemoryBudget, Node, NodeError, NodeOptions,
-    RuntimeSettings, Runtimes, SHUTDOWN_GRACE,
+    ExitReason, Lifecycle, LocalCluster, MemoryBudget, Node, NodeError, NodeOptions, Runtimes,
+    SHUTDOWN_GRACE,
 };
 
 /// How long the exiting process waits for its remaining output to be read.
@@ -157,8 +157,7 @@ fn set_up_process(options: &NodeOptions, stderr: &BackgroundWriter) -> Result<Ru
     }
     let stderr = stderr.clone();
     std::panic::set_hook(Box::new(move |panic| exit_for_lack_of_threads(panic, &stderr)));
-    let runtimes =
-        Runtimes::new(RuntimeSettings::from_config(&options.config)).map_err(runtime_failure)?;
+    let runtimes = Runtimes::new(&options.config).map_err(runtime_failure)?;
     std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "panic")));
     Ok(runtimes)
 }

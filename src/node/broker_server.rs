@@ -92,7 +92,7 @@ impl BrokerServer {
         #[cfg(any(test, feature = "testing"))]
         crate::testing::observe_replicas(&replicas);
 
-        let coordinators = Coordinators::new(context, live_config, &link, &replicas);
+        let coordinators = Coordinators::new(context, &link, &replicas);
         if let Some(authorizer) = &authorizer {
             coordinators.groups.restrict_regexes(authorizer.clone());
         }
@@ -110,7 +110,7 @@ impl BrokerServer {
             &coordinators,
             authorizer.clone(),
         );
-        let listener_changes = subscriber.listener_changes();
+        let listener_changes = subscriber.listener_changes.clone();
         let publisher = link.applied_metadata.clone();
         publisher.subscribe(abort_if_replaced(context));
         publisher.subscribe(context.track_cluster_size());
@@ -190,7 +190,7 @@ impl BrokerServer {
     /// Closes the listeners, waits until `deadline` for requests in progress, and stops the
     /// coordinators.
     pub async fn stop_serving(&mut self, deadline: Instant) {
-        self.socket_server.close(deadline).await;
+        self.socket_server.listeners.close(deadline).await;
         self.fetchers.stop();
         self.lifecycle.stop();
         self.broker.txns.stop();

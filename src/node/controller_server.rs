@@ -6,7 +6,6 @@ use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
 
 use arc_swap::ArcSwap;
-use uuid::Uuid;
 
 use super::error::NodeError;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
@@ -42,9 +41,10 @@ const BOOTSTRAP_BATCH_RECORDS_MAX: usize = 500;
 /// A controller that listens and knows its cluster, but whose quorum member does not run yet.
 pub struct PendingController {
     context: Arc<NodeContext>,
-    dirs: ControllerDirs,
+    pub dirs: ControllerDirs,
     member: MemberConfig,
-    discovery: Discovery,
+    /// It has no cluster id if no directory, setting or other controller has one.
+    pub discovery: Discovery,
     listeners: ListenerGroup,
     dispatcher: Arc<ControllerDispatcher>,
     endpoints: Vec<Endpoint>,
@@ -102,19 +102,6 @@ impl PendingController {
             dispatcher,
             endpoints,
         })
-    }
-
-    /// `None` if no directory, setting or other controller has one.
-    pub fn cluster_id(&self) -> Option<String> {
-        self.discovery.cluster_id.clone()
-    }
-
-    pub fn directory_id(&self) -> Uuid {
-        self.discovery.key.directory_id
-    }
-
-    pub fn metadata_dir(&mut self) -> &mut MetadataDir {
-        &mut self.dirs.metadata
     }
 
     /// Starts the quorum member and the controller. `own_broker` is given if this node is the sole
@@ -256,11 +243,9 @@ fn start_background_tasks(
         let mut dynamic_config = DynamicConfigPublisher::new(context.live_config.clone());
         let owner = context.clone();
         dynamic_config.subscribe(Reconfigurable::Certificates, move |_| {
-            let (tasks, context) = (&owner.env.tasks, owner.clone());
-            let live_config = context.live_config.clone();
-            tasks.spawn_blocking(move || {
-                context.security.certificates.configure(&live_config.load())
-            });
+            let node = owner.clone();
+            let configure = move || node.security.certificates.configure(&node.live_config.load());
+            owner.env.tasks.spawn_blocking(configure);
         });
         let context = context.clone();
         dynamic_config.subscribe(Reconfigurable::SocketServer, move |_| {

@@ -7,14 +7,13 @@ use arc_swap::ArcSwap;
 use super::NodeContext;
 use super::controller_link::ControllerLink;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
-use ottla_base::common::BrokerId;
 use ottla_base::machine::Journal;
-use ottla_base::telemetry::{Event as _, Metrics};
+use ottla_base::telemetry::Event as _;
 use ottla_broker::cluster::{BrokerPeers, ProducerIdAllocator};
 use ottla_broker::{LocalMarkerWriter, MarkerChannel};
-use ottla_config::{BrokerConfig, GroupKeys, TxnKeys};
+use ottla_config::{GroupKeys, TxnKeys};
 use ottla_coordinator::JournalProvider;
-use ottla_coordinator::group::{GroupCoordinator, GroupEffectHandler};
+use ottla_coordinator::group::GroupCoordinator;
 use ottla_coordinator::txn::{ProducerIdSource, TxnCoordinator};
 use ottla_metadata::{GROUP_TOPIC, TXN_TOPIC};
 use ottla_net::PeerPool;
@@ -30,48 +29,30 @@ pub struct Coordinators {
     pub markers: LocalMarkerWriter,
     pub txn_peers: BrokerPeers,
     pub producer_ids: Arc<ProducerIdAllocator>,
-    pub settings: DynamicSettings,
-}
-
-/// The coordinators' own copies of their settings, which a dynamic change replaces.
-#[derive(Clone)]
-pub struct DynamicSettings {
-    group: Arc<ArcSwap<GroupKeys>>,
-    txn: Arc<ArcSwap<TxnKeys>>,
-}
-
-impl DynamicSettings {
-    pub fn subscribe(&self, dynamic_config: &mut DynamicConfigPublisher) {
-        let Self { group, txn } = self.clone();
-        dynamic_config.subscribe(Reconfigurable::Groups, move |update| {
-            group.store(Arc::new(update.config.group.clone()));
-        });
-        dynamic_config.subscribe(Reconfigurable::Transactions, move |update| {
-            txn.store(Arc::new(update.config.txn.clone()));
-        });
-    }
+    /// The coordinators' own copies of their settings, which a dynamic change replaces.
+    group_keys: Arc<ArcSwap<GroupKeys>>,
+    txn_keys: Arc<ArcSwap<TxnKeys>>,
 }
 
 impl Coordinators {
     pub fn new(
         context: &NodeContext,
-        config: &Arc<ArcSwap<BrokerConfig>>,
         controller: &ControllerLink,
         replicas: &Arc<Replicas>,
     ) -> Self {
-        let NodeContext { env, metrics, headroom, .. } = context;
+        let NodeContext { env, id, live_config: config, headroom, .. } = context;
+        let (id, metrics) = (*id, context.metrics.clone());
         let current = config.load();
-        let id = BrokerId(current.node.node_id);
-        let group = Arc::new(ArcSwap::from_pointee(current.group.clone()));
-        let txn = Arc::new(ArcSwap::from_pointee(current.txn.clone()));
+        let group_keys = Arc::new(ArcSwap::from_pointee(current.group.clone()));
+        let txn_keys = Arc::new(ArcSwap::from_pointee(current.txn.clone()));
         // Loading the configuration has already rejected ids that name no codec.
         let codec = Compression::from_id(current.group.offsets_topic_compression_codec as u8);
         let groups = Arc::new(GroupCoordinator::new(
             env.clone(),
             id,
-            group.clone(),
+            group_keys.clone(),
             journal_provider(replicas, GROUP_TOPIC, codec.unwrap_or_default()),
-            group_effect_handler(metrics.clone()),
+            Arc::new(move |effect| effect.emit(&metrics)),
             headroom.clone(),
         ));
         let markers = LocalMarkerWriter {
@@ -90,24 +71,23 @@ impl Coordinators {
         let txns = Arc::new(TxnCoordinator::new(
             env.clone(),
             id,
-            txn.clone(),
+            txn_keys.clone(),
             journal_provider(replicas, TXN_TOPIC, Compression::None),
             producer_id_source(producer_ids.clone()),
             Arc::new(marker_channel),
         ));
-        Self {
-            groups,
-            txns,
-            markers,
-            txn_peers,
-            producer_ids,
-            settings: DynamicSettings { group, txn },
-        }
+        Self { groups, txns, markers, txn_peers, producer_ids, group_keys, txn_keys }
     }
-}
 
-fn group_effect_handler(metrics: Arc<Metrics>) -> GroupEffectHandler {
-    Arc::new(move |effect| effect.emit(&metrics))
+    pub fn subscribe(&self, dynamic_config: &mut DynamicConfigPublisher) {
+        let (group, txn) = (self.group_keys.clone(), self.txn_keys.clone());
+        dynamic_config.subscribe(Reconfigurable::Groups, move |update| {
+            group.store(Arc::new(update.config.group.clone()));
+        });
+        dynamic_config.subscribe(Reconfigurable::Transactions, move |update| {
+            txn.store(Arc::new(update.config.txn.clone()));
+        });
+    }
 }
 
 fn producer_id_source(ids: Arc<ProducerIdAllocator>) -> ProducerIdSource {

@@ -68,7 +68,7 @@ pub use error::NodeError;
 pub use host::control_thread::{ControlThread, StopMode, StopSignal};
 pub use host::lifecycle::{ExitReason, Lifecycle};
 pub use host::local_cluster::{LocalCluster, LocalNodes, NodeActionError};
-pub use host::runtimes::{RuntimeSettings, Runtimes};
+pub use host::runtimes::Runtimes;
 pub use memory::MemoryBudget;
 pub use options::NodeOptions;
 pub use topic_spec::{TopicList, TopicSpec};

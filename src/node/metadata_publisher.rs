@@ -26,7 +26,9 @@ pub struct BrokerMetadataPublisher {
     authorizer: Option<Arc<StandardAuthorizer>>,
     groups: Arc<GroupCoordinator>,
     txns: Arc<TxnCoordinator>,
-    listener_changes: Arc<Notify>,
+    /// Notified when the listener settings change. The socket server cannot be called directly,
+    /// because it starts after the first image has been applied.
+    pub listener_changes: Arc<Notify>,
 }
 
 impl MetadataSubscriber for BrokerMetadataPublisher {
@@ -59,7 +61,7 @@ impl BrokerMetadataPublisher {
     ) -> Self {
         let (live_config, budget) = (&context.live_config, context.budget);
         let mut dynamic_config = DynamicConfigPublisher::new(live_config.clone());
-        coordinators.settings.subscribe(&mut dynamic_config);
+        coordinators.subscribe(&mut dynamic_config);
         dynamic_config.subscribe(Reconfigurable::Cleaner, move |update| {
             cleaner.configure(budget.cleaner_config(update.config));
         });
@@ -93,12 +95,6 @@ impl BrokerMetadataPublisher {
             txns: coordinators.txns.clone(),
             listener_changes,
         }
-    }
-
-    /// Notified when the listener settings change. The socket server cannot be called directly,
-    /// because it starts after the first image has been applied.
-    pub fn listener_changes(&self) -> Arc<Notify> {
-        self.listener_changes.clone()
     }
 }
 

@@ -140,13 +140,14 @@ impl Startup {
             PendingController::discover(&self.context, dirs, known_id, listeners, endpoints)
                 .await?;
 
-        let cluster_id = pending.cluster_id().unwrap_or_else(|| format_uuid(env.random.uuid()));
+        let cluster_id =
+            pending.discovery.cluster_id.clone().unwrap_or_else(|| format_uuid(env.random.uuid()));
         let meta = MetaProperties {
             cluster_id: cluster_id.clone(),
             node_id: self.context.id,
-            directory_id: Some(pending.directory_id()),
+            directory_id: Some(pending.discovery.key.directory_id),
         };
-        self.log_dirs.format_metadata_parent(&env.files, pending.metadata_dir(), meta)?;
+        self.log_dirs.format_metadata_parent(&env.files, &mut pending.dirs.metadata, meta)?;
         pending.start(&cluster_id, None).await
     }
 

@@ -317,7 +317,7 @@ pub fn inspect(
     let mut imported = None;
     if metadata.is_fresh() {
         // Among others, a replaced metadata disk is filled again from theirs.
-        let is_prepared = is_formatted || metadata.is_prepared() || has_others;
+        let is_prepared = is_formatted || metadata.is_prepared || has_others;
         locked.check_unused(&env.files, &parent, is_prepared)?;
         imported = locked.import(&env.files, &parent, has_others)?;
     } else if is_dedicated && metadata.cluster_id().is_none() {

@@ -76,19 +76,11 @@ pub fn founding(
         InitialVoters::Unspecified => Founding::WithContacts,
         InitialVoters::None => Founding::Never,
         InitialVoters::Listed(voters)
-            if voters.iter().all(|it| it.node_id == config.node.node_id) =>
+            if voters.iter().all(|it| it.node_id == Some(config.node.node_id)) =>
         {
             Founding::Alone
         }
-        InitialVoters::Listed(voters) => Founding::Among(
-            voters
-                .iter()
-                .map(|voter| Contact {
-                    node_id: Some(voter.node_id),
-                    address: voter.address.clone(),
-                })
-                .collect(),
-        ),
+        InitialVoters::Listed(voters) => Founding::Among(voters.clone()),
     }
 }
 

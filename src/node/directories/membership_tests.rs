@@ -1,7 +1,6 @@
 //! Which controllers found a cluster, and which addresses are reported as unreachable.
 
 use super::*;
-use crate::directories::import::InitialVoter;
 use crate::testing::{Settings, node_options};
 use ottla_controller::FeatureLevels;
 
@@ -45,8 +44,7 @@ fn a_controller_that_names_others_founds_only_with_them_and_only_once() {
 fn the_format_options_choose_the_founders_among_bootstrap_servers() {
     let config = config(&[(SERVERS, "a:9093,b:9093")]);
     let founding = |voters| founding(&config, Some(&formatted(voters)), false);
-    let voter =
-        |node_id| InitialVoter { node_id, directory_id: uuid::Uuid::nil(), address: "a:1".into() };
+    let voter = |node_id| Contact { node_id: Some(node_id), address: "a:1".into() };
     assert!(matches!(founding(InitialVoters::None), Founding::Never));
     assert!(matches!(founding(InitialVoters::Listed(vec![voter(1)])), Founding::Alone));
     let two = founding(InitialVoters::Listed(vec![voter(1), voter(2)]));

@@ -26,7 +26,8 @@ pub struct MetadataDir {
     /// A formatted parent outside `log.dirs`. It is locked as Kafka would lock it.
     pub dedicated_parent: Option<LockedDir>,
     pub import_rollback: Option<ImportRollback>,
-    is_prepared: bool,
+    /// Whether an interrupted startup or `kafka-storage format` chose this place for the metadata.
+    pub is_prepared: bool,
 }
 
 impl MetadataDir {
@@ -75,11 +76,6 @@ impl MetadataDir {
     /// Whether no metadata log exists yet.
     pub fn is_fresh(&self) -> bool {
         !self.log.has_log()
-    }
-
-    /// Whether an interrupted startup or `kafka-storage format` chose this place for the metadata.
-    pub fn is_prepared(&self) -> bool {
-        self.is_prepared
     }
 
     /// The cluster id in the dedicated parent's `meta.properties`, if it has one.

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tracing::Span;
 
 use crate::NodeOptions;
-use crate::{Node, NodeError, RuntimeSettings, Runtimes, SHUTDOWN_GRACE};
+use crate::{Node, NodeError, Runtimes, SHUTDOWN_GRACE};
 use ottla_base::env::Env;
 
 /// How a node is to end. A later variant overrides an earlier one.
@@ -103,9 +103,8 @@ fn run_on_new_runtimes(
     mut requests: watch::Receiver<Option<StopMode>>,
     work: impl AsyncFnOnce(NodeOptions, Env, StopSignal) -> Result<(), NodeError>,
 ) -> Result<(), NodeError> {
-    let settings = RuntimeSettings::from_config(&options.config);
     // Tokio panics when the system refuses one of its first threads.
-    let runtimes = catch_unwind(|| Runtimes::new(settings))
+    let runtimes = catch_unwind(|| Runtimes::new(&options.config))
         .unwrap_or_else(|_| Err(io::ErrorKind::WouldBlock.into()))
         .map_err(NodeError::Runtime)?;
     let ephemeral_dir = options.ephemeral_dir();

@@ -13,28 +13,18 @@ use ottla_config::BrokerConfig;
 /// The control thread gets as large a stack as a process's main thread.
 const CONTROL_STACK_BYTES: usize = 8 << 20;
 
-/// The sizes that a node's settings give to its [`Runtimes`].
-#[derive(Clone, Copy)]
-pub struct RuntimeSettings {
-    /// `None` is a thread per core.
-    data_threads: Option<usize>,
-    backlog: u32,
-}
-
-impl RuntimeSettings {
-    pub fn from_config(config: &BrokerConfig) -> Self {
-        let budget = MemoryBudget::from_config(config, &Files::Real);
-        let node_count = config.process_node_count();
-        let mut data_threads = None;
-        if budget.ceiling_bytes.is_some() || node_count > 1 {
-            let cores = thread::available_parallelism().map_or(1, usize::from);
-            // The nodes of a local cluster divide the cores, but a second thread keeps one of them
-            // serving while the first waits for the disk.
-            let share = (node_count > 1).then(|| cores.div_ceil(node_count).max(cores.min(2)));
-            data_threads = budget.thread_limit(share.unwrap_or(cores)).or(share);
-        }
-        Self { data_threads, backlog: config.network.socket_listen_backlog_size.max(1) as u32 }
+/// `None` is a thread per core.
+fn data_threads(config: &BrokerConfig) -> Option<usize> {
+    let budget = MemoryBudget::from_config(config, &Files::Real);
+    let node_count = config.process_node_count();
+    if budget.ceiling_bytes.is_none() && node_count <= 1 {
+        return None;
     }
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    // The nodes of a local cluster divide the cores, but a second thread keeps one of them
+    // serving while the first waits for the disk.
+    let share = (node_count > 1).then(|| cores.div_ceil(node_count).max(cores.min(2)));
+    budget.thread_limit(share.unwrap_or(cores)).or(share)
 }
 
 /// Two runtimes, so that a slow disk can delay clients but never the quorum.
@@ -50,10 +40,10 @@ pub struct Runtimes {
 
 impl Runtimes {
     /// The threads of the data runtime log inside the caller's span.
-    pub fn new(settings: RuntimeSettings) -> io::Result<Self> {
-        let RuntimeSettings { data_threads, backlog } = settings;
+    pub fn new(config: &BrokerConfig) -> io::Result<Self> {
+        let backlog = config.network.socket_listen_backlog_size.max(1) as u32;
         let mut builder = Builder::new_multi_thread();
-        if let Some(threads) = data_threads {
+        if let Some(threads) = data_threads(config) {
             builder.worker_threads(threads);
         }
         let [entering, leaving] = [Span::current(), Span::current()];

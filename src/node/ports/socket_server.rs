@@ -8,7 +8,6 @@ use super::listener_group::ListenerGroup;
 use super::listeners::{self, BoundListener};
 use crate::error::NodeError;
 use crate::{NodeContext, descriptors};
-use ottla_base::env::Instant;
 use ottla_broker::{Broker, Dispatcher};
 use ottla_config::{BrokerConfig, EndPoint};
 use ottla_security::Authorizer;
@@ -18,7 +17,7 @@ pub struct SocketServer {
     context: Arc<NodeContext>,
     broker: Arc<Broker>,
     dispatcher: Arc<Dispatcher>,
-    listeners: ListenerGroup,
+    pub listeners: ListenerGroup,
 }
 
 impl SocketServer {
@@ -56,11 +55,6 @@ impl SocketServer {
     /// stored listener cannot occupy one and fail every startup.
     pub async fn open_dynamic(&self) {
         self.open_added(self.bind_added(&self.broker.config.load_full())).await;
-    }
-
-    /// Closes all listeners, and waits until `deadline` for their requests in progress.
-    pub async fn close(&self, deadline: Instant) {
-        self.listeners.close(deadline).await;
     }
 
     /// Opens and closes listeners whenever `changes` is notified.

@@ -33,8 +33,6 @@ use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_storage::LogDirSummary;
 
 pub use lost_replicas::mark_lost_replicas;
-#[cfg(test)]
-pub use voters::InitialVoter;
 pub use voters::InitialVoters;
 
 use replay::KafkaLogReplay;

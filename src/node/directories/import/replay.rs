@@ -115,7 +115,7 @@ impl KafkaLogReplay {
 
     /// Whether Kafka has run on this log, as opposed to only formatting it.
     pub fn is_used(&self) -> bool {
-        self.quorum.has_had_leader() || self.has_brokers_or_topics()
+        self.quorum.has_had_leader || self.has_brokers_or_topics()
     }
 
     fn has_brokers_or_topics(&self) -> bool {

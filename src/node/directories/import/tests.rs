@@ -239,9 +239,9 @@ fn the_formatting_of_any_kafka_version_tells_the_levels_and_the_voters() {
     let standalone = [dynamic_quorum(), voters(&[(1, "a")])].concat();
     let pair = [dynamic_quorum(), voters(&[(1, "a"), (2, "::1")]), features.clone()].concat();
     let joining = [dynamic_quorum(), features.clone()].concat();
-    let voter = |node_id: i32, address: &str| {
-        let directory_id = uuid::Uuid::from_u128(node_id as u128);
-        InitialVoter { node_id, directory_id, address: address.into() }
+    let voter = |node_id: i32, address: &str| ottla_quorum::Contact {
+        node_id: Some(node_id),
+        address: address.into(),
     };
     let listed = |voters| Some(InitialVoters::Listed(voters));
     #[rustfmt::skip] // columns

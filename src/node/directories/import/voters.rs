@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use serde::Deserialize;
-use uuid::Uuid;
 
 use ottla_base::common::{BrokerId, format_address};
 use ottla_protocol::records::control::{
     self, KRaftVersionRecord, LeaderChangeMessage, Voter, VotersRecord,
 };
 use ottla_protocol::wire::{DecodeError, MessageCodec};
+use ottla_quorum::Contact;
 
 /// The first voters of a cluster, as chosen by the options of `kafka-storage format`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,28 +17,15 @@ pub enum InitialVoters {
     /// Kafka 4.4, where it leaves no trace.
     Unspecified,
     /// `--initial-controllers`, or `--standalone` for a list of one.
-    Listed(Vec<InitialVoter>),
+    Listed(Vec<Contact>),
     /// `--no-initial-controllers`: the node is to join a cluster that others have founded.
     None,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InitialVoter {
-    pub node_id: i32,
-    pub directory_id: Uuid,
-    /// The `host:port` of its first controller listener, or empty if it has none.
-    pub address: String,
-}
-
-impl From<&Voter> for InitialVoter {
-    fn from(voter: &Voter) -> Self {
-        let address = voter.endpoints.first().map(|it| format_address(&it.host, it.port));
-        Self {
-            node_id: voter.voter_id,
-            directory_id: voter.voter_directory_id,
-            address: address.unwrap_or_default(),
-        }
-    }
+/// The address is that of its first controller listener, or empty if it has none.
+fn to_contact(voter: &Voter) -> Contact {
+    let address = voter.endpoints.first().map(|it| format_address(&it.host, it.port));
+    Contact { node_id: Some(voter.voter_id), address: address.unwrap_or_default() }
 }
 
 /// The file `quorum-state`, in which Kafka's node keeps the outcome of the last election.
@@ -62,10 +49,10 @@ struct QuorumStateVoter {
 pub struct KafkaQuorum {
     is_dynamic: bool,
     /// The voters of the latest Voters record, which only a dynamic quorum writes.
-    listed: Vec<InitialVoter>,
+    listed: Vec<Contact>,
     /// The latest voters that any source has named.
     voter_ids: Vec<i32>,
-    has_had_leader: bool,
+    pub has_had_leader: bool,
 }
 
 impl KafkaQuorum {
@@ -84,7 +71,7 @@ impl KafkaQuorum {
             Some(control::KRAFT_VOTERS) => {
                 let voters = VotersRecord::decode(&mut value, version)?.voters;
                 self.voter_ids = voters.iter().map(|voter| voter.voter_id).collect();
-                self.listed = voters.iter().map(InitialVoter::from).collect();
+                self.listed = voters.iter().map(to_contact).collect();
             }
             _ => {}
         }
@@ -99,10 +86,6 @@ impl KafkaQuorum {
             self.voter_ids = state.current_voters.iter().map(|voter| voter.voter_id).collect();
         }
         self.has_had_leader |= state.leader_id >= 0;
-    }
-
-    pub fn has_had_leader(&self) -> bool {
-        self.has_had_leader
     }
 
     /// Describes the quorum if it has any voter other than `node_id`.

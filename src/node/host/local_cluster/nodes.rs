@@ -278,7 +278,7 @@ impl LocalNodes {
         self.cluster_id.get_or_init(|| node.cluster_id().to_owned());
         local.advertised_address.get_or_init(|| node.advertised_address().unwrap_or_default());
         *local.running() = Some(node);
-        let guard = RunningNodeGuard(local);
+        let _guard = RunningNodeGuard(local);
         self.update(|status| {
             if status.runs[index].state == NodeState::Starting {
                 status.runs[index].state = NodeState::Running;
@@ -286,7 +286,7 @@ impl LocalNodes {
         });
         tracing::info!("running");
         let mode = stop.wait().await;
-        let Some(node) = guard.take() else { return Ok(()) };
+        let Some(node) = local.running().take() else { return Ok(()) };
         mode.shut_down(node).await
     }
 
@@ -359,15 +359,10 @@ impl LocalNode {
 /// Makes sure that a killed node is dropped with the rest of its tasks.
 struct RunningNodeGuard<'a>(&'a LocalNode);
 
-impl RunningNodeGuard<'_> {
-    fn take(&self) -> Option<Node> {
-        self.0.running().take()
-    }
-}
-
 impl Drop for RunningNodeGuard<'_> {
     fn drop(&mut self) {
-        drop(self.take());
+        let node = self.0.running().take();
+        drop(node);
     }
 }
 
