@@ -25,10 +25,10 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     }
     let mut admin = Admin::new(Bootstrap::Brokers(brokers), properties)?.without_reconnecting();
     let mut cluster = admin.cluster().map_err(|error| match error.code {
-        Some(ErrorCode::NetworkException) => ToolError::exception(
-            "java.lang.RuntimeException",
-            format!("Request METADATA failed on brokers [{brokers}]: {}", error.message),
-        ),
+        Some(ErrorCode::NetworkException) => ToolError::runtime(format!(
+            "Request METADATA failed on brokers [{brokers}]: {}",
+            error.message
+        )),
         _ => error.into(),
     })?;
     java::sort_in_hash_order(&mut cluster.nodes, node_hash);
@@ -84,10 +84,7 @@ fn format_api(api: &ApiVersion) -> String {
 /// that Ottla serves in full, they come from [`ApiKey::spec`].
 fn client_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
     match key {
-        ApiKey::ListPartitionReassignments
-        | ApiKey::DescribeUserScramCredentials
-        | ApiKey::AlterUserScramCredentials
-        | ApiKey::GetTelemetrySubscriptions
+        ApiKey::GetTelemetrySubscriptions
         | ApiKey::PushTelemetry
         | ApiKey::InitializeShareGroupState
         | ApiKey::ReadShareGroupState
@@ -95,27 +92,14 @@ fn client_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
         | ApiKey::AlterShareGroupOffsets
         | ApiKey::DeleteShareGroupOffsets
         | ApiKey::StreamsGroupTopologyDescriptionUpdate => Some(0..=0),
-        ApiKey::SaslHandshake
-        | ApiKey::AlterPartitionReassignments
-        | ApiKey::DescribeClientQuotas
-        | ApiKey::AlterClientQuotas
-        | ApiKey::WriteShareGroupState
+        ApiKey::WriteShareGroupState
         | ApiKey::ReadShareGroupStateSummary
         | ApiKey::StreamsGroupHeartbeat
         | ApiKey::StreamsGroupDescribe
         | ApiKey::DescribeShareGroupOffsets => Some(0..=1),
-        ApiKey::SaslAuthenticate | ApiKey::ElectLeaders => Some(0..=2),
         ApiKey::InitProducerId => Some(0..=6),
         ApiKey::ShareGroupHeartbeat | ApiKey::ShareGroupDescribe => Some(1..=1),
-        ApiKey::RenewDelegationToken
-        | ApiKey::ExpireDelegationToken
-        | ApiKey::ShareFetch
-        | ApiKey::ShareAcknowledge => Some(1..=2),
-        ApiKey::DescribeAcls
-        | ApiKey::CreateAcls
-        | ApiKey::DeleteAcls
-        | ApiKey::CreateDelegationToken
-        | ApiKey::DescribeDelegationToken => Some(1..=3),
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => Some(1..=2),
         _ => {
             let spec = key.spec().filter(|spec| spec.scope.has_broker())?;
             Some(spec.min_version..=spec.max_version)
@@ -126,16 +110,10 @@ fn client_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
 /// The versions of controller-only APIs, which `kafka-cluster api-versions` shows.
 fn controller_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
     match key {
-        ApiKey::AllocateProducerIds
-        | ApiKey::AssignReplicasToDirs
-        | ApiKey::ControllerRegistration
-        | ApiKey::Envelope
-        | ApiKey::UpdateRaftVoter => Some(0..=0),
-        ApiKey::BeginQuorumEpoch | ApiKey::EndQuorumEpoch | ApiKey::FetchSnapshot => Some(0..=1),
-        ApiKey::BrokerHeartbeat | ApiKey::Vote => Some(0..=2),
-        ApiKey::BrokerRegistration => Some(0..=4),
-        ApiKey::AlterPartition => Some(2..=3),
-        _ => None,
+        ApiKey::BeginQuorumEpoch | ApiKey::EndQuorumEpoch => Some(0..=1),
+        ApiKey::Vote => Some(0..=2),
+        ApiKey::OttlaQuorum => None,
+        _ => key.spec().map(|spec| spec.min_version..=spec.max_version),
     }
 }
 

@@ -10,6 +10,7 @@ use kafka_protocol::messages::{
     CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest,
     RenewDelegationTokenRequest,
 };
+use kafka_protocol::protocol::Request;
 
 use super::admin::{Admin, RequestTarget, str_bytes};
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, optional};
@@ -74,13 +75,13 @@ fn check_options(options: &Options) -> ToolResult {
 }
 
 fn create(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolResult {
-    let (renewers, life_ms) = (principals(options, RENEWER)?, period_ms(options, MAX_LIFE_TIME)?);
+    let (renewers, life_ms) = (options.principals(RENEWER)?, period_ms(options, MAX_LIFE_TIME)?);
     writeln!(
         out,
         "Calling create token operation with renewers :{} , max-life-time-period :{life_ms}",
         list(&renewers)
     )?;
-    let owner = principals(options, OWNER)?.into_iter().next();
+    let owner = options.principals(OWNER)?.into_iter().next();
     let renewer_rows = renewers.iter().map(|renewer| {
         CreatableRenewers::default()
             .with_principal_type(str_bytes(&renewer.principal_type))
@@ -94,8 +95,7 @@ fn create(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolResult 
         request.owner_principal_type = Some(str_bytes(&owner.principal_type));
         request.owner_principal_name = Some(str_bytes(&owner.name));
     }
-    let response = admin.call(RequestTarget::Any, &request).map_err(failure)?;
-    Exception::check(response.error_code, None).map_err(failure)?;
+    let response = call(admin, &request, |it| it.error_code)?;
     let token = DelegationToken {
         id: response.token_id.as_str().into(),
         owner: principal(&response.principal_type, &response.principal_name),
@@ -121,13 +121,8 @@ fn renew(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolResult {
     let request = RenewDelegationTokenRequest::default()
         .with_hmac(decode_hmac(hmac)?)
         .with_renew_period_ms(period_ms);
-    let response = admin.call(RequestTarget::Any, &request).map_err(failure)?;
-    Exception::check(response.error_code, None).map_err(failure)?;
-    write!(
-        out,
-        "Completed renew operation. New expiry date : {}",
-        date(response.expiry_timestamp_ms)
-    )
+    let expiry_ms = call(admin, &request, |it| it.error_code)?.expiry_timestamp_ms;
+    write!(out, "Completed renew operation. New expiry date : {}", date(expiry_ms))
 }
 
 fn expire(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolResult {
@@ -139,17 +134,12 @@ fn expire(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolResult 
     let request = ExpireDelegationTokenRequest::default()
         .with_hmac(decode_hmac(hmac)?)
         .with_expiry_time_period_ms(period_ms);
-    let response = admin.call(RequestTarget::Any, &request).map_err(failure)?;
-    Exception::check(response.error_code, None).map_err(failure)?;
-    write!(
-        out,
-        "Completed expire operation. New expiry date : {}",
-        date(response.expiry_timestamp_ms)
-    )
+    let expiry_ms = call(admin, &request, |it| it.error_code)?.expiry_timestamp_ms;
+    write!(out, "Completed expire operation. New expiry date : {}", date(expiry_ms))
 }
 
 fn describe(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolResult {
-    let owners = principals(options, OWNER)?;
+    let owners = options.principals(OWNER)?;
     if owners.is_empty() {
         writeln!(out, "Calling describe token operation for current user.")?;
     } else {
@@ -163,8 +153,7 @@ fn describe(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolResul
     // An empty list would ask for no token at all.
     let owner_rows = (!owners.is_empty()).then(|| owner_rows.collect());
     let request = DescribeDelegationTokenRequest::default().with_owners(owner_rows);
-    let response = admin.call(RequestTarget::Any, &request).map_err(failure)?;
-    Exception::check(response.error_code, None).map_err(failure)?;
+    let response = call(admin, &request, |it| it.error_code)?;
     write!(out, "Total number of tokens : {}{}", response.tokens.len(), heading())?;
     for row in &response.tokens {
         let renewers =
@@ -187,18 +176,14 @@ fn describe(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolResul
 }
 
 /// Kafka's tool does not unwrap the failure of a call.
-fn failure(exception: Exception) -> ToolError {
-    exception.into_execution_exception().into()
-}
-
-fn principals(options: &Options, name: &str) -> ToolResult<Vec<Principal>> {
-    let parse = |text: &str| {
-        Principal::parse(text).ok_or_else(|| {
-            let expected = "expected a string in format principalType:principalName";
-            ToolError::illegal_argument(format!("{expected} but got {text}"))
-        })
-    };
-    options.values(name).into_iter().map(str::trim).map(parse).collect()
+fn call<R: Request>(
+    admin: &mut Admin,
+    request: &R,
+    error_code: fn(&R::Response) -> i16,
+) -> Result<R::Response, Exception> {
+    let response = admin.call(RequestTarget::Any, request);
+    let result = response.and_then(|it| Exception::check(error_code(&it), None).map(|()| it));
+    result.map_err(Exception::into_execution_exception)
 }
 
 fn period_ms(options: &Options, name: &str) -> ToolResult<i64> {

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::admin::{Admin, Bootstrap, EARLIEST, LATEST};
+use super::admin::{Admin, Bootstrap, EARLIEST, LATEST, partitions_in};
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::topic_filter::TopicFilter;
 use super::{Output, ToolError, ToolResult, java};
@@ -54,13 +54,9 @@ fn print_offsets(options: &Options, brokers: &str, out: &mut Output) -> ToolResu
     let timestamp = options.value("time")?.map_or(Ok(LATEST), timestamp)?;
     let mut admin =
         Admin::from_config_file(Bootstrap::Brokers(brokers), options.value("command-config")?)?;
-    let mut partitions = Vec::new();
-    for (name, topic) in admin.list_topics()? {
-        if !(topic.is_internal && options.has("exclude-internal-topics")) {
-            let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
-            partitions.extend(indexes.map(|index| TopicPartition::new(name.as_str(), index)));
-        }
-    }
+    let mut topics = admin.list_topics()?;
+    topics.retain(|_, topic| !(topic.is_internal && options.has("exclude-internal-topics")));
+    let mut partitions = Vec::from_iter(partitions_in(&topics).map(|(partition, _)| partition));
     partitions.retain(|partition| filters.iter().any(|filter| filter.matches(partition)));
     if partitions.is_empty() {
         let message = "Could not match any topic-partitions with the specified filters";

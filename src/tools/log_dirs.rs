@@ -53,9 +53,7 @@ struct ReplicaReport {
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
     let mut admin = Admin::from_options(&options)?;
-    if !options.has("describe") {
-        return Err(options.usage_error("Missing required argument \"[describe]\""));
-    }
+    options.require("describe")?;
     let list = |name| -> ToolResult<BTreeSet<&str>> {
         let words = options.value(name)?.unwrap_or_default().split(',');
         Ok(words.filter(|word| !word.is_empty()).collect())

@@ -6,6 +6,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use super::{KAFKA_VERSION, Output, ToolError, ToolResult};
+use ottla_security::Principal;
 
 /// One option of a tool. Names are written without dashes everywhere.
 #[derive(Debug, Clone, Copy)]
@@ -173,20 +174,35 @@ impl Options {
 
     /// Fails unless the option was given.
     pub fn require(&self, name: &str) -> ToolResult {
-        if self.has(name) {
-            return Ok(());
-        }
-        Err(self.usage_error(format!("Missing required argument \"[{name}]\"")))
+        self.ensure(self.has(name), format!("Missing required argument \"[{name}]\""))
     }
 
     pub fn number<T: FromStr>(&self, name: &str) -> ToolResult<Option<T>> {
+        self.convert(name, |text| text.parse().ok())
+    }
+
+    pub fn convert<T>(
+        &self,
+        name: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> ToolResult<Option<T>> {
         let Some(text) = self.value(name)? else { return Ok(None) };
-        text.parse().map(Some).map_err(|_| {
-            ToolError::exception(
-                "joptsimple.OptionArgumentConversionException",
-                format!("Cannot parse argument '{text}' of option {name}"),
-            )
-        })
+        let class = "joptsimple.OptionArgumentConversionException";
+        let message = format!("Cannot parse argument '{text}' of option {name}");
+        parse(text).map(Some).ok_or_else(|| ToolError::exception(class, message))
+    }
+
+    /// The values of an option that names principals.
+    pub fn principals(&self, name: &str) -> ToolResult<Vec<Principal>> {
+        let expected = "expected a string in format principalType:principalName";
+        let invalid = |text| ToolError::illegal_argument(format!("{expected} but got {text}"));
+        let texts = self.values(name).into_iter().map(str::trim);
+        texts.map(|text| Principal::parse(text).ok_or_else(|| invalid(text))).collect()
+    }
+
+    /// Fails with a usage error unless `condition` holds.
+    pub fn ensure(&self, condition: bool, message: impl Display) -> ToolResult {
+        if condition { Ok(()) } else { Err(self.usage_error(message)) }
     }
 
     /// Fails if `name` was given together with one of `others`.

@@ -21,8 +21,7 @@ impl TopicFilter {
             Ok(regex) => Ok(Self(Some(regex))),
             Err(error) => {
                 warn(error);
-                let message = format!("{expression} is an invalid regex.");
-                Err(ToolError::exception("java.lang.RuntimeException", message))
+                Err(ToolError::runtime(format!("{expression} is an invalid regex.")))
             }
         }
     }

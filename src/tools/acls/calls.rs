@@ -70,12 +70,8 @@ pub fn create(
             .with_permission_type(entry.permission as i8)
     });
     let request = CreateAclsRequest::default().with_creations(creations.collect());
-    let response = admin.call_with_retries(RequestTarget::Any, &request, |response| {
-        response.results.first().map(|result| result.error_code)
-    });
-    let result = response.and_then(|response| {
-        let mut results = response.results.iter();
-        results.try_for_each(|it| Exception::check(it.error_code, it.error_message.as_deref()))
+    let result = admin.change(RequestTarget::Any, &request, |response| {
+        response.results.into_iter().map(|it| (it.error_code, it.error_message)).collect()
     });
     result.map_err(Exception::into_execution_exception)
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::options::Options;
-use crate::{ToolError, ToolResult, java};
+use crate::{ToolResult, java};
 use ottla_security::AclOperation::{self, *};
 use ottla_security::acl::{
     CLUSTER_NAME, PatternFilter, PatternType, Permission, ResourceType, WILDCARD,
@@ -50,15 +50,10 @@ impl fmt::Display for AclEntry {
 }
 
 pub fn pattern(options: &Options) -> ToolResult<PatternFilter> {
-    let Some(text) = options.value("resource-pattern-type")? else { return Ok(LITERAL) };
     let exact = PatternType::VALUES.iter().copied().map(PatternFilter::Exact);
     let mut patterns = exact.chain([PatternFilter::Any, PatternFilter::Match]);
-    patterns.find(|pattern| pattern.to_string().eq_ignore_ascii_case(text)).ok_or_else(|| {
-        ToolError::exception(
-            "joptsimple.OptionArgumentConversionException",
-            format!("Cannot parse argument '{text}' of option resource-pattern-type"),
-        )
-    })
+    let find = |text: &str| patterns.find(|it| it.to_string().eq_ignore_ascii_case(text));
+    Ok(options.convert("resource-pattern-type", find)?.unwrap_or(LITERAL))
 }
 
 pub fn resources(options: &Options) -> ToolResult<BTreeSet<ResourceFilter>> {
@@ -90,13 +85,7 @@ fn cluster() -> ResourceFilter {
 }
 
 pub fn principals(options: &Options, option: &str) -> ToolResult<BTreeSet<String>> {
-    let parse = |text: &str| match text.contains(':') {
-        true => Ok(text.to_owned()),
-        false => Err(ToolError::illegal_argument(format!(
-            "expected a string in format principalType:principalName but got {text}"
-        ))),
-    };
-    options.values(option).into_iter().map(str::trim).map(parse).collect()
+    Ok(options.principals(option)?.iter().map(ToString::to_string).collect())
 }
 
 /// What `--add` or `--remove` applies to. A resource has no entries if no principal is given.

@@ -10,7 +10,9 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use ottla_base::common::{Offset, TopicPartition};
 use ottla_protocol::error::ErrorCode;
 
-use super::{Admin, AttemptError, RequestTarget, by_topic, check_retriable, str_bytes};
+use super::{
+    Admin, AttemptError, RequestTarget, by_topic, check_attempt, check_retriable, str_bytes,
+};
 use crate::Exception;
 
 /// Later versions of OffsetFetch only add batches of groups, in another layout.
@@ -58,8 +60,7 @@ impl Admin {
                 && connection.version::<OffsetFetchRequest>()? >= FETCH_VERSION;
             connection.send(&request, FETCH_VERSION)
         })?;
-        check_retriable(response.error_code)?;
-        Exception::check(response.error_code, None)?;
+        check_attempt(response.error_code, None)?;
         let mut commits = Positions::new();
         for topic in &response.topics {
             for row in &topic.partitions {

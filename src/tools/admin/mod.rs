@@ -20,6 +20,7 @@ mod topics;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Display;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -27,16 +28,18 @@ use kafka_protocol::messages::{ApiVersionsResponse, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
 use ottla_base::common::TopicPartition;
 use ottla_protocol::error::ErrorCode;
+use ottla_protocol::peer::PeerRequest;
 
 pub use bootstrap::{Bootstrap, address, await_resolution};
 pub use commits::{Position, Positions};
-pub use configs::{ConfigEntry, ResourceType};
+pub use configs::{ConfigEntry, config_target, delete_config, set_config};
 use connection::api_name;
 pub use connection::{NodeConnection, RESPONSE_BYTES_MAX};
 pub use offsets::{EARLIEST, LATEST, OffsetQuery, OffsetResults};
+pub use ottla_metadata::ConfigResourceType as ResourceType;
 pub use replicas::{ElectionType, Reassignments, Replica};
 pub use routing::{Cluster, Node, RequestTarget};
-pub use topics::{Topics, check_topic_name, partition_of, reject_empty_name};
+pub use topics::{Topics, check_topic_name, partition_of, partitions_in, reject_empty_name};
 
 use super::client::ClientError;
 use super::client::properties::ClientProperties;
@@ -76,6 +79,9 @@ pub struct Admin {
     /// Network errors that were already reported, so that retries do not repeat the warning.
     warnings: HashSet<String>,
 }
+
+/// The error code and the error message of one result in a response.
+type ErrorFields = (i16, Option<StrBytes>);
 
 /// Why one attempt at a call failed.
 pub enum AttemptError {
@@ -223,6 +229,22 @@ impl Admin {
         })
     }
 
+    /// Sends a request whose results are only errors, and fails with the first. The first result
+    /// decides whether to retry, because a moved controller shows in all of them.
+    pub fn change<R: Request>(
+        &mut self,
+        target: RequestTarget<'_>,
+        request: &R,
+        results: fn(R::Response) -> Vec<ErrorFields>,
+    ) -> Result<(), Exception> {
+        self.retry(api_name(R::KEY), |admin| {
+            let results = results(admin.send(target, request)?);
+            results.iter().take(1).try_for_each(|(code, _)| check_retriable(*code))?;
+            let check = |(code, text): &ErrorFields| Exception::check(*code, text.as_deref());
+            Ok(results.iter().try_for_each(check)?)
+        })
+    }
+
     /// The version in which `R` will be sent, for requests whose fields depend on it. Fails with
     /// `UnsupportedVersion` and the name of the API if the node does not serve it.
     pub fn version<R: Request>(&mut self, target: RequestTarget<'_>) -> Result<i16, Exception> {
@@ -293,6 +315,16 @@ impl Admin {
         self.on_node(target, |connection| connection.send(request, i16::MAX))
     }
 
+    /// Like [`Self::send`], for a request with Ottla's own codec.
+    fn ask<R: PeerRequest>(
+        &mut self,
+        target: RequestTarget<'_>,
+        request: &R,
+        versions: RangeInclusive<i16>,
+    ) -> Result<R::Response, AttemptError> {
+        self.on_node(target, |it| it.write(request, versions).and_then(|()| it.read::<R>()))
+    }
+
     pub fn on_node<T>(
         &mut self,
         target: RequestTarget<'_>,
@@ -351,6 +383,12 @@ impl Admin {
         };
         connection.set_timeout(timeout).map(|()| connection)
     }
+}
+
+/// Turns an error code into the failure of an attempt.
+fn check_attempt(code: i16, message: Option<&str>) -> Result<(), AttemptError> {
+    check_retriable(code)?;
+    Ok(Exception::check(code, message)?)
 }
 
 fn check_retriable(code: i16) -> Result<(), AttemptError> {

@@ -26,13 +26,10 @@ impl Admin {
     /// Returns an entry for every partition. A failure in one does not affect the others.
     pub fn list_offsets(&mut self, partitions: &[TopicPartition], timestamp: i64) -> OffsetResults {
         let mut offsets = OffsetResults::new();
+        let query = OffsetQuery { timestamp, isolation_level: 0 };
         let result = self.retry("listOffsets", |admin| {
             let pending = partitions.iter().filter(|it| !offsets.contains_key(it)).collect();
-            admin.query_leaders(
-                &pending,
-                OffsetQuery { timestamp, isolation_level: 0 },
-                &mut offsets,
-            )
+            admin.query_leaders(&pending, query, &mut offsets)
         });
         let exception = result.err().unwrap_or_else(|| {
             let class = "org.apache.kafka.common.errors.ApiException";
@@ -86,10 +83,8 @@ impl Admin {
         let topics = rows.map(|(name, partitions)| ListOffsetsTopic { name: name.0, partitions });
         let (topics, timeout_ms) = (topics.collect(), self.timeout_ms());
         let request = ListOffsetsRequest { replica_id: -1, isolation_level, topics, timeout_ms };
-        let response = self.on_node(RequestTarget::Node(leader), |connection| {
-            connection.write(&request, min_version_for(timestamp)..=11)?;
-            connection.read::<ListOffsetsRequest>()
-        })?;
+        let response =
+            self.ask(RequestTarget::Node(leader), &request, min_version_for(timestamp)..=11)?;
         let mut result = Ok(());
         for topic in &response.topics {
             for entry in &topic.partitions {

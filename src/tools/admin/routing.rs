@@ -3,7 +3,7 @@
 use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest};
 
 use super::bootstrap::address;
-use super::{Admin, AttemptError, NodeConnection, check_retriable, str_bytes};
+use super::{Admin, AttemptError, NodeConnection, check_attempt, str_bytes};
 use crate::Exception;
 use ottla_base::common::TopicPartition;
 
@@ -103,8 +103,7 @@ impl Admin {
             FindCoordinatorRequest::default().with_key_type(key_type).with_key(str_bytes(key));
         // Later versions only add batches of keys.
         let response = self.on_node(RequestTarget::Any, |it| it.send(&request, 3))?;
-        check_retriable(response.error_code)?;
-        Exception::check(response.error_code, response.error_message.as_deref())?;
+        check_attempt(response.error_code, response.error_message.as_deref())?;
         let host = response.host.to_string();
         let node = Node { id: response.node_id.0, host, port: response.port, rack: None };
         self.coordinators.insert(cache_key, node.clone());

@@ -8,7 +8,7 @@ use kafka_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
 
-use super::{Admin, AttemptError, RequestTarget, check_retriable, topic_name};
+use super::{Admin, AttemptError, RequestTarget, check_attempt, check_retriable, topic_name};
 use crate::Exception;
 use ottla_base::common::TopicPartition;
 use ottla_protocol::error::ErrorCode;
@@ -68,6 +68,15 @@ pub fn check_topic_name(name: &str) -> Result<(), Exception> {
     })
 }
 
+/// Every partition of `topics`, in order.
+pub fn partitions_in(
+    topics: &Topics,
+) -> impl Iterator<Item = (TopicPartition, &MetadataResponsePartition)> {
+    topics.iter().flat_map(|(name, topic)| {
+        topic.partitions.iter().map(|it| (TopicPartition::new(&**name, it.partition_index), it))
+    })
+}
+
 /// Fails if the partition has no leader.
 pub fn partition_of<'a>(
     topics: &'a Topics,
@@ -75,8 +84,7 @@ pub fn partition_of<'a>(
 ) -> Result<&'a MetadataResponsePartition, AttemptError> {
     let unknown = || Exception::from_code(ErrorCode::UnknownTopicOrPartition, None);
     let topic = topics.get(&*partition.topic).ok_or_else(unknown)?;
-    check_retriable(topic.error_code)?;
-    Exception::check(topic.error_code, None)?;
+    check_attempt(topic.error_code, None)?;
     let index =
         topic.partitions.binary_search_by_key(&partition.partition, |it| it.partition_index);
     let metadata = &topic.partitions[index.map_err(|_| unknown())?];

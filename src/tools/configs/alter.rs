@@ -1,20 +1,14 @@
 //! `kafka-configs --alter`: sets and deletes dynamic configs.
 
-use kafka_protocol::messages::IncrementalAlterConfigsRequest;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
+use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
 use super::{ConfigEntity, ensure};
-use crate::admin::{Admin, RequestTarget, ResourceType, str_bytes};
+use crate::admin::{Admin, RequestTarget, ResourceType, config_target, delete_config, set_config};
 use crate::client::properties::ClientProperties;
 use crate::options::Options;
 use crate::{Exception, Output, ToolError, ToolResult, java};
 use ottla_config::ConfigMap;
 use ottla_protocol::api::ApiKey;
-
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 
 pub(super) fn alter(
     entity: &ConfigEntity<'_>,
@@ -31,20 +25,9 @@ pub(super) fn alter(
     // forwards.
     let target = match entity.resource {
         ResourceType::Broker if options.has("bootstrap-controller") => RequestTarget::Controller,
-        resource => resource.target(name),
+        resource => config_target(resource, name),
     };
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(entity.resource as i8)
-        .with_resource_name(str_bytes(name))
-        .with_configs(changes);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let response = admin.call_with_retries(target, &request, |response| {
-        response.responses.first().map(|result| result.error_code)
-    })?;
-    for result in response.responses {
-        Exception::check(result.error_code, result.error_message.as_deref())
-            .map_err(explain_rejection)?;
-    }
+    admin.alter_configs(target, entity.resource, name, &changes).map_err(explain_rejection)?;
     print_completion(entity.plural, name, out)
 }
 
@@ -106,14 +89,8 @@ impl Changes {
     }
 
     fn to_operations(&self) -> Vec<AlterableConfig> {
-        let change = |operation, key: &str, value: &str| {
-            AlterableConfig::default()
-                .with_config_operation(operation)
-                .with_name(str_bytes(key))
-                .with_value(Some(str_bytes(value)))
-        };
-        let deletions = self.deletions.iter().map(|key| change(DELETE, key, ""));
-        deletions.chain(self.settings.iter().map(|(key, value)| change(SET, key, value))).collect()
+        let deletions = self.deletions.iter().map(|key| delete_config(key));
+        deletions.chain(self.settings.iter().map(|(key, value)| set_config(key, value))).collect()
     }
 }
 

@@ -60,13 +60,9 @@ pub(super) fn alter(user: &str, changes: &Changes, admin: &mut Admin) -> ToolRes
             .with_salted_password(Bytes::copy_from_slice(&salted_password));
         request.upsertions.push(upsertion);
     }
-    let response = admin.call_with_retries(RequestTarget::Controller, &request, |response| {
-        response.results.first().map(|result| result.error_code)
-    })?;
-    for result in response.results {
-        Exception::check(result.error_code, result.error_message.as_deref())?;
-    }
-    Ok(())
+    Ok(admin.change(RequestTarget::Controller, &request, |response| {
+        response.results.into_iter().map(|it| (it.error_code, it.error_message)).collect()
+    })?)
 }
 
 /// Reads `[iterations=N,]password=TEXT`. Unlike Kafka's, the errors do not repeat the text.

@@ -135,13 +135,9 @@ fn alter_quotas(
     });
     let entry = EntryData::default().with_entity(parts.collect()).with_ops(operations);
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    let response = admin.call_with_retries(RequestTarget::Any, &request, |response| {
-        response.entries.first().map(|entry| entry.error_code)
-    })?;
-    for entry in response.entries {
-        Exception::check(entry.error_code, entry.error_message.as_deref())?;
-    }
-    Ok(())
+    Ok(admin.change(RequestTarget::Any, &request, |response| {
+        response.entries.into_iter().map(|it| (it.error_code, it.error_message)).collect()
+    })?)
 }
 
 /// The quotas of the entities that have exactly the selected types.

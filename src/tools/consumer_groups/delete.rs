@@ -118,10 +118,8 @@ fn delete_offsets(
     let request = OffsetDeleteRequest::default()
         .with_group_id(str_bytes(id).into())
         .with_topics(topics.collect());
-    let response =
-        admin.call_with_retries(RequestTarget::GroupCoordinator(id), &request, |it| {
-            [it.error_code]
-        })?;
+    let target = RequestTarget::GroupCoordinator(id);
+    let response = admin.call_with_retries(target, &request, |it| [it.error_code])?;
     Exception::check(response.error_code, None)?;
     let mut results = DeletionResults::new();
     for topic in &response.topics {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::unchecked_call;
-use crate::admin::Admin;
+use crate::admin::{Admin, partitions_in};
 use crate::options::Options;
 use crate::{Exception, ToolResult, java};
 use ottla_base::common::{Offset, TopicPartition};
@@ -50,15 +50,10 @@ pub fn fetch_leaders<'a>(
     topics: impl IntoIterator<Item = &'a str>,
 ) -> Result<BTreeMap<TopicPartition, Option<i32>>, Exception> {
     let names = Vec::from_iter(BTreeSet::from_iter(topics));
-    let mut leaders = BTreeMap::new();
-    for (name, topic) in admin.describe_topics(&names)? {
-        Exception::check(topic.error_code, None)?;
-        for row in topic.partitions {
-            let leader = Some(row.leader_id.0).filter(|id| *id >= 0);
-            leaders.insert(TopicPartition::new(name.as_str(), row.partition_index), leader);
-        }
-    }
-    Ok(leaders)
+    let topics = admin.describe_topics(&names)?;
+    topics.values().try_for_each(|topic| Exception::check(topic.error_code, None))?;
+    let leaders = partitions_in(&topics).map(|(partition, it)| (partition, it.leader_id.0));
+    Ok(leaders.map(|(partition, id)| (partition, (id >= 0).then_some(id))).collect())
 }
 
 /// Looks up the offset at `timestamp` in every partition, and fails if any lookup does.

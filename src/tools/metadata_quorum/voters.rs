@@ -31,9 +31,7 @@ pub fn add(
         .with_voter_directory_id(directory_id(&settings)?)
         .with_listeners(listeners(&settings)?);
     if !is_dry_run {
-        let response =
-            admin.call_with_retries(RequestTarget::Any, &request, |it| [it.error_code])?;
-        Exception::check(response.error_code, response.error_message.as_deref())?;
+        admin.change(RequestTarget::Any, &request, |it| vec![(it.error_code, it.error_message)])?;
     }
     writeln!(
         out,
@@ -157,9 +155,7 @@ impl RemoveControllerArgs {
             .with_cluster_id(None)
             .with_voter_id(self.controller_id)
             .with_voter_directory_id(directory_id);
-        let response =
-            admin.call_with_retries(RequestTarget::Any, &request, |it| [it.error_code])?;
-        Exception::check(response.error_code, response.error_message.as_deref())
+        admin.change(RequestTarget::Any, &request, |it| vec![(it.error_code, it.error_message)])
     }
 
     fn error_with_hint(&self, step: &str, cause: &Exception) -> ToolError {

@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::BrokerId;
 
-pub use files::duplicates;
+pub use files::{command_failure, duplicates, operation_failure};
 
-use super::admin::{Admin, Node, Replica, Topics};
+use super::admin::{Admin, Node, Replica, Topics, partitions_in};
 use super::options::{COMMAND_CONFIG, OptionSpec, Options, flag, optional, value};
 use super::rebalance::plan::Racks;
 use super::{Output, ToolError, ToolResult};
@@ -136,14 +136,13 @@ fn select_action(options: &Options) -> ToolResult<&'static Action> {
             "Command must include exactly one action: --generate, --execute, --verify, --cancel, --list",
         ));
     };
-    let complaint = match options.count(&["bootstrap-server", "bootstrap-controller"]) {
-        0 => Some("Please specify either --bootstrap-server or --bootstrap-controller"),
-        1 => None,
-        _ => Some("Please don't specify both --bootstrap-server and --bootstrap-controller"),
-    };
-    if let Some(complaint) = complaint {
-        return Err(options.usage_error(complaint));
-    }
+    let count = options.count(&["bootstrap-server", "bootstrap-controller"]);
+    options
+        .ensure(count > 0, "Please specify either --bootstrap-server or --bootstrap-controller")?;
+    options.ensure(
+        count < 2,
+        "Please don't specify both --bootstrap-server and --bootstrap-controller",
+    )?;
     action.required.iter().try_for_each(|name| options.require(name))?;
     let common = [action.name, "bootstrap-server", "command-config"];
     let allowed = [&common[..], action.required, action.permitted].concat();
@@ -157,14 +156,9 @@ fn select_action(options: &Options) -> ToolResult<&'static Action> {
 }
 
 pub fn assignment_of(topics: &Topics) -> Assignment {
-    let mut assignment = Assignment::new();
-    for (name, topic) in topics {
-        for it in &topic.partitions {
-            let partition = TopicPartition::new(name.as_str(), it.partition_index);
-            assignment.insert(partition, broker_ids(&it.replica_nodes));
-        }
-    }
-    assignment
+    partitions_in(topics)
+        .map(|(partition, it)| (partition, broker_ids(&it.replica_nodes)))
+        .collect()
 }
 
 /// The racks of `nodes`, which must all have one or all have none.
@@ -173,7 +167,7 @@ pub fn racks_of(nodes: &[Node], options: &Options) -> ToolResult<Racks> {
     let racks: Racks =
         nodes.iter().map(|node| (node.id, node.rack.clone().filter(|_| is_rack_aware))).collect();
     if racks.values().any(Option::is_some) && racks.values().any(Option::is_none) {
-        return Err(files::operation_failure(
+        return Err(operation_failure(
             "Not all brokers have rack information. Add --disable-rack-aware in command line to \
              make replica assignment without rack information.",
         ));

@@ -2,14 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::IncrementalAlterConfigsRequest;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
+use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
 use super::{Assignment, Directories, broker_ids};
-use crate::admin::{Admin, Reassignments, ResourceType, str_bytes};
-use crate::{Exception, ToolResult, java};
+use crate::admin::{Admin, Reassignments, RequestTarget, ResourceType, delete_config, set_config};
+use crate::{ToolResult, java};
 use ottla_base::common::TopicPartition;
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
@@ -63,45 +60,33 @@ pub fn limit_replication(
         brokers.extend(sources.iter().chain(destinations));
     }
     for (topic, [leaders, followers]) in lists {
-        let changes = vec![
-            set(LEADER_REPLICAS, &java::join(leaders, ",")),
-            set(FOLLOWER_REPLICAS, &java::join(followers, ",")),
+        let changes = [
+            set_config(LEADER_REPLICAS, &java::join(leaders, ",")),
+            set_config(FOLLOWER_REPLICAS, &java::join(followers, ",")),
         ];
-        alter(admin, ResourceType::Topic, topic, changes)?;
+        admin.alter_configs(RequestTarget::Any, ResourceType::Topic, topic, &changes)?;
     }
     let rate = rate.to_string();
-    alter_brokers(admin, &brokers, &[set(LEADER_RATE, &rate), set(FOLLOWER_RATE, &rate)])
+    alter_brokers(
+        admin,
+        &brokers,
+        &[set_config(LEADER_RATE, &rate), set_config(FOLLOWER_RATE, &rate)],
+    )
 }
 
 /// Limits the traffic between the directories of each broker in `targets`.
 pub fn limit_directory_moves(admin: &mut Admin, targets: &Directories, rate: i64) -> ToolResult {
     let brokers: BTreeSet<i32> = targets.keys().map(|replica| replica.broker).collect();
-    alter_brokers(admin, &brokers, &[set(DIRECTORY_RATE, &rate.to_string())])
+    alter_brokers(admin, &brokers, &[set_config(DIRECTORY_RATE, &rate.to_string())])
 }
 
 pub fn clear_brokers(admin: &mut Admin, brokers: &BTreeSet<i32>) -> ToolResult {
-    alter_brokers(admin, brokers, &[LEADER_RATE, FOLLOWER_RATE, DIRECTORY_RATE].map(delete))
+    alter_brokers(admin, brokers, &[LEADER_RATE, FOLLOWER_RATE, DIRECTORY_RATE].map(delete_config))
 }
 
 pub fn clear_topic(admin: &mut Admin, topic: &str) -> ToolResult {
-    alter(
-        admin,
-        ResourceType::Topic,
-        topic,
-        vec![delete(LEADER_REPLICAS), delete(FOLLOWER_REPLICAS)],
-    )
-}
-
-fn set(key: &str, value: &str) -> AlterableConfig {
-    AlterableConfig::default().with_name(str_bytes(key)).with_value(Some(str_bytes(value)))
-}
-
-fn delete(key: &str) -> AlterableConfig {
-    const DELETE: i8 = 1;
-    AlterableConfig::default()
-        .with_name(str_bytes(key))
-        .with_config_operation(DELETE)
-        .with_value(None)
+    let changes = [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(delete_config);
+    Ok(admin.alter_configs(RequestTarget::Any, ResourceType::Topic, topic, &changes)?)
 }
 
 /// Skips the brokers that are down, because only a broker itself accepts its configs. Moving
@@ -113,28 +98,9 @@ fn alter_brokers(
 ) -> ToolResult {
     for node in admin.cluster()?.nodes {
         if brokers.contains(&node.id) {
-            alter(admin, ResourceType::Broker, &node.id.to_string(), changes.to_vec())?;
+            let (target, name) = (RequestTarget::Node(node.id), node.id.to_string());
+            admin.alter_configs(target, ResourceType::Broker, &name, changes)?;
         }
-    }
-    Ok(())
-}
-
-fn alter(
-    admin: &mut Admin,
-    resource_type: ResourceType,
-    name: &str,
-    changes: Vec<AlterableConfig>,
-) -> ToolResult {
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(resource_type as i8)
-        .with_resource_name(str_bytes(name))
-        .with_configs(changes);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let response = admin.call_with_retries(resource_type.target(name), &request, |response| {
-        response.responses.first().map(|result| result.error_code)
-    })?;
-    for result in response.responses {
-        Exception::check(result.error_code, result.error_message.as_deref())?;
     }
     Ok(())
 }

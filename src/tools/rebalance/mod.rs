@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use super::admin::{Admin, ElectionType, Reassignments, Replica, ResourceType, Topics};
+use super::admin::{Admin, ElectionType, Reassignments, Replica, ResourceType, partitions_in};
 use super::columns::Columns;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::reassign::directories::Locations;
@@ -86,7 +86,8 @@ impl Plan {
         nodes.retain(|node| disks.contains_key(&node.id));
         let mut planned = plan::spread_partitions(&current, &racks_of(&nodes, options)?)
             .map_err(|error| ToolError::Message(error.message))?;
-        let offline = offline_partitions(&topics);
+        let leaderless = partitions_in(&topics).filter(|(_, it)| it.leader_id.0 < 0);
+        let offline = Vec::from_iter(leaderless.map(|(partition, _)| partition));
         for partition in &offline {
             planned.insert(partition.clone(), current[partition].clone());
         }
@@ -214,16 +215,6 @@ impl Plan {
             std::thread::sleep(POLL_PAUSE);
         }
     }
-}
-
-fn offline_partitions(topics: &Topics) -> Vec<TopicPartition> {
-    let mut offline = Vec::new();
-    for (name, topic) in topics {
-        for partition in topic.partitions.iter().filter(|it| it.leader_id.0 < 0) {
-            offline.push(TopicPartition::new(name.as_str(), partition.partition_index));
-        }
-    }
-    offline
 }
 
 /// Reads `--drain`. A broker that is down must be among them, so that a mere restart does not make

@@ -1,6 +1,6 @@
 //! `kafka-topics --create`, `--alter` and `--delete`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kafka_protocol::messages::create_partitions_request::{
@@ -20,6 +20,7 @@ use crate::admin::{
     topic_name,
 };
 use crate::options::Options;
+use crate::reassign::{command_failure, duplicates, operation_failure};
 use crate::{Exception, Output, ToolError, ToolResult, java};
 use ottla_config::{self as config, ConfigError};
 use ottla_protocol::error::ErrorCode;
@@ -56,11 +57,10 @@ pub(super) fn create(options: &Options, admin: &mut Admin, out: &mut Output) -> 
         .with_configs(configs);
     let request =
         CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(admin.timeout_ms());
-    let response = admin.call_with_retries(RequestTarget::Controller, &request, |response| {
-        response.topics.first().map(|topic| topic.error_code)
-    })?;
-    let mut results = response.topics.iter();
-    match results.try_for_each(|it| Exception::check(it.error_code, it.error_message.as_deref())) {
+    let result = admin.change(RequestTarget::Controller, &request, |response| {
+        response.topics.into_iter().map(|it| (it.error_code, it.error_message)).collect()
+    });
+    match result {
         Ok(()) => {
             await_metadata(admin, name);
             writeln!(out, "Created topic {name}.")
@@ -104,13 +104,9 @@ pub(super) fn add_partitions(options: &Options, admin: &mut Admin) -> ToolResult
     if request.topics.is_empty() {
         return Ok(());
     }
-    let response = admin.call_with_retries(RequestTarget::Controller, &request, |response| {
-        response.results.first().map(|topic| topic.error_code)
-    })?;
-    for result in response.results {
-        Exception::check(result.error_code, result.error_message.as_deref())?;
-    }
-    Ok(())
+    Ok(admin.change(RequestTarget::Controller, &request, |response| {
+        response.results.into_iter().map(|it| (it.error_code, it.error_message)).collect()
+    })?)
 }
 
 pub(super) fn delete(options: &Options, admin: &mut Admin) -> ToolResult {
@@ -126,13 +122,9 @@ pub(super) fn delete(options: &Options, admin: &mut Admin) -> ToolResult {
     } else {
         request.topic_names = names.collect();
     }
-    let response = admin.call_with_retries(RequestTarget::Controller, &request, |response| {
-        response.responses.first().map(|topic| topic.error_code)
-    })?;
-    for result in response.responses {
-        Exception::check(result.error_code, result.error_message.as_deref())?;
-    }
-    Ok(())
+    Ok(admin.change(RequestTarget::Controller, &request, |response| {
+        response.responses.into_iter().map(|it| (it.error_code, it.error_message)).collect()
+    })?)
 }
 
 /// Parses the replicas of each partition. An empty result leaves the assignment to the controller.
@@ -145,20 +137,16 @@ fn replica_assignment(options: &Options) -> ToolResult<Vec<Vec<BrokerId>>> {
         let brokers =
             java::split(replicas, ':').into_iter().map(|id| java::parse_number(id.trim()));
         let brokers: Vec<i32> = brokers.collect::<Result<_, _>>()?;
-        let mut distinct = BTreeSet::new();
-        let duplicates: BTreeSet<_> = brokers.iter().filter(|id| !distinct.insert(**id)).collect();
-        if !duplicates.is_empty() {
-            let ids = java::join(duplicates, ",");
-            return Err(ToolError::exception(
-                "org.apache.kafka.tools.AdminCommandFailedException",
-                format!("Partition replica lists may not contain duplicate entries: {ids}"),
-            ));
+        let ids = java::join(duplicates(&brokers), ",");
+        if !ids.is_empty() {
+            let message =
+                format!("Partition replica lists may not contain duplicate entries: {ids}");
+            return Err(command_failure(message));
         }
         if assignment.first().is_some_and(|first| first.len() != brokers.len()) {
-            return Err(ToolError::exception(
-                "org.apache.kafka.tools.AdminOperationException",
-                format!("Partition {index} has different replication factor: {brokers:?}"),
-            ));
+            let message =
+                format!("Partition {index} has different replication factor: {brokers:?}");
+            return Err(operation_failure(message));
         }
         assignment.push(brokers.into_iter().map(BrokerId).collect());
     }

@@ -3,6 +3,7 @@
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
+use kafka_protocol::messages::list_transactions_response::TransactionState as ListedTransaction;
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
@@ -16,17 +17,11 @@ use crate::{Exception, java};
 use ottla_base::common::TopicPartition;
 use ottla_protocol::error::ErrorCode;
 
-pub struct ListedTransaction {
-    pub id: String,
-    pub coordinator: i32,
-    pub producer_id: i64,
-    pub state: String,
-}
-
+/// Returns each transaction after the id of its coordinator.
 pub fn list(
     admin: &mut Admin,
     request: &ListTransactionsRequest,
-) -> Result<Vec<ListedTransaction>, Exception> {
+) -> Result<Vec<(i32, ListedTransaction)>, Exception> {
     let mut nodes = admin.cluster()?.nodes;
     let count = nodes.len();
     java::sort_in_sized_hash_order(&mut nodes, count, |node| node.id);
@@ -35,12 +30,7 @@ pub fn list(
         let response =
             admin.call_with_retries(RequestTarget::Node(node.id), request, |it| [it.error_code])?;
         Exception::check(response.error_code, None)?;
-        listings.extend(response.transaction_states.iter().map(|it| ListedTransaction {
-            id: it.transactional_id.to_string(),
-            coordinator: node.id,
-            producer_id: it.producer_id.0,
-            state: it.transaction_state.to_string(),
-        }));
+        listings.extend(response.transaction_states.into_iter().map(|it| (node.id, it)));
     }
     Ok(listings)
 }
@@ -115,6 +105,5 @@ pub fn fence(admin: &mut Admin, id: &str) -> Result<(), Exception> {
         .with_transactional_id(Some(str_bytes(id).into()))
         .with_transaction_timeout_ms(admin.timeout_ms());
     let target = RequestTarget::TransactionCoordinator(id);
-    let response = admin.call_with_retries(target, &request, |it| [it.error_code])?;
-    Exception::check(response.error_code, None)
+    admin.change(target, &request, |it| vec![(it.error_code, None)])
 }

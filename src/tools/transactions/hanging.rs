@@ -7,7 +7,7 @@ use kafka_protocol::messages::describe_producers_response::ProducerState;
 use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 
 use super::{PartitionArgs, calls, failed_to};
-use crate::admin::Admin;
+use crate::admin::{Admin, partitions_in};
 use crate::columns::Columns;
 use crate::{Exception, Output, ToolError, ToolResult, java};
 use ottla_base::common::{Offset, TopicPartition};
@@ -86,16 +86,12 @@ impl FindHangingArgs {
             }
             (Some(topic), Some(index)) => return Ok(vec![TopicPartition::new(topic, index)]),
         }?;
-        let mut partitions = Vec::new();
-        for (name, topic) in &topics {
-            Exception::check(topic.error_code, None)
-                .map_err(failed_to(format!("describe {} topics", topics.len())))?;
-            for row in &topic.partitions {
-                if self.broker_id.is_none_or(|id| row.replica_nodes.contains(&id.into())) {
-                    partitions.push(TopicPartition::new(name.as_str(), row.partition_index));
-                }
-            }
-        }
+        let result = topics.values().try_for_each(|it| Exception::check(it.error_code, None));
+        result.map_err(failed_to(format!("describe {} topics", topics.len())))?;
+        let mut partitions: Vec<_> = partitions_in(&topics)
+            .filter(|(_, it)| self.broker_id.is_none_or(|id| it.replica_nodes.contains(&id.into())))
+            .map(|(partition, _)| partition)
+            .collect();
         let count = partitions.len();
         java::sort_in_sized_hash_order(&mut partitions, count, java::partition_hash);
         Ok(partitions)
@@ -106,8 +102,8 @@ impl OpenTransaction {
     fn is_hanging(&self, admin: &mut Admin) -> Result<bool, Exception> {
         let filter = vec![self.producer.producer_id];
         let request = ListTransactionsRequest::default().with_producer_id_filters(filter);
-        let Some(listing) = calls::list(admin, &request)?.pop() else { return Ok(true) };
-        match calls::describe(admin, &listing.id) {
+        let Some((_, listing)) = calls::list(admin, &request)?.pop() else { return Ok(true) };
+        match calls::describe(admin, &listing.transactional_id) {
             Err(exception) if exception.is(ErrorCode::TransactionalIdNotFound) => Ok(true),
             transaction => Ok(!calls::partitions_of(&transaction?).contains(&self.partition)),
         }

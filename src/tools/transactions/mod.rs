@@ -110,10 +110,10 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
 fn list(admin: &mut Admin, request: &ListTransactionsRequest, out: &mut Output) -> ToolResult {
     let listings = calls::list(admin, request).map_err(failed_to("list transactions"))?;
     let mut columns = Columns::new(&listings);
-    columns.add_fitted("TransactionalId", |it| &it.id);
-    columns.add_fitted("Coordinator", |it| it.coordinator);
-    columns.add_fitted("ProducerId", |it| it.producer_id);
-    columns.add_fitted("TransactionState", |it| &it.state);
+    columns.add_fitted("TransactionalId", |(_, it)| it.transactional_id.as_str());
+    columns.add_fitted("Coordinator", |(coordinator, _)| coordinator);
+    columns.add_fitted("ProducerId", |(_, it)| it.producer_id.0);
+    columns.add_fitted("TransactionState", |(_, it)| &it.transaction_state);
     columns.print_with_tabs(out)
 }
 
