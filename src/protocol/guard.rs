@@ -62,7 +62,7 @@ pub fn check(
 }
 
 /// Checks the body of another node's response. Its charge is limited only by its size.
-pub(super) fn check_response(
+pub fn check_response(
     message: &MessageSchema,
     version: i16,
     body: &[u8],

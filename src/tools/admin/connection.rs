@@ -93,10 +93,10 @@ impl NodeConnection {
             .with_client_software_version(str_bytes(env!("CARGO_PKG_VERSION")));
         let unsupported_code = (ErrorCode::UnsupportedVersion as i16).to_be_bytes();
         for version in (0..=ApiVersionsRequest::VERSIONS.max).rev() {
-            let mut body = self.exchange(&request, version, None)?;
+            let body = self.exchange(&request, version, None)?;
             // An `UNSUPPORTED_VERSION` response is always encoded as version 0.
             if !body.starts_with(&unsupported_code) {
-                let response: ApiVersionsResponse = self.decode(&mut body, version)?;
+                let response = self.decode::<ApiVersionsRequest>(body, version)?;
                 Exception::check(response.error_code, None)?;
                 return Ok(response);
             }
@@ -185,8 +185,8 @@ impl NodeConnection {
         keeps_waiting: Option<&dyn Fn() -> bool>,
     ) -> Result<R::Response, AttemptError> {
         let version = self.version::<R>()?.min(max_version);
-        let mut body = self.exchange(request, version, keeps_waiting)?;
-        Ok(self.decode(&mut body, version)?)
+        let body = self.exchange(request, version, keeps_waiting)?;
+        Ok(self.decode::<R>(body, version)?)
     }
 
     /// Returns the body of the response.
@@ -215,7 +215,8 @@ impl NodeConnection {
             }
         }
         let (mut response, _) = self.read_frame()?;
-        self.decode::<ResponseHeader>(&mut response, R::Response::header_version(version))?;
+        ResponseHeader::decode(&mut response, R::Response::header_version(version))
+            .map_err(|error| self.protocol_error(&error))?;
         Ok(response)
     }
 
@@ -281,8 +282,8 @@ impl NodeConnection {
         }
     }
 
-    fn decode<T: Decodable>(&self, bytes: &mut Bytes, version: i16) -> Result<T, Exception> {
-        response::decode(bytes, version).map_err(|error| self.protocol_error(&error))
+    fn decode<R: Request>(&self, body: Bytes, version: i16) -> Result<R::Response, Exception> {
+        response::decode::<R>(body, version).map_err(|error| self.protocol_error(&error))
     }
 
     /// The TLS handshake lasts until the first response, because only then does a client of TLS 1.3
