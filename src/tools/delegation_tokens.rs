@@ -53,11 +53,9 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
 }
 
 fn check_options(options: &Options) -> ToolResult {
-    if options.count(&["create", "renew", "expire", "describe"]) != 1 {
-        return Err(options.usage_error(
-            "Command must include exactly one action: --create, --renew, --expire or --describe",
-        ));
-    }
+    let message =
+        "Command must include exactly one action: --create, --renew, --expire or --describe";
+    options.ensure(options.count(&["create", "renew", "expire", "describe"]) == 1, message)?;
     let rules: [(&str, &[&str], &[&str]); 4] = [
         // The action, what it requires, and what it excludes.
         ("create", &[MAX_LIFE_TIME], &["hmac", RENEW_TIME, EXPIRY_TIME]),

@@ -65,3 +65,8 @@ impl ToolError {
         Self::exception("java.lang.IllegalArgumentException", message)
     }
 }
+
+/// Fails with a verbatim `message` unless `condition` holds.
+pub fn ensure(condition: bool, message: impl Display) -> ToolResult {
+    if condition { Ok(()) } else { Err(ToolError::message(message)) }
+}

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use super::{Output, ToolError, ToolResult, java};
+use super::{Output, ToolError, ToolResult, ensure, java};
 
 pub const METADATA_VERSION: &str = "metadata.version";
 pub const KRAFT_VERSION: &str = "kraft.version";
@@ -126,10 +126,8 @@ pub fn print_dependencies(name: &str, level: i16, out: &mut Output) -> ToolResul
     }
     let feature = Feature::from_name(name)
         .ok_or_else(|| ToolError::message(format!("Unknown feature: {name}")))?;
-    if !feature.has_level(level) {
-        let message = format!("Feature level {level} is not supported for feature {name}");
-        return Err(ToolError::Message(message));
-    }
+    let message = format!("Feature level {level} is not supported for feature {name}");
+    ensure(feature.has_level(level), message)?;
     match feature.dependency(level) {
         None => writeln!(out, "{name}={level} has no dependencies."),
         Some(version) => {

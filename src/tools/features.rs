@@ -11,7 +11,7 @@ use super::argparse::{self, ConnectionArgs};
 use super::feature_levels::{
     self, FEATURES, METADATA_VERSION, MetadataVersion, parse_name_and_level,
 };
-use super::{Exception, Output, ToolError, ToolResult, java};
+use super::{Exception, Output, ToolError, ToolResult, ensure, java};
 
 /// Shows and changes the levels of a cluster's features.
 #[derive(Parser)]
@@ -216,10 +216,8 @@ impl UpdatePlan {
             UpdateAction::Downgrade => "downgrade",
             UpdateAction::Disable => "disable",
         };
-        if self.levels.is_empty() {
-            let message = format!("You must specify at least one feature to {verb}");
-            return Err(ToolError::Message(message));
-        }
+        let message = format!("You must specify at least one feature to {verb}");
+        ensure(!self.levels.is_empty(), message)?;
         let request = self.request().with_timeout_ms(admin.timeout_ms());
         let response =
             admin.call_with_retries(RequestTarget::Controller, &request, |it| [it.error_code]);
@@ -246,10 +244,8 @@ impl UpdatePlan {
                 }
             }
         }
-        if failures > 0 {
-            let message = format!("{failures} out of {} operation(s) failed.", self.levels.len());
-            return Err(ToolError::Message(message));
-        }
+        let message = format!("{failures} out of {} operation(s) failed.", self.levels.len());
+        ensure(failures == 0, message)?;
         Ok(())
     }
 

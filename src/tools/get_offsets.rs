@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use super::admin::{Admin, Bootstrap, EARLIEST, LATEST, partitions_in};
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::topic_filter::TopicFilter;
-use super::{Output, ToolError, ToolResult, java};
+use super::{Output, ToolError, ToolResult, ensure, java};
 use ottla_base::common::{NO_OFFSET, TopicPartition};
 
 const ABOUT: &str = "Prints TOPIC:PARTITION:OFFSET for the start or end of partitions, or a time.";
@@ -58,10 +58,8 @@ fn print_offsets(options: &Options, brokers: &str, out: &mut Output) -> ToolResu
     topics.retain(|_, topic| !(topic.is_internal && options.has("exclude-internal-topics")));
     let mut partitions = Vec::from_iter(partitions_in(&topics).map(|(partition, _)| partition));
     partitions.retain(|partition| filters.iter().any(|filter| filter.matches(partition)));
-    if partitions.is_empty() {
-        let message = "Could not match any topic-partitions with the specified filters";
-        return Err(ToolError::message(message));
-    }
+    let message = "Could not match any topic-partitions with the specified filters";
+    ensure(!partitions.is_empty(), message)?;
     // Kafka sorts by the text, so partition 10 comes before partition 2.
     partitions.sort_by_cached_key(TopicPartition::to_string);
     let offsets = admin.list_offsets(&partitions, timestamp);

@@ -25,12 +25,9 @@ const TYPES: &[&str] = &["Classic", "Consumer", "Share", "Streams"];
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let options = Options::parse("Lists the groups of every type.", OPTIONS, arguments, out)?;
-    if !options.has("bootstrap-server") {
-        return Err(options.usage_error("Missing required option(s) [bootstrap-server]"));
-    }
-    if !options.has("list") {
-        return Err(options.usage_error("Command must include exactly one action: --list."));
-    }
+    let message = "Missing required option(s) [bootstrap-server]";
+    options.ensure(options.has("bootstrap-server"), message)?;
+    options.ensure(options.has("list"), "Command must include exactly one action: --list.")?;
     let shorthand = ["share", "streams"].into_iter().find(|name| options.has(name));
     let invalid_type = || ToolError::illegal_argument("--group-type must be a valid group type.");
     let group_type = options.value("group-type")?.or(shorthand);

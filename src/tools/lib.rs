@@ -56,7 +56,7 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-use error::{ToolError, ToolResult};
+use error::{ToolError, ToolResult, ensure};
 use exception::Exception;
 use output::Output;
 use table::{Support, TOOLS, Tool};

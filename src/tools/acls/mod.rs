@@ -68,8 +68,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
 }
 
 fn check_combinations(options: &Options) -> ToolResult {
-    let fail_if =
-        |is_wrong, message| if is_wrong { Err(options.usage_error(message)) } else { Ok(()) };
+    let fail_if = |is_wrong: bool, message| options.ensure(!is_wrong, message);
     let has = |name| options.has(name);
     let addresses = options.count(&["bootstrap-server", "bootstrap-controller"]);
     fail_if(

@@ -77,7 +77,7 @@ impl Changes {
         }
         for key in settings.keys() {
             let is_valid = key.chars().all(|c| c.is_ascii_alphanumeric() || "$._-".contains(c));
-            ensure(is_valid, &format!("Invalid character found for config key: {key}"))?;
+            ensure(is_valid, format!("Invalid character found for config key: {key}"))?;
         }
         let keys = options.values("delete-config").into_iter().flat_map(|list| list.split(','));
         let deletions = keys.filter(|key| !key.is_empty()).map(|key| key.trim().to_owned());
@@ -123,7 +123,7 @@ fn check_loggers(admin: &mut Admin, broker: &str, changes: &[AlterableConfig]) -
     let loggers = admin.describe_configs(ResourceType::BrokerLogger, &[broker])?.remove(0)?;
     let names = changes.iter().map(|change| &change.name);
     let unknown: Vec<_> = names.filter(|name| loggers.iter().all(|it| it.name != **name)).collect();
-    ensure(unknown.is_empty(), &format!("Invalid broker logger(s): {}", java::join(&unknown, ",")))
+    ensure(unknown.is_empty(), format!("Invalid broker logger(s): {}", java::join(&unknown, ",")))
 }
 
 #[cfg(test)]

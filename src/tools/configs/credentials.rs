@@ -86,7 +86,7 @@ fn parse_credential(mechanism: ScramMechanism, text: &str) -> ToolResult<(i32, &
     let min = *ScramCredential::ITERATIONS.start();
     let message =
         format!("Iterations {iterations} is less than the minimum {min} required for {name}");
-    ensure(iterations >= min, &message)?;
+    ensure(iterations >= min, message)?;
     Ok((iterations, password))
 }
 

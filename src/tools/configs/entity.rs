@@ -114,7 +114,7 @@ impl QuotaSelection<'_> {
         for host in hosts.filter(|host| !host.is_empty()) {
             ensure(
                 (host.trim_matches(['[', ']']), 0).to_socket_addrs().is_ok(),
-                &format!(
+                format!(
                     "The entity name for ips must be a valid IP or resolvable host, but it is: {host}"
                 ),
             )?;
@@ -168,7 +168,7 @@ fn find_types(names: &[&str]) -> ToolResult<Vec<&'static EntityType>> {
     for (index, name) in names.iter().enumerate() {
         ensure(
             !names[..index].contains(name),
-            &format!("Duplicate entity type(s) specified: {name}"),
+            format!("Duplicate entity type(s) specified: {name}"),
         )?;
         types.push(TYPES.iter().find(|it| it.name == *name).ok_or_else(|| {
             ToolError::message(format!(

@@ -11,7 +11,7 @@ use entity::{ConfigEntity, Selection};
 
 use super::admin::Admin;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
-use super::{Output, ToolError, ToolResult};
+use super::{Output, ToolError, ToolResult, ensure};
 
 const ABOUT: &str = "Shows and changes the settings of topics, brokers, loggers and groups, the \
     quotas of users, clients and addresses, and the SCRAM credentials of users.";
@@ -47,10 +47,8 @@ const OPTIONS: &[OptionSpec] = &[
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
-    if options.count(&["describe", "alter"]) != 1 {
-        let message = "Command must include exactly one action: --describe, --alter";
-        return Err(options.usage_error(message));
-    }
+    let message = "Command must include exactly one action: --describe, --alter";
+    options.ensure(options.count(&["describe", "alter"]) == 1, message)?;
     options.exclude("describe", &["add-config", "delete-config"])?;
     for (name, action) in [("add-config-file", "alter"), ("all", "describe")] {
         if options.has(name) && !options.has(action) {
@@ -82,8 +80,4 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         out.warn("Error while executing config command");
     }
     result
-}
-
-fn ensure(condition: bool, message: &str) -> ToolResult {
-    if condition { Ok(()) } else { Err(ToolError::message(message)) }
 }

@@ -80,7 +80,7 @@ fn check_keys(selection: &QuotaSelection<'_>, changes: &Changes) -> ToolResult {
              Unexpected config names: {}",
             java::join(&unknown, ",")
         );
-        return ensure(unknown.is_empty(), &message);
+        return ensure(unknown.is_empty(), message);
     }
     let is_user = selection.types == [EntityType::User];
     let (kinds, plural) =
@@ -95,7 +95,7 @@ fn check_keys(selection: &QuotaSelection<'_>, changes: &Changes) -> ToolResult {
              Unexpected config names: {collection}({})",
             java::join(&keys, ", ")
         );
-        ensure(keys.is_empty(), &message)?;
+        ensure(keys.is_empty(), message)?;
     }
     if !changes.keys().any(is_credential) {
         return Ok(());
@@ -118,7 +118,7 @@ fn alter_quotas(
     let current = find(selection, admin)?;
     let is_set = |key: &str| current.iter().flat_map(|it| &it.values).any(|it| *it.key == *key);
     let unset: Vec<_> = changes.deletions.iter().filter(|key| !is_set(key)).collect();
-    ensure(unset.is_empty(), &format!("Invalid config(s): {}", java::join(&unset, ",")))?;
+    ensure(unset.is_empty(), format!("Invalid config(s): {}", java::join(&unset, ",")))?;
     let operation = |key: &str| OpData::default().with_key(str_bytes(key));
     let mut operations = Vec::new();
     for (key, text) in &changes.settings {

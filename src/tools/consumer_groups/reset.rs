@@ -58,10 +58,8 @@ fn only_group(options: &Options) -> Option<&str> {
 }
 
 pub fn run(admin: &mut Admin, ids: &[String], options: &Options, out: &mut Output) -> ToolResult {
-    if options.count(&["all-topics", "topic", "from-file"]) == 0 {
-        let message = "One of the reset scopes should be defined: --all-topics, --topic.";
-        return Err(options.usage_error(message));
-    }
+    let message = "One of the reset scopes should be defined: --all-topics, --topic.";
+    options.ensure(options.count(&["all-topics", "topic", "from-file"]) > 0, message)?;
     let wider_scope = ["from-file", "all-topics"].into_iter().find(|name| options.has(name));
     if let Some(name) = wider_scope.filter(|_| options.has("topic")) {
         out.warn(format!("Warning: --topic does not narrow what --{name} resets."));

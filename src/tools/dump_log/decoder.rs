@@ -4,7 +4,7 @@ use bytes::Buf;
 
 use crate::coordinator_record::{self, RecordJson, SchemaTable, ValueJson};
 use crate::options::Options;
-use crate::{ToolError, ToolResult};
+use crate::{ToolError, ToolResult, ensure};
 use ottla_coordinator::txn::TxnState;
 use ottla_protocol::batch::{EndTxnMarker, Record};
 use ottla_protocol::records::{control, group, json, txn};
@@ -38,11 +38,8 @@ impl Decoder {
                  which Ottla does not serve yet.",
             ));
         }
-        if options.has("remote-log-metadata-decoder") {
-            return Err(ToolError::message(
-                "--remote-log-metadata-decoder is not included: Ottla has no remote storage.",
-            ));
-        }
+        let message = "--remote-log-metadata-decoder is not included: Ottla has no remote storage.";
+        ensure(!options.has("remote-log-metadata-decoder"), message)?;
         Ok(if options.has("offsets-decoder") {
             Some(Self::Coordinator(group::schemas_for_type))
         } else if options.has("transaction-log-decoder") {

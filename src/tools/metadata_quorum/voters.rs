@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::url;
 use crate::admin::{Admin, RequestTarget, str_bytes};
 use crate::client::properties::ClientProperties;
-use crate::{Exception, Output, ToolError, ToolResult, java};
+use crate::{Exception, Output, ToolError, ToolResult, ensure, java};
 use ottla_base::common::{format_uuid, parse_uuid};
 use ottla_protocol::error::ErrorCode;
 
@@ -121,9 +121,7 @@ pub struct RemoveControllerArgs {
 impl RemoveControllerArgs {
     pub fn run(&self, admin: &mut Admin, out: &mut Output) -> ToolResult {
         let Self { controller_id: id, controller_directory_id: directory, .. } = self;
-        if *id < 0 {
-            return Err(ToolError::message(format!("Invalid negative --controller-id: {id}")));
-        }
+        ensure(*id >= 0, format!("Invalid negative --controller-id: {id}"))?;
         let directory_id = parse_uuid(directory).map_err(|error| {
             ToolError::message(format!("Failed to parse --controller-directory-id: {error}"))
         })?;

@@ -16,7 +16,7 @@ use super::reassign::directories::Locations;
 use super::reassign::{
     Assignment, DISABLE_RACK_AWARE, Directories, assignment_of, racks_of, throttles,
 };
-use super::{Exception, Output, ToolError, ToolResult, java};
+use super::{Exception, Output, ToolError, ToolResult, ensure, java};
 use ottla_base::common::TopicPartition;
 use ottla_protocol::error::ErrorCode;
 
@@ -55,11 +55,9 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         return Err(options.usage_error("--throttle must be above 0."));
     }
     let mut admin = Admin::from_options(&options)?;
-    if !admin.reassignments()?.is_empty() {
-        return Err(ToolError::message(
-            "A reassignment is in progress. Try again once `reassign-partitions --list` shows none.",
-        ));
-    }
+    let message =
+        "A reassignment is in progress. Try again once `reassign-partitions --list` shows none.";
+    ensure(admin.reassignments()?.is_empty(), message)?;
     let plan = Plan::new(&options, &mut admin)?;
     plan.print(out)?;
     if options.has("execute") {

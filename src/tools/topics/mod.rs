@@ -74,11 +74,8 @@ fn run_action(options: &Options, admin: &mut Admin, out: &mut Output) -> ToolRes
 }
 
 fn check_required(options: &Options, out: &mut Output) -> ToolResult {
-    if options.count(ACTIONS) != 1 {
-        return Err(options.usage_error(
-            "Command must include exactly one action: --list, --describe, --create, --alter or --delete",
-        ));
-    }
+    let message = "Command must include exactly one action: --list, --describe, --create, --alter or --delete";
+    options.ensure(options.count(ACTIONS) == 1, message)?;
     if options.has("delete-config") {
         out.warn("delete-config option is no longer supported; use kafka-configs.");
     }

@@ -125,11 +125,8 @@ fn parse_offset(options: &Options) -> ToolResult<Start> {
     let Some(text) = options.value("offset")? else {
         return Ok(Start::Lookup(if options.has("from-beginning") { EARLIEST } else { LATEST }));
     };
-    if options.has("from-beginning") {
-        return Err(
-            options.usage_error("Options from-beginning and offset cannot be specified together.")
-        );
-    }
+    let message = "Options from-beginning and offset cannot be specified together.";
+    options.ensure(!options.has("from-beginning"), message)?;
     match (text.to_ascii_lowercase().as_str(), text.parse::<i64>()) {
         ("earliest", _) => Ok(Start::Lookup(EARLIEST)),
         ("latest", _) => Ok(Start::Lookup(LATEST)),
