@@ -8,7 +8,6 @@ use super::NodeContext;
 use super::controller_link::ControllerLink;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use ottla_base::machine::Journal;
-use ottla_base::telemetry::Event as _;
 use ottla_broker::cluster::{BrokerPeers, ProducerIdAllocator};
 use ottla_broker::{LocalMarkerWriter, MarkerChannel};
 use ottla_config::{GroupKeys, TxnKeys};

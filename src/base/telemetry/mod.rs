@@ -8,7 +8,7 @@
 //!
 //! To add a metric, add a row to `table.rs`. Prefer `scraped!`, and supply the value from a
 //! [`Metrics::on_scrape`] callback, as `replica/gauges.rs` and `node/gauges/` do. Otherwise use
-//! `counted!` and update its field, from an [`Event`] if it is also logged. If the name is one of
+//! `counted!` and update its field, in the same place as any log line. If the name is one of
 //! Kafka's, check `compat-tests/operations/metrics/differences`. Then regenerate `docs/metrics.md` by running
 //! the tests with `UPDATE_DOCS=1`.
 //!
@@ -31,9 +31,3 @@ pub use node_pages::merge_node_pages;
 pub use page::MetricsPage;
 pub use rate_limit::RateLimit;
 pub use table::{Metrics, ScrapedMetric};
-
-/// An occurrence that is counted, logged, or both. Doing both in one place keeps them consistent.
-/// The module in which the event occurs emits it, once.
-pub trait Event {
-    fn emit(self, metrics: &Metrics);
-}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::machine::GroupEffect;
 use super::types::{GroupId, MemberId};
 use ottla_base::common::truncate_chars;
-use ottla_base::telemetry::{Event, Metrics};
+use ottla_base::telemetry::Metrics;
 
 /// Client-supplied strings are truncated to this length in the log. Kafka's clients apply the same
 /// limit to their reasons.
@@ -83,8 +83,9 @@ impl RebalanceCause {
     }
 }
 
-impl Event for GroupEffect {
-    fn emit(self, metrics: &Metrics) {
+impl GroupEffect {
+    /// Counts the effect, logs it, or both.
+    pub fn emit(self, metrics: &Metrics) {
         match self {
             // `str` fields are quoted and escaped, so a client cannot inject a line break.
             Self::RebalanceStarted(RebalanceStart { group_id, protocol, epoch, cause }) => {

@@ -1,6 +1,6 @@
 //! Decodes record keys and values for display.
 
-use bytes::Buf;
+use bytes::{Buf, TryGetError};
 
 use crate::coordinator_record::{self, RecordJson, SchemaTable, ValueJson};
 use crate::options::Options;
@@ -17,13 +17,8 @@ pub enum Decoder {
     Metadata,
 }
 
-/// The decoder classes that come with Kafka.
-#[derive(Clone, Copy)]
-pub enum DecoderClass {
-    String,
-    Integer,
-    Long,
-}
+/// One of the decoder classes that come with Kafka.
+type DecoderClass = fn(&[u8]) -> Result<String, TryGetError>;
 
 pub struct DecodedRecord {
     pub key: Option<String>,
@@ -47,8 +42,8 @@ impl Decoder {
         } else if options.has("cluster-metadata-decoder") {
             Some(Self::Metadata)
         } else {
-            let key = DecoderClass::from_name(options.value("key-decoder-class")?)?;
-            let value = DecoderClass::from_name(options.value("value-decoder-class")?)?;
+            let key = decoder_class(options.value("key-decoder-class")?)?;
+            let value = decoder_class(options.value("value-decoder-class")?)?;
             let reasons = ["print-data-log", "key-decoder-class", "value-decoder-class"];
             (options.count(&reasons) > 0).then_some(Self::Classes { key, value })
         })
@@ -56,10 +51,11 @@ impl Decoder {
 
     pub fn decode(&self, record: &Record) -> ToolResult<DecodedRecord> {
         let offset = record.offset;
+        let underflow = |error| ToolError::exception("java.nio.BufferUnderflowException", error);
         Ok(match self {
             Self::Classes { key, value } => DecodedRecord {
-                key: record.key.as_deref().map(|bytes| key.decode(bytes)).transpose()?,
-                payload: record.value.as_deref().map(|bytes| value.decode(bytes)).transpose()?,
+                key: record.key.as_deref().map(key).transpose().map_err(underflow)?,
+                payload: record.value.as_deref().map(value).transpose().map_err(underflow)?,
             },
             Self::Coordinator(_) if record.key.is_none() => {
                 return Err(ToolError::runtime(format!(
@@ -83,29 +79,17 @@ impl Decoder {
     }
 }
 
-impl DecoderClass {
-    fn from_name(name: Option<&str>) -> ToolResult<Self> {
-        let Some(name) = name else { return Ok(Self::String) };
-        let packages = ["org.apache.kafka.tools.api.", "kafka.serializer."];
-        match packages.iter().find_map(|package| name.strip_prefix(package)) {
-            Some("StringDecoder") => Ok(Self::String),
-            Some("IntegerDecoder") => Ok(Self::Integer),
-            Some("LongDecoder") => Ok(Self::Long),
-            _ => Err(ToolError::runtime(format!(
-                "Failed to load decoder class {name}: without a JVM there are only StringDecoder, \
-                 IntegerDecoder and LongDecoder of org.apache.kafka.tools.api"
-            ))),
-        }
-    }
-
-    fn decode(self, mut bytes: &[u8]) -> ToolResult<String> {
-        let number = match self {
-            Self::String => return Ok(String::from_utf8_lossy(bytes).into_owned()),
-            Self::Integer => bytes.try_get_i32().map(i64::from),
-            Self::Long => bytes.try_get_i64(),
-        };
-        let underflow = |error| ToolError::exception("java.nio.BufferUnderflowException", error);
-        Ok(number.map_err(underflow)?.to_string())
+fn decoder_class(name: Option<&str>) -> ToolResult<DecoderClass> {
+    let name = name.unwrap_or("kafka.serializer.StringDecoder");
+    let packages = ["org.apache.kafka.tools.api.", "kafka.serializer."];
+    match packages.iter().find_map(|package| name.strip_prefix(package)) {
+        Some("StringDecoder") => Ok(|bytes| Ok(String::from_utf8_lossy(bytes).into_owned())),
+        Some("IntegerDecoder") => Ok(|mut bytes| Ok(bytes.try_get_i32()?.to_string())),
+        Some("LongDecoder") => Ok(|mut bytes| Ok(bytes.try_get_i64()?.to_string())),
+        _ => Err(ToolError::runtime(format!(
+            "Failed to load decoder class {name}: without a JVM there are only StringDecoder, \
+             IntegerDecoder and LongDecoder of org.apache.kafka.tools.api"
+        ))),
     }
 }
 

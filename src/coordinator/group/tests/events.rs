@@ -8,7 +8,7 @@ use super::consumer_groups::{
 };
 use super::fixture::*;
 use super::*;
-use ottla_base::telemetry::{Event, Metrics};
+use ottla_base::telemetry::Metrics;
 
 /// Drains the reported rebalances, formatted as `protocol epoch reason member client_reason`.
 fn take_rebalances(fixture: &mut GroupFixture) -> Vec<String> {
