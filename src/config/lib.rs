@@ -60,11 +60,11 @@ pub(crate) use keys::key::KeySupport;
 #[cfg(any(test, feature = "testing"))]
 pub use keys::key::Validator;
 pub use keys::key::{ConfigKey, ConfigType, UpdateMode};
-pub use keys::known::{broker_key, may_be_secret};
+pub use keys::known::{broker_key, may_be_secret, nearest_broker_key};
 pub use keys::topic::{self, TopicConfig, is_throttled_replica};
 pub use keys::value::{ClientAuth, CompressionType, MigrationPolicy, TimestampType};
 pub use per_listener::HTTP_LISTENER;
-pub use properties::format_line as format_property;
+pub use properties::{format_line as format_property, parse as parse_properties};
 pub use startup::legacy::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 pub use startup::load::load;
 pub use startup::local_cluster::{LOCAL_PEER_HOST, LocalNodePorts};
@@ -82,15 +82,6 @@ pub use warnings::ConfigWarnings;
 
 /// The raw config values of one resource by key name, as stored in the metadata image.
 pub type ConfigMap = BTreeMap<String, String>;
-
-/// Parses a properties file in any supported encoding. `path` is used only in error messages.
-///
-/// # Errors
-/// Fails if the file is not text.
-pub fn read_properties(path: &str, bytes: &[u8]) -> Result<ConfigMap, ConfigError> {
-    let lines = properties::parse(&encoding::decode(path, bytes)?);
-    Ok(lines.into_iter().map(|(_, key, value)| (key, value)).collect())
-}
 
 /// Fuzz target that parses arbitrary bytes as `server.properties`.
 #[cfg(any(test, feature = "testing"))]

@@ -9,7 +9,8 @@ use kafka_protocol::messages::delete_records_request::{
 use serde::Deserialize;
 
 use super::admin::{Admin, RequestTarget, single_result, topic_name};
-use super::client::properties::read_text;
+use super::input::json::{self, JsonPlan};
+use super::input::{Notes, read_text};
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, value};
 use super::{Exception, Output, ToolError, ToolResult, java};
 use ottla_base::common::{Offset, TopicPartition};
@@ -40,11 +41,16 @@ struct OffsetFileEntry {
     offset: Offset,
 }
 
+impl JsonPlan for OffsetFile {
+    const LIST: &str = "partitions";
+    const MEMBERS: &[&str] = &["topic", "partition", "offset"];
+}
+
 /// As with Kafka's tool, a partition that fails has its error on stdout, and the exit code is 0.
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
     let mut admin = Admin::from_options(&options)?;
-    let offsets = parse(&read_text(options.required("offset-json-file")?)?)?;
+    let offsets = read_offsets(options.required("offset-json-file")?)?;
     writeln!(out, "Executing records delete operation\nRecords delete operation completed:")?;
     for (partition, offset) in offsets {
         match delete(&mut admin, &partition, offset) {
@@ -55,16 +61,18 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     Ok(())
 }
 
-fn parse(json: &str) -> ToolResult<BTreeMap<TopicPartition, Offset>> {
+fn read_offsets(path: &str) -> ToolResult<BTreeMap<TopicPartition, Offset>> {
     let invalid =
         |message| ToolError::exception("org.apache.kafka.tools.AdminOperationException", message);
-    let file: OffsetFile = serde_json::from_str(json).map_err(|error| {
-        if error.is_data() {
-            ToolError::exception("com.fasterxml.jackson.databind.JsonMappingException", error)
-        } else {
-            invalid(format!("The input string is not a valid JSON: {error}"))
-        }
-    })?;
+    let text = read_text(path)?;
+    let file: OffsetFile =
+        Notes::report(path, |notes| json::parse(&text, notes)).map_err(|error| {
+            if error.is_data {
+                ToolError::exception("com.fasterxml.jackson.databind.JsonMappingException", error)
+            } else {
+                invalid(format!("The input string is not a valid JSON: {error}"))
+            }
+        })?;
     if let Some(version) = file.version.filter(|version| *version != 1) {
         return Err(invalid(format!("Not supported version field value {version}")));
     }

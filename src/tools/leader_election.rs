@@ -3,7 +3,9 @@
 use serde::Deserialize;
 
 use super::admin::{Admin, Bootstrap, ElectionType};
-use super::client::properties::{ClientProperties, read_text};
+use super::client::properties::ClientProperties;
+use super::input::json::{self, JsonPlan};
+use super::input::{Notes, read_text};
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::reassign::duplicates;
 use super::{Exception, Output, ToolError, ToolResult, java};
@@ -41,6 +43,11 @@ struct ElectionFile {
 struct ElectionFileEntry {
     topic: String,
     partition: i32,
+}
+
+impl JsonPlan for ElectionFile {
+    const LIST: &str = "partitions";
+    const MEMBERS: &[&str] = &["topic", "partition"];
 }
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
@@ -108,9 +115,11 @@ fn connect(options: &Options, out: &mut Output) -> ToolResult<Admin> {
 }
 
 fn read_partitions(path: &str) -> ToolResult<Vec<TopicPartition>> {
-    let file: ElectionFile = serde_json::from_str(&read_text(path)?).map_err(|error| {
-        ToolError::message(format!("Replica election data is empty or invalid: {error}"))
-    })?;
+    let text = read_text(path)?;
+    let file: ElectionFile =
+        Notes::report(path, |notes| json::parse(&text, notes)).map_err(|error| {
+            ToolError::message(format!("Replica election data is empty or invalid: {error}"))
+        })?;
     let Some(entries) = file.partitions else {
         return Err(ToolError::message("Replica election data is missing \"partitions\" field"));
     };

@@ -6,6 +6,7 @@
 //!
 //! - `options` and `argparse`: the two command-line grammars of Kafka's tools.
 //! - `admin` and `client`: the admin client, client properties, TLS and SASL.
+//! - `input`: people's files, and the warnings about what is not used of them.
 //! - `output`, `columns`, `error`, `exception` and `java`: output that matches Kafka's.
 //!
 //! Scripts depend on the output and exit codes. Doc comments on clap types are help text, and so
@@ -35,6 +36,7 @@ mod feature_levels;
 mod features;
 mod get_offsets;
 mod groups;
+mod input;
 mod java;
 mod kafka_ready;
 mod leader_election;

@@ -1,10 +1,11 @@
 //! Client configuration and connection security, shared by the admin and console tools.
 //!
-//! `properties` reads Java client properties. `tls`, `sasl` and `oauth` interpret the security
-//! settings, with the broker's own readers of stores, rules of trust and SASL mechanisms. `transport`
-//! opens sockets, and `response` decodes what comes from them. Requests, routing and retries belong
-//! in `admin`.
+//! `properties` reads Java client properties, and `keys` lists those that have an effect. `tls`, `sasl`
+//! and `oauth` interpret the security settings, with the broker's own readers of stores, rules of trust
+//! and SASL mechanisms. `transport` opens sockets, and `response` decodes what comes from them.
+//! Requests, routing and retries belong in `admin`.
 
+mod keys;
 mod oauth;
 pub mod properties;
 pub mod response;

@@ -6,23 +6,68 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::ClientError;
-use crate::Exception;
+use crate::input::{Notes, nearest, suggestion};
 use crate::output::warn;
 
 /// Keeps a wrong path from exhausting memory. Real config files and key stores are far smaller.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
+pub const STRAY_LINE: &str =
+    "ignored, as it is no setting. A value that goes on needs `\\` at the line's end.";
+
 #[derive(Clone, Default)]
 pub struct ClientProperties {
     values: BTreeMap<String, String>,
+    path: String,
+    /// Where the values that come from the file stand in it.
+    line_numbers: BTreeMap<String, usize>,
 }
 
 impl ClientProperties {
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, ClientError> {
-        let path = path.as_ref();
-        let settings = ottla_config::read_properties(&path.to_string_lossy(), &read_file(path)?)
+        let name = path.as_ref().to_string_lossy();
+        let text = ottla_config::decode_text(&name, &read_file(path.as_ref())?)
             .map_err(|error| ClientError::Config(error.to_string()))?;
-        Ok(Self { values: settings })
+        let properties = Notes::report(&name, |notes| Self::parse(&text, notes));
+        Ok(Self { path: name.into_owned(), ..properties })
+    }
+
+    fn parse(text: &str, notes: &mut Notes) -> Self {
+        let mut properties = Self::default();
+        for (number, key, value) in ottla_config::parse_properties(text) {
+            // Text copied from a web page can have no-break spaces around its keys.
+            let key = key.trim();
+            let earlier = properties.line_numbers.insert(key.to_owned(), number);
+            if let Some(earlier) = earlier.filter(|_| properties.verbatim(key) != Some(&value)) {
+                let name = if is_safe_to_show(key, &value) { key } else { "it" };
+                let remark = format!("ignored, as line {number} sets {name} again.");
+                notes.add_at(format!("line {earlier}"), remark);
+            }
+            properties.values.insert(key.to_owned(), value);
+        }
+        properties
+    }
+
+    /// `owner` is what the properties are meant for, such as the client.
+    pub fn warn_of_unknown_keys(&self, owner: &str, known: &[&str]) {
+        Notes::report(&self.path, |notes| self.note_unknown_keys(owner, known, notes));
+    }
+
+    fn note_unknown_keys(&self, owner: &str, known: &[&str], notes: &mut Notes) {
+        let mut unknown = Vec::from_iter(self.iter().filter(|(key, _)| !known.contains(key)));
+        unknown.sort_by_key(|(key, _)| self.line_numbers.get(*key));
+        for (key, value) in unknown {
+            let nearest = nearest(key, known);
+            let (name, hint) = (key.escape_debug(), suggestion(nearest));
+            let remark = format!("the {owner} property {name} has no effect in this tool.{hint}");
+            match self.line_numbers.get(key).map(|number| format!("line {number}")) {
+                None => warn(format!("Warning: {remark}")),
+                Some(line) if nearest.is_some() || is_safe_to_show(key, value) => {
+                    notes.add_at(line, remark);
+                }
+                Some(line) => notes.add_at(line, STRAY_LINE),
+            }
+        }
     }
 
     /// Returns the value trimmed, as Java's clients read it.
@@ -35,7 +80,9 @@ impl ClientProperties {
     }
 
     pub fn set(&mut self, key: impl Into<String>, value: impl Into<String>) {
-        self.values.insert(key.into(), value.into());
+        let key = key.into();
+        self.line_numbers.remove(&key);
+        self.values.insert(key, value.into());
     }
 
     pub fn set_default(&mut self, key: &str, value: &str) {
@@ -118,6 +165,12 @@ impl ClientProperties {
     }
 }
 
+/// A line that lacks its continuation mark makes a key of a password or of a part of a private key.
+fn is_safe_to_show(key: &str, value: &str) -> bool {
+    let is_name = key.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it));
+    is_name && key.contains('.') && !value.is_empty()
+}
+
 /// Shows only the keys, since values may be passwords.
 impl std::fmt::Debug for ClientProperties {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -125,16 +178,7 @@ impl std::fmt::Debug for ClientProperties {
     }
 }
 
-/// Reads a text file in any encoding that is accepted for properties files.
-pub fn read_text(path: &str) -> Result<String, Exception> {
-    let read_error = |cause: String| {
-        Exception::new("java.io.IOException", format!("Unable to read file {cause}"))
-    };
-    let bytes = read_file(Path::new(path)).map_err(|error| read_error(error.to_string()))?;
-    ottla_config::decode_text(path, &bytes).map_err(|error| read_error(error.to_string()))
-}
-
-pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, ClientError> {
+pub fn read_file(path: &Path) -> Result<Vec<u8>, ClientError> {
     let mut bytes = Vec::new();
     let name = path.display();
     let file = std::fs::File::open(path);
@@ -147,5 +191,34 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, ClientError> {
             Err(ClientError::NoSuchFile(name.to_string()))
         }
         Err(error) => Err(ClientError::Config(format!("{name}: {error}"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn notes(text: &str) -> Vec<String> {
+        let mut notes = Notes::default();
+        let properties = ClientProperties::parse(text, &mut notes);
+        properties.note_unknown_keys("client", &["acks", "ssl.keystore.key"], &mut notes);
+        notes.lines()
+    }
+
+    #[test]
+    fn lines_without_effect_are_named() {
+        assert!(notes("# ours\n\u{a0}acks = 1\nacks=1\nssl.keystore.key=\n").is_empty());
+        let expected = [
+            "line 1: ignored, as line 2 sets it again.",
+            "line 3: the client property SSL_KEYSTORE_KEY has no effect in this tool. Did you mean ssl.keystore.key?",
+            "line 4: the client property sasl.username has no effect in this tool.",
+        ];
+        assert_eq!(notes("acks=0\nacks=1\nSSL_KEYSTORE_KEY=\nsasl.username=ann"), expected);
+    }
+
+    #[test]
+    fn a_line_that_may_be_part_of_a_secret_is_not_repeated() {
+        let text = "ssl.keystore.key=-----BEGIN\nMIIEvQ+x\nabc==\nQk9=\ncorrect horse\nmy.secret\n";
+        assert_eq!(notes(text), [format!("line 2, line 3, line 4, line 5, line 6: {STRAY_LINE}")]);
     }
 }

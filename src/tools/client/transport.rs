@@ -13,7 +13,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use super::properties::ClientProperties;
 use super::sasl::SaslLogin;
-use super::{ClientError, tls};
+use super::{ClientError, keys, tls};
 
 /// Socket timeouts must be positive, because the OS treats zero as no timeout.
 const TIMEOUT_MIN: Duration = Duration::from_millis(1);
@@ -70,6 +70,7 @@ impl Connector {
         }
         let protocols = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
         let protocol = properties.choice("security.protocol", &protocols)?;
+        keys::warn_of_unused(properties, protocol);
         let (has_tls, has_sasl) = (protocol.ends_with("SSL"), protocol.starts_with("SASL"));
         Ok(Self {
             client_id: properties.get("client.id").unwrap_or("adminclient-1").to_owned(),

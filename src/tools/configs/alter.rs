@@ -5,6 +5,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig
 use super::{ConfigEntity, ensure};
 use crate::admin::{Admin, RequestTarget, ResourceType, config_target, delete_config, set_config};
 use crate::client::properties::ClientProperties;
+use crate::input::{Notes, suggestion};
 use crate::options::Options;
 use crate::{Exception, Output, ToolError, ToolResult, java};
 use ottla_config::ConfigMap;
@@ -17,7 +18,15 @@ pub(super) fn alter(
     out: &mut Output,
 ) -> ToolResult {
     let name = entity.name.unwrap_or_default();
-    let changes = Changes::from_options(options)?.to_operations();
+    let changes = Changes::from_options(options)?;
+    if entity.resource == ResourceType::Broker {
+        // A broker stores any name, since one of its plug-ins may read it.
+        for key in changes.settings.keys().filter(|key| ottla_config::broker_key(key).is_none()) {
+            let hint = suggestion(ottla_config::nearest_broker_key(key));
+            out.warn(format!("Warning: {key} is not a setting of Kafka or Ottla.{hint}"));
+        }
+    }
+    let changes = changes.to_operations();
     if entity.resource == ResourceType::BrokerLogger {
         check_loggers(admin, name, &changes)?;
     }
@@ -73,6 +82,9 @@ impl Changes {
             options.value("add-config")?.map(parse_settings).transpose()?.unwrap_or_default();
         if let Some(path) = options.value("add-config-file")? {
             let file = ClientProperties::from_file(path)?;
+            if file.iter().next().is_none() {
+                Notes::report(path, |notes| notes.add("the file has no settings."));
+            }
             settings.extend(file.iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
         for key in settings.keys() {

@@ -18,32 +18,6 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 /// A new topic or coordinator is briefly unavailable, so the first retries do not warn.
 const SILENT_RETRIES: u32 = 5;
 
-/// The properties that the producer or the consumer reads. One file often serves both, so those of
-/// the other do not warrant a warning.
-#[rustfmt::skip]
-const KEYS: &[&str] = &[
-    "acks", "allow.auto.create.topics", "auto.commit.interval.ms", "auto.offset.reset", "batch.size",
-    "bootstrap.resolve.timeout.ms", "bootstrap.servers", "broker.address.family", "buffer.memory",
-    "check.crcs", "client.dns.lookup", "client.id", "client.rack", "compression.gzip.level",
-    "compression.lz4.level", "compression.type", "compression.zstd.level", "connections.max.idle.ms",
-    "debug", "delivery.timeout.ms", "enable.auto.commit", "enable.idempotence",
-    "exclude.internal.topics", "fetch.max.bytes", "fetch.max.wait.ms", "fetch.min.bytes", "group.id",
-    "group.instance.id", "group.protocol", "group.remote.assignor", "heartbeat.interval.ms",
-    "isolation.level", "linger.ms", "max.block.ms", "max.in.flight.requests.per.connection",
-    "max.partition.fetch.bytes", "max.poll.interval.ms", "max.poll.records", "max.request.size",
-    "metadata.max.age.ms", "metadata.recovery.rebootstrap.trigger.ms", "metadata.recovery.strategy",
-    "partition.assignment.strategy", "partitioner.class", "partitioner.ignore.keys",
-    "receive.buffer.bytes", "reconnect.backoff.max.ms", "reconnect.backoff.ms", "request.timeout.ms",
-    "retries", "retry.backoff.max.ms", "retry.backoff.ms", "sasl.jaas.config",
-    "sasl.login.callback.handler.class", "sasl.mechanism",
-    "sasl.oauthbearer.client.credentials.client.id",
-    "sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.jwt.retriever.class",
-    "sasl.oauthbearer.scope", "sasl.oauthbearer.token.endpoint.url", "security.protocol",
-    "send.buffer.bytes", "session.timeout.ms", "socket.connection.setup.timeout.ms",
-    "ssl.cipher.suites", "ssl.enabled.protocols", "ssl.endpoint.identification.algorithm",
-    "ssl.key.password",
-];
-
 pub struct Client {
     pub admin: Admin,
     pub metadata_max_age: Duration,
@@ -86,7 +60,9 @@ impl Client {
         if properties.choice("client.dns.lookup", &lookups)? == lookups[1] {
             addresses = addresses.into_iter().flat_map(canonical_addresses).collect();
         }
-        warn_of_unused_keys(properties);
+        if properties.get("enable.metrics.push").is_some_and(|value| value != "false") {
+            warn("Warning: the client property enable.metrics.push has no effect in this tool.");
+        }
         properties.reject_classes(&["interceptor.classes"])?;
         let connector = Connector::new(properties, tuning(properties)?)?;
         let recovery = properties.choice("metadata.recovery.strategy", &["rebootstrap", "none"])?;
@@ -176,16 +152,4 @@ fn canonical_addresses(alias: String) -> Vec<String> {
     let Ok(sockets) = alias.to_socket_addrs() else { return vec![alias] };
     let name = |ip| dns_lookup::lookup_addr(&ip).unwrap_or_else(|_| ip.to_string());
     sockets.map(|socket| address(&name(socket.ip()), socket.port().into())).collect()
-}
-
-fn warn_of_unused_keys(properties: &ClientProperties) {
-    for (key, value) in properties.iter() {
-        let is_used = KEYS.contains(&key)
-            || key.starts_with("ssl.keystore.")
-            || key.starts_with("ssl.truststore.")
-            || (key == "enable.metrics.push" && value.trim() == "false");
-        if !is_used {
-            warn(format!("Warning: the client property {key} has no effect in this tool."));
-        }
-    }
 }

@@ -13,7 +13,6 @@ use ottla_protocol::error::ErrorCode;
 
 use super::client::properties::ClientProperties;
 use super::options::Options;
-use super::output::warn;
 use super::{Exception, ToolError, ToolResult};
 
 /// How often an idle thread looks for a signal or for work that has become due.
@@ -44,12 +43,6 @@ fn add_pairs(properties: &mut ClientProperties, pairs: &[&str]) {
     for pair in pairs {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         properties.set(key, value);
-    }
-}
-
-fn warn_of_unknown_keys(owner: &str, properties: &ClientProperties, known: &[&str]) {
-    for (key, _) in properties.iter().filter(|(key, _)| !known.contains(key)) {
-        warn(format!("Warning: the {owner} has no property {key}."));
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::unchecked_call;
 use crate::admin::{Admin, partitions_in};
+use crate::input::warn_of_failed_topics;
 use crate::options::Options;
 use crate::{Exception, ToolResult, java};
 use ottla_base::common::{Offset, TopicPartition};
@@ -51,6 +52,7 @@ pub fn fetch_leaders<'a>(
 ) -> Result<BTreeMap<TopicPartition, Option<i32>>, Exception> {
     let names = Vec::from_iter(BTreeSet::from_iter(topics));
     let topics = admin.describe_topics(&names)?;
+    warn_of_failed_topics(&topics);
     topics.values().try_for_each(|topic| Exception::check(topic.error_code, None))?;
     let leaders = partitions_in(&topics).map(|(partition, it)| (partition, it.leader_id.0));
     Ok(leaders.map(|(partition, id)| (partition, (id >= 0).then_some(id))).collect())

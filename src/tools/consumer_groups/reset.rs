@@ -7,8 +7,8 @@ use super::partitions::{Offsets, TopicSelection, fetch_leaders, offsets_at};
 use super::plan::{self, NewOffset};
 use super::{WIDTH, group, print_error, time, unchecked, unchecked_call};
 use crate::admin::{Admin, EARLIEST, LATEST};
-use crate::client::properties::read_text;
 use crate::columns::{Columns, width};
+use crate::input::{Notes, read_text};
 use crate::options::Options;
 use crate::{Exception, Output, ToolResult, java};
 use ottla_base::common::{NO_OFFSET, Offset, TopicPartition};
@@ -26,7 +26,7 @@ enum ResetScenario {
 }
 
 impl ResetScenario {
-    fn parse(options: &Options) -> ToolResult<Self> {
+    fn parse(options: &Options, ids: &[String]) -> ToolResult<Self> {
         Ok(if options.has("to-earliest") {
             Self::Earliest
         } else if options.has("to-latest") {
@@ -43,7 +43,9 @@ impl ResetScenario {
             Self::Time(time::parse_duration_ago(text)?)
         } else if let Some(path) = options.value("from-file")? {
             let text = read_text(path).map_err(unchecked)?;
-            Self::Plan(plan::parse(&text, only_group(options))?)
+            Self::Plan(Notes::report(path, |notes| {
+                plan::parse(&text, ids, only_group(options), notes)
+            })?)
         } else {
             return Err(options.usage_error(format!(
                 "Option '[reset-offsets]' requires one of the following scenarios: [{}]",
@@ -64,7 +66,10 @@ pub fn run(admin: &mut Admin, ids: &[String], options: &Options, out: &mut Outpu
     if let Some(name) = wider_scope.filter(|_| options.has("topic")) {
         out.warn(format!("Warning: --topic does not narrow what --{name} resets."));
     }
-    let scenario = ResetScenario::parse(options)?;
+    let scenario = ResetScenario::parse(options, ids)?;
+    if ids.is_empty() {
+        out.warn("Warning: there is no group to reset.");
+    }
     // Kafka's tool iterates over an exactly sized copy of its group map, which changes the order.
     let mut reset_order = Vec::from_iter(ids.iter().enumerate());
     java::sort_in_sized_hash_order(&mut reset_order, ids.len() * 4 / 3 + 1, |(_, id)| {
@@ -143,7 +148,11 @@ impl GroupReset<'_> {
 
     fn selection(&mut self) -> ToolResult<IndexSet<TopicPartition>> {
         if self.options.has("all-topics") {
-            return Ok(self.committed_offsets()?.into_keys().collect());
+            let offsets = self.committed_offsets()?;
+            if offsets.is_empty() {
+                self.out.warn(format!("Warning: the group {:?} has no offsets to reset.", self.id));
+            }
+            return Ok(offsets.into_keys().collect());
         }
         let TopicSelection { partitions, whole_topics } = TopicSelection::parse(self.options)?;
         let count = whole_topics.len();

@@ -9,6 +9,7 @@ use super::{
     Assignment, Directories, PLAN_FILE, assignment_of, broker_ids, plural, racks_of, throttles,
 };
 use crate::admin::{Admin, Replica};
+use crate::input::{Notes, warn_of_failed_topics};
 use crate::options::Options;
 use crate::rebalance::plan::spread_partitions;
 use crate::{Exception, Output, ToolError, ToolResult, java};
@@ -91,12 +92,16 @@ pub fn verify(options: &Options, admin: &mut Admin, out: &mut Output) -> ToolRes
     let targets = Targets::read(options.required(PLAN_FILE)?)?;
     let ongoing = admin.reassignments()?;
     let topics = admin.describe_topics(&topic_names(&targets.assignment))?;
+    warn_of_failed_topics(&topics);
     for topic in topics.values() {
         if topic.error_code != ErrorCode::UnknownTopicOrPartition as i16 {
             Exception::check(topic.error_code, None)?;
         }
     }
     let current = assignment_of(&topics);
+    warn_of_entries(options, &targets, "the partition does not exist.", |it| {
+        !current.contains_key(it)
+    })?;
     writeln!(out, "Status of partition reassignment:")?;
     for (partition, target) in &targets.assignment {
         let replicas = current.get(partition).cloned().unwrap_or_default();
@@ -143,6 +148,9 @@ pub fn cancel(options: &Options, admin: &mut Admin, out: &mut Output) -> ToolRes
     // A move to the directory that a replica is in cancels its move to another one.
     let Locations { mut current, future } = Locations::fetch_for(admin, &targets.directories)?;
     current.retain(|it, _| targets.directories.contains_key(it) && future.contains_key(it));
+    let moving: BTreeSet<_> =
+        current.keys().map(|it| &it.partition).chain(ongoing.keys()).collect();
+    warn_of_entries(options, &targets, "there is no move to cancel.", |it| !moving.contains(it))?;
     if current.is_empty() {
         // Kafka's tool does not end this line.
         write!(out, "None of the specified partition moves are active.")?;
@@ -169,6 +177,19 @@ pub fn list(_: &Options, admin: &mut Admin, out: &mut Output) -> ToolResult {
     Ok(())
 }
 
+fn warn_of_entries(
+    options: &Options,
+    targets: &Targets,
+    remark: &str,
+    filter: impl Fn(&TopicPartition) -> bool,
+) -> ToolResult {
+    let partitions = targets.assignment.keys().filter(|it| filter(it));
+    Notes::report(options.required(PLAN_FILE)?, |notes| {
+        partitions.for_each(|it| notes.add_at(it, remark))
+    });
+    Ok(())
+}
+
 fn move_timeout(options: &Options) -> ToolResult<Duration> {
     let ms = options.number::<i64>("timeout")?.unwrap_or(10_000);
     Ok(Duration::from_millis(u64::try_from(ms).unwrap_or(0)))
@@ -187,6 +208,7 @@ fn not_found(message: &str) -> ToolError {
 /// The replicas of topics that must all exist.
 fn existing_assignment(admin: &mut Admin, names: &[&str]) -> ToolResult<Assignment> {
     let topics = admin.describe_topics(names)?;
+    warn_of_failed_topics(&topics);
     for (name, topic) in &topics {
         if topic.error_code == ErrorCode::UnknownTopicOrPartition as i16 {
             return Err(not_found(&format!("Topic {name} not found.")));

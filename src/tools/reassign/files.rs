@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Assignment, Directories};
 use crate::admin::Replica;
-use crate::client::properties::read_text;
+use crate::input::json::{self, JsonPlan};
+use crate::input::{Notes, read_text};
 use crate::{ToolError, ToolResult, java};
 use ottla_base::common::TopicPartition;
 
@@ -45,6 +45,16 @@ struct TopicEntry {
     topic: String,
 }
 
+impl JsonPlan for ReassignmentFile {
+    const LIST: &str = "partitions";
+    const MEMBERS: &[&str] = &["topic", "partition", "replicas", "log_dirs"];
+}
+
+impl JsonPlan for TopicsFile {
+    const LIST: &str = "topics";
+    const MEMBERS: &[&str] = &["topic"];
+}
+
 /// The content of `--reassignment-json-file`.
 #[derive(Default)]
 pub struct Targets {
@@ -56,7 +66,12 @@ pub struct Targets {
 
 impl Targets {
     pub fn read(path: &str) -> ToolResult<Self> {
-        let file: ReassignmentFile = read_json(path)?;
+        let text = read_text(path)?;
+        Notes::report(path, |notes| Self::parse(&text, notes))
+    }
+
+    fn parse(text: &str, notes: &mut Notes) -> ToolResult<Self> {
+        let file: ReassignmentFile = parse_json(text, notes)?;
         check_version(file.version)?;
         let mut targets = Self::default();
         for PartitionEntry { topic, partition, replicas, log_dirs } in file.partitions {
@@ -76,6 +91,7 @@ impl Targets {
                 }
             }
             if targets.assignment.insert(partition.clone(), replicas).is_some() {
+                notes.add_at(&partition, "a later entry names the partition again.");
                 targets.repeated.insert(partition);
             }
         }
@@ -109,7 +125,8 @@ impl Targets {
 
 /// Reads `--topics-to-move-json-file`.
 pub fn read_topics(path: &str) -> ToolResult<Vec<String>> {
-    let file: TopicsFile = read_json(path)?;
+    let text = read_text(path)?;
+    let file: TopicsFile = Notes::report(path, |notes| parse_json(&text, notes))?;
     check_version(file.version)?;
     let topics: Vec<String> = file.topics.into_iter().map(|entry| entry.topic).collect();
     let repeated = java::join(duplicates(&topics), ", ");
@@ -153,8 +170,8 @@ pub fn operation_failure(message: impl Display) -> ToolError {
     ToolError::exception("org.apache.kafka.tools.AdminOperationException", message)
 }
 
-fn read_json<T: DeserializeOwned>(path: &str) -> ToolResult<T> {
-    serde_json::from_str(&read_text(path)?).map_err(|error| {
+fn parse_json<T: JsonPlan>(text: &str, notes: &mut Notes) -> ToolResult<T> {
+    json::parse(text, notes).map_err(|error| {
         operation_failure(format!("The input string is not a valid JSON: {error}"))
     })
 }
@@ -163,5 +180,22 @@ fn check_version(version: Option<i32>) -> ToolResult {
     match version {
         None | Some(1) => Ok(()),
         Some(other) => Err(operation_failure(format!("Not supported version field value {other}"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_printed_plan_has_no_notes_until_a_partition_is_repeated() {
+        let assignment = Assignment::from([(TopicPartition::new("t", 0), vec![1])]);
+        let (text, mut notes) =
+            (to_json(&assignment, &Directories::new()).unwrap(), Notes::default());
+        assert_eq!(Targets::parse(&text, &mut notes).unwrap().assignment, assignment);
+        assert!(notes.lines().is_empty());
+        let text = text.replace("[{", r#"[{"topic": "t", "partition": 0, "replicas": [2]}, {"#);
+        assert_eq!(Targets::parse(&text, &mut notes).unwrap().assignment, assignment);
+        assert_eq!(notes.lines(), ["t-0: a later entry names the partition again."]);
     }
 }

@@ -13,6 +13,8 @@ use clap::Parser;
 use uuid::Uuid;
 
 use super::{Output, ToolError, ToolResult, argparse, feature_levels, java};
+use crate::client::properties::STRAY_LINE;
+use crate::input::{Notes, suggestion};
 use directory::{Directory, DirectoryContent};
 use ottla_base::common::Failure;
 use ottla_base::common::format_uuid;
@@ -91,7 +93,17 @@ fn load_config(path: &str) -> ToolResult<BrokerConfig> {
         is_kafka_script: true,
         ..StartupSources::default()
     }) {
-        Ok((config, _notices)) => Ok(config),
+        Ok((config, warnings)) => {
+            Notes::report(path, |notes| {
+                for (name, nearest) in warnings.unknown {
+                    notes.add(format!("the setting {name:?} is ignored.{}", suggestion(nearest)));
+                }
+                for place in warnings.stray_lines {
+                    notes.add_at(place.trim_start_matches(&format!("{path}, ")), STRAY_LINE);
+                }
+            });
+            Ok(config)
+        }
         Err(error) => Err(ToolError::message(Failure::from(error))),
     }
 }

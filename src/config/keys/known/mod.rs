@@ -13,7 +13,7 @@ mod tuning;
 use std::sync::LazyLock;
 
 use hashbrown::HashMap;
-pub(crate) use suggest::nearest_broker_key;
+pub use suggest::nearest_broker_key;
 
 use super::broker::honoured_keys;
 use super::key::ConfigKey;

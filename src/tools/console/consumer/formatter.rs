@@ -5,7 +5,7 @@ use ottla_protocol::batch::{Record, RecordHeader, TimestampType};
 use super::delivery::ConsumerRecord;
 use super::deserializer::{self, Deserializer};
 use crate::client::properties::ClientProperties;
-use crate::console::{unknown_class, warn_of_unknown_keys};
+use crate::console::unknown_class;
 use crate::coordinator_record::{self, RecordJson, SchemaTable, ValueJson};
 use crate::{Output, ToolError, ToolResult};
 use ottla_protocol::records::{group, txn};
@@ -36,7 +36,7 @@ impl Formatter {
             Some("NoOp") => Self::NoOp,
             _ => return Err(unknown_class(class, CLASSES)),
         };
-        warn_of_unknown_keys("formatter", properties, &[]);
+        properties.warn_of_unknown_keys("formatter", &[]);
         Ok(formatter)
     }
 
@@ -116,7 +116,7 @@ impl DefaultFormatter {
             ("print.key", Column::Key(class("key.deserializer")?)),
             ("print.value", Column::Value(class("value.deserializer")?)),
         ];
-        warn_of_unknown_keys("formatter", properties, &[KEYS, &columns.map(|row| row.0)].concat());
+        properties.warn_of_unknown_keys("formatter", &[KEYS, &columns.map(|row| row.0)].concat());
         let is_printed = |key| properties.flag(key).unwrap_or(key == "print.value");
         let text = |key, default| properties.verbatim(key).unwrap_or(default).to_owned();
         Ok(Self {

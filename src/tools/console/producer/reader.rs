@@ -7,7 +7,7 @@ use ottla_protocol::batch::RecordHeader;
 use regex::Regex;
 
 use crate::client::properties::ClientProperties;
-use crate::console::{kafka_exception, warn_of_unknown_keys};
+use crate::console::kafka_exception;
 use crate::{Exception, ToolError, ToolResult};
 
 /// Splits input where Java's `readLine` does: at LF, CR and CRLF.
@@ -92,7 +92,7 @@ const DISTINCT_PROPERTIES: &[[&str; 2]] = &[
 
 impl LineParser {
     pub fn new(mut properties: ClientProperties) -> ToolResult<Self> {
-        warn_of_unknown_keys("reader", &properties, KEYS);
+        properties.warn_of_unknown_keys("reader", KEYS);
         properties.set_default("key.separator", "\t");
         properties.set_default("headers.delimiter", "\t");
         properties.set_default("headers.separator", ",");

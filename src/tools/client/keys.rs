@@ -1,0 +1,78 @@
+//! The client properties that the tools know, and the warnings about the others.
+
+use super::properties::ClientProperties;
+use crate::java;
+use crate::output::warn;
+
+/// One file often serves all tools, so a property that any of them reads warrants no warning.
+#[rustfmt::skip]
+const KEYS: &[&str] = &[
+    "acks", "allow.auto.create.topics", "auto.commit.interval.ms", "auto.offset.reset",
+    "batch.size", "bootstrap.resolve.timeout.ms", "bootstrap.servers", "broker.address.family",
+    "buffer.memory", "check.crcs", "client.dns.lookup", "client.id", "client.rack",
+    "compression.gzip.level", "compression.lz4.level", "compression.type", "compression.zstd.level",
+    "connections.max.idle.ms", "debug", "default.api.timeout.ms", "delivery.timeout.ms",
+    "enable.auto.commit", "enable.idempotence", "enable.metrics.push", "exclude.internal.topics",
+    "fetch.max.bytes", "fetch.max.wait.ms", "fetch.min.bytes", "group.id", "group.instance.id",
+    "group.protocol", "group.remote.assignor", "heartbeat.interval.ms", "isolation.level",
+    "linger.ms", "max.block.ms", "max.in.flight.requests.per.connection",
+    "max.partition.fetch.bytes", "max.poll.interval.ms", "max.poll.records", "max.request.size",
+    "metadata.max.age.ms", "metadata.recovery.rebootstrap.trigger.ms", "metadata.recovery.strategy",
+    "partition.assignment.strategy", "partitioner.class", "partitioner.ignore.keys",
+    "receive.buffer.bytes", "reconnect.backoff.max.ms", "reconnect.backoff.ms",
+    "request.timeout.ms", "retries", "retry.backoff.max.ms", "retry.backoff.ms", "sasl.jaas.config",
+    "sasl.login.callback.handler.class", "sasl.mechanism",
+    "sasl.oauthbearer.client.credentials.client.id",
+    "sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.jwt.retriever.class",
+    "sasl.oauthbearer.scope", "sasl.oauthbearer.token.endpoint.url", "security.protocol",
+    "send.buffer.bytes", "session.timeout.ms", "socket.connection.setup.timeout.ms",
+    "ssl.cipher.suites", "ssl.enabled.protocols", "ssl.endpoint.identification.algorithm",
+    "ssl.key.password", "ssl.keymanager.algorithm", "ssl.keystore.certificate.chain",
+    "ssl.keystore.key", "ssl.keystore.location", "ssl.keystore.password", "ssl.keystore.type",
+    "ssl.protocol", "ssl.provider", "ssl.trustmanager.algorithm", "ssl.truststore.certificates",
+    "ssl.truststore.location", "ssl.truststore.password", "ssl.truststore.type",
+];
+
+/// `protocol` is the value of `security.protocol`.
+pub fn warn_of_unused(properties: &ClientProperties, protocol: &str) {
+    // `metadata-quorum add-controller` takes the settings of a node.
+    if properties.get("process.roles").is_some() {
+        return;
+    }
+    properties.warn_of_unknown_keys("client", KEYS);
+    let keys = java::join(keys_of_other_protocols(properties, protocol), ", ");
+    if !keys.is_empty() {
+        warn(format!("Warning: with security.protocol={protocol}, these have no effect: {keys}."));
+    }
+}
+
+fn keys_of_other_protocols(properties: &ClientProperties, protocol: &str) -> Vec<&'static str> {
+    let is_unused = |key: &&str| match key.split('.').next() {
+        Some("ssl") => !protocol.ends_with("SSL"),
+        Some("sasl") => !protocol.starts_with("SASL"),
+        _ => false,
+    };
+    KEYS.iter()
+        .copied()
+        .filter(is_unused)
+        .filter(|key| properties.non_empty(key).is_some())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn security_settings_that_the_protocol_leaves_unused_are_found() {
+        let (mut properties, keys) =
+            (ClientProperties::default(), ["sasl.mechanism", "ssl.protocol"]);
+        keys.iter().chain(&["acks"]).for_each(|key| properties.set(*key, "x"));
+        properties.set("ssl.keystore.location", "");
+        for (protocol, unused) in
+            [("PLAINTEXT", 0..2), ("SSL", 0..1), ("SASL_PLAINTEXT", 1..2), ("SASL_SSL", 0..0)]
+        {
+            assert_eq!(keys_of_other_protocols(&properties, protocol), keys[unused]);
+        }
+    }
+}
