@@ -29,7 +29,7 @@ pub mod testing;
 mod tests;
 mod trust;
 
-pub use context::{client_config, client_config_with_stores};
+pub use context::{client_config, client_config_with_stores, unsupported_algorithms};
 pub use error::{StoreError, TlsError};
 pub use generate::generate;
 pub use identity::Identity;

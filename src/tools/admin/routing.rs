@@ -110,7 +110,7 @@ impl Admin {
         Ok(node)
     }
 
-    fn cached_cluster(&mut self) -> Result<Cluster, AttemptError> {
+    pub fn cached_cluster(&mut self) -> Result<Cluster, AttemptError> {
         if let Some(cluster) = &self.cluster {
             return Ok(cluster.clone());
         }

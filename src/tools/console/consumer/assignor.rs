@@ -21,6 +21,9 @@ pub struct Subscription {
     pub topics: BTreeSet<String>,
     pub owned_partitions: BTreeSet<TopicPartition>,
     pub generation: i32,
+    pub rack: Option<String>,
+    /// The partitions that have a replica in `rack`.
+    pub local_partitions: BTreeSet<TopicPartition>,
 }
 
 impl Subscription {
@@ -64,31 +67,42 @@ impl Assignor {
         partition_counts: &BTreeMap<String, usize>,
     ) -> Vec<BTreeSet<TopicPartition>> {
         let mut shares = vec![BTreeSet::new(); members.len()];
+        // Topics with the same subscribers and count get the same ranges, so that they can be joined.
+        let mut families: BTreeMap<_, Vec<&str>> = BTreeMap::new();
         let mut orphans = Vec::new();
         let mut turn = 0;
         for (topic, count) in partition_counts {
             let subscribers =
                 Vec::from_iter((0..members.len()).filter(|it| members[*it].topics.contains(topic)));
-            let partitions = (0..*count).map(|index| TopicPartition::new(&**topic, index as i32));
-            // The first members get the partitions that do not divide evenly.
-            let (quota, rest) = (count / subscribers.len(), count % subscribers.len());
-            let mut ranges = (subscribers.iter().enumerate())
-                .flat_map(|(rank, it)| std::iter::repeat_n(it, quota + usize::from(rank < rest)));
-            for partition in partitions {
-                let member = match self {
-                    Self::Range => ranges.next(),
-                    Self::RoundRobin => {
-                        let next = subscribers.iter().find(|it| **it >= turn);
-                        next.or(subscribers.first()).inspect(|it| turn = **it + 1)
-                    }
-                    Self::CooperativeSticky => (subscribers.iter())
+            if self == Self::Range {
+                families.entry((subscribers, *count)).or_default().push(topic);
+                continue;
+            }
+            for partition in (0..*count).map(|index| TopicPartition::new(&**topic, index as i32)) {
+                let member = if self == Self::RoundRobin {
+                    let next = subscribers.iter().find(|it| **it >= turn);
+                    next.or(subscribers.first()).inspect(|it| turn = **it + 1)
+                } else {
+                    (subscribers.iter())
                         .filter(|it| members[**it].owned_partitions.contains(&partition))
-                        .max_by_key(|it| members[**it].generation),
+                        .max_by_key(|it| members[**it].generation)
                 };
                 match member {
                     Some(member) => _ = shares[*member].insert(partition),
                     None => orphans.push(partition),
                 }
+            }
+        }
+        for ((subscribers, count), topics) in families {
+            let partitions = |index| topics.iter().map(move |it| TopicPartition::new(*it, index));
+            let is_local = |rank: usize, index| {
+                partitions(index)
+                    .all(|it| members[subscribers[rank]].local_partitions.contains(&it))
+            };
+            for (member, range) in
+                subscribers.iter().zip(ranges(count, subscribers.len(), is_local))
+            {
+                shares[*member].extend(range.into_iter().flat_map(partitions));
             }
         }
         if self == Self::CooperativeSticky {
@@ -101,6 +115,32 @@ impl Assignor {
         }
         shares
     }
+}
+
+/// Divides `count` partitions evenly. Each member first takes those that are local to it, and the
+/// first members get the ones that do not divide evenly.
+fn ranges(
+    count: usize,
+    member_count: usize,
+    is_local: impl Fn(usize, i32) -> bool,
+) -> Vec<Vec<i32>> {
+    let (quota, mut surplus) = (count / member_count, count % member_count);
+    let mut free = Vec::from_iter(0..count as i32);
+    let mut ranges = vec![Vec::new(); member_count];
+    for takes_any in [false, true] {
+        for (rank, range) in ranges.iter_mut().enumerate() {
+            free.retain(|index| {
+                let has_room = range.len() < quota + usize::from(surplus > 0);
+                let is_taken = has_room && (takes_any || is_local(rank, *index));
+                if is_taken {
+                    range.push(*index);
+                    surplus -= usize::from(range.len() > quota);
+                }
+                !is_taken
+            });
+        }
+    }
+    ranges
 }
 
 /// Hands out the `orphans`, and then moves partitions from the largest shares while that evens them.
@@ -140,6 +180,7 @@ mod tests {
             topics: topics.chars().map(String::from).collect(),
             owned_partitions: owned.split_whitespace().map(partition).collect(),
             generation: 1,
+            ..Subscription::default()
         }
     }
 
@@ -154,6 +195,21 @@ mod tests {
         let members = [member("ab", ""), member("ab", "")];
         assert_eq!(assign(Assignor::Range, &members), ["a0 a1 b0 b1", "a2 b2"]);
         assert_eq!(assign(Assignor::RoundRobin, &members), ["a0 a2 b1", "a1 b0 b2"]);
+    }
+
+    #[test]
+    fn range_prefers_a_members_rack_but_stays_even_and_keeps_topics_aligned() {
+        let in_rack = |local| Subscription {
+            local_partitions: member("", local).owned_partitions,
+            ..member("ab", "")
+        };
+        for (local, shares) in [
+            (["a1 b1", "a0 a2 b0 b2"], ["a1 b1", "a0 a2 b0 b2"]),
+            (["", "a0 a1 a2 b0 b1 b2"], ["a2 b2", "a0 a1 b0 b1"]),
+            (["a2 b0", "a0 b2"], ["a0 a1 b0 b1", "a2 b2"]),
+        ] {
+            assert_eq!(assign(Assignor::Range, &local.map(in_rack)), shares);
+        }
     }
 
     #[test]

@@ -14,6 +14,9 @@ use crate::Exception;
 use crate::admin::{Position, RESPONSE_BYTES_MAX};
 use crate::console::kafka_exception;
 
+/// It is the same in all message formats.
+const MAGIC_POSITION: usize = 16;
+
 pub struct Delivery {
     pub partition: TopicPartition,
     pub claim_id: u64,
@@ -48,6 +51,14 @@ impl Delivery {
         mut aborted: Vec<AbortedTransaction>,
         checks_crcs: bool,
     ) -> Result<(), Exception> {
+        // Such a message may be shorter than a batch's header, and would be fetched forever.
+        if let Some(magic @ 0..=1) = bytes.get(MAGIC_POSITION) {
+            let text = format!(
+                "{} has message format {magic}, which this tool cannot read.",
+                self.partition
+            );
+            return Err(kafka_exception(text));
+        }
         aborted.sort_by_key(|it| Reverse(it.first_offset));
         let mut aborting_producers = HashSet::new();
         for batch in batches(bytes) {
@@ -132,6 +143,15 @@ mod tests {
         let bytes = log.map(BatchBuilder::build).concat().into();
         delivery.add_batches(&bytes, aborted.into(), true).unwrap();
         assert_eq!((offsets(&delivery), delivery.end.offset), (vec![1, 4], 9));
+    }
+
+    #[test]
+    fn an_old_message_format_is_an_error_however_short_the_message() {
+        let mut message = vec![0; 34];
+        (message[11], message[MAGIC_POSITION]) = (22, 1);
+        let mut delivery = Delivery::new(TopicPartition::new("t", 0), 0, 0.into());
+        let error = delivery.add_batches(&message.into(), Vec::new(), true).unwrap_err();
+        assert!(error.message.contains("t-0 has message format 1"), "{error}");
     }
 
     #[test]

@@ -94,7 +94,7 @@ fn look_up_offsets(
 fn route(consumer: &Consumer, client: &mut Client, claims: &Claims) -> Result<(), AttemptError> {
     let mut names: Vec<&str> = claims.keys().map(|it| &*it.topic).collect();
     names.dedup();
-    let topics = client.admin.query_topics(Some(&names), false)?;
+    let topics = client.admin.query_topics(Some(&names), consumer.settings.creates_topics)?;
     let expiry = Instant::now() + client.metadata_max_age;
     consumer.assignment.update(|state| {
         let mut result = Ok(());

@@ -177,7 +177,8 @@ impl<'a> Member<'a> {
         names: BTreeSet<String>,
     ) -> Result<BTreeMap<String, usize>, AttemptError> {
         let list: Vec<&str> = names.iter().map(String::as_str).collect();
-        let topics = self.client.admin.query_topics(Some(&list), false)?;
+        let topics =
+            self.client.admin.query_topics(Some(&list), self.consumer.settings.creates_topics)?;
         let count = |name: &String| topics.get(name).map_or(0, |topic| topic.partitions.len());
         Ok(names.iter().map(|name| (name.clone(), count(name))).collect())
     }

@@ -74,7 +74,9 @@ impl ConsumerOptions {
         let properties = client_properties(&options, out)?;
         let formatter = create_formatter(&options, out)?;
         out.flush()?;
-        let settings = ConsumerSettings::new(&properties)?;
+        let mut settings = ConsumerSettings::new(&properties)?;
+        // As in Java, a topic that only matched a pattern stays deleted.
+        settings.creates_topics &= !matches!(source, ConsumerSource::Pattern(_));
         let client = Client::new(bootstrap, &properties, settings.request_timeout)?;
         let timeout = options.number::<i64>("timeout-ms")?.and_then(|it| u64::try_from(it).ok());
         let printing = PrintOptions {

@@ -26,6 +26,7 @@ use super::settings::GroupProtocol;
 use crate::Exception;
 use crate::admin::{AttemptError, RequestTarget, by_topic, single_result, str_bytes, topic_name};
 use crate::console::kafka_exception;
+use crate::reassign::assignment_of;
 
 impl Member<'_> {
     /// Joins or sends a heartbeat if that is due, and sets the target when it changes.
@@ -151,7 +152,7 @@ impl Member<'_> {
             (it.group_instance_id.is_none(), &it.group_instance_id, &it.member_id)
         });
         let subscriptions = members.iter().map(|member| parse_subscription(&member.metadata));
-        let subscriptions: Vec<_> = subscriptions.collect::<Result<_, _>>()?;
+        let mut subscriptions: Vec<_> = subscriptions.collect::<Result<_, _>>()?;
         let topics = subscriptions.iter().flat_map(|it| it.topics.clone()).collect();
         self.assigned_counts = self.count_partitions(topics)?;
         self.schedule_metadata();
@@ -160,6 +161,9 @@ impl Member<'_> {
         }
         let name = response.protocol_name.as_deref();
         let assignor = single_result(assignors.iter().filter(|it| Some(it.name()) == name))?;
+        if *assignor == Assignor::Range && subscriptions.iter().any(|it| it.rack.is_some()) {
+            self.find_local_partitions(&mut subscriptions)?;
+        }
         let shares = assignor.assign(&subscriptions, &self.assigned_counts);
         let assignments = members.iter().zip(shares).map(|(member, share)| {
             let assignment = ConsumerProtocolAssignment {
@@ -171,6 +175,18 @@ impl Member<'_> {
                 .with_assignment(assignment.to_bytes(0).map_err(kafka_exception)?))
         });
         assignments.collect()
+    }
+
+    fn find_local_partitions(&mut self, members: &mut [Subscription]) -> Result<(), AttemptError> {
+        let names = Vec::from_iter(self.assigned_counts.keys().map(String::as_str));
+        let replicas = assignment_of(&self.client.admin.query_topics(Some(&names), false)?);
+        let nodes = self.client.admin.cached_cluster()?.nodes;
+        for member in members.iter_mut().filter(|it| it.rack.is_some()) {
+            let is_local = |id: &i32| nodes.iter().any(|it| it.id == *id && it.rack == member.rack);
+            let local = replicas.iter().filter(|(_, ids)| ids.iter().any(is_local));
+            member.local_partitions = local.map(|(partition, _)| partition.clone()).collect();
+        }
+        Ok(())
     }
 
     /// Every heartbeat has all fields, so a lost one needs no special care.
@@ -282,6 +298,8 @@ fn parse_subscription(metadata: &Bytes) -> Result<Subscription, Exception> {
         owned_partitions: from_topics(&subscription.owned_partitions),
         topics: subscription.topics.iter().map(ToString::to_string).collect(),
         generation: subscription.generation_id,
+        rack: subscription.rack_id.map(|it| it.to_string()),
+        local_partitions: BTreeSet::new(),
     })
 }
 

@@ -235,6 +235,13 @@ impl ProducerSettings {
 fn codec(properties: &ClientProperties) -> Result<Codec, ClientError> {
     let names = ["none", "gzip", "snappy", "lz4", "zstd"];
     let name = properties.choice("compression.type", &names)?;
+    // A topic's levels have the same names and ranges.
+    for key in ["compression.gzip.level", "compression.lz4.level", "compression.zstd.level"] {
+        if let Some(level) = properties.get(key) {
+            ottla_config::topic::validate(key, level)
+                .map_err(|error| ClientError::Config(error.to_string()))?;
+        }
+    }
     let id = names.iter().position(|it| *it == name).unwrap_or_default();
     let codec = Codec::with_default_level(Compression::ALL[id]);
     let level = properties.number(&format!("compression.{name}.level"))?;
@@ -244,6 +251,23 @@ fn codec(properties: &ClientProperties) -> Result<Codec, ClientError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_compression_level_must_be_in_the_range_of_its_codec() {
+        for (name, valid, invalid) in [
+            ("gzip", [-1, 9], [0, 10]),
+            ("lz4", [1, 17], [0, 18]),
+            ("zstd", [-131_072, 22], [-131_073, 23]),
+        ] {
+            let read = |level: i32| {
+                let mut properties = ClientProperties::default();
+                properties.set("compression.type", name);
+                properties.set(format!("compression.{name}.level"), level.to_string());
+                codec(&properties).map(|codec| codec.level).ok()
+            };
+            assert_eq!((valid.map(read), invalid.map(read)), (valid.map(Some), [None; 2]));
+        }
+    }
 
     #[test]
     fn settings_that_would_lose_or_repeat_records_by_mistake_are_refused() {
