@@ -27,6 +27,7 @@ class Case:
     code: int = 0
     stdout: str | None = None
     stderr: str | None = None
+    warning: str = ""
     until: bool = False
     lines: str = ""
     masks: list[Mask] = field(default_factory=list)

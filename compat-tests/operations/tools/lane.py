@@ -78,7 +78,7 @@ class Lane:
             return None
         if case.unserved and on_ottla:
             return replace(case, code=1, stdout=None, stderr=case.unserved, until=False) if self.binary else None
-        return case
+        return replace(case, stderr=case.warning) if case.warning and self.binary else case
 
     def play(self, case: Case) -> Outcome:
         for name, content in case.files.items():
