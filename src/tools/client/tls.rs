@@ -25,7 +25,13 @@ const IMPLEMENTATIONS: [(&str, &[&str]); 4] = [
     ("ssl.trustmanager.algorithm", &["PKIX", "SunPKIX", "X509", "X.509", "SunX509", "IbmPKIX", "IbmX509"]),
 ];
 
+/// A later one overrides an earlier one.
+const JVM_VARIABLES: [&str; 4] =
+    ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_OPTS", "_JAVA_OPTIONS"];
+
 pub fn client_config(properties: &ClientProperties) -> Result<Arc<ClientConfig>, ClientError> {
+    let options = JVM_VARIABLES.map(|name| std::env::var(name).unwrap_or_default()).join(" ");
+    let properties = &with_jvm_trust(properties.clone(), &options)?;
     let keys = read_keys(properties)?;
     let names = java::join(unsupported_algorithms(&keys), ", ");
     if !names.is_empty() {
@@ -35,6 +41,30 @@ pub fn client_config(properties: &ClientProperties) -> Result<Arc<ClientConfig>,
     let identity = load_identity(properties)?.map(Arc::new);
     client_config_with_stores(&keys, identity, trust_store, &Clock::real())
         .map_err(|error| ClientError::Config(error.to_string()))
+}
+
+/// Java's client falls back on the JVM's trust store before it trusts the public authorities.
+fn with_jvm_trust(
+    mut properties: ClientProperties,
+    options: &str,
+) -> Result<ClientProperties, ClientError> {
+    const REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
+    let option = |name: &str| {
+        let mut words = options.split_whitespace().rev().map(|it| it.trim_matches(['"', '\'']));
+        let value =
+            words.find_map(|it| it.strip_prefix("-D")?.strip_prefix(name)?.strip_prefix('='));
+        value.map(|it| it.trim_start_matches(['"', '\'']))
+    };
+    if option(REVOCATION).is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+        return Err(ClientError::Config(format!("-D{REVOCATION} is not supported by the tools")));
+    }
+    let has_store = properties.non_empty("ssl.truststore.location").is_some();
+    if let Some(path) = option("javax.net.ssl.trustStore").filter(|_| !has_store) {
+        let password = option("javax.net.ssl.trustStorePassword").unwrap_or_default();
+        properties.set("ssl.truststore.location", path);
+        properties.set("ssl.truststore.password", password);
+    }
+    Ok(properties)
 }
 
 fn read_keys(properties: &ClientProperties) -> Result<SslKeys, ClientError> {
@@ -149,6 +179,20 @@ mod tests {
         let settings =
             [["ssl.cipher.suites", suites], ["ssl.provider", ""], ["ssl.protocol", "TLS"]];
         assert_eq!(keys(&settings).unwrap().cipher_suites.len(), 4);
+    }
+
+    #[test]
+    fn the_jvms_trust_store_is_the_default_and_its_revocation_check_is_refused() {
+        const KEY: &str = "ssl.truststore.location";
+        let options = "-Xmx1g -Djavax.net.ssl.trustStore=/jvm -Djavax.net.ssl.trustStorePassword=x";
+        let mut properties = with_jvm_trust(ClientProperties::default(), options).unwrap();
+        assert_eq!(
+            [KEY, "ssl.truststore.password"].map(|key| properties.get(key)),
+            [Some("/jvm"), Some("x")]
+        );
+        properties.set(KEY, "/own");
+        assert_eq!(with_jvm_trust(properties.clone(), options).unwrap().get(KEY), Some("/own"));
+        assert!(with_jvm_trust(properties, "-Dcom.sun.net.ssl.checkRevocation=true").is_err());
     }
 
     #[test]
