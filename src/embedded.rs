@@ -25,7 +25,7 @@ pub struct Error(String);
 
 impl Error {
     fn new(cause: impl Display) -> Self {
-        Self(cause.to_string())
+        Self(ottla_base::common::hide_secrets(&cause.to_string()))
     }
 }
 

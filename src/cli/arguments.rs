@@ -7,7 +7,7 @@ use std::str::FromStr;
 use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use ottla_base::common::Failure;
+use ottla_base::common::{Failure, hide_after_name, hide_argument};
 use ottla_config::may_be_secret;
 use ottla_node::TopicList;
 
@@ -89,12 +89,17 @@ impl FromStr for Setting {
 
     fn from_str(text: &str) -> Result<Self, String> {
         match text.split_once('=') {
-            Some((key, value)) if !key.trim().is_empty() => {
+            // With another separator, the key would end at a `=` within the value.
+            Some((key, value)) if is_key(key.trim()) => {
                 Ok(Self { key: key.trim().to_owned(), value: value.to_owned() })
             }
             _ => Err("write KEY=VALUE, such as num.partitions=3".to_owned()),
         }
     }
+}
+
+fn is_key(text: &str) -> bool {
+    !text.is_empty() && !text.contains(|it: char| it == ':' || it.is_whitespace())
 }
 
 fn parse_port(text: &str) -> Result<u16, String> {
@@ -118,8 +123,8 @@ pub(super) enum Invocation {
 
 /// # Errors
 /// The arguments are invalid (exit code 2).
-pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Invocation, Failure> {
-    match Arguments::try_parse_from(arguments) {
+pub(super) fn parse(words: &[OsString]) -> Result<Invocation, Failure> {
+    match Arguments::try_parse_from(words) {
         Ok(Arguments { command: Some(Subcommand::Healthcheck { bootstrap }), .. }) => {
             Ok(Invocation::Healthcheck { bootstrap })
         }
@@ -136,7 +141,7 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Inv
         {
             Ok(Invocation::Show(error.render().to_string()))
         }
-        Err(error) => Err(usage_failure(&error)),
+        Err(error) => Err(usage_failure(&error, words)),
     }
 }
 
@@ -168,7 +173,7 @@ impl Arguments {
 }
 
 /// Rewrites a clap error in the form that all of Ottla's command-line errors have.
-fn usage_failure(error: &clap::Error) -> Failure {
+fn usage_failure(error: &clap::Error, words: &[OsString]) -> Failure {
     let context = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),
         Some(ContextValue::Strings(texts)) => texts.first().map(String::as_str),
@@ -179,28 +184,28 @@ fn usage_failure(error: &clap::Error) -> Failure {
     let argument = context(ContextKind::InvalidArg).map(option_name).unwrap_or_default();
     let value = context(ContextKind::InvalidValue).unwrap_or_default();
     let help = "`ottla --help` lists all arguments".to_owned();
-    let did_you_mean = |kind| match context(kind) {
-        Some(suggestion) => format!("did you mean `{suggestion}`?"),
-        None => help.clone(),
+    let unknown = |what: &str, word: &str, suggestion| {
+        let shown = hide_argument(word, words);
+        let hint = match context(suggestion) {
+            _ if shown != word => "put quotes around a value with spaces".to_owned(),
+            Some(suggestion) => format!("did you mean `{suggestion}`?"),
+            None => help.clone(),
+        };
+        Failure::usage(format!("unknown {what} `{shown}`")).hint(hint)
     };
     match error.kind() {
-        ErrorKind::UnknownArgument => Failure::usage(format!("unknown argument `{argument}`"))
-            .hint(did_you_mean(ContextKind::SuggestedArg)),
+        ErrorKind::UnknownArgument => unknown("argument", &argument, ContextKind::SuggestedArg),
         ErrorKind::InvalidSubcommand => {
             let command = context(ContextKind::InvalidSubcommand).unwrap_or_default();
-            // A stray word may be a second user of `--sasl`, or a piece of a login module.
-            let command = match command.find([':', '=']) {
-                Some(end) => format!("{}...", &command[..=end]),
-                None => command.to_owned(),
-            };
-            Failure::usage(format!("unknown command `{command}`"))
-                .hint(did_you_mean(ContextKind::SuggestedSubcommand))
+            unknown("command", command, ContextKind::SuggestedSubcommand)
         }
         ErrorKind::InvalidValue if value.is_empty() => {
             Failure::usage(format!("`{argument}` needs a value")).hint(help)
         }
         ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
             let source = std::error::Error::source(error).map(ToString::to_string);
+            let is_setting = matches!(argument.as_str(), "--set" | "--override");
+            let value = if is_setting { hide_after_name(value) } else { value.to_owned() };
             Failure::usage(format!("`{argument}` cannot be `{value}`")).hint(source.unwrap_or(help))
         }
         ErrorKind::ArgumentConflict => {

@@ -85,7 +85,7 @@ pub fn parse(
         sources.is_kafka_script = true;
         (words, daemon) = (script.arguments, script.daemon);
     }
-    let arguments = match arguments::parse(words)? {
+    let arguments = match arguments::parse(&words)? {
         Invocation::Run(arguments) => *arguments,
         Invocation::Healthcheck { bootstrap } => {
             let published =

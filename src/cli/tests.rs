@@ -185,6 +185,51 @@ fn passwords_are_written_to_a_file_but_never_printed() {
 }
 
 #[test]
+fn no_slip_makes_a_message_repeat_a_password() {
+    let output = |words: &[&str], file: &str, variable: &str| {
+        let files = Files::with_contents(&[("/s", file)]);
+        let context =
+            ProcessContext { files, ..context_with(&[("KAFKA_NUM_PARTITIONS", variable)]) };
+        let words = ["ottla", "--config", "/s", "--print-config"].iter().chain(words);
+        match parse(words.map(OsString::from), &context) {
+            Ok(command) => format!("{command:?}"),
+            Err(failure) => failure.to_string(),
+        }
+    };
+    for line in [
+        "--set|ssl.key.password:hunter2",
+        "--set|ssl.key.password hunter2",
+        "--set|ssl.key.password:hunter2==",
+        "--override|ssl.key.password hunter2=",
+        "--set|=hunter2",
+        "--set|ssl.key.password=|hunter2",
+        "--set|num.partitions=3 ssl.key.password=hunter2",
+        "--set|ssl.keystore.location=/a.p12,ssl.keystore.password=hunter2",
+        "--set|ssl.keystore.location=-----BEGIN PRIVATE KEY-----\nhunter2",
+        "--set|listeners=SASL_SSL://ann:hunter2@host:x",
+        "--set|sasl.oauthbearer.jwks.endpoint.url=https://ann:hunter2@idp/keys",
+        "--set|sasl.enabled.mechanisms=PlainLoginModule required user_a=\"hunter2\";",
+        "--ssl.key.password=hunter2",
+        "--sasl:ann:hunter2",
+        "--sasl|ann:my|hunter2",
+        "--sasl|hunter2",
+    ] {
+        let text = output(&line.split('|').collect::<Vec<_>>(), "", "");
+        assert!(!text.contains("hunter"), "{line}: {text}");
+    }
+    for [file, variable] in [
+        ["ssl.key.password=\nhunter", ""],
+        ["ssl.key.password=\n  hunter.2", ""],
+        ["num.partitions=3\\\nssl.key.password=hunter2", ""],
+        ["broker.rack=a \\\nssl.key.password=hunter2", ""],
+        ["", "3\nKAFKA_SSL_KEY_PASSWORD=hunter2"],
+    ] {
+        let text = output(&[], file, variable);
+        assert!(!text.contains("hunter"), "{file}{variable}: {text}");
+    }
+}
+
+#[test]
 fn the_images_health_check_learns_the_protocol_of_a_secured_listener() {
     let files = Files::with_contents(&[("/tmp/other", "")]);
     let addresses = ["0.0.0.0:9092".parse().unwrap(), "[::1]:9093".parse().unwrap()];

@@ -4,20 +4,24 @@ use std::fmt::Display;
 
 use super::broker_key;
 use super::static_config::ConfigOrigin;
-use ottla_base::common::Failure;
+use ottla_base::common::{Failure, hide_secrets};
 
 /// An invalid broker, topic or group configuration.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 pub enum ConfigError {
     /// The value is invalid for its key. The message is Kafka's.
-    #[error("Invalid value {value} for configuration {name}: {reason}")]
+    #[error(
+        "Invalid value {} for configuration {name}: {}",
+        hide_secrets(value),
+        hide_secrets(reason)
+    )]
     InvalidValue { name: String, value: String, reason: String },
     /// This type of resource has no such key. The message is Kafka's.
-    #[error("Unknown {resource} config name: {name}")]
+    #[error("Unknown {resource} config name: {}", hide_secrets(name))]
     UnknownName { resource: &'static str, name: String },
     /// Another rule is violated: for example, values conflict or a required key is missing. The
     /// message is Kafka's if Kafka has the same rule.
-    #[error("{reason}")]
+    #[error("{}", hide_secrets(reason))]
     Rule { reason: String, hint: Option<String> },
     /// An error in the static configuration, with the place where the offending value was set.
     #[error("{error}")]

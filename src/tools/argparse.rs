@@ -1,11 +1,12 @@
 //! Command-line parsing for tools with subcommands. Kafka uses argparse4j for these, and clap is
 //! configured to match it.
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, Command, Parser};
 
 use super::admin::{Admin, Bootstrap};
 use super::{KAFKA_VERSION, Output, ToolError, ToolResult};
+use ottla_base::common::hide_argument;
 
 /// The options of a tool that talks to brokers or to controllers.
 #[derive(Args)]
@@ -36,7 +37,7 @@ pub fn parse<T: Parser>(arguments: &[String], out: &mut Output) -> ToolResult<T>
     let matches = command.try_get_matches_from(std::iter::once(&name).chain(arguments));
     match matches.and_then(|matches| T::from_arg_matches(&matches)) {
         Ok(options) => Ok(options),
-        Err(error) if error.use_stderr() => Err(ToolError::message(error.to_string().trim_end())),
+        Err(error) if error.use_stderr() => Err(usage_error(&error, arguments)),
         Err(error) if error.kind() == ErrorKind::DisplayVersion => {
             writeln!(out, "{KAFKA_VERSION}")?;
             Err(ToolError::Exit(0))
@@ -46,6 +47,19 @@ pub fn parse<T: Parser>(arguments: &[String], out: &mut Output) -> ToolResult<T>
             Err(ToolError::Exit(0))
         }
     }
+}
+
+fn usage_error(error: &clap::Error, arguments: &[String]) -> ToolError {
+    let stray_word = match error.kind() {
+        ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg),
+        ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand),
+        _ => None,
+    };
+    let mut text = error.to_string();
+    if let Some(word) = stray_word.map(ToString::to_string) {
+        text = text.replace(&format!("{word}'"), &format!("{}'", hide_argument(&word, arguments)));
+    }
+    ToolError::message(text.trim_end())
 }
 
 /// Names may be abbreviated, the last of a repeated option counts, and `-1` is a value.

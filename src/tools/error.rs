@@ -6,6 +6,7 @@ use std::path::Path;
 
 use super::client::ClientError;
 use super::exception::Exception;
+use ottla_base::common::hide_secrets;
 
 pub type ToolResult<T = ()> = Result<T, ToolError>;
 
@@ -37,7 +38,7 @@ impl From<ClientError> for ToolError {
 
 impl ToolError {
     pub fn message(text: impl Display) -> Self {
-        Self::Message(text.to_string())
+        Self::Message(hide_secrets(&text.to_string()))
     }
 
     /// `class` is the name of a Java class with its package.

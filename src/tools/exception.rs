@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use ottla_base::common::hide_secrets;
 use ottla_protocol::error::ErrorCode;
 
 /// Displays as Java's `toString()`; `message` is its `getMessage()`.
@@ -17,7 +18,7 @@ pub struct Exception {
 impl Exception {
     /// `class` is the name of a Java class with its package.
     pub fn new(class: &str, message: impl Display) -> Self {
-        Self { class: class.to_owned(), message: message.to_string(), code: None }
+        Self { class: class.to_owned(), message: hide_secrets(&message.to_string()), code: None }
     }
 
     /// Creates the exception for an error code, with the default message unless one is given.

@@ -114,7 +114,10 @@ fn run(tool: &Tool, arguments: &[OsString], out: &mut Output) -> Option<ToolResu
 }
 
 fn to_utf8(arguments: &[OsString]) -> ToolResult<Vec<String>> {
-    let not_utf8 = |word| ToolError::message(format!("The argument {word:?} is not UTF-8."));
+    let not_utf8 = |word: OsString| {
+        let word = ottla_base::common::hide_argument(&word.to_string_lossy(), arguments);
+        ToolError::message(format!("The argument {word:?} is not UTF-8."))
+    };
     arguments.iter().map(|word| word.clone().into_string().map_err(not_utf8)).collect()
 }
 

@@ -6,6 +6,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use super::{KAFKA_VERSION, Output, ToolError, ToolResult};
+use ottla_base::common::hide_argument;
 use ottla_security::Principal;
 
 /// One option of a tool. Names are written without dashes everywhere.
@@ -90,6 +91,7 @@ impl Options {
             return Err(ToolError::Exit(0));
         }
         for word in &options.stray_words {
+            let word = hide_argument(word, arguments);
             out.warn(format!("Warning: '{word}' is the value of no option and has no effect."));
         }
         Ok(options)
@@ -109,6 +111,8 @@ impl Options {
                 None => (option, None),
             };
             let Some(spec) = options.spec(name) else {
+                let shown = hide_argument(word.split('=').next().unwrap_or(word), arguments);
+                let name = without_dashes(&shown).unwrap_or(&shown);
                 return Err(options.usage_error(format!("{name} is not a recognized option")));
             };
             let value = match spec.argument {

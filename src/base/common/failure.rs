@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::hide_secrets;
+
 /// An error that ends the program.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
@@ -38,12 +40,12 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "error: {}", self.message)?;
+        write!(f, "error: {}", hide_secrets(&self.message))?;
         if let Some(at) = &self.location {
-            write!(f, "\n   at: {at}")?;
+            write!(f, "\n   at: {}", hide_secrets(at))?;
         }
         if let Some(hint) = &self.hint {
-            write!(f, "\n hint: {hint}")?;
+            write!(f, "\n hint: {}", hide_secrets(hint))?;
         }
         Ok(())
     }

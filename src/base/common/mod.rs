@@ -7,7 +7,7 @@
 //! - `invariant`: the `invariant!` macro.
 //! - `lock`: a mutex without poisoning.
 //! - `millis`: a duration from Kafka's milliseconds.
-//! - `secret`: values that must not be printed.
+//! - `secret`: values that must not be printed. `redaction`: secrets within other text.
 //! - `text`: a client's text in the log.
 //! - `token_bucket`: rate limiting.
 //! - `txn_end`, `verification_guard`: transaction types that coordinators and partitions share.
@@ -22,6 +22,7 @@ mod ids;
 mod invariant;
 mod lock;
 mod millis;
+mod redaction;
 mod secret;
 mod text;
 mod token_bucket;
@@ -39,6 +40,7 @@ pub use ids::{
 pub use invariant::broken_invariant;
 pub use lock::lock;
 pub use millis::millis;
+pub use redaction::{hide_after_name, hide_argument, hide_secrets};
 pub use secret::{Secret, is_same_secret};
 pub use text::{format_java_float, quoted, truncate_chars};
 pub use token_bucket::{Quota, TokenBucket};

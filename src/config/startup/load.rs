@@ -63,8 +63,13 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
 fn remove_stray_lines(statics: &mut StaticConfig) -> Vec<String> {
     let is_word =
         |name: &str| name.len() <= 20 && !name.contains(|c: char| !c.is_ascii_lowercase());
-    let stray = statics.iter().filter(|(name, _, origin)| {
-        matches!(origin, ConfigOrigin::File { .. }) && !name.contains('.') && !is_word(name)
+    // A password that has slipped to a line of its own is an unknown name without a value.
+    let stray = statics.iter().filter(|(name, value, origin)| {
+        let is_lone_word = value.is_empty()
+            && known::broker_key(name).is_none()
+            && !name.starts_with(PROVIDERS_KEY);
+        matches!(origin, ConfigOrigin::File { .. })
+            && (is_lone_word || !(name.contains('.') || is_word(name)))
     });
     let names: Vec<_> = stray.map(|(name, _, _)| name.to_owned()).collect();
     names.iter().filter_map(|name| statics.remove(name)).map(|(_, at)| at.to_string()).collect()

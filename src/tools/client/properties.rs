@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::ClientError;
 use crate::input::{Notes, nearest, suggestion};
 use crate::output::warn;
+use ottla_base::common::hide_after_name;
 
 /// Keeps a wrong path from exhausting memory. Real config files and key stores are far smaller.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -58,7 +59,7 @@ impl ClientProperties {
         unknown.sort_by_key(|(key, _)| self.line_numbers.get(*key));
         for (key, value) in unknown {
             let nearest = nearest(key, known);
-            let (name, hint) = (key.escape_debug(), suggestion(nearest));
+            let (name, hint) = (shown_key(key, value), suggestion(nearest));
             let remark = format!("the {owner} property {name} has no effect in this tool.{hint}");
             match self.line_numbers.get(key).map(|number| format!("line {number}")) {
                 None => warn(format!("Warning: {remark}")),
@@ -175,6 +176,16 @@ fn is_safe_to_show(key: &str, value: &str) -> bool {
 impl std::fmt::Debug for ClientProperties {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_set().entries(self.values.keys()).finish()
+    }
+}
+
+/// How a message may name a `key` that has no line number to go by.
+pub fn shown_key(key: &str, value: &str) -> String {
+    match key.contains([':', ' ']) {
+        _ if value.is_empty() && !key.contains(['.', '_']) => "[hidden]".to_owned(),
+        // With a wrong separator, the key runs on into the value.
+        true => hide_after_name(key),
+        false => key.escape_debug().to_string(),
     }
 }
 

@@ -4,7 +4,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig
 
 use super::{ConfigEntity, ensure};
 use crate::admin::{Admin, RequestTarget, ResourceType, config_target, delete_config, set_config};
-use crate::client::properties::ClientProperties;
+use crate::client::properties::{ClientProperties, shown_key};
 use crate::input::{Notes, suggestion};
 use crate::options::Options;
 use crate::{Exception, Output, ToolError, ToolResult, java};
@@ -21,8 +21,10 @@ pub(super) fn alter(
     let changes = Changes::from_options(options)?;
     if entity.resource == ResourceType::Broker {
         // A broker stores any name, since one of its plug-ins may read it.
-        for key in changes.settings.keys().filter(|key| ottla_config::broker_key(key).is_none()) {
+        let settings = changes.settings.iter();
+        for (key, value) in settings.filter(|(key, _)| ottla_config::broker_key(key).is_none()) {
             let hint = suggestion(ottla_config::nearest_broker_key(key));
+            let key = shown_key(key, value);
             out.warn(format!("Warning: {key} is not a setting of Kafka or Ottla.{hint}"));
         }
     }
@@ -87,8 +89,9 @@ impl Changes {
             }
             settings.extend(file.iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
-        for key in settings.keys() {
+        for (key, value) in &settings {
             let is_valid = key.chars().all(|c| c.is_ascii_alphanumeric() || "$._-".contains(c));
+            let key = shown_key(key, value);
             ensure(is_valid, format!("Invalid character found for config key: {key}"))?;
         }
         let keys = options.values("delete-config").into_iter().flat_map(|list| list.split(','));

@@ -70,7 +70,7 @@ fn parse_credential(mechanism: ScramMechanism, text: &str) -> ToolResult<(i32, &
     let name = mechanism.name();
     let invalid = || {
         ToolError::message(format!(
-            "Invalid credential property {}: expected [iterations=N,password=TEXT] or [password=TEXT]",
+            "Invalid credential property {}: expected [iterations=N,password=...] or [password=...]",
             name.replace('-', "_")
         ))
     };

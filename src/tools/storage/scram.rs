@@ -8,6 +8,7 @@ use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
 use crate::java;
+use ottla_base::common::hide_after_name;
 use ottla_metadata::credential_record;
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_protocol::text::truncate_to_wire_limit;
@@ -32,9 +33,9 @@ pub fn parse_credential(argument: &str) -> Result<MetadataRecord, String> {
     let salt = salt.map_err(|_| "Failed to decode given salt")?;
     let iterations = match values.remove("iterations") {
         None => ScramCredential::ITERATIONS_DEFAULT,
-        Some(text) => {
-            text.parse().map_err(|_| format!("Failed to parse iterations count: {text}"))?
-        }
+        Some(text) => text
+            .parse()
+            .map_err(|_| format!("Failed to parse iterations count: {}", hide_after_name(text)))?,
     };
     let password = values.remove("password");
     let salted_password = match (password, values.remove("saltedpassword")) {
@@ -50,7 +51,10 @@ pub fn parse_credential(argument: &str) -> Result<MetadataRecord, String> {
         }
     };
     if !values.is_empty() {
-        return Err(format!("Unknown SCRAM configurations: {}", java::join(values.keys(), ", ")));
+        // What is no plain word is rather the end of a password, cut off by a comma.
+        let is_word = |key: &str| key.bytes().all(|byte| byte.is_ascii_lowercase());
+        let keys = values.keys().map(|key| if is_word(key) { *key } else { "[hidden]" });
+        return Err(format!("Unknown SCRAM configurations: {}", java::join(keys, ", ")));
     }
     check_iterations(mechanism, iterations)?;
     if password.map_or(salted_password.is_empty(), str::is_empty) {
@@ -69,8 +73,9 @@ pub fn parse_credential(argument: &str) -> Result<MetadataRecord, String> {
 fn split_argument(argument: &str) -> Result<(ScramMechanism, BTreeMap<&str, &str>), String> {
     let (name, list) =
         argument.trim().split_once('=').ok_or("Failed to find equals sign in SCRAM argument")?;
-    let mechanism = ScramMechanism::from_name(name)
-        .ok_or_else(|| format!("The add-scram mechanism {name} is not supported."))?;
+    let mechanism = ScramMechanism::from_name(name).ok_or_else(|| {
+        format!("The add-scram mechanism {} is not supported.", hide_after_name(name))
+    })?;
     let list = list.strip_prefix('[').ok_or("Expected configuration string to start with [")?;
     let list = list.strip_suffix(']').ok_or("Expected configuration string to end with ]")?;
     let mut values = BTreeMap::new();

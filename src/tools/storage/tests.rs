@@ -92,6 +92,10 @@ fn nothing_is_written_for_an_empty_id_or_an_invalid_credential() {
         ("SCRAM-SHA-256=[name=a,password=x,hunter2]",             "No equals sign found"),
         ("SCRAM-SHA-256=[name=a,saltedpassword=hunter2]",         "'salt' with 'saltedpassword'"),
         ("SCRAM-SHA-256=[name=a,password=hunter2,color=red]",     "Unknown SCRAM configurations: color"),
+        ("SCRAM-SHA-256=[name=a,password=x,hunter2==]",           "Unknown SCRAM configurations: [hidden]"),
+        ("SCRAM-SHA-256=[name=a,iterations=1;password=hunter2]",  "iterations count: 1;..."),
+        ("a:hunter2=",                                            "mechanism a:... is not supported"),
+        ("SCRAM-SHA-256=[name=a,password=my hunter2]",            "unexpected argument '[hidden]'"),
         ("SCRAM-SHA-256=[name=a,password=hunter2,iterations=1]",  "must be >= 4096"),
         ("SCRAM-SHA-256=[name=a,password=hunter2] -r 3.4",        "only supported in metadata.version 3.5-IV2"),
     ];

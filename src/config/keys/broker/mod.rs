@@ -20,6 +20,8 @@ mod txn;
 use std::fmt;
 use std::sync::Arc;
 
+use ottla_base::common::hide_secrets;
+
 pub use cleaner::CleanerKeys;
 pub use group::GroupKeys;
 pub use log::LogKeys;
@@ -188,21 +190,23 @@ impl BrokerConfig {
 
     /// Formats the static settings as a properties file, passwords included.
     pub fn static_properties(&self) -> String {
-        self.format_statics(|_| false)
+        self.format_statics(|_, _| false)
     }
 
     /// Like [`Self::static_properties`], but each setting that may be a secret is only a comment.
     pub fn printable_properties(&self) -> String {
-        self.format_statics(known::may_be_secret)
+        self.format_statics(|name, value| {
+            known::may_be_secret(name) || hide_secrets(value) != value
+        })
     }
 
     /// Defaults of Ottla's own keys are omitted: when read back, a default port would count as
     /// explicitly requested.
-    fn format_statics(&self, is_hidden: fn(&str) -> bool) -> String {
+    fn format_statics(&self, is_hidden: fn(&str, &str) -> bool) -> String {
         let statics = &self.layers.statics;
         let is_printed = |name: &str| statics.is_explicit(name) || !name.starts_with("ottla.");
         let printed = statics.iter().filter(|(name, _, _)| is_printed(name));
-        let line = |(name, value, _)| match is_hidden(name) {
+        let line = |(name, value, _)| match is_hidden(name, value) {
             true => format!("# {}", format_line(name, "[hidden]")),
             false => format_line(name, value),
         };
