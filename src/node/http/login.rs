@@ -132,7 +132,10 @@ impl BasicCredentials {
             return None;
         }
         let decoded = Zeroizing::new(STANDARD.decode(encoded.trim()).ok()?);
-        let (name, password) = str::from_utf8(&decoded).ok()?.split_once(':')?;
+        // Python's `requests` and older Java libraries send Latin-1, whatever the challenge says.
+        let latin1 = || Secret::new(decoded.iter().copied().map(char::from).collect::<String>());
+        let text = str::from_utf8(&decoded).map_or_else(|_| latin1(), Secret::new);
+        let (name, password) = text.expose().split_once(':')?;
         Some(Self { name: name.to_owned(), password: Secret::new(password) })
     }
 }

@@ -11,7 +11,9 @@ use crate::error::NodeError;
 use ottla_base::common::Secret;
 use ottla_base::env::Env;
 use ottla_config::{BrokerConfig, ClientAuth, format_property};
-use ottla_security::sasl::{CredentialSource, DelegationToken, ScramCredential, ScramMechanism};
+use ottla_security::sasl::{
+    CredentialSource, DelegationToken, ScramCredential, ScramMechanism, read_as_latin1,
+};
 use ottla_security::tls;
 
 const JAVA_CLIENT_FILE: &str = "client.properties";
@@ -134,21 +136,39 @@ struct StaticUsers {
 struct StaticUser {
     password: Secret,
     /// For SHA-256 and SHA-512. Each is derived at its first login, which keeps startup quick.
-    credentials: [OnceLock<ScramCredential>; 2],
+    credentials: [OnceLock<StaticCredentials>; 2],
+}
+
+/// Both are derived for an ASCII password too, so that the time does not tell that it is one.
+struct StaticCredentials {
+    as_written: ScramCredential,
+    as_latin1: ScramCredential,
+}
+
+impl StaticUsers {
+    fn credentials(&self, name: &str, mechanism: ScramMechanism) -> Option<&StaticCredentials> {
+        let StaticUser { password, credentials } = self.users.get(name)?;
+        Some(credentials[usize::from(mechanism == ScramMechanism::Sha512)].get_or_init(|| {
+            let (salt, iterations) =
+                (ScramCredential::random_salt(), ScramCredential::ITERATIONS_DEFAULT);
+            let derive = |it: &Secret| {
+                ScramCredential::from_password(mechanism, it.expose(), salt.clone(), iterations)
+            };
+            let as_latin1 = derive(&read_as_latin1(password.expose()));
+            StaticCredentials { as_written: derive(password), as_latin1 }
+        }))
+    }
 }
 
 impl CredentialSource for StaticUsers {
     fn scram_credential(&self, name: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
-        self.stored.scram_credential(name, mechanism).or_else(|| {
-            let StaticUser { password, credentials } = self.users.get(name)?;
-            let derive = || {
-                let salt = ScramCredential::random_salt();
-                let iterations = ScramCredential::ITERATIONS_DEFAULT;
-                ScramCredential::from_password(mechanism, password.expose(), salt, iterations)
-            };
-            let credential = &credentials[usize::from(mechanism == ScramMechanism::Sha512)];
-            Some(credential.get_or_init(derive).clone())
-        })
+        let stored = self.stored.scram_credential(name, mechanism);
+        stored.or_else(|| Some(self.credentials(name, mechanism)?.as_written.clone()))
+    }
+
+    fn latin1_credential(&self, name: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
+        let is_static = self.stored.scram_credential(name, mechanism).is_none();
+        is_static.then(|| Some(self.credentials(name, mechanism)?.as_latin1.clone()))?
     }
 
     fn token(&self, id: &str) -> Option<DelegationToken> {
@@ -190,6 +210,16 @@ mod tests {
         let salt = bob.salt.clone();
         assert_eq!(bob, ScramCredential::from_password(ScramMechanism::Sha256, "b", salt, 4096));
         assert_eq!(find("bob", ScramMechanism::Sha256), Some(bob), "the salt stays");
+    }
+
+    #[test]
+    fn only_a_user_of_the_settings_has_a_credential_for_javas_reading_of_the_password() {
+        let source = with_static_users(&config_of("ottla.sasl=ann:ä,bob:ü"), Arc::new(StoredUser));
+        let mechanism = ScramMechanism::Sha256;
+        let salt = source.scram_credential("bob", mechanism).unwrap().salt;
+        let expected = ScramCredential::from_password(mechanism, "Ã¼", salt, 4096);
+        assert_eq!(source.latin1_credential("bob", mechanism), Some(expected));
+        assert_eq!(source.latin1_credential("ann", mechanism), None, "the log's takes precedence");
     }
 
     #[test]

@@ -20,6 +20,12 @@ use ottla_base::invariant;
 pub trait CredentialSource: Send + Sync {
     fn scram_credential(&self, name: &str, mechanism: ScramMechanism) -> Option<ScramCredential>;
 
+    /// The credential for [`super::read_as_latin1`] of the user's password, with the same salt and
+    /// iterations. Only a source that knows the password itself has one.
+    fn latin1_credential(&self, _name: &str, _: ScramMechanism) -> Option<ScramCredential> {
+        None
+    }
+
     /// Also returns a token that has expired, if it is not removed yet.
     fn token(&self, id: &str) -> Option<DelegationToken>;
 }

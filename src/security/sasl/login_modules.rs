@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 
 use super::jaas::{LoginModule, parse_file};
+use super::scram::TOKEN_AUTH;
 use super::{Mechanism, SaslConfigError};
 use ottla_base::common::Secret;
 use ottla_base::env::Files;
@@ -101,6 +102,11 @@ impl LoginModules {
     /// whatever its class.
     pub fn option(&self, key: &str) -> Option<&str> {
         self.modules.iter().find_map(|module| module.option(key))
+    }
+
+    /// Whether the name and password are those of a delegation token.
+    pub(super) fn has_token(&self) -> bool {
+        self.option(TOKEN_AUTH).is_some_and(|it| it.eq_ignore_ascii_case("true"))
     }
 
     pub(super) fn error(&self, reason: impl Display) -> SaslConfigError {

@@ -4,6 +4,7 @@
 //! - `jaas`: the syntax of JAAS strings and login files. `login_modules` finds a listener's.
 //! - `server`: a listener's mechanisms and the server's side of a login.
 //! - `client`: the client's side. `node_login` configures it for a node.
+//! - `latin1`: passwords beyond ASCII, as Java misreads them.
 //! - `error`: mistakes in the settings, and a client's failures.
 //! - `plain`, `scram/`, `oauth/`: the messages and rules of each mechanism.
 //!
@@ -16,6 +17,7 @@ mod error;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 mod jaas;
+mod latin1;
 mod login_modules;
 mod mechanism;
 mod node_login;
@@ -29,6 +31,7 @@ mod tests;
 pub use client::{ClientExchange, ClientStep, PasswordLogin};
 pub use credentials::{CredentialSource, DelegationToken, ScramCredential, token_hmac};
 pub use error::{LoginError, SaslConfigError};
+pub use latin1::read_as_latin1;
 pub use login_modules::LoginModules;
 pub use mechanism::{Mechanism, ScramMechanism};
 pub use node_login::ClientLogin;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
 use zeroize::Zeroizing;
 
+use super::latin1::undo_latin1;
 use super::server::{LoginFailure, LoginSuccess};
 use ottla_base::common::{is_same_secret, quoted};
 
@@ -21,7 +22,20 @@ impl PlainUsers {
         self.digests.entry(name.to_owned()).or_insert_with(|| digest(&SHA256, password.as_bytes()));
     }
 
-    pub fn accepts(&self, name: &str, password: &[u8]) -> bool {
+    /// The user's name as the settings have it, if `password` is that user's.
+    pub fn authenticate(&self, name: &str, password: &[u8]) -> Option<String> {
+        let name = self.listed_name(name);
+        let original = str::from_utf8(password).ok().and_then(undo_latin1);
+        let is_misread = original.is_some_and(|it| self.accepts(&name, it.expose().as_bytes()));
+        (self.accepts(&name, password) | is_misread).then_some(name)
+    }
+
+    fn listed_name(&self, name: &str) -> String {
+        let original = undo_latin1(name).filter(|_| !self.digests.contains_key(name));
+        original.map_or_else(|| name.to_owned(), |it| it.expose().to_owned())
+    }
+
+    fn accepts(&self, name: &str, password: &[u8]) -> bool {
         let offer = digest(&SHA256, password);
         let expected = self.digests.get(name);
         let is_same = is_same_secret(offer.as_ref(), expected.unwrap_or(&offer).as_ref());
@@ -47,16 +61,17 @@ impl PlainUsers {
             ));
         }
         let name = String::from_utf8_lossy(name_bytes);
-        if !self.accepts(&name, password) {
+        let Some(name) = self.authenticate(&name, password) else {
+            let name = self.listed_name(&name);
             // An unknown name stays out of the log: it is often a password in the wrong field.
-            let reason = if self.digests.contains_key(&*name) {
+            let reason = if self.digests.contains_key(&name) {
                 format!("wrong password for user {}", quoted(&name))
             } else {
                 "unknown user".to_owned()
             };
             let text = "Authentication failed: Invalid username or password";
             return Err(LoginFailure::with_message(text).because(reason));
-        }
+        };
         if !authorization_id.is_empty() && authorization_id != name_bytes {
             return Err(LoginFailure::foreign_authorization_id());
         }

@@ -44,7 +44,7 @@ impl ListenerSasl {
     }
 
     /// Fetches the key set of OAUTHBEARER, if one is configured, and starts a task that keeps it
-    /// current until the listener is dropped. Call it once, before the first client is accepted.
+    /// current until the listener is dropped. It must succeed before a client is accepted.
     ///
     /// # Errors
     /// Fails if no usable key arrives within `sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms`.
@@ -76,12 +76,12 @@ pub fn check_password(
     password: &str,
 ) -> Option<Principal> {
     let mut verifiers = listeners.iter().flat_map(|listener| &listener.verifiers);
-    let is_accepted = verifiers.any(|verifier| match verifier {
-        Verifier::Plain(users) => users.accepts(name, password.as_bytes()),
-        Verifier::Scram(users) => users.accepts(name, password),
-        Verifier::OAuth(_) => false,
+    let name = verifiers.find_map(|verifier| match verifier {
+        Verifier::Plain(users) => users.authenticate(name, password.as_bytes()),
+        Verifier::Scram(users) => users.accepts(name, password).then(|| name.to_owned()),
+        Verifier::OAuth(_) => None,
     });
-    is_accepted.then(|| Principal::user(name))
+    name.map(Principal::user)
 }
 
 impl Verifier {

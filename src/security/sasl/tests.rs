@@ -18,12 +18,18 @@ const LOGIN_FILE: &str = "-Djava.security.auth.login.config=/etc/login.conf";
 pub struct Cluster {
     pub users: Mutex<Vec<(String, ScramCredential)>>,
     pub tokens: Mutex<Vec<DelegationToken>>,
+    /// Stands in for the second credential of a user of the settings.
+    latin1: Option<ScramCredential>,
 }
 
 impl CredentialSource for Cluster {
     fn scram_credential(&self, name: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
         let user = lock(&self.users).iter().find(|user| user.0 == name).cloned();
         user.filter(|_| mechanism == ScramMechanism::Sha256).map(|user| user.1)
+    }
+
+    fn latin1_credential(&self, _: &str, _: ScramMechanism) -> Option<ScramCredential> {
+        self.latin1.clone()
     }
 
     fn token(&self, id: &str) -> Option<DelegationToken> {
@@ -85,7 +91,10 @@ pub fn log_in(
                 assert!(matches!(client.step(&success.final_bytes), Ok(ClientStep::Done)));
                 return Ok(success);
             }
-            ServerStep::Failure(failure) => return Err(failure.message(false)),
+            ServerStep::Failure(failure) => {
+                client.note_refusal();
+                return Err(failure.message(false));
+            }
         }
     }
 }
@@ -225,5 +234,72 @@ async fn http_takes_the_passwords_of_plain_and_scram_users() {
     {
         let principal = is_accepted.then(|| Principal::user(name));
         assert_eq!(check_password(&listeners, name, password), principal, "{name}");
+    }
+}
+
+/// A password, and what Java's `Properties.load` makes of it in a file that is saved as UTF-8.
+const READINGS: [[&str; 2]; 4] = [
+    ["grün§1", "grÃ¼nÂ§1"],
+    ["Straße€", "StraÃ\u{9f}eâ\u{82}¬"],
+    ["密", "å¯\u{86}"],
+    ["a😀", "að\u{9f}\u{98}\u{80}"],
+];
+
+/// Kafka admits the second reading if its password is in the settings, and else the first.
+#[tokio::test]
+async fn plain_admits_a_password_and_a_name_as_written_and_as_java_reads_them() {
+    for [written, misread] in READINGS {
+        let options = format!("user_a=\"{written}\" \"user_{written}\"=p");
+        let file = format!("KafkaServer {{ {PLAIN_MODULE} {options}; }};");
+        for config in
+            [plain_config(&options), config(&["sasl.enabled.mechanisms=PLAIN"], LOGIN_FILE)]
+        {
+            let listener = listener(&config, &env(&[("/etc/login.conf", &file)])).unwrap();
+            for text in [written, misread] {
+                assert_eq!(plain(&listener, &format!("\0a\0{text}")), "User:a");
+                assert_eq!(
+                    plain(&listener, &format!("{text}\0{text}\0p")),
+                    format!("User:{written}")
+                );
+                let principal = check_password(std::slice::from_ref(&listener), "a", text);
+                assert_eq!(principal, Some(Principal::user("a")));
+            }
+            for wrong in
+                [read_as_latin1(misread).expose(), &written.replace(|it: char| !it.is_ascii(), "?")]
+            {
+                assert!(
+                    plain(&listener, &format!("\0a\0{wrong}")).ends_with("or password"),
+                    "{wrong}"
+                );
+            }
+        }
+    }
+    let namesakes = listener(&plain_config("user_ü=a user_Ã¼=b"), &env(&[])).unwrap();
+    assert_eq!(plain(&namesakes, "\0Ã¼\0b"), "User:Ã¼");
+    assert!(plain(&namesakes, "\0Ã¼\0a").ends_with("or password"));
+}
+
+#[tokio::test]
+async fn scram_admits_both_readings_of_a_known_password_and_a_client_tries_both() {
+    let jaas = format!(".scram-sha-256.sasl.jaas.config={SCRAM_MODULE};");
+    let config = config(&["sasl.enabled.mechanisms=SCRAM-SHA-256", &jaas], "");
+    let hash = ScramMechanism::Sha256;
+    let attempts = |stored: &str, second: Option<&str>, offer: &str| {
+        let derive = |password| ScramCredential::from_password(hash, password, vec![1], 4096);
+        let users = Mutex::new(vec![("a".to_owned(), derive(stored))]);
+        let cluster = Cluster { users, latin1: second.map(derive), ..Cluster::default() };
+        let listener = ListenerSasl::load("APP", &config, &env(&[]), Arc::new(cluster)).unwrap();
+        let text = format!("{SCRAM_MODULE} username=a password=\"{offer}\";");
+        let client =
+            PasswordLogin::scram(hash, &LoginModules::from_setting("", &text).unwrap()).unwrap();
+        [(); 3].map(|()| log_in(&listener, Mechanism::Scram(hash), client.start(), NOW_MS).is_ok())
+    };
+    for [written, misread] in READINGS {
+        assert_eq!(read_as_latin1(written).expose(), misread);
+        assert_eq!(attempts(written, Some(misread), written), [true; 3]);
+        assert_eq!(attempts(written, Some(misread), misread), [true; 3]);
+        assert_eq!(attempts(written, Some(misread), "öther"), [false; 3]);
+        // Kafka's tool has stored this one from a file.
+        assert_eq!(attempts(misread, None, written), [false, true, true]);
     }
 }

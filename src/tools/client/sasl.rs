@@ -59,6 +59,11 @@ impl SaslLogin {
         Ok(Self { mechanism, credentials })
     }
 
+    /// See [`PasswordLogin`].
+    pub fn uses_latin1(&self) -> bool {
+        matches!(&self.credentials, Credentials::Password(login) if login.uses_latin1())
+    }
+
     pub fn start(&self) -> Result<ClientExchange, ClientError> {
         match &self.credentials {
             Credentials::Password(login) => Ok(login.start()),

@@ -143,11 +143,15 @@ impl ScramServer {
 
         let (mechanism, keys) = (users.mechanism, self.credential.keys());
         let transcript = format!("{},{}", self.transcript, last.without_proof);
-        let signature = mechanism.hmac(&keys.stored_key, transcript.as_bytes());
-        let stored_key = mechanism.hash(&xor(&last.proof, &signature));
-        if last.proof.len() != signature.len() || !is_same_secret(&stored_key, &keys.stored_key) {
-            return Err(failure("wrong password"));
-        }
+        let is_proved = |keys: &&ScramCredential| {
+            let signature = mechanism.hmac(&keys.stored_key, transcript.as_bytes());
+            let stored_key = mechanism.hash(&xor(&last.proof, &signature));
+            last.proof.len() == signature.len() && is_same_secret(&stored_key, &keys.stored_key)
+        };
+        // Two credentials are always checked, so that the time does not tell who has a second one.
+        let latin1 = (!is_token_authenticated).then(|| users.latin1_user(&self.name)).flatten();
+        let proved = [keys, latin1.as_ref().unwrap_or(keys)].map(|it| Some(it).filter(is_proved));
+        let keys = proved[0].or(proved[1]).ok_or_else(|| failure("wrong password"))?;
         let signature = mechanism.hmac(&keys.server_key, transcript.as_bytes());
         let final_bytes = format!("v={}", STANDARD.encode(signature)).into_bytes();
         Ok(LoginSuccess { final_bytes, principal, is_token_authenticated, expiry_ms })

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use crate::sasl::credentials::token_password;
+use crate::sasl::latin1::undo_latin1;
 use crate::sasl::{CredentialSource, DelegationToken, ScramCredential, ScramMechanism};
 use ottla_base::common::{Secret, is_same_secret, lock};
 
@@ -86,6 +87,10 @@ impl ScramUsers {
         self.source.scram_credential(name, self.mechanism)
     }
 
+    pub(super) fn latin1_user(&self, name: &str) -> Option<ScramCredential> {
+        self.source.latin1_credential(name, self.mechanism)
+    }
+
     /// Looks up a token that has not expired. Kafka accepts an expired one until it is removed.
     pub(super) fn token(&self, id: &str, now_ms: i64) -> Option<DelegationToken> {
         self.source.token(id).filter(|token| !token.is_expired(now_ms))
@@ -111,8 +116,12 @@ impl ScramUsers {
             Some(user) => (user.salt.clone(), user.iterations),
             None => (Vec::new(), ScramCredential::ITERATIONS_DEFAULT),
         };
-        let offer = ScramCredential::from_password(self.mechanism, password, salt, iterations);
-        user.is_some_and(|user| is_same_secret(&offer.stored_key, &user.stored_key))
+        let is_correct = |text: &str| {
+            let offer =
+                ScramCredential::from_password(self.mechanism, text, salt.clone(), iterations);
+            user.as_ref().is_some_and(|user| is_same_secret(&offer.stored_key, &user.stored_key))
+        };
+        is_correct(password) | undo_latin1(password).is_some_and(|it| is_correct(it.expose()))
     }
 
     #[cfg(test)]
